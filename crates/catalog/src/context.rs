@@ -7,5 +7,5 @@ mod run;
 mod stop;
 pub(crate) mod versions;
 
-pub(crate) use run::{Run, bucket_row, serving_row};
+pub(crate) use run::{Run, SharedRows, bucket_row, serving_row};
 pub(crate) use stop::Stop;

@@ -5,6 +5,7 @@ use core::ops::ControlFlow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use types::arena::Arena;
 use types::state::{ReadError, StateRead, Table, Visit, Write};
 
 use crate::rows::Row;
@@ -17,6 +18,22 @@ pub(crate) struct Draft<'a> {
     pending: [BTreeMap<Bytes, Option<Bytes>>; TABLES.len()],
     /// What was changed since [`Draft::savepoint`], oldest first; `None` if there is no savepoint.
     undo: Option<Vec<Undo>>,
+    encoder: RowEncoder,
+}
+
+/// The memory of a finished draft, for the next one.
+#[derive(Default)]
+pub(crate) struct DraftBuffers {
+    /// Empty, but each map keeps its root node.
+    pending: [BTreeMap<Bytes, Option<Bytes>>; TABLES.len()],
+    encoder: RowEncoder,
+}
+
+/// Holds the keys and values that drafts write.
+#[derive(Default)]
+struct RowEncoder {
+    arena: Arena,
+    scratch: Vec<u8>,
 }
 
 /// Takes one change back.
@@ -41,18 +58,23 @@ fn place(table: Table) -> usize {
 
 impl<'a> Draft<'a> {
     pub(crate) fn new(state: &'a dyn StateRead) -> Self {
-        Self { state, pending: Default::default(), undo: None }
+        Self::reusing(state, DraftBuffers::default())
     }
 
-    pub(crate) fn put(&mut self, table: Table, key: Vec<u8>, value: Bytes) {
-        self.change(table, key.into(), Some(value));
+    pub(crate) fn reusing(state: &'a dyn StateRead, buffers: DraftBuffers) -> Self {
+        Self { state, pending: buffers.pending, undo: None, encoder: buffers.encoder }
     }
 
-    pub(crate) fn delete(&mut self, table: Table, key: Vec<u8>) {
-        self.change(table, key.into(), None);
+    pub(crate) fn put(&mut self, table: Table, key: impl AsRef<[u8]>, value: Bytes) {
+        self.change(table, key.as_ref(), Some(value));
     }
 
-    fn change(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {
+    pub(crate) fn delete(&mut self, table: Table, key: impl AsRef<[u8]>) {
+        self.change(table, key.as_ref(), None);
+    }
+
+    fn change(&mut self, table: Table, key: &[u8], value: Option<Bytes>) {
+        let key = self.encoder.arena.copy(key);
         let pending = &mut self.pending[place(table)];
         let Some(undo) = &mut self.undo else {
             pending.insert(key, value);
@@ -64,8 +86,17 @@ impl<'a> Draft<'a> {
         });
     }
 
-    pub(crate) fn put_row<R: Row>(&mut self, key: Vec<u8>, row: &R) {
-        self.put(Table::Catalog, key, row.to_value());
+    pub(crate) fn put_row<R: Row>(&mut self, key: impl AsRef<[u8]>, row: &R) {
+        let value = self.encode(row);
+        self.put(Table::Catalog, key, value);
+    }
+
+    /// The same bytes as [`Row::to_value`], usually without an allocation.
+    pub(crate) fn encode<R: Row>(&mut self, row: &R) -> Bytes {
+        let RowEncoder { arena, scratch } = &mut self.encoder;
+        scratch.clear();
+        row.append_value(scratch);
+        arena.copy(scratch)
     }
 
     pub(crate) fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, ReadError> {
@@ -105,12 +136,14 @@ impl<'a> Draft<'a> {
     }
 
     /// The changes, one per row, in order of table and key.
-    pub(crate) fn into_writes(self) -> Vec<Write> {
+    pub(crate) fn finish(mut self) -> (Vec<Write>, DraftBuffers) {
         let mut writes = Vec::with_capacity(self.changed());
-        for (table, rows) in TABLES.into_iter().zip(self.pending) {
-            writes.extend(rows.into_iter().map(|(key, value)| Write { table, key, value }));
+        for (table, rows) in TABLES.into_iter().zip(&mut self.pending) {
+            while let Some((key, value)) = rows.pop_first() {
+                writes.push(Write { table, key, value });
+            }
         }
-        writes
+        (writes, DraftBuffers { pending: self.pending, encoder: self.encoder })
     }
 
     /// Visits the rows whose key starts with `prefix`.
@@ -219,14 +252,14 @@ mod tests {
                 for step in steps {
                     draft.savepoint();
                     for (key, value) in step {
-                        draft.change(Table::Catalog, vec![*key].into(), value.map(|value| vec![value].into()));
+                        draft.change(Table::Catalog, &[*key], value.map(|value| vec![value].into()));
                     }
                 }
                 draft
             };
             let mut all = drafted(&steps);
             all.discard();
-            prop_assert_eq!(all.into_writes(), drafted(&steps[..steps.len() - 1]).into_writes());
+            prop_assert_eq!(all.finish().0, drafted(&steps[..steps.len() - 1]).finish().0);
         }
 
         /// A draft reads like a state to which its changes were applied.
@@ -242,15 +275,15 @@ mod tests {
             let mut draft = Draft::new(&state);
             for (key, change) in &changes {
                 match change {
-                    Some(value) => draft.put(Table::Catalog, vec![*key], vec![*value].into()),
-                    None => draft.delete(Table::Catalog, vec![*key]),
+                    Some(value) => draft.put(Table::Catalog, [*key], vec![*value].into()),
+                    None => draft.delete(Table::Catalog, [*key]),
                 }
             }
             let mut after = state.clone();
             let end: &[u8] = if end == 12 { &[] } else { &[end] };
             let drafted = scanned(&draft, &[start], end, limit);
             let gets: Vec<_> = (0..12).map(|key| draft.get(Table::Catalog, &[key]).unwrap()).collect();
-            for write in draft.into_writes() {
+            for write in draft.finish().0 {
                 let rows = after.rows.get_mut(&Table::Catalog).unwrap();
                 match write.value {
                     Some(value) => rows.insert(write.key, value),

@@ -1,21 +1,23 @@
 //! Executing a command: check it, look for it in the retry window, do it, say what happened.
 
+mod checked;
 mod dispatch;
 mod forwarded;
 mod validate;
 
-use types::command::{Batch, Command, ForwardId, Op};
-use types::fact::Fact;
+use types::command::{Command, ForwardId, Op};
+use types::fact::{Fact, FactOutcome};
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Write};
 use types::{CommandId, OrderKey, Outcome, Refusal, Timestamp};
 
-use crate::context::{Run, Stop, fact};
+use crate::context::{Run, SharedRows, Stop, fact};
+use crate::draft::{Draft, DraftBuffers};
 use crate::groups::{self, TaskStatus};
 use crate::logic::LOGIC_WITH_ERASURE;
 use crate::retry::{Recall, Window, WindowItem};
+pub use checked::CheckedCommand;
 use forwarded::Arrival;
-use validate::named_bucket;
 
 /// What a command gave.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,43 +38,118 @@ impl Execution {
     }
 }
 
-/// Executes a command on a state. The command may be anything: what breaks a rule is refused.
+/// Executes the commands of one replica. Between commands it keeps buffers, and the shared rows that puts have read.
+///
+/// Each command must get the state that the previous one left. If the state changes in any other way, use a new machine.
+#[derive(Default)]
+pub struct StateMachine {
+    shared: SharedRows,
+    buffers: DraftBuffers,
+}
+
+impl StateMachine {
+    /// Executes a command on a state. The command may be anything: what breaks a rule is refused. The
+    /// [parts](Command::parts) that were refused are returned too, by item.
+    ///
+    /// # Errors
+    ///
+    /// When the state cannot be read, or holds what no replica writes. Nothing can be concluded then, and the
+    /// replica has to stop.
+    pub fn execute(
+        &mut self,
+        state: &dyn StateRead,
+        timestamp: Timestamp,
+        id: CommandId,
+        checked: CheckedCommand,
+    ) -> Result<(Execution, Vec<(u32, Command)>), ReadError> {
+        let mut execution = self.run(state, OrderKey { timestamp, id, item: 0 }, &checked)?;
+        let refused = name_facts(&mut execution, checked.into_command());
+        Ok((execution, refused))
+    }
+
+    fn run(
+        &mut self,
+        state: &dyn StateRead,
+        first: OrderKey,
+        checked: &CheckedCommand,
+    ) -> Result<Execution, ReadError> {
+        let command = checked.command();
+        let has_only_puts = matches!(command.op, Op::PutObject(_) | Op::Batch(_));
+        if !has_only_puts {
+            self.shared = SharedRows::default();
+        }
+        let draft = Draft::reusing(state, core::mem::take(&mut self.buffers));
+        let mut run = Run::new(draft, first, command, has_only_puts.then_some(&mut self.shared));
+        let outcome = match command.op {
+            Op::Batch(_) => execute_batch(&mut run, checked)?,
+            _ => execute_one(&mut run, checked.refusal(0))?,
+        };
+        let (writes, buffers) = run.draft.finish();
+        self.buffers = buffers;
+        Ok(Execution { outcome, writes, facts: run.facts })
+    }
+}
+
+/// Executes one command with a new [`StateMachine`].
 ///
 /// # Errors
 ///
-/// When the state cannot be read, or holds what no replica writes. Nothing can be concluded then, and the
-/// replica has to stop.
+/// See [`StateMachine::execute`].
 pub fn execute(
     state: &dyn StateRead,
     timestamp: Timestamp,
     id: CommandId,
     command: &Command,
 ) -> Result<Execution, ReadError> {
-    let mut run = Run::new(state, OrderKey { timestamp, id, item: 0 }, command);
-    let outcome = match &command.op {
-        Op::Batch(batch) => execute_batch(&mut run, batch)?,
-        _ => execute_one(&mut run)?,
+    let checked = CheckedCommand::new(command.clone());
+    Ok(StateMachine::default().execute(state, timestamp, id, checked)?.0)
+}
+
+/// Moves the names of each put into its fact, which saves copying them. Returns the parts that were refused, intact.
+fn name_facts(execution: &mut Execution, command: Command) -> Vec<(u32, Command)> {
+    let mut refused = Vec::new();
+    let mut name = |item: u32, part: Command, outcome: &Outcome, told: &mut Fact| {
+        let Outcome::Refused(refusal) = outcome else {
+            fact::name_put(told, part);
+            return;
+        };
+        fact::name_put(told, part.clone());
+        // `fact::conceal` has removed the key of any other command already.
+        if *refusal == Refusal::WrongGroup && told.outcome == FactOutcome::Refused {
+            told.key.clear();
+        }
+        refused.push((item, part));
     };
-    Ok(Execution { outcome, writes: run.draft.into_writes(), facts: run.facts })
+    match (command, &execution.outcome) {
+        (Command { op: Op::Batch(batch), .. }, Outcome::Batch(outcomes)) => {
+            let results = outcomes.iter().zip(&mut execution.facts);
+            for ((item, part), (outcome, told)) in (0_u32..).zip(batch.into_commands()).zip(results) {
+                name(item, part, outcome, told);
+            }
+        }
+        (command, outcome) => name(0, command, outcome, &mut execution.facts[0]),
+    }
+    refused
 }
 
 /// Each command sees the changes of those before it, and has exactly one fact.
-fn execute_batch<'a>(run: &mut Run<'a>, batch: &'a Batch) -> Result<Outcome, ReadError> {
-    let len = batch.commands().len();
-    let (mut outcomes, mut facts) = (Vec::with_capacity(len), Vec::with_capacity(len));
-    for (item, command) in (0..).zip(batch.commands()) {
+fn execute_batch<'a>(run: &mut Run<'a>, batch: &'a CheckedCommand) -> Result<Outcome, ReadError> {
+    let commands = batch.command().parts();
+    let (mut outcomes, mut facts) = (Vec::with_capacity(commands.len()), Vec::with_capacity(commands.len()));
+    for (item, command) in (0..).zip(commands) {
         run.begin_item(item, command);
-        outcomes.push(execute_one(run)?);
+        outcomes.push(execute_one(run, batch.refusal(item))?);
         facts.append(&mut run.facts);
     }
     run.facts = facts;
     Ok(Outcome::Batch(outcomes))
 }
 
-fn execute_one(run: &mut Run<'_>) -> Result<Outcome, ReadError> {
+/// `invalid` is the refusal of a command that breaks a rule which needs no state.
+fn execute_one(run: &mut Run<'_>, invalid: Option<&Refusal>) -> Result<Outcome, ReadError> {
     let outcome = match run.command.forwarded {
-        Some(id) => outcome_once(run, id)?,
-        None => outcome(run)?,
+        Some(id) => outcome_once(run, id, invalid)?,
+        None => outcome(run, invalid)?,
     };
     if run.command.logic >= LOGIC_WITH_ERASURE {
         run.facts.iter_mut().for_each(|told| fact::keep_source(told, &run.command.op));
@@ -83,11 +160,11 @@ fn execute_one(run: &mut Run<'_>) -> Result<Outcome, ReadError> {
 
 /// Executes the first copy of a forwarded command. A refusal counts as an execution too: otherwise a later copy
 /// could succeed after the client was told that its write failed.
-fn outcome_once(run: &mut Run<'_>, id: ForwardId) -> Result<Outcome, ReadError> {
+fn outcome_once(run: &mut Run<'_>, id: ForwardId, invalid: Option<&Refusal>) -> Result<Outcome, ReadError> {
     let order = run.order(0);
     match forwarded::arrival(&run.draft, id, run.timestamp)? {
         Arrival::First => {
-            let outcome = outcome(run)?;
+            let outcome = outcome(run, invalid)?;
             forwarded::remember(&mut run.draft, id, order);
             Ok(outcome)
         }
@@ -101,12 +178,11 @@ fn outcome_once(run: &mut Run<'_>, id: ForwardId) -> Result<Outcome, ReadError> 
     }
 }
 
-fn outcome(run: &mut Run<'_>) -> Result<Outcome, ReadError> {
+fn outcome(run: &mut Run<'_>, invalid: Option<&Refusal>) -> Result<Outcome, ReadError> {
     let command = run.command;
     let mut fact = fact::of(command, run.order(0));
-    let checked = named_bucket(&command.op).and_then(|()| validate::command(command));
-    if let Err(refusal) = checked {
-        return Ok(refuse(run, fact, refusal));
+    if let Some(refusal) = invalid {
+        return Ok(refuse(run, fact, refusal.clone()));
     }
     if !run.is_judged_well()? {
         return Ok(refuse(run, fact, Refusal::AccessChanged));

@@ -4,7 +4,7 @@
 //!
 //! No IO, no clock, no randomness, no order of hash maps. Every row is *per key*, touched only through the
 //! key's slot, or *shared*, changed only by commands that touch every slot (`docs/determinism.md`).
-//! [`execute`] is the only way to change the state, [`query`] the way to read it. `ARCHITECTURE.md` lists the layers.
+//! [`StateMachine`] is the only way to change the state, [`query`] the way to read it. `ARCHITECTURE.md` lists the layers.
 
 pub mod autopilot;
 mod check;
@@ -34,7 +34,7 @@ pub mod zone;
 
 pub use check::is_bucket_name;
 pub use condition::may_copy;
-pub use execute::{Execution, execute};
+pub use execute::{CheckedCommand, Execution, StateMachine, execute};
 pub use logic::{
     LOGIC_VERSION, LOGIC_WITH_ACCESS, LOGIC_WITH_BARRIERS, LOGIC_WITH_BATCHES, LOGIC_WITH_COSIGNATURES,
     LOGIC_WITH_DISKS, LOGIC_WITH_DRAINS, LOGIC_WITH_ERASURE, LOGIC_WITH_EVENTS_AND_WEBSITES, LOGIC_WITH_EXTENDED_S3,
@@ -43,4 +43,4 @@ pub use logic::{
     LOGIC_WITH_ROUTE_CHOICE, LOGIC_WITH_SOURCE_READS, LOGIC_WITH_STORED_USAGE, LOGIC_WITH_TOKENS,
     LOGIC_WITH_VAULT_REPORTS, LOGIC_WITH_VAULTS, LOGIC_WITH_ZONES, logic_needed, logic_told,
 };
-pub use retry::{is_expired as retry_is_expired, transactions as retry_transactions};
+pub use retry::{expiry as retry_expiry, is_expired as retry_is_expired, transactions as retry_transactions};

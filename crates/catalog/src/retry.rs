@@ -89,6 +89,24 @@ pub fn is_expired(value: &[u8], now: Timestamp) -> bool {
     WindowRow::from_value(value).is_ok_and(|row| !row.items.iter().any(|item| item.visible(now)))
 }
 
+/// When the last item of a row of [`Table::Retry`] expires; `None` if it has none that can be read. This is cheaper than
+/// [`is_expired`], but does not check the rest of the row.
+#[must_use]
+pub fn expiry(value: &[u8]) -> Option<Timestamp> {
+    #[derive(Decode)]
+    struct Orders {
+        #[n(0)]
+        items: Vec<Item>,
+    }
+    #[derive(Decode)]
+    struct Item {
+        #[n(0)]
+        order: OrderKey,
+    }
+    let row: Orders = minicbor::decode(value.get(1..)?).ok()?;
+    row.items.iter().map(|item| item.order.timestamp.plus_ns(RETRY_WINDOW_NS)).max()
+}
+
 /// The transactions whose outcomes a row of [`Table::Retry`] keeps. The digest of what one asked for is over all the keys that it named,
 /// and the row is that of the first.
 pub fn transactions(value: &[u8]) -> Result<impl Iterator<Item = OrderKey>, ReadError> {
@@ -188,10 +206,10 @@ impl<'a> Window<'a> {
         while row.items.len() > RETRY_WINDOW_ITEMS {
             row.make_room(self.spares_effects);
         }
-        let mut value = row.to_value();
+        let mut value = draft.encode(&row);
         while value.len() > RETRY_WINDOW_LEN_MAX && row.items.len() > 1 {
             row.make_room(self.spares_effects);
-            value = row.to_value();
+            value = draft.encode(&row);
         }
         draft.put(Table::Retry, self.place, value);
     }

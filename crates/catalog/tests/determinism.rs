@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use catalog::testing::MemoryState;
-use catalog::{Execution, execute};
+use catalog::{CheckedCommand, Execution, StateMachine, execute};
 use types::attributes::BucketChange;
 use types::fact::{FactKind, FactOutcome};
 use types::state::{ReadError, StateRead, Table, Write};
@@ -146,6 +146,24 @@ pub(crate) fn difference(history: &[Ordered], execute: &Execute, interleavings: 
         }
     }
     None
+}
+
+#[test]
+fn what_a_machine_keeps_between_commands_changes_no_result() {
+    for seed in 0..200 {
+        let (mut machine, mut state) = (StateMachine::default(), MemoryState::default());
+        for Ordered { timestamp, id, command, .. } in history(seed, 120) {
+            let expected = execute(&state, timestamp, id, &command).unwrap();
+            let checked = CheckedCommand::new(command.clone());
+            let (execution, refused) = machine.execute(&state, timestamp, id, checked).unwrap();
+            assert_eq!(execution, expected, "seed {seed}");
+            let parts = (0_u32..).zip(command.parts().iter().cloned());
+            let parts =
+                parts.filter(|(item, _)| matches!(execution.outcome.of_item(*item as usize), Outcome::Refused(_)));
+            assert_eq!(refused, parts.collect::<Vec<_>>(), "seed {seed}");
+            state.apply(&execution.writes);
+        }
+    }
 }
 
 #[test]

@@ -36,6 +36,25 @@ impl Core {
         self.config.f() + 1 < self.config.majority()
     }
 
+    /// Whether a command on all slots is undecided, not executed or in no block yet. It waits for every other command.
+    #[must_use]
+    pub fn has_global_command(&self) -> bool {
+        let is_pending = [self.blocks(), &self.committed].iter().any(|index| index.everywhere().next().is_some());
+        is_pending || self.frontier.everywhere().0 > self.cuts.last().max(self.executed_cut)
+    }
+
+    /// The slots of an own command in which another coordinator has a pending command.
+    pub fn contended_slots(&self, id: CommandId) -> impl Iterator<Item = Slot> + '_ {
+        let slots = match self.commands.at(id).and_then(Known::slots) {
+            Some(SlotSet::Some(slots)) => &slots[..],
+            _ => &[],
+        };
+        slots.iter().copied().filter(move |slot| {
+            let mut pending = self.blocks().listed_in(*slot).chain(self.committed.listed_in(*slot));
+            pending.any(|(_, other)| other.replica != id.replica)
+        })
+    }
+
     /// `None` for a command that concerns everyone: it is on all slots, in recovery, or behind many others.
     fn vote_audience(&self, header: &RecordHeader) -> Option<u64> {
         let known = self.commands.at(header.id)?;
@@ -70,9 +89,9 @@ impl Core {
 
     /// The other coordinators with a pending command in these slots. `None` if there are too many commands to look at.
     fn rivals(&self, id: CommandId, slots: &[Slot]) -> Option<u64> {
-        let pending = [self.blocks(), &self.committed].into_iter().flat_map(|index| {
-            slots.iter().flat_map(move |slot| index.listed_in(*slot).iter().copied()).chain(index.everywhere())
-        });
+        let pending = [self.blocks(), &self.committed]
+            .into_iter()
+            .flat_map(|index| slots.iter().flat_map(move |slot| index.listed_in(*slot)).chain(index.everywhere()));
         let mut others = pending.map(|(_, other)| other).filter(|other| *other != id);
         let coordinators =
             others.by_ref().take(CONFLICTS_MAX).fold(0, |mask, other| mask | self.mask_of(other.replica));

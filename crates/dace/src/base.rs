@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use minicbor::{Decode, Encode};
-use types::limits::SLOTS;
+use types::limits::NARROW_SLOTS;
 use types::{CommandId, Epoch, GroupId, Incarnation, ReplicaId, Timestamp};
 
 use crate::clock::TIMESTAMP_MAX;
@@ -150,7 +150,7 @@ impl BaseState {
             replica: config.replica,
             epoch: config.epoch,
             members: config.members.clone(),
-            slots: SLOTS,
+            slots: NARROW_SLOTS,
             cut,
             position,
             ceiling,
@@ -186,7 +186,7 @@ impl BaseState {
             (self.replica == config.replica, "replica"),
             (self.epoch == config.epoch, "epoch"),
             (self.members == config.members, "member list"),
-            (self.slots == SLOTS, "number of slots"),
+            (self.slots == NARROW_SLOTS, "number of slots"),
         ];
         if let Some((_, what)) = foreign.into_iter().find(|(same, _)| !same) {
             return Err(BaseError::Foreign(what));
@@ -446,7 +446,7 @@ mod tests {
             replica: ReplicaId(1),
             epoch: Epoch(1),
             members: vec![ReplicaId(1)],
-            slots: SLOTS,
+            slots: NARROW_SLOTS,
             cut: Timestamp(1_700_000_000_010_000_000),
             position: 6,
             ceiling: Timestamp(1_700_000_002_000_000_001),

@@ -3,7 +3,7 @@
 //! against a member that lies in a plausible way.
 
 use types::journal::{RecordHeader, RecordKind};
-use types::limits::{SLOTS, ZONE_LEN_MAX};
+use types::limits::ZONE_LEN_MAX;
 use types::{CommandId, Incarnation, SlotSet, Timestamp};
 
 use crate::base::POSITION_MAX;
@@ -184,12 +184,10 @@ impl Fetched {
     }
 }
 
-/// Whether slots that a peer names exist.
+/// Whether the slots that a peer names rise.
 pub(crate) fn are_slots(slots: &SlotSet) -> bool {
     match slots {
         SlotSet::All => true,
-        SlotSet::Some(slots) => {
-            slots.windows(2).all(|pair| pair[0] < pair[1]) && slots.iter().all(|slot| slot.0 < SLOTS)
-        }
+        SlotSet::Some(slots) => slots.windows(2).all(|pair| pair[0] < pair[1]),
     }
 }

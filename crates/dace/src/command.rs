@@ -136,6 +136,8 @@ pub(crate) struct Known {
     pub(crate) attempts: u32,
     /// How often its recovery was postponed because streams were advancing.
     pub(crate) postponements: u8,
+    /// How often its coordinator has waited another timeout for a slow quorum.
+    pub(crate) quorum_waits: u8,
     /// The slots in which readers beside the loop wait for it.
     pub(crate) pended: Option<SlotSet>,
     /// How often it was asked for by its id.
@@ -175,6 +177,7 @@ impl Known {
             flying: None,
             attempts: 0,
             postponements: 0,
+            quorum_waits: 0,
             pended: None,
             fetches: 0,
             fetches_at: None,

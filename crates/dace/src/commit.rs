@@ -72,7 +72,7 @@ impl Core {
         if known.lead != Lead::Collecting || known.decision.is_some() {
             return;
         }
-        if self.are_acks_on_their_way(known) {
+        if self.are_acks_on_their_way(known) || self.keeps_slow_quorum(id) {
             return self.arm(self.timing.give_up_ns, Timer::GiveUp(id));
         }
         let known = self.commands.at_mut(id).expect("it was found above");

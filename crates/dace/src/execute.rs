@@ -1,6 +1,5 @@
 //! Stability and execution (`docs/consensus.md`, "Executing").
 
-use types::limits::SLOTS;
 use types::{CommandId, Slot, SlotSet, Timestamp};
 
 use crate::command::Stage;
@@ -10,12 +9,15 @@ use crate::index::Place;
 use crate::mutant::Mutant;
 use crate::output::Output;
 use crate::reconfig::Reconfig;
+use crate::slot_table::SlotTable;
 use crate::status::Phase;
 
 /// The last place executed per slot: what a snapshot and a quorum read compare with.
 #[derive(Clone)]
 pub(crate) struct Frontier {
-    slots: Vec<Place>,
+    slots: SlotTable<Place>,
+    /// The highest of those.
+    highest: Place,
     /// The last `*` command.
     everywhere: Place,
 }
@@ -26,19 +28,24 @@ const NOTHING: Place =
 
 impl Frontier {
     pub(crate) fn new() -> Self {
-        Self { slots: vec![NOTHING; usize::from(SLOTS)], everywhere: NOTHING }
+        Self { slots: SlotTable::new(NOTHING), highest: NOTHING, everywhere: NOTHING }
     }
 
     /// The last place executed in `slot`.
     pub(crate) fn at(&self, slot: Slot) -> Place {
-        self.slots[usize::from(slot.0)].max(self.everywhere)
+        self.slots.at(slot).max(self.everywhere)
+    }
+
+    /// The last place executed in all slots at once.
+    pub(crate) fn everywhere(&self) -> Place {
+        self.everywhere
     }
 
     /// A command is executed: in each of its slots it is the last.
     fn raise(&mut self, slots: &SlotSet, place: Place) {
         match slots {
             SlotSet::All => {
-                let last = self.slots.iter().copied().max().unwrap_or(NOTHING).max(self.everywhere);
+                let last = self.highest.max(self.everywhere);
                 assert!(place > last, "a * command is executed in order: {place:?} after {last:?}");
                 self.everywhere = place;
             }
@@ -46,8 +53,9 @@ impl Frontier {
                 for slot in slots {
                     let last = self.at(*slot);
                     assert!(place > last, "each slot is executed in order: {place:?} after {last:?} in {slot:?}");
-                    self.slots[usize::from(slot.0)] = place;
+                    *self.slots.at_mut(*slot) = place;
                 }
+                self.highest = self.highest.max(place);
             }
         }
     }

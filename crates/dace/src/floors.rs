@@ -1,13 +1,14 @@
 //! Floors: the highest timestamp promised in each slot.
 
-use types::limits::SLOTS;
 use types::{Slot, SlotSet, Timestamp};
 
+use crate::slot_table::SlotTable;
+
 /// One timestamp per slot, with one value that stands for all of them: a `*` command raises that one
-/// instead of 4096.
+/// instead of each.
 #[derive(Clone)]
 pub(crate) struct Floors {
-    slots: Vec<Timestamp>,
+    slots: SlotTable<Timestamp>,
     /// Holds in every slot (`floor_all`).
     all: Timestamp,
     /// The largest of all the floors.
@@ -16,7 +17,7 @@ pub(crate) struct Floors {
 
 impl Floors {
     pub(crate) fn new() -> Self {
-        Self { slots: vec![Timestamp::ZERO; usize::from(SLOTS)], all: Timestamp::ZERO, highest: Timestamp::ZERO }
+        Self { slots: SlotTable::new(Timestamp::ZERO), all: Timestamp::ZERO, highest: Timestamp::ZERO }
     }
 
     /// The highest timestamp promised in any of `slots`.
@@ -24,7 +25,7 @@ impl Floors {
         match slots {
             SlotSet::All => self.highest,
             SlotSet::Some(slots) => {
-                slots.iter().map(|slot| self.slots[index(*slot)]).fold(self.all, |floor, slot| floor.max(slot))
+                slots.iter().map(|slot| self.slots.at(*slot)).fold(self.all, |floor, slot| floor.max(slot))
             }
         }
     }
@@ -40,7 +41,7 @@ impl Floors {
             SlotSet::All => self.all = self.all.max(timestamp),
             SlotSet::Some(slots) => {
                 for slot in slots {
-                    let floor = &mut self.slots[index(*slot)];
+                    let floor = self.slots.at_mut(*slot);
                     *floor = timestamp.max(*floor);
                 }
             }
@@ -53,14 +54,14 @@ impl Floors {
         match slots {
             SlotSet::All => self.all,
             SlotSet::Some(slots) => {
-                slots.iter().map(|slot| self.slots[index(*slot)].max(self.all)).min().unwrap_or(self.all)
+                slots.iter().map(|slot| self.slots.at(*slot).max(self.all)).min().unwrap_or(self.all)
             }
         }
     }
 
     /// What is promised in one slot.
     pub(crate) fn at(&self, slot: Slot) -> Timestamp {
-        self.slots[index(slot)].max(self.all)
+        self.slots.at(slot).max(self.all)
     }
 
     /// What is promised in every slot (`floor_all`).
@@ -73,10 +74,6 @@ impl Floors {
         self.all = self.all.max(timestamp);
         self.highest = self.highest.max(timestamp);
     }
-}
-
-fn index(slot: Slot) -> usize {
-    usize::from(slot.0)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use types::limits::SLOTS;
+use types::limits::NARROW_SLOTS;
 use types::{CommandId, Slot, SlotSet, Timestamp};
 
 /// The place of a command in the order; in a journal's attaches, the timestamp is the attached one.
@@ -15,8 +15,8 @@ pub(crate) type Place = (Timestamp, CommandId);
 /// See the file's documentation.
 #[derive(Clone)]
 pub(crate) struct SlotIndex {
-    /// By slot, rising; those of every slot are not listed here.
-    slots: Vec<Vec<Place>>,
+    /// By narrow slot, rising; those of every slot are not listed here.
+    slots: Vec<Vec<(Place, Slot)>>,
     /// Those that stand in every slot.
     everywhere: BTreeSet<Place>,
     /// All of them.
@@ -25,7 +25,7 @@ pub(crate) struct SlotIndex {
 
 impl SlotIndex {
     pub(crate) fn new() -> Self {
-        Self { slots: vec![Vec::new(); usize::from(SLOTS)], everywhere: BTreeSet::new(), order: BTreeSet::new() }
+        Self { slots: vec![Vec::new(); usize::from(NARROW_SLOTS)], everywhere: BTreeSet::new(), order: BTreeSet::new() }
     }
 
     /// Adds a command; `None`: its slots are not known.
@@ -39,9 +39,13 @@ impl SlotIndex {
             }
             Some(SlotSet::Some(slots)) => {
                 for slot in slots {
-                    let listed = &mut self.slots[usize::from(slot.0)];
-                    let at = listed.partition_point(|other| *other < place);
-                    listed.insert(at, place);
+                    let listed = &mut self.slots[usize::from(slot.narrow().0)];
+                    if listed.is_empty() {
+                        // Most lists never hold a second command.
+                        listed.reserve_exact(1);
+                    }
+                    let at = listed.partition_point(|(other, _)| *other < place);
+                    listed.insert(at, (place, *slot));
                 }
             }
         }
@@ -59,7 +63,7 @@ impl SlotIndex {
             }
             Some(SlotSet::Some(slots)) => {
                 for slot in slots {
-                    self.slots[usize::from(slot.0)].retain(|other| *other != place);
+                    self.slots[usize::from(slot.narrow().0)].retain(|(other, _)| *other != place);
                 }
             }
         }
@@ -80,7 +84,7 @@ impl SlotIndex {
 
     /// The smallest in `slot`.
     pub(crate) fn first_in(&self, slot: Slot) -> Option<Place> {
-        let listed = self.slots[usize::from(slot.0)].first().copied();
+        let listed = self.listed_in(slot).next();
         match (listed, self.everywhere.first().copied()) {
             (Some(a), Some(b)) => Some(a.min(b)),
             (a, b) => a.or(b),
@@ -93,8 +97,9 @@ impl SlotIndex {
     }
 
     /// Those that name `slot`, rising; without those that stand in every slot.
-    pub(crate) fn listed_in(&self, slot: Slot) -> &[Place] {
-        &self.slots[usize::from(slot.0)]
+    pub(crate) fn listed_in(&self, slot: Slot) -> impl Iterator<Item = Place> + '_ {
+        let listed = self.slots[usize::from(slot.narrow().0)].iter();
+        listed.filter(move |(_, named)| *named == slot).map(|(place, _)| *place)
     }
 
     /// The smallest in any of `slots`.
@@ -120,12 +125,9 @@ impl SlotIndex {
     pub(crate) fn standing_in<'a>(&'a self, slots: &'a SlotSet) -> Box<dyn Iterator<Item = Place> + 'a> {
         match slots {
             SlotSet::All => Box::new(self.iter()),
-            SlotSet::Some(slots) => Box::new(
-                slots
-                    .iter()
-                    .flat_map(|slot| self.slots[usize::from(slot.0)].iter().copied())
-                    .chain(self.everywhere.iter().copied()),
-            ),
+            SlotSet::Some(slots) => {
+                Box::new(slots.iter().flat_map(|slot| self.listed_in(*slot)).chain(self.everywhere.iter().copied()))
+            }
         }
     }
 
@@ -160,5 +162,17 @@ mod tests {
         assert!(!index.remove(place(5), Some(&one)));
         assert_eq!(index.first_of(&one), None);
         assert_eq!(index.count(), 1);
+    }
+
+    #[test]
+    fn slots_that_share_a_list_do_not_meet() {
+        let (mut index, other) = (SlotIndex::new(), Slot(1 + NARROW_SLOTS));
+        index.insert(place(5), Some(&SlotSet::of(vec![Slot(1)])));
+        assert_eq!(index.first_in(other), None);
+        let both = SlotSet::of(vec![Slot(1), other]);
+        index.insert(place(9), Some(&both));
+        assert_eq!([Slot(1), other].map(|slot| index.first_in(slot)), [Some(place(5)), Some(place(9))]);
+        index.remove(place(9), Some(&both));
+        assert_eq!([Slot(1), other].map(|slot| index.first_in(slot)), [Some(place(5)), None]);
     }
 }

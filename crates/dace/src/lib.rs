@@ -58,6 +58,7 @@ mod recover;
 mod replica;
 mod restore;
 mod settled;
+mod slot_table;
 mod snapshot;
 mod status;
 mod stream;
@@ -76,8 +77,8 @@ pub use self::output::{Kept, Output, Record};
 pub use self::propose::{Submission, SubmitError};
 pub use self::reconfig::{Entry, Membership, Reconfig};
 pub use self::replica::{
-    Claims, EpochClaim, EpochJournal, HelloError, Notice, ReconfigError, Remains, Replica, ReplicaOutput, SetUp,
-    Standing, Stored, Vouch,
+    Claims, EpochClaim, EpochJournal, HelloError, LOGIC_WITH_WIDE_SLOTS, Notice, ReconfigError, Remains, Replica,
+    ReplicaOutput, SetUp, Standing, Stored, Vouch,
 };
 pub use self::restore::{RestoreError, RestoreFault};
 pub use self::status::{Counters, Phase, Status};

@@ -15,6 +15,9 @@ use crate::core::Core;
 /// member that is busy but decides nothing from blocking the others for good.
 const POSTPONEMENTS_MAX: u8 = 16;
 
+/// How many more timeouts a coordinator waits for a quorum that is only slow. Recovery begins after four by default.
+const QUORUM_WAITS_MAX: u8 = 2;
+
 /// How far the stream of a journal has come.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Progress {
@@ -23,6 +26,9 @@ pub(crate) struct Progress {
     /// The writer's newest own command whose `Propose` was read, and the newest whose `Commit` was.
     proposed: CommandId,
     committed: CommandId,
+    /// When the writer's last ack and its last echo of a command of this replica became durable.
+    acked_ns: Option<u64>,
+    echoed_ns: Option<u64>,
 }
 
 impl Progress {
@@ -77,6 +83,35 @@ impl Core {
         let mut missing = self.others().filter(|member| known.quorum & !acked & bit(*member) != 0).peekable();
         let is_short = (acked.count_ones() as usize) < self.config.recovery_size();
         is_short && !known.gave_up && missing.peek().is_some() && missing.all(|member| self.is_advancing(member))
+    }
+
+    /// A record of a member has become durable.
+    pub(crate) fn note_vote(&mut self, member: Member, header: &RecordHeader) {
+        let (progress, now_ns) = (&mut self.journals[member].progress, Some(self.clock.mono_ns()));
+        match header.kind {
+            _ if header.id.replica != self.config.replica => {}
+            RecordKind::Ack => progress.acked_ns = now_ns,
+            RecordKind::Accepted if header.ballot == 0 => progress.echoed_ns = now_ns,
+            _ => {}
+        }
+    }
+
+    /// Waits another timeout for the quorum of an own command, if the members whose votes are missing keep voting on
+    /// earlier ones. The slow path would queue more records behind those. Returns whether it waits.
+    pub(crate) fn keeps_slow_quorum(&mut self, id: CommandId) -> bool {
+        let Some(known) = self.commands.at(id).filter(|known| !known.gave_up) else { return false };
+        let is_echoed = self.is_echoed(known);
+        let acked = known.acks(u64::MAX).fold(0_u64, |mask, (member, _)| mask | bit(member));
+        let missing = known.quorum & !bit(self.me) & !if is_echoed { known.echoes } else { acked };
+        let is_voting = |member: Member| {
+            let Progress { acked_ns, echoed_ns, .. } = self.journals[member].progress;
+            let is_recent = |at_ns: u64| self.clock.mono_ns().saturating_sub(at_ns) < self.timing.give_up_ns / 2;
+            self.is_advancing(member) && (if is_echoed { echoed_ns } else { acked_ns }).is_some_and(is_recent)
+        };
+        let is_slow = missing != 0 && self.others().filter(|member| missing & bit(*member) != 0).all(is_voting);
+        let waits = is_slow && known.quorum_waits < QUORUM_WAITS_MAX;
+        self.commands.at_mut(id).expect("it was found above").quorum_waits += u8::from(waits);
+        waits
     }
 
     /// Postpones the recovery of a command if the records that decide it are probably queued. Returns whether it did.

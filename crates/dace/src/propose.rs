@@ -1,8 +1,8 @@
 //! Proposals: a submission gets an id, a timestamp and its place in the journal.
 
 use bytes::Bytes;
-use types::journal::RecordKind;
-use types::limits::{COMMAND_LEN_MAX, IN_FLIGHT_LEN_MAX, IN_FLIGHT_MAX, KNOWN_MAX, SLOTS};
+use types::journal::{RecordKind, body_hash, decode_proposal, encode_proposal};
+use types::limits::{COMMAND_LEN_MAX, IN_FLIGHT_LEN_MAX, IN_FLIGHT_MAX, KNOWN_MAX, NARROW_SLOTS};
 use types::{CommandId, Now, Slot, SlotSet, Timestamp};
 
 use crate::command::{By, Lead, Payload, bit};
@@ -15,7 +15,7 @@ use crate::status::Phase;
 use crate::timer::Timer;
 
 /// Bytes of a proposal body: a command and the longest list of slots before it.
-const BODY_LEN_MAX: usize = COMMAND_LEN_MAX + 2 + 2 * SLOTS as usize;
+const BODY_LEN_MAX: usize = COMMAND_LEN_MAX + 2 + 2 * NARROW_SLOTS as usize;
 
 /// A command as the driver submits it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,6 +28,16 @@ pub struct Submission {
     pub body: Bytes,
     /// `types::journal::body_hash(salt, body)`.
     pub body_hash: [u8; 32],
+}
+
+impl Submission {
+    /// The same command for an epoch with [`NARROW_SLOTS`].
+    pub(crate) fn narrowed(self) -> Self {
+        let Some(slots) = self.slots.narrowed() else { return self };
+        let (_, start) = decode_proposal(&self.body).expect("the body begins with the slots of the submission");
+        let body = Bytes::from(encode_proposal(&slots, &self.body[start..]));
+        Self { slots, body_hash: body_hash(&self.salt, &body), body, salt: self.salt }
+    }
 }
 
 /// Why a submission was not taken.
@@ -158,9 +168,9 @@ impl Core {
         let next = self.clock.next();
         let Some(SlotSet::Some(slots)) = self.commands.at(id).and_then(|known| known.slots()) else { return next };
         let own = |slot: &Slot| {
-            let standing = self.blocks().listed_in(*slot).iter();
+            let standing = self.blocks().listed_in(*slot);
             let last = self.frontier.at(*slot);
-            standing.chain([&last]).all(|(_, other)| other.replica == self.config.replica)
+            standing.chain([last]).all(|(_, other)| other.replica == self.config.replica)
         };
         let busy = slots.iter().any(|slot| self.blocks().first_in(*slot).is_some());
         if self.ahead_ns == 0 || !busy || !slots.iter().all(own) {
@@ -201,8 +211,6 @@ fn begins_with(body: &[u8], slots: &SlotSet) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use types::journal::encode_proposal;
-
     use super::*;
 
     #[test]

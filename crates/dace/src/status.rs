@@ -1,6 +1,6 @@
 //! What the core tells of itself, for people and metrics.
 
-use types::{CommandId, Incarnation, ReplicaId, Timestamp};
+use types::{CommandId, Incarnation, Now, ReplicaId, Timestamp};
 
 use crate::core::Core;
 
@@ -138,6 +138,12 @@ impl Core {
     pub fn blocking(&self) -> impl Iterator<Item = (ReplicaId, Timestamp, Option<(Timestamp, CommandId)>)> + '_ {
         let journals = self.config.members.iter().zip(&self.journals);
         journals.map(|(replica, journal)| (*replica, journal.promise, journal.blocks.first()))
+    }
+
+    /// What the hybrid clock shows at `now`, apart from its slewing since a handler last ran.
+    #[must_use]
+    pub fn reading_at(&self, now: Now) -> Timestamp {
+        self.clock.reading().plus_ns(now.mono_ns.saturating_sub(self.clock.mono_ns()))
     }
 
     /// How often each rule was met.

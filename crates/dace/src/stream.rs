@@ -490,6 +490,7 @@ impl Core {
             RecordKind::Enter | RecordKind::Have => return self.handle_epoch_record(member, header),
             _ => {}
         }
+        self.note_vote(member, header);
         if self.is_settled(id) {
             self.answer_settled(member, header);
             return;

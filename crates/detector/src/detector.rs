@@ -66,6 +66,12 @@ impl Detector {
         self.limit = limit(&self.patience, &self.suspicion);
     }
 
+    /// Something of the peer came after a silence that says nothing about its usual ones.
+    pub fn restart(&mut self, now: Duration) {
+        self.last = self.last.max(now);
+        self.interval = (now, Duration::ZERO);
+    }
+
     /// For so long, up to `now`, nobody listened: that silence says nothing of the peer.
     pub fn excuse(&mut self, span: Duration, now: Duration) {
         self.last = self.last.saturating_add(span).min(self.last.max(now));

@@ -7,8 +7,6 @@ use types::{Command, Op};
 
 use crate::leases::Leases;
 
-/// Shorter queues are proposed one by one: the coordinator keeps up, and a batch waits for conflicts in all its slots.
-const QUEUE_MIN: usize = 4;
 /// The largest encoded command that joins a batch, in bytes. For larger ones the body costs more than the records.
 const COMMAND_LEN_MAX: usize = 16 * 1024;
 
@@ -32,13 +30,12 @@ pub(crate) fn group(command: &Command, len: usize, leases: &Leases) -> Option<Ba
 
 /// Splits queued writes into proposals.
 pub(crate) fn proposals<W>(writes: Vec<W>, group_of: impl Fn(&W) -> Option<BatchGroup>) -> Vec<Vec<W>> {
-    let is_queue = writes.len() >= QUEUE_MIN;
     let mut proposals: Vec<Vec<W>> = Vec::new();
     // By key range: the index of the proposal that takes its next put.
     let mut open = BTreeMap::new();
     for write in writes {
         let mut index = proposals.len();
-        if let Some(group) = group_of(&write).filter(|_| is_queue) {
+        if let Some(group) = group_of(&write) {
             let open = open.entry(group).or_insert(index);
             if proposals.get(*open).is_some_and(|batch| batch.len() == Batch::LEN_MAX) {
                 *open = index;
@@ -89,8 +86,8 @@ mod tests {
     }
 
     #[test]
-    fn a_short_queue_is_not_batched() {
-        assert_eq!(split(&["a", "b", "c"]), ["a", "b", "c"]);
+    fn puts_that_wait_together_share_a_proposal() {
+        assert_eq!(split(&["a", "b"]), ["a b"]);
         assert_eq!(split(&["a", "b", "c", "a"]), ["a b c a"]);
     }
 

@@ -17,7 +17,7 @@ const SECOND: u64 = 1_000_000_000;
 
 /// The first cluster version whose members know clock probes. An older build closes the link on an unknown frame.
 const LOGIC_WITH_CLOCK_PROBES: u32 = 6;
-/// Probes are sent at this multiple of the interval between notices.
+/// Probes are sent at this multiple of the interval between notices in a hurried group, and otherwise half as often.
 const NOTICES_PER_PROBE: u64 = 2;
 /// Replies kept per member.
 const SAMPLES_MAX: usize = 8;
@@ -112,11 +112,11 @@ impl Clocks {
     }
 
     /// Steps the hybrid clock and sends probes if either is due, and renews the report.
-    pub(crate) fn update<W, R>(&mut self, context: &mut Context<W, R>, peers: &Peers) {
+    pub(crate) fn update<W, R>(&mut self, context: &mut Context<W, R>, peers: &Peers, is_hurried: bool) {
         let now = context.now;
         self.samples.retain(|id, _| context.membership.has(*id));
         self.follow_step(context);
-        let interval_ns = NOTICES_PER_PROBE * context.timers.notice_ns;
+        let interval_ns = NOTICES_PER_PROBE * context.timers.notice_ns * if is_hurried { 1 } else { 2 };
         if context.membership.logic >= LOGIC_WITH_CLOCK_PROBES && context.is_due(&mut self.probe_due_ns, interval_ns) {
             for member in context.membership.members.clone() {
                 peers.send(context, member, Frame::ClockProbe { sent_ns: now.mono_ns });

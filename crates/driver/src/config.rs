@@ -39,17 +39,18 @@ pub struct Config {
 /// tries others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timers {
-    /// Between heartbeats to a member that waits for promises. Other members get those of a busy core two to four times
-    /// as far apart.
+    /// Between heartbeats to a member that waits for promises. In a hurried group, other members get those of a busy
+    /// core two to four times as far apart.
     pub heartbeat_busy_ns: u64,
-    /// Between heartbeats otherwise.
+    /// Between heartbeats otherwise, unless the group is quiet. A record that nobody waits for is flushed within this time.
     pub heartbeat_idle_ns: u64,
     /// The shortest silence after which a peer whose journal is read here is suspected. The round trip is added to it,
     /// since a lost packet arrives one round trip late.
     pub suspect_min_ns: u64,
     /// The longest such silence, however irregular the peer has been.
     pub suspect_max_ns: u64,
-    /// The silence after which a peer is suspected whose journal is not read here, and which so sends no heartbeats.
+    /// The silence after which a peer is suspected that is quiet, or whose journal is not read here. A group becomes
+    /// quiet after this long without work, and then sends two heartbeats in this time.
     pub suspect_unread_ns: u64,
     /// Between attempts to pass the rollback check, or to open a stream.
     pub connect_ns: u64,
@@ -72,6 +73,8 @@ pub struct Timers {
     pub grace_ns: u64,
     /// How much network time an echo commit must save. It takes one more flush and more records than the fast path.
     pub echo_margin_ns: u64,
+    /// How many flushes a busy replica starts at most within the round trip to its nearest majority. Zero means any number.
+    pub flushes_per_round_trip: u64,
 }
 
 impl Timers {
@@ -93,7 +96,12 @@ impl Timers {
         trim_ns: 100 * MS,
         grace_ns: 1_000 * MS,
         echo_margin_ns: 2 * MS,
+        flushes_per_round_trip: 32,
     };
+
+    pub(crate) fn heartbeat_quiet_ns(&self) -> u64 {
+        (self.suspect_unread_ns / 2).max(self.heartbeat_idle_ns)
+    }
 
     pub(crate) fn detector(&self) -> Patience {
         Patience {

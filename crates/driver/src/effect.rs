@@ -1,26 +1,27 @@
 //! What the driver asks of its runtime.
 
 use bytes::Bytes;
-use dace::{Base, Beat, Kept, LeaseError, Membership, Notice, PeerBase, Record, StreamError, SubmitError, Zone};
+use dace::{Base, Kept, LeaseError, Membership, Notice, Record, StreamError, SubmitError, Zone};
 use types::journal::RecordHeader;
 use types::{Command, CommandId, Epoch, ReplicaId, Timestamp};
 
 use crate::frame::{Frame, Seal};
 use crate::readiness::{Availability, Readiness};
 use crate::reads::ReadPath;
+use crate::tail::Heartbeat;
 
 /// One thing for the runtime to do. `W` and `R` are the runtime's handles for a waiting write and a waiting read.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Effect<W, R> {
     /// Append a record to the journal of an epoch and to its [`crate::Tail`]. Report the flush with
-    /// [`crate::Driver::handle_durable`].
+    /// [`crate::Driver::handle_durable`], and then with [`crate::Tail::flushed`].
     Append(Epoch, Record),
     /// Call [`crate::Tail::omit_body`] for the record that was just appended.
     OmitBody { epoch: Epoch, position: u64, readers: Vec<ReplicaId> },
     /// Append the local copy of a peer's command. It must be durable no later than the next record.
     Keep(Epoch, Kept),
-    /// Start writing the records appended so far. A runtime may collect records until this effect, or the end of its turn.
+    /// Start writing the records appended so far. A runtime should collect records until this effect.
     Flush,
     /// Replace the beginning of a journal by `base`. Report a failure with [`crate::Driver::handle_trim_failed`].
     Trim { epoch: Epoch, base: Base },
@@ -35,6 +36,9 @@ pub enum Effect<W, R> {
     Execute { epoch: Epoch, timestamp: Timestamp, id: CommandId, body: Bytes },
     /// Seal the executed commands at or below `cut` as a block.
     Cut { epoch: Epoch, cut: Timestamp },
+    /// Whether blocks are to be sealed and their heads signed at once, as they are until the first of these effects.
+    /// Otherwise nobody waits for the ledger, and several blocks can share that work.
+    Hurry(bool),
     /// Make the sealed state durable soon, and report it with [`crate::Driver::handle_stored`].
     Checkpoint,
     /// Call [`crate::Driver::handle_founded`] if the state holds the genesis.
@@ -54,8 +58,8 @@ pub enum Effect<W, R> {
     StartFeed { to: ReplicaId, epoch: Epoch, session: u64, after: u64, first: Vec<Frame> },
     /// End the feed of a session.
     StopFeed { session: u64 },
-    /// Publish a heartbeat in the tail of a journal, and wake the feeds of these readers.
-    Heartbeat { epoch: Epoch, beat: Beat, base: PeerBase, readers: Vec<ReplicaId> },
+    /// Call [`crate::Tail::publish`] for the journal of an epoch, and wake the feeds of the readers that it returns.
+    Heartbeat(Epoch, Heartbeat),
     /// Call [`crate::Driver::handle_round_trip`] and [`crate::Driver::handle_shortest_round_trip`] for every linked peer.
     MeasureLinks,
     /// A peer has signed this batch of its journal. Receipts can quote it once the signature is checked.

@@ -101,7 +101,7 @@ impl Feed {
         self.sealed = durable;
         let unsent = tail.seals.range(tail.seals.partition_point(|seal| seal.last() <= sealed)..);
         let seals = unsent.take_while(|seal| seal.last() <= durable).copied().collect();
-        Piece { session: self.session, base, records, beat, seals }
+        Piece { session: self.session, base, records, beat, seals, is_quiet: tail.is_quiet && beat.is_some() }
     }
 }
 
@@ -112,6 +112,7 @@ mod tests {
     use types::{CommandId, Epoch, Incarnation, Timestamp};
 
     use super::*;
+    use crate::tail::Heartbeat;
 
     const READER: ReplicaId = ReplicaId(2);
     const T0: Timestamp = Timestamp::ZERO;
@@ -132,9 +133,14 @@ mod tests {
         Record { header, salt: [0; 32], body: Bytes::from(vec![0; len]) }
     }
 
-    fn publish(tail: &mut Tail, appended: u64, durable: u64) {
+    fn heartbeat(appended: u64, durable: u64, when_durable: u64) -> Heartbeat {
         let base = PeerBase { position: 3, cut: T0, incarnation: Incarnation(0), opened: 0, opened_at: T0 };
-        tail.publish(Beat { appended, durable, promise: T0, reading: T0, stored: T0 }, base);
+        let beat = Beat { appended, durable, promise: T0, reading: T0, stored: T0 };
+        Heartbeat { beat, base, is_quiet: false, readers: vec![READER], when_durable }
+    }
+
+    fn publish(tail: &mut Tail, appended: u64, durable: u64) {
+        assert_eq!(tail.publish(heartbeat(appended, durable, 0)), [READER]);
     }
 
     /// The positions in each piece until the feed waits, and whether the piece has a heartbeat.
@@ -160,6 +166,21 @@ mod tests {
         assert_eq!(pieces(&mut feed, &tail), [(vec![9], true)]);
         publish(&mut tail, 9, 9);
         assert_eq!(pieces(&mut feed, &tail), [(vec![], true)]);
+    }
+
+    #[test]
+    fn a_flush_releases_the_heartbeat_that_waits_for_it_and_no_later_one_takes_that_back() {
+        let (mut tail, mut feed) = (Tail::new(usize::MAX), Feed::new(READER, 1, 0));
+        (1..=2).for_each(|position| tail.push(record(position, 10)));
+        assert_eq!(tail.publish(heartbeat(2, 0, 2)), []);
+        tail.push(record(3, 10));
+        assert_eq!(tail.flushed(1), []);
+        assert_eq!(tail.flushed(3), [READER]);
+        assert_eq!(tail.beat.map(|beat| (beat.appended, beat.durable)), Some((3, 3)));
+        assert_eq!(tail.publish(heartbeat(3, 1, 3)), [READER], "the driver has not heard of the flush yet");
+        let FeedStep::Send(piece) = feed.next(&tail) else { panic!("no piece") };
+        assert_eq!((piece.records.len(), piece.beat.map(|beat| beat.durable)), (3, Some(3)));
+        assert_eq!(tail.flushed(3), []);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use detector::Detector;
 
 use crate::config::Timers;
-use crate::frame::Frame;
+use crate::frame::{Frame, Piece};
 
 /// The link to a peer, and what its silences mean.
 pub(crate) struct Health {
@@ -18,10 +18,22 @@ pub(crate) struct Health {
     detector: Detector,
     /// Whether heartbeats arrive. Until then the peer sends at no known interval, so its silences teach nothing.
     has_heartbeats: bool,
+    cadence: Cadence,
     /// Whether the peer has passed its rollback check, as far as this link shows. Until then it votes on nothing.
     is_running: bool,
     /// Whether silence was the only reason for the current suspicion.
     was_only_silent: bool,
+}
+
+/// When the peer's next heartbeat is expected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cadence {
+    /// Within the usual interval.
+    Steady,
+    /// Its last one said that it is quiet.
+    Quiet,
+    /// It was quiet, and has been sent something that ends that. A heartbeat follows within a round trip.
+    Roused,
 }
 
 /// A change of opinion about a peer.
@@ -39,6 +51,7 @@ impl Health {
             false_suspicions: 0,
             detector: Detector::new(timers.detector(), Duration::from_nanos(now_ns)),
             has_heartbeats: false,
+            cadence: Cadence::Steady,
             is_running: false,
             was_only_silent: false,
         }
@@ -62,15 +75,28 @@ impl Health {
             return;
         }
         self.has_heartbeats &= is_read;
-        if self.has_heartbeats {
-            self.detector.heard(Duration::from_nanos(now_ns));
-        } else {
-            self.reset_detector(timers, now_ns);
+        match (self.has_heartbeats, self.cadence) {
+            (true, Cadence::Steady) => self.detector.heard(Duration::from_nanos(now_ns)),
+            (true, Cadence::Quiet | Cadence::Roused) => self.detector.restart(Duration::from_nanos(now_ns)),
+            (false, _) => self.reset_detector(timers, now_ns),
         }
         self.has_heartbeats |= is_heartbeat;
+        if is_heartbeat {
+            let is_quiet = matches!(frame, Frame::Piece(Piece { is_quiet: true, .. }));
+            self.cadence = if is_quiet { Cadence::Quiet } else { Cadence::Steady };
+        }
         let may_precede_start =
             matches!(frame, Frame::Claims { .. } | Frame::Vouch { .. } | Frame::Unvouched { .. } | Frame::Stop { .. });
         self.is_running |= !may_precede_start;
+    }
+
+    /// The peer is being sent a record or a question. So a write waits no longer for a dead peer that was quiet than
+    /// for one that died as the write began.
+    pub(crate) fn rouse(&mut self, now_ns: u64) {
+        if self.cadence == Cadence::Quiet && !self.is_suspected {
+            self.cadence = Cadence::Roused;
+            self.detector.restart(Duration::from_nanos(now_ns));
+        }
     }
 
     /// Updates the suspicion. This replica did not listen for the last `stall_ns`, which so is not the peer's silence.
@@ -98,9 +124,15 @@ impl Health {
 
     /// The silence after which the peer is suspected.
     pub(crate) fn timeout_ns(&self, is_read: bool, timers: &Timers) -> u64 {
-        if !is_read {
-            return timers.suspect_unread_ns;
+        match (is_read, self.cadence) {
+            (false, _) => timers.suspect_unread_ns,
+            (true, Cadence::Quiet) => self.response_ns().saturating_add(timers.suspect_unread_ns),
+            (true, Cadence::Steady | Cadence::Roused) => self.response_ns(),
         }
+    }
+
+    /// The round trip plus the longest silence that is expected while the peer is not quiet.
+    pub(crate) fn response_ns(&self) -> u64 {
         nanos(self.detector.limit()).saturating_add(self.round_trip_ns.unwrap_or(0))
     }
 
@@ -110,8 +142,9 @@ impl Health {
         self.is_reachable().then(|| now_ns.saturating_add(left_ns).saturating_add(1))
     }
 
-    pub(crate) fn phi(&self, now_ns: u64) -> f64 {
-        self.detector.phi(Duration::from_nanos(now_ns))
+    pub(crate) fn phi(&self, timers: &Timers, now_ns: u64) -> f64 {
+        let announced_ns = if self.cadence == Cadence::Quiet { timers.heartbeat_quiet_ns() } else { 0 };
+        self.detector.phi(Duration::from_nanos(now_ns.saturating_sub(announced_ns)))
     }
 
     fn silence_ns(&self, now_ns: u64) -> u64 {
@@ -126,7 +159,6 @@ fn nanos(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::Piece;
 
     const MS: u64 = 1_000_000;
     const TIMERS: &Timers = &Timers::DEFAULT;
@@ -168,6 +200,19 @@ mod tests {
         before_start(&mut health, at_ms + 5_000);
         heartbeat(&mut health, at_ms + 5_400);
         assert_eq!(health.timeout_ns(true, TIMERS), linked().timeout_ns(true, TIMERS));
+    }
+
+    #[test]
+    fn a_quiet_peer_has_more_time_until_it_is_roused_and_its_silences_teach_nothing() {
+        let mut health = linked();
+        (0..=40).for_each(|beat| heartbeat(&mut health, beat * 50));
+        let quiet = Frame::Piece(Piece { is_quiet: true, ..Piece::default() });
+        (0..20).for_each(|beat| health.heard(&quiet, true, true, TIMERS, (2_050 + beat * 500) * MS));
+        health.evaluate(true, 0, TIMERS, 12_400 * MS);
+        assert!(!health.is_suspected, "850 ms after a quiet heartbeat");
+        health.rouse(12_400 * MS);
+        assert!(health.evaluate(true, 0, TIMERS, 12_550 * MS).is_none());
+        assert!(matches!(health.evaluate(true, 0, TIMERS, 12_551 * MS), Some(Verdict::Suspected { .. })));
     }
 
     #[test]

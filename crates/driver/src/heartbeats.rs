@@ -2,8 +2,6 @@
 //!
 //! A reader that waits for a record gets it as soon as it is durable. The other readers get it with their next piece.
 
-use std::collections::VecDeque;
-
 use dace::Membership;
 use types::ReplicaId;
 
@@ -21,8 +19,8 @@ pub(crate) struct Pace {
 /// The readers of one journal.
 pub(crate) struct Schedule {
     readers: Vec<Reader>,
-    /// The positions of awaited records that are not durable yet, each with its [`dace::Core::audience`].
-    awaited: VecDeque<(u64, u64)>,
+    /// The [`dace::Core::audience`] of the records since the last flush began.
+    audience: u64,
     /// The durable position at the last turn.
     durable: u64,
 }
@@ -34,8 +32,10 @@ struct Reader {
     sent_ns: u64,
     /// When its next heartbeat is due, unless a record is awaited before that.
     due_ns: u64,
-    /// Whether records have become durable since its last heartbeat.
-    lacks_records: bool,
+    /// When that heartbeat is late.
+    late_ns: u64,
+    /// The durable position that it has been told, or will be told when a flush ends.
+    told: u64,
     /// Whether promises were needed since its last heartbeat. The last ones are sent after the core has become idle.
     lacks_promises: bool,
 }
@@ -48,10 +48,11 @@ impl Schedule {
             mask: 1 << index,
             sent_ns: 0,
             due_ns: 0,
-            lacks_records: false,
+            late_ns: 0,
+            told: 0,
             lacks_promises: false,
         };
-        Self { readers: others.map(reader).collect(), awaited: VecDeque::new(), durable: 0 }
+        Self { readers: others.map(reader).collect(), audience: 0, durable: 0 }
     }
 
     pub(crate) fn has_readers(&self) -> bool {
@@ -59,10 +60,20 @@ impl Schedule {
     }
 
     /// A record was appended.
-    pub(crate) fn push(&mut self, position: u64, audience: u64) {
-        if audience != 0 {
-            self.awaited.push_back((position, audience));
-        }
+    pub(crate) fn push(&mut self, audience: u64) {
+        self.audience |= audience;
+    }
+
+    /// A flush of the records up to `appended` begins. Returns the readers that get a heartbeat when it ends. Peers act
+    /// on a record only when it is durable, so sending it earlier would only add a packet.
+    pub(crate) fn take_awaiting(&mut self, appended: u64) -> Vec<ReplicaId> {
+        let audience = core::mem::take(&mut self.audience);
+        let awaiting = self.readers.iter_mut().filter(|reader| audience & reader.mask != 0);
+        let tell = |reader: &mut Reader| {
+            reader.told = appended;
+            reader.id
+        };
+        awaiting.map(tell).collect()
     }
 
     /// The readers that get a heartbeat now. `is_busy`: something waits for promises.
@@ -73,29 +84,29 @@ impl Schedule {
         is_busy: bool,
         pace_of: impl Fn(ReplicaId) -> Pace,
     ) -> Vec<ReplicaId> {
-        let has_records = core::mem::replace(&mut self.durable, durable) != durable;
-        // Peers act on a record only when it is durable, so sending it earlier would only add a packet.
-        let mut audience = 0;
-        while let Some((_, waiting)) = self.awaited.pop_front_if(|(position, _)| *position <= durable) {
-            audience |= waiting;
-        }
+        let flushed = core::mem::replace(&mut self.durable, durable) + 1..=durable;
         let is_timer = self.deadline().is_some_and(|due_ns| now_ns >= due_ns);
         let mut due = Vec::new();
         for reader in &mut self.readers {
             let pace = pace_of(reader.id);
-            reader.lacks_records |= has_records;
+            if flushed.contains(&reader.told) {
+                // The end of the flush has sent it a heartbeat, with the promise from the beginning.
+                (reader.sent_ns, reader.late_ns) = (now_ns, now_ns + pace.idle_ns);
+            }
+            let lacks_records = reader.told < durable;
             reader.lacks_promises |= is_busy;
             // Readers that are nearly due join a timer, so that the loop wakes once for all of them.
-            let (interval_ns, early_ns) = if reader.lacks_records || reader.lacks_promises {
+            let (interval_ns, early_ns) = if lacks_records || reader.lacks_promises {
                 (pace.busy_ns, pace.busy_ns / 8)
             } else {
                 (pace.idle_ns, pace.idle_ns / 2)
             };
-            reader.due_ns = reader.sent_ns + interval_ns;
-            let is_awaited = audience & reader.mask != 0 || (pace.awaits_all && reader.lacks_records);
+            reader.due_ns = reader.late_ns.min(reader.sent_ns + interval_ns);
+            let is_awaited = pace.awaits_all && lacks_records;
             if is_awaited || now_ns + if is_timer { early_ns } else { 0 } >= reader.due_ns {
-                (reader.sent_ns, reader.lacks_records, reader.lacks_promises) = (now_ns, false, is_busy);
+                (reader.sent_ns, reader.told, reader.lacks_promises) = (now_ns, reader.told.max(durable), is_busy);
                 reader.due_ns = now_ns + if is_busy { pace.busy_ns } else { pace.idle_ns };
+                reader.late_ns = now_ns + pace.idle_ns;
                 due.push(reader.id);
             }
         }
@@ -107,9 +118,9 @@ impl Schedule {
         self.readers.iter().map(|reader| reader.due_ns).min()
     }
 
-    /// Since when some reader has had no heartbeat.
-    pub(crate) fn silent_since(&self) -> Option<u64> {
-        self.readers.iter().map(|reader| reader.sent_ns).min()
+    /// From when some reader misses its heartbeat.
+    pub(crate) fn late_ns(&self) -> Option<u64> {
+        self.readers.iter().map(|reader| reader.late_ns).min()
     }
 }
 
@@ -137,9 +148,10 @@ mod tests {
     #[test]
     fn a_durable_record_goes_to_its_audience_at_once_and_to_the_others_later() {
         let mut schedule = schedule();
-        schedule.push(1, 0b100);
+        schedule.push(0b100);
+        assert_eq!(schedule.take_awaiting(1), [ReplicaId(3)]);
         assert_eq!(due(&mut schedule, 101, 0, false), [0; 0]);
-        assert_eq!(due(&mut schedule, 102, 1, false), [3]);
+        assert_eq!(due(&mut schedule, 102, 1, false), [0; 0]);
         assert_eq!(schedule.deadline(), Some(116));
         assert_eq!(due(&mut schedule, 116, 1, false), [2]);
         assert_eq!(schedule.deadline(), Some(152));
@@ -164,9 +176,20 @@ mod tests {
     }
 
     #[test]
+    fn a_longer_interval_begins_only_with_the_heartbeat_that_announces_it() {
+        let mut schedule = schedule();
+        let quiet = |_| Pace { busy_ns: 500, idle_ns: 500, awaits_all: false };
+        assert_eq!(schedule.take_due(110, 0, false, quiet), []);
+        assert_eq!(schedule.take_due(150, 0, false, quiet).len(), 2);
+        assert_eq!(schedule.deadline(), Some(650));
+        assert_eq!(due(&mut schedule, 300, 0, false), [2, 3]);
+    }
+
+    #[test]
     fn idle_readers_come_to_share_one_timer() {
         let mut schedule = schedule();
-        schedule.push(1, 0b100);
+        schedule.push(0b100);
+        schedule.take_awaiting(1);
         due(&mut schedule, 102, 1, false);
         due(&mut schedule, 116, 1, false);
         assert_eq!(due(&mut schedule, 152, 1, false), [2, 3]);

@@ -1,9 +1,9 @@
-//! This replica's journals, one per served epoch: when to send a heartbeat of each, and when to trim it.
+//! This replica's journals, one per served epoch: when to flush each, send a heartbeat of it, and trim it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use dace::{Beat, Membership};
-use types::journal::RecordHeader;
+use types::journal::{RecordHeader, RecordKind};
 use types::{Epoch, ReplicaId, Timestamp};
 
 use crate::context::Context;
@@ -34,13 +34,23 @@ pub(crate) struct Journals {
     /// The cut at which the state is durable.
     stored: Timestamp,
     trim_due_ns: u64,
+    /// When the appended records must be flushed, if there are any.
+    flush_due_ns: Option<u64>,
+}
+
+/// A heartbeat that the core has just given. Records that this appended must reach the tail before it is published.
+pub(crate) struct Taken {
+    pub(crate) epoch: Epoch,
+    pub(crate) beat: Beat,
+    pub(crate) readers: Vec<ReplicaId>,
+    pub(crate) when_durable: u64,
 }
 
 impl Journals {
     /// The journals that recovery found.
     pub(crate) fn new(consensus: &dace::Replica, own: ReplicaId) -> Self {
         let found = consensus.epochs().map(|served| (served.epoch, Journal::new(served, own, BTreeSet::new())));
-        Self { by_epoch: found.collect(), stored: Timestamp::ZERO, trim_due_ns: 0 }
+        Self { by_epoch: found.collect(), stored: Timestamp::ZERO, trim_due_ns: 0, flush_due_ns: None }
     }
 
     pub(crate) fn begin(&mut self, membership: &Membership, own: ReplicaId) {
@@ -48,12 +58,38 @@ impl Journals {
         self.by_epoch.entry(membership.epoch).or_insert_with(new);
     }
 
-    /// Notes which members wait for a record that was just appended.
-    pub(crate) fn appended(&mut self, consensus: &dace::Replica, epoch: Epoch, header: &RecordHeader) {
+    /// Notes who waits for a record that was just appended.
+    pub(crate) fn appended<W, R>(&mut self, context: &Context<W, R>, epoch: Epoch, header: &RecordHeader) {
+        let mut is_awaited = true;
         if let Some(journal) = self.by_epoch.get_mut(&epoch).filter(|journal| journal.schedule.has_readers())
-            && let Some(core) = consensus.core(epoch)
+            && let Some(core) = context.consensus.core(epoch)
         {
-            journal.schedule.push(header.position, core.audience(header));
+            let audience = core.audience(header);
+            journal.schedule.push(audience);
+            // A client may wait for a `Commit` that no member waits for.
+            is_awaited = audience != 0 || header.kind == RecordKind::Commit;
+        }
+        let due_ns = context.now.mono_ns + if is_awaited { 0 } else { context.timers.heartbeat_idle_ns };
+        self.flush_due_ns = Some(self.flush_due_ns.map_or(due_ns, |earlier| earlier.min(due_ns)));
+    }
+
+    /// When the appended records must be flushed. Until then those that nobody waits for can share a later flush and
+    /// its signature.
+    pub(crate) fn flush_due_ns(&self) -> Option<u64> {
+        self.flush_due_ns
+    }
+
+    /// A flush begins. Takes a heartbeat of each journal whose readers wait for its end.
+    pub(crate) fn begin_flush<W, R>(&mut self, context: &mut Context<W, R>, mut each: impl FnMut(Taken)) {
+        self.flush_due_ns = None;
+        for (&epoch, journal) in &mut self.by_epoch {
+            let appended = context.consensus.core(epoch).map_or(0, |core| core.status().appended);
+            let readers = journal.schedule.take_awaiting(appended);
+            if !readers.is_empty()
+                && let Some(beat) = context.consensus.beat(context.now, epoch)
+            {
+                each(Taken { epoch, beat, readers, when_durable: appended });
+            }
         }
     }
 
@@ -63,7 +99,7 @@ impl Journals {
         context: &mut Context<W, R>,
         is_busy: bool,
         pace_of: impl Fn(ReplicaId) -> Pace,
-        mut each: impl FnMut(Epoch, Beat, Vec<ReplicaId>),
+        mut each: impl FnMut(Taken),
     ) {
         for (epoch, journal) in &mut self.by_epoch {
             let durable = context.consensus.core(*epoch).map_or(0, |core| core.status().durable);
@@ -71,7 +107,7 @@ impl Journals {
             if !readers.is_empty()
                 && let Some(beat) = context.consensus.beat(context.now, *epoch)
             {
-                each(*epoch, beat, readers);
+                each(Taken { epoch: *epoch, beat, readers, when_durable: 0 });
             }
         }
     }
@@ -81,9 +117,9 @@ impl Journals {
         self.by_epoch.values().filter_map(|journal| journal.schedule.deadline()).min()
     }
 
-    /// Since when some reader has had no heartbeat.
-    pub(crate) fn silent_since(&self) -> Option<u64> {
-        self.by_epoch.values().filter_map(|journal| journal.schedule.silent_since()).min()
+    /// From when some reader misses its heartbeat.
+    pub(crate) fn late_ns(&self) -> Option<u64> {
+        self.by_epoch.values().filter_map(|journal| journal.schedule.late_ns()).min()
     }
 
     pub(crate) fn stored(&mut self, cut: Timestamp) {
@@ -104,6 +140,7 @@ impl Journals {
             {
                 journal.trimmed = cut;
                 context.emit(Effect::Trim { epoch, base });
+                self.flush_due_ns = Some(context.now.mono_ns);
             }
         }
     }

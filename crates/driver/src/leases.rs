@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 use arc_swap::ArcSwap;
 use dace::Zone;
 use types::command::PutZone;
-use types::limits::SLOTS;
+use types::limits::NARROW_SLOTS;
 use types::{Command, Epoch, Now, Op, ReplicaId, Slot, SlotSet};
 
 use crate::clock_watch::ClockOffset;
@@ -148,7 +148,7 @@ impl Lease {
 
 impl Default for Leases {
     fn default() -> Self {
-        let pending = (0..SLOTS).map(|_| AtomicU32::new(0)).collect();
+        let pending = (0..NARROW_SLOTS).map(|_| AtomicU32::new(0)).collect();
         Self {
             table: ArcSwap::default(),
             pending,
@@ -206,7 +206,7 @@ impl Leases {
     /// Whether a write of a slot is pending.
     #[must_use]
     pub fn is_pending(&self, slot: Slot) -> bool {
-        self.pending_everywhere.load(SeqCst) > 0 || self.pending[usize::from(slot.0)].load(SeqCst) > 0
+        self.pending_everywhere.load(SeqCst) > 0 || self.pending[usize::from(slot.narrow().0)].load(SeqCst) > 0
     }
 }
 
@@ -273,7 +273,9 @@ impl Leases {
     fn each_counter(&self, slots: &SlotSet, change: impl Fn(&AtomicU32) -> u32) {
         match slots {
             SlotSet::All => _ = change(&self.pending_everywhere),
-            SlotSet::Some(slots) => slots.iter().for_each(|slot| _ = change(&self.pending[usize::from(slot.0)])),
+            SlotSet::Some(slots) => {
+                slots.iter().for_each(|slot| _ = change(&self.pending[usize::from(slot.narrow().0)]));
+            }
         }
     }
 }

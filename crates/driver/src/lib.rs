@@ -15,6 +15,7 @@
 //! Two parts run beside the driver, on other threads: a [`Feed`] streams a journal's [`Tail`] to one peer, and
 //! [`leases::Leases`] answers reads under a lease without a lock.
 
+mod activity;
 pub mod admission;
 pub mod batching;
 mod bootstrap;
@@ -38,6 +39,7 @@ mod readiness;
 mod reads;
 mod sessions;
 mod snapshots;
+mod spacing;
 mod startup;
 mod streams;
 mod tail;
@@ -54,6 +56,6 @@ pub use self::frame::{ClockReply, Frame, FrameError, Piece, Receipt, Seal, Signe
 pub use self::peers::PeerHealth;
 pub use self::readiness::{Availability, Readiness};
 pub use self::reads::{Read, ReadPath};
-pub use self::tail::{Tail, len_of};
+pub use self::tail::{Heartbeat, Tail, len_of};
 pub use self::tuning::TuningLimits;
-pub use self::writes::{batch_submission, submission};
+pub use self::writes::{submission, submission_with};

@@ -17,9 +17,9 @@ const DELAY_MIN: Duration = Duration::from_millis(2);
 /// The pause is this part of the queueing delay. A write passes through six turns, so the pauses cannot sustain themselves.
 const DELAY_PARTS: u32 = 8;
 /// Less than the interval of heartbeats under load. Longer pauses leave cores idle.
-const PAUSE_MAX: Duration = Duration::from_millis(1);
-/// This many puts wait for no more. Larger batches save little, and too few of them are in flight to keep the cores busy.
-const HELD_MAX: usize = 32;
+const PAUSE_MAX: Duration = Duration::from_millis(2);
+/// This many puts wait for no more.
+pub(crate) const HELD_MAX: usize = types::command::Batch::LEN_MAX;
 const HOLD_MAX: Duration = Duration::from_millis(20);
 
 /// Detects a standing queue as CoDel does: even the fastest write of a window is much slower than a write can be.
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn the_pause_follows_the_standing_queue_and_ends_with_it() {
-        assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6, 10]), (1, 50, &[900]), (1, 50, &[])]), [0, 750, 1000, 0]);
+        assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6, 10]), (1, 50, &[900]), (1, 50, &[])]), [0, 750, 2000, 0]);
         let quick = (1, 50, &[3][..]);
         assert_eq!(pauses(&[(1, 1, &[2]), (1, 50, &[6]), quick, quick, quick]), [0, 500, 250, 125, 0]);
     }
@@ -157,8 +157,8 @@ mod tests {
         };
         assert_eq!(hold_ms(1, 2, 9, 1), 0);
         assert_eq!(hold_ms(2, 12, 1, 1), 10);
-        assert_eq!(hold_ms(3, 900, 2, 31), 20);
-        assert_eq!(hold_ms(4, 900, 2, 32), 0);
+        assert_eq!(hold_ms(3, 900, 2, 63), 20);
+        assert_eq!(hold_ms(4, 900, 2, 64), 0);
         assert_eq!(hold_ms(5, 900, 0, 1), 0);
     }
 }

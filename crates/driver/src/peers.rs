@@ -44,6 +44,8 @@ pub(crate) struct Peers {
     pub(crate) by_id: BTreeMap<ReplicaId, Peer>,
     /// When the suspicions were last updated.
     evaluated_ns: u64,
+    /// The next turn comes within this time of that, unless the process is stalled.
+    turn_gap_ns: u64,
     /// The notice sent last, when that was, and when to repeat it.
     notice: Option<Notice>,
     notice_sent_ns: u64,
@@ -52,7 +54,14 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(now_ns: u64) -> Self {
-        Self { by_id: BTreeMap::new(), evaluated_ns: now_ns, notice: None, notice_sent_ns: 0, notice_due_ns: now_ns }
+        Self {
+            by_id: BTreeMap::new(),
+            evaluated_ns: now_ns,
+            turn_gap_ns: 0,
+            notice: None,
+            notice_sent_ns: 0,
+            notice_due_ns: now_ns,
+        }
     }
 
     pub(crate) fn get<W, R>(&mut self, context: &Context<W, R>, id: ReplicaId) -> &mut Peer {
@@ -101,12 +110,18 @@ impl Peers {
         health.heard(frame, sessions.is_read(), is_heartbeat, &context.timers, context.now.mono_ns);
     }
 
-    /// Updates the suspicions and tells the core. Returns whether one changed.
-    pub(crate) fn evaluate<W, R>(&mut self, context: &mut Context<W, R>) -> bool {
+    /// Every member is being sent a record or a question.
+    pub(crate) fn rouse(&mut self, now_ns: u64) {
+        self.by_id.values_mut().for_each(|peer| peer.health.rouse(now_ns));
+    }
+
+    /// Updates the suspicions and tells the core. Returns whether one changed. The next call comes within `gap_ns`.
+    pub(crate) fn evaluate<W, R>(&mut self, context: &mut Context<W, R>, gap_ns: u64) -> bool {
         let now = context.now;
         let elapsed_ns = now.mono_ns.saturating_sub(core::mem::replace(&mut self.evaluated_ns, now.mono_ns));
         // A turn this late means that this process was stalled, and could not have heard anything.
-        let stall_ns = if elapsed_ns > 2 * context.timers.heartbeat_idle_ns { elapsed_ns } else { 0 };
+        let late_ns = core::mem::replace(&mut self.turn_gap_ns, gap_ns) + context.timers.heartbeat_idle_ns;
+        let stall_ns = if elapsed_ns > late_ns { elapsed_ns } else { 0 };
         let mut has_changed = false;
         for (&peer, Peer { health, sessions, .. }) in &mut self.by_id {
             let observation = match health.evaluate(sessions.is_read(), stall_ns, &context.timers, now.mono_ns) {
@@ -140,13 +155,9 @@ impl Peers {
         }
         let notice = context.consensus.notice();
         if is_due || self.notice.as_ref() != Some(&notice) {
-            let is_fed = |peer: &Peer| {
-                let session = peer.sessions.by_epoch.get(&context.membership.epoch);
-                !peer.health.has_link || session.is_some_and(|of| matches!(of.outgoing, Outgoing::Open { .. }))
-            };
             let is_steady = self.notice.as_ref() == Some(&notice)
                 && !context.consensus.is_changing()
-                && self.by_id.values().all(is_fed);
+                && self.are_fed(context.membership.epoch);
             let interval_ns = context.timers.notice_ns * if is_steady { NOTICES_PER_REPEAT } else { 1 };
             (self.notice_sent_ns, self.notice_due_ns) = (context.now.mono_ns, context.now.mono_ns + interval_ns);
             self.notice = Some(notice.clone());
@@ -154,13 +165,26 @@ impl Peers {
         }
     }
 
+    /// Whether every linked peer receives the journal of this epoch.
+    pub(crate) fn are_fed(&self, epoch: Epoch) -> bool {
+        let is_open = |session: &Session| matches!(session.outgoing, Outgoing::Open { .. });
+        self.by_id.values().all(|peer| !peer.health.has_link || peer.sessions.by_epoch.get(&epoch).is_some_and(is_open))
+    }
+
+    /// Whether a member may soon need the votes that nobody waits for so far, because it reads or has lost its quorum.
+    pub(crate) fn may_need_any_vote<W, R>(&self, context: &Context<W, R>) -> bool {
+        let mut members = self.by_id.iter().filter(|(id, _)| context.membership.has(**id));
+        members.any(|(_, peer)| peer.health.is_suspected || context.now.mono_ns < peer.reads_until_ns)
+    }
+
     pub(crate) fn announce_soon(&mut self) {
         self.notice_due_ns = 0;
     }
 
-    /// Sends the next notice soon. Under load a head is signed every 10 ms, so several heads share a notice.
-    pub(crate) fn announce_heads(&mut self, timers: &Timers) {
-        self.notice_due_ns = self.notice_due_ns.min(self.notice_sent_ns + timers.heartbeat_idle_ns / 2);
+    /// Sends the next notice soon enough for newly signed heads. Several heads share a notice.
+    pub(crate) fn announce_heads(&mut self, timers: &Timers, is_hurried: bool) {
+        let interval_ns = if is_hurried { timers.heartbeat_idle_ns / 2 } else { 2 * timers.notice_ns };
+        self.notice_due_ns = self.notice_due_ns.min(self.notice_sent_ns + interval_ns);
     }
 
     pub(crate) fn handle_notice<W, R>(&mut self, context: &mut Context<W, R>, from: ReplicaId, notice: &Notice) {
@@ -196,7 +220,7 @@ impl Peers {
     /// The longest silence after which a reachable member is suspected, which includes the round trip to it.
     pub(crate) fn slowest_response_ns<W, R>(&self, context: &Context<W, R>) -> u64 {
         let members = self.by_id.iter().filter(|(id, peer)| context.membership.has(**id) && peer.health.is_reachable());
-        members.map(|(_, peer)| peer.health.timeout_ns(true, &context.timers)).max().unwrap_or(0)
+        members.map(|(_, peer)| peer.health.response_ns()).max().unwrap_or(0)
     }
 
     /// Counts the members for which `test` holds, and `own` if it is a member.
@@ -209,7 +233,7 @@ impl Peers {
         let describe = |(id, Peer { health, sessions, .. }): (&ReplicaId, &Peer)| PeerHealth {
             replica: *id,
             is_suspected: health.is_suspected,
-            phi: health.phi(now_ns),
+            phi: health.phi(timers, now_ns),
             timeout_ns: health.timeout_ns(sessions.is_read(), timers),
             false_suspicions: health.false_suspicions,
         };

@@ -1,7 +1,7 @@
 //! Quorum preference: tells the core which members are nearest, and how far away its quorums are.
 
-use types::ReplicaId;
 use types::limits::AHEAD_NS_MAX;
+use types::{Epoch, ReplicaId, Timestamp};
 
 use crate::admission::Deliveries;
 use crate::context::Context;
@@ -10,8 +10,41 @@ use crate::peers::Peers;
 /// How much longer than the one-way latency a proposal may take with `f >= 2`: it is flushed first, and clocks differ.
 const PROMISE_SLACK_NS: u64 = 20_000_000;
 
-/// Passes the newest round trips and suspicions to the core. Cores of new epochs learn them this way, too.
-pub(crate) fn update<W, R>(context: &mut Context<W, R>, peers: &Peers, deliveries: &Deliveries) {
+/// Promises wait for no proposal that is older than this when it is acked. They would hold up the ledger for too long.
+const PROPOSAL_AGE_NS_MAX: u64 = 500_000_000;
+
+/// How old proposals have recently been when this replica acked them. Queues and slow flushes add to the distance.
+#[derive(Default)]
+pub(crate) struct ProposalAge {
+    peak_ns: u64,
+}
+
+impl ProposalAge {
+    /// An ack that the promise has pushed above its proposal shows the present lag, which so grows by the slack.
+    pub(crate) fn handle_ack<W, R>(&mut self, context: &Context<W, R>, epoch: Epoch, acked: Timestamp) {
+        let Some(core) = context.consensus.core(epoch) else { return };
+        let age_ns = core.reading_at(context.now).0.saturating_sub(acked.0);
+        if age_ns <= PROPOSAL_AGE_NS_MAX {
+            self.peak_ns = self.peak_ns.max(age_ns);
+        }
+    }
+
+    /// The peak, which then fades a little.
+    fn take(&mut self) -> u64 {
+        let peak_ns = self.peak_ns;
+        self.peak_ns -= peak_ns / 16;
+        peak_ns
+    }
+}
+
+/// Passes the newest round trips and suspicions to the core. Cores of new epochs learn them this way, too. Returns the
+/// round trip to the nearest majority, or zero if it is not known.
+pub(crate) fn update<W, R>(
+    context: &mut Context<W, R>,
+    peers: &Peers,
+    deliveries: &Deliveries,
+    age: &mut ProposalAge,
+) -> u64 {
     let Context { consensus, membership, now, .. } = context;
     for (id, peer) in &peers.by_id {
         consensus.suspect(*now, *id, peer.health.is_suspected);
@@ -30,20 +63,22 @@ pub(crate) fn update<W, R>(context: &mut Context<W, R>, peers: &Peers, deliverie
     nearest_first.sort_by_key(|id| deliveries.is_lagging(now.mono_ns, *id));
     consensus.prefer(&nearest_first);
     let f = usize::try_from(membership.f).unwrap_or(0);
-    let (ahead_ns, promise_lag_ns) = distances(membership.members.len(), f, &round_trips_ns);
+    let (ahead_ns, promise_lag_ns) = distances(membership.members.len(), f, &round_trips_ns, age.take());
     consensus.set_distances(ahead_ns, promise_lag_ns);
+    let last_of_majority = (membership.members.len() / 2).checked_sub(1);
+    last_of_majority.and_then(|index| *round_trips_ns.get(index)?).unwrap_or(0)
 }
 
 /// How far ahead of the clock proposals for a busy slot begin, and how far promises stay behind it. The round trips are
 /// those to the other members, nearest first.
-fn distances(n: usize, f: usize, round_trips_ns: &[Option<u64>]) -> (u64, u64) {
+fn distances(n: usize, f: usize, round_trips_ns: &[Option<u64>], proposal_age_ns: u64) -> (u64, u64) {
     let one_way = |round_trip_ns: u64| (round_trip_ns / 2).min(AHEAD_NS_MAX);
     let fast_quorum = (n / 2 + 1).max(n / 2 + f);
     let farthest_in_quorum = round_trips_ns.get(fast_quorum.saturating_sub(2)).copied().flatten().map_or(0, one_way);
     // A distant coordinator may include this member in its quorum. If this member's promise passes the timestamp of a
     // proposal before the proposal arrives, the coordinator loses the fast path.
     let farthest = round_trips_ns.iter().flatten().copied().max().map_or(0, one_way);
-    (farthest_in_quorum, if f >= 2 { farthest + PROMISE_SLACK_NS } else { 0 })
+    (farthest_in_quorum, if f >= 2 { farthest.max(proposal_age_ns) + PROMISE_SLACK_NS } else { 0 })
 }
 
 #[cfg(test)]
@@ -57,9 +92,10 @@ mod tests {
         let ms = |ms| Some(ms * MS);
         // From Frankfurt to Dublin, Virginia, Oregon and Tokyo. Its quorum of four ends at Oregon, but Tokyo's includes it.
         let near = [ms(25), ms(86), ms(158), ms(230)];
-        assert_eq!(distances(5, 2, &near), (79 * MS, 115 * MS + PROMISE_SLACK_NS));
-        assert_eq!(distances(5, 1, &near), (43 * MS, 0));
-        assert_eq!(distances(5, 2, &[ms(25), ms(86), None, None]), (0, 43 * MS + PROMISE_SLACK_NS));
-        assert_eq!(distances(1, 0, &[]), (0, 0));
+        assert_eq!(distances(5, 2, &near, 0), (79 * MS, 115 * MS + PROMISE_SLACK_NS));
+        assert_eq!(distances(5, 2, &near, 300 * MS), (79 * MS, 300 * MS + PROMISE_SLACK_NS));
+        assert_eq!(distances(5, 1, &near, 300 * MS), (43 * MS, 0));
+        assert_eq!(distances(5, 2, &[ms(25), ms(86), None, None], 0), (0, 43 * MS + PROMISE_SLACK_NS));
+        assert_eq!(distances(1, 0, &[], 0), (0, 0));
     }
 }

@@ -164,7 +164,7 @@ impl Streams {
         from: ReplicaId,
         piece: Piece,
     ) {
-        let Piece { session, base, records, beat, seals } = piece;
+        let Piece { session, base, records, beat, seals, .. } = piece;
         let sessions = &mut peers.get(context, from).sessions;
         let Some((&epoch, open)) = sessions.by_epoch.iter_mut().find(|(_, open)| open.incoming == Some(session)) else {
             // The urgent lane may have dropped the first `Stop`, and the writer would never offer its journal again.

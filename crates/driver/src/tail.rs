@@ -11,12 +11,29 @@ use crate::frame::Seal;
 /// The approximate size of a record without its body.
 pub(crate) const RECORD_OVERHEAD_LEN: usize = 192;
 
+/// A heartbeat, and the readers that are to get it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Heartbeat {
+    pub(crate) beat: Beat,
+    pub(crate) base: PeerBase,
+    pub(crate) is_quiet: bool,
+    pub(crate) readers: Vec<ReplicaId>,
+    /// The readers get it once the journal is durable up to this position. So the thread that flushes can wake their
+    /// feeds, without a turn of the driver in between.
+    pub(crate) when_durable: u64,
+}
+
 /// The newest records, durable or not, and the last heartbeat. The runtime writes it, and [`crate::Feed`]s read it.
 pub struct Tail {
     /// Consecutive records, the newest last.
     pub(crate) records: VecDeque<Record>,
     pub(crate) beat: Option<Beat>,
     pub(crate) base: Option<PeerBase>,
+    pub(crate) is_quiet: bool,
+    /// The highest position that is known to be durable.
+    durable: u64,
+    /// The readers that wait for a position to be durable, in rising order. One entry per flush that has not ended.
+    waiting: VecDeque<(u64, Vec<ReplicaId>)>,
     /// The seals of the newest batches, in rising order.
     pub(crate) seals: VecDeque<Seal>,
     /// Counts the heartbeats.
@@ -35,6 +52,9 @@ impl Tail {
             records: VecDeque::new(),
             beat: None,
             base: None,
+            is_quiet: false,
+            durable: 0,
+            waiting: VecDeque::new(),
             seals: VecDeque::new(),
             version: 0,
             holders: BTreeMap::new(),
@@ -69,10 +89,34 @@ impl Tail {
         record.clone()
     }
 
-    /// Publishes a heartbeat. All records up to `beat.appended` must have been pushed.
-    pub fn publish(&mut self, beat: Beat, base: PeerBase) {
-        (self.beat, self.base) = (Some(beat), Some(base));
+    /// Publishes a heartbeat, and returns the readers to wake now. All records that it covers must have been pushed.
+    #[must_use]
+    pub fn publish(&mut self, heartbeat: Heartbeat) -> Vec<ReplicaId> {
+        let Heartbeat { beat, base, is_quiet, readers, when_durable } = heartbeat;
+        self.durable = self.durable.max(beat.durable);
+        (self.beat, self.base, self.is_quiet) = (Some(Beat { durable: self.durable, ..beat }), Some(base), is_quiet);
         self.version += 1;
+        if when_durable <= self.durable {
+            return readers;
+        }
+        self.waiting.push_back((when_durable, readers));
+        Vec::new()
+    }
+
+    /// The journal is durable up to `position`, and the seals of that flush are added. Returns the readers to wake.
+    #[must_use]
+    pub fn flushed(&mut self, position: u64) -> Vec<ReplicaId> {
+        self.durable = self.durable.max(position);
+        // A promise holds for all later records, so the heartbeat can cover those of the flush too.
+        if let Some(beat) = self.beat.as_mut().filter(|beat| beat.durable < position) {
+            (beat.appended, beat.durable) = (beat.appended.max(position), position);
+            self.version += 1;
+        }
+        let mut readers = Vec::new();
+        while let Some((_, waiting)) = self.waiting.pop_front_if(|(awaited, _)| *awaited <= position) {
+            readers.extend(waiting);
+        }
+        readers
     }
 
     /// Adds the seals of batches that became durable.

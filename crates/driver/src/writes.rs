@@ -1,9 +1,8 @@
 //! Proposing writes. A write that arrives between two epochs, or is dropped with one, waits here for the next.
 
-use bytes::Bytes;
 use dace::{Submission, SubmitError};
 use types::command::CodecError;
-use types::journal::{begin_proposal, body_hash, encode_proposal};
+use types::journal::{BodyHash, begin_proposal, body_hash};
 use types::limits::SUBMIT_QUEUE_MAX;
 use types::{Command, CommandId, Epoch, Op};
 
@@ -13,21 +12,23 @@ use crate::effect::{Effect, Proposer, Rejection};
 /// Encodes and hashes a command for the core. `salt` must be fresh and random: it keeps the hash in the journal from
 /// revealing a command that was erased.
 pub fn submission(command: &Command, salt: [u8; 32]) -> Result<Submission, CodecError> {
-    let slots = command.slots();
-    let body = Bytes::from(encode_proposal(&slots, &command.to_bytes()?));
-    let body_hash = body_hash(&salt, &body);
-    Ok(Submission { slots, salt, body, body_hash })
+    submission_with(command, command.encoded_len(), salt, body_hash)
 }
 
-/// Encodes a batch straight into its proposal, and hashes it. `parts_len` is the total encoded length of its
-/// commands.
-pub fn batch_submission(batch: &Command, parts_len: usize, salt: [u8; 32]) -> Result<Submission, CodecError> {
-    /// Enough for the fields of the outer command.
+/// The same with another implementation of the hash. `len` is the encoded length of the command, or for a batch the
+/// total of its commands.
+pub fn submission_with(
+    command: &Command,
+    len: usize,
+    salt: [u8; 32],
+    hash: BodyHash,
+) -> Result<Submission, CodecError> {
+    /// Enough for the fields of a batch.
     const OUTER_LEN: usize = 64;
-    let slots = batch.slots();
-    let mut body = begin_proposal(&slots, parts_len + OUTER_LEN);
-    batch.append_to(&mut body)?;
-    let body_hash = body_hash(&salt, &body);
+    let slots = command.slots();
+    let mut body = begin_proposal(&slots, len + OUTER_LEN);
+    command.append_to(&mut body)?;
+    let body_hash = hash(&salt, &body);
     Ok(Submission { slots, salt, body: body.into(), body_hash })
 }
 

@@ -37,7 +37,7 @@ pub async fn dispatch(node: Node) {
 async fn supervise(shared: &Arc<Shared>) {
     let mut senders: HashMap<OrderKey, AbortOnDropHandle<()>> = HashMap::new();
     loop {
-        sleep(POLL_INTERVAL).await;
+        node::clock::poll_pause(POLL_INTERVAL).await;
         let targets = if shared.node.is_sender_of_events() { shared.node.targets() } else { Ok(Vec::new()) };
         let Ok(targets) = targets else { continue };
         // Replacing a target changes its order key, and so restarts its sender.

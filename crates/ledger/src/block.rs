@@ -85,19 +85,29 @@ pub fn close(
         frontier: frontier.clone(),
         root: [0; 32],
     };
-    let (mut commands, mut last) = (0, None);
+    each_entry(cut, entries, |entry, side| block.push(entry, side))?;
+    block.root = block.frontier.root();
+    Ok(block)
+}
+
+/// Calls `push` with each entry of the block that [`close`] forms, and with its side record. That of the last entry, which
+/// closes the block, is empty. After an error, what was pushed is not a block.
+pub fn each_entry<S: Default>(
+    cut: &Cut,
+    entries: impl Iterator<Item = (Entry, S)>,
+    mut push: impl FnMut(&Entry, S),
+) -> Result<(), BlockError> {
+    let (mut count, mut commands, mut last) = (0, 0, None);
     for (entry, side) in entries {
         commands += u64::from(check(cut, &entry, last)?);
-        last = Some(entry.order);
-        block.push(&Entry { epoch: cut.epoch, ..entry }, side);
+        (count, last) = (count + 1, Some(entry.order));
+        push(&Entry { epoch: cut.epoch, ..entry }, side);
     }
     if last.is_none() {
         return Err(BlockError::Empty);
     }
-    let closing = Entry::block(cut.at, cut.epoch, cut.group, cut.state_digest, count as u64, commands);
-    block.push(&closing, Vec::new());
-    block.root = block.frontier.root();
-    Ok(block)
+    push(&Entry::block(cut.at, cut.epoch, cut.group, cut.state_digest, count, commands), S::default());
+    Ok(())
 }
 
 impl Block {

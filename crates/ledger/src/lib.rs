@@ -13,6 +13,7 @@
 pub mod block;
 pub mod checkpoint;
 pub mod cosignature;
+pub mod encoder;
 pub mod entry;
 pub mod evidence;
 pub mod founding;

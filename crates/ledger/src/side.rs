@@ -27,6 +27,10 @@ pub const REFUSAL_LEN_MAX: usize = 1024;
 /// Bytes of a configuration in a side record. Of a longer one its SHA-256 stands there.
 pub const CONFIGURATION_LEN_MAX: usize = 8 * 1024;
 
+pub(crate) const NAME_SALT_DOMAIN: &[u8] = b"entangle/salt/name/v1\n";
+pub(crate) const READABLE_SALT_DOMAIN: &[u8] = b"entangle/salt/readable/v1\n";
+pub(crate) const PREDECESSOR_SALT_DOMAIN: &[u8] = b"entangle/salt/predecessor/v1\n";
+
 /// The readable part of a side record.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Readable {
@@ -124,25 +128,36 @@ pub(crate) fn of_fact(fact: &Fact) -> (Hash, SideRecord) {
     let (bucket, cut_bucket) = shortened(&fact.bucket, BUCKET_LEN_MAX);
     let (key, cut_key) = shortened(&fact.key, KEY_LEN_MAX);
     let (detail, cut_detail) = bounded_detail(&fact.detail);
-    let name_salt = derived_salt(b"entangle/salt/name/v1\n", fact);
+    let name_salt = derived_salt(NAME_SALT_DOMAIN, fact);
     let name = name_commitment(&name_salt, &bucket, &key);
     let readable = Readable {
         name_salt,
         bucket: bucket.into_owned(),
         key: key.into_owned(),
-        detail,
+        detail: detail.into_owned(),
         shortened: cut_bucket || cut_key || cut_detail,
     };
     let mut body = Vec::with_capacity(256);
     minicbor::encode(&readable, &mut body).expect("encoding into a vector cannot fail");
     let predecessor = fact.detail.predecessor.map_or_else(Vec::new, |order| order.to_bytes().to_vec());
-    let readable = Part::Open { salt: derived_salt(b"entangle/salt/readable/v1\n", fact), body };
-    let predecessor = Part::Open { salt: derived_salt(b"entangle/salt/predecessor/v1\n", fact), body: predecessor };
+    let readable = Part::Open { salt: derived_salt(READABLE_SALT_DOMAIN, fact), body };
+    let predecessor = Part::Open { salt: derived_salt(PREDECESSOR_SALT_DOMAIN, fact), body: predecessor };
     (name, SideRecord::new(readable, predecessor))
 }
 
 /// The detail without its predecessor, every text within its limit; and whether any had to be shortened.
-fn bounded_detail(detail: &FactDetail) -> (FactDetail, bool) {
+pub(crate) fn bounded_detail(detail: &FactDetail) -> (Cow<'_, FactDetail>, bool) {
+    let fits = |text: &Option<String>, len_max: usize| text.as_ref().is_none_or(|text| text.len() <= len_max);
+    let is_unchanged = detail.predecessor.is_none()
+        && detail.source.is_none()
+        && detail.configuration.is_none()
+        && detail.principal.len() <= PRINCIPAL_LEN_MAX
+        && fits(&detail.etag, ETAG_LEN_MAX)
+        && fits(&detail.condition, CONDITION_LEN_MAX)
+        && fits(&detail.refusal, REFUSAL_LEN_MAX);
+    if is_unchanged {
+        return (Cow::Borrowed(detail), false);
+    }
     let mut out = FactDetail { predecessor: None, ..detail.clone() };
     let mut cut = shorten(&mut out.principal, PRINCIPAL_LEN_MAX);
     for (text, max) in
@@ -160,7 +175,7 @@ fn bounded_detail(detail: &FactDetail) -> (FactDetail, bool) {
         *configuration = Sha256::digest(&*configuration).to_vec();
         cut = true;
     }
-    (out, cut)
+    (Cow::Owned(out), cut)
 }
 
 fn shorten(text: &mut String, len_max: usize) -> bool {

@@ -5,6 +5,7 @@
 mod common;
 
 // Tests.
+mod encoder;
 mod evidence;
 mod formats;
 mod groups;

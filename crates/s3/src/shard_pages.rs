@@ -11,7 +11,7 @@ use s3wire::groups::{self, decode_response};
 use s3wire::response::AGE_HEADER;
 use types::command::VersionSelector;
 use types::groups::Route;
-use types::limits::SLOTS;
+use types::limits::NARROW_SLOTS;
 use types::{GroupId, OrderKey};
 
 use crate::state::S3Api;
@@ -128,10 +128,10 @@ fn milliseconds(age: &HeaderValue) -> u64 {
 
 /// How many of `count` keys a group holds on average.
 fn share(route: &Route, group: GroupId, count: usize) -> usize {
-    let ends = route.shards.iter().skip(1).map(|shard| shard.first).chain([SLOTS]);
+    let ends = route.shards.iter().skip(1).map(|shard| shard.first).chain([NARROW_SLOTS]);
     let held = route.shards.iter().zip(ends).filter(|(shard, _)| shard.group == group);
     let hashes: usize = held.map(|(shard, end)| usize::from(end.saturating_sub(shard.first))).sum();
-    (count * hashes).div_ceil(usize::from(SLOTS))
+    (count * hashes).div_ceil(usize::from(NARROW_SLOTS))
 }
 
 /// The merged page ends where the first truncated page does: beyond that name, its group has entries that are not known yet.

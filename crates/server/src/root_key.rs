@@ -74,7 +74,7 @@ pub(crate) fn expect_credentials(keys: &Path) -> Result<(), ClusterError> {
 /// the file.
 async fn save_when_ready(node: Node, keys: PathBuf) {
     while node.ready().is_err() {
-        tokio::time::sleep(GIVE_EVERY).await;
+        node::clock::poll_pause(GIVE_EVERY).await;
     }
     match save_generated(&node, &credentials::path_in(&keys)) {
         // If the marker stays, the next start finds the file and tries again.
@@ -118,7 +118,7 @@ async fn give_root_key(node: Node, given: Credentials) {
         }
         tokio::select! {
             _ = node.failed() => return,
-            () = tokio::time::sleep(GIVE_EVERY) => {}
+            () = node::clock::poll_pause(GIVE_EVERY) => {}
         }
     }
 }

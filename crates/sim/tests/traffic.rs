@@ -1,4 +1,4 @@
-//! Sending votes only to the members that wait for them saves frames and costs no latency.
+//! Sending votes only to the members that wait for them saves frames and costs no latency. Pacing prevents a collapse.
 
 use sim::group::traffic::{Load, Traffic, run};
 
@@ -11,6 +11,9 @@ const WRITES: Load = Load {
     keys: 1_000_000,
     duration_ms: 1_000,
     defers: true,
+    flush_ms: 1,
+    cost_us: 0,
+    is_paced: false,
 };
 
 /// Runs a load with and without deferring, and checks that deferring adds at most 5 % to the latency.
@@ -55,5 +58,35 @@ fn contended_writes_and_reads_are_as_fast() {
 #[test]
 fn an_idle_group_sends_little_but_heartbeats() {
     let idle = run(Load { rate: 0, duration_ms: 4_000, ..WRITES }).unwrap();
-    assert!((20..=27).contains(&idle.frames_per_second), "{idle:?}");
+    assert!((2..=9).contains(&idle.frames_per_second), "{idle:?}");
+}
+
+/// Runs a load with and without pacing.
+#[expect(clippy::print_stdout, reason = "the figures are shown with --nocapture")]
+fn pace(load: Load) -> [Traffic; 2] {
+    let [paced, unpaced] = [true, false].map(|is_paced| run(Load { is_paced, ..load }).unwrap());
+    println!("{load:?}\n  paced:   {paced:?}\n  unpaced: {unpaced:?}");
+    [paced, unpaced]
+}
+
+#[test]
+fn a_light_load_is_not_paced_and_flushes_little_but_awaited_records() {
+    let [paced, unpaced] = pace(Load { rate: 25, duration_ms: 4_000, cost_us: 10, ..WRITES });
+    assert!(paced.write_us * 100 <= unpaced.write_us * 101, "{paced:?} against {unpaced:?}");
+    assert!(paced.flushes <= 700 && paced.frames_per_second <= 35, "{paced:?}");
+}
+
+#[test]
+fn a_heavy_load_shares_flushes_and_proposals() {
+    let [paced, unpaced] = pace(Load { rate: 800, cost_us: 10, ..WRITES });
+    assert!(paced.proposals <= 85 && 3 * paced.flushes <= 2 * unpaced.flushes, "{paced:?} against {unpaced:?}");
+    assert!(paced.write_us * 100 <= unpaced.write_us * 105, "{paced:?} against {unpaced:?}");
+}
+
+#[test]
+fn slow_members_keep_their_quorums() {
+    let [paced, unpaced] = pace(Load { rate: 300, duration_ms: 3_000, flush_ms: 100, cost_us: 10, ..WRITES });
+    // The first writes of the load still take the slow path, before any vote has shown the delay.
+    assert!(unpaced.slow_percent >= 80 && paced.slow_percent <= 25, "{paced:?} against {unpaced:?}");
+    assert!(paced.write_us < unpaced.write_us, "{paced:?} against {unpaced:?}");
 }

@@ -344,3 +344,16 @@ fn the_document_says_what_is_written() {
         assert!(document.contains(&line), "docs/formats/log.md lacks: {line}");
     }
 }
+
+#[test]
+fn roots_from_the_caller_give_the_same_files() {
+    let log = open(&MemDisk::new()).unwrap();
+    let (mut frontier, mut roots) = (Frontier::new(), Vec::new());
+    for row in rows(0..1000) {
+        frontier.append_with(row.leaf, |hash| roots.extend(Some(hash).filter(|hash| hash.level > 0)));
+    }
+    // The second of the three is left to the files.
+    roots.remove(1);
+    log.append_with_roots(0, &rows(0..1000), &roots).unwrap();
+    check(&log, 1000);
+}

@@ -194,3 +194,15 @@ fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
         }
     }
 }
+
+#[test]
+fn a_stored_row_does_not_keep_the_buffer_that_it_was_sliced_from() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = FjallState::open(folder.path(), FjallOptions::default()).unwrap();
+    let buffer = Bytes::from(vec![7; 1 << 20]);
+    let row =
+        |len: usize| Write { table: Table::Bodies, key: buffer.slice(..len / 10), value: Some(buffer.slice(..len)) };
+    state.apply(StateBatch { writes: vec![row(100), row(5000)], applied: vec![1] }).unwrap();
+    assert!(buffer.is_unique());
+    assert_eq!(state.get(Table::Bodies, &[7; 10]).unwrap(), Some(buffer.slice(..100)));
+}

@@ -172,10 +172,16 @@ fn array<const N: usize>(slice: &[u8]) -> [u8; N] {
     out
 }
 
+/// What [`body_hash`] hashes first.
+pub const BODY_DOMAIN: &[u8] = b"entangle/journal-body/v1\n";
+
+/// [`body_hash`], or a faster implementation of it.
+pub type BodyHash = fn(&[u8; 32], &[u8]) -> [u8; 32];
+
 /// `SHA-256("entangle/journal-body/v1\n" || salt || body)`: what a header says of its body.
 #[must_use]
 pub fn body_hash(salt: &[u8; 32], body: &[u8]) -> [u8; 32] {
-    Sha256::new().chain_update(b"entangle/journal-body/v1\n").chain_update(salt).chain_update(body).finalize().into()
+    Sha256::new().chain_update(BODY_DOMAIN).chain_update(salt).chain_update(body).finalize().into()
 }
 
 /// What a replica signs per flush: 112 bytes, big endian.
@@ -253,7 +259,7 @@ impl BatchHead {
     /// SHA-256 of the signed message: what the next batch names as its predecessor.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
-        Sha256::digest(self.signed_message()).into()
+        Sha256::new().chain_update(Self::DOMAIN).chain_update(self.to_bytes()).finalize().into()
     }
 }
 
@@ -276,7 +282,7 @@ pub fn begin_proposal(slots: &SlotSet, payload_len: usize) -> Vec<u8> {
     let mut body = Vec::with_capacity(2 + 2 * listed.len() + payload_len);
     let count = match slots {
         SlotSet::All => u16::MAX,
-        SlotSet::Some(slots) => u16::try_from(slots.len()).expect("slots are distinct and fewer than 4097"),
+        SlotSet::Some(slots) => u16::try_from(slots.len()).expect("a command has at most 4,096 slots"),
     };
     body.extend_from_slice(&count.to_be_bytes());
     for slot in listed {
@@ -314,7 +320,7 @@ pub fn decode_proposal(body: &[u8]) -> Result<(SlotSet, usize), LayoutError> {
     let listed = rest.get(..len).ok_or(LayoutError::Proposal)?;
     let slots: Vec<Slot> = listed.chunks_exact(2).map(|pair| Slot(u16::from_be_bytes([pair[0], pair[1]]))).collect();
     let rising = slots.windows(2).all(|pair| pair[0] < pair[1]);
-    if slots.is_empty() || !rising || slots.iter().any(|slot| slot.0 >= crate::limits::SLOTS) {
+    if slots.is_empty() || !rising || count > crate::limits::NARROW_SLOTS {
         return Err(LayoutError::Proposal);
     }
     Ok((SlotSet::Some(slots), 2 + len))

@@ -4,6 +4,7 @@
 //! This crate does no IO, reads no clock and draws no random number. What is encoded here is described,
 //! byte for byte, in `docs/formats.md`.
 
+pub mod arena;
 pub mod attributes;
 pub mod command;
 pub mod error;
@@ -20,6 +21,7 @@ pub mod notify;
 pub mod object;
 pub mod order;
 pub mod outcome;
+mod shared_bytes;
 pub mod sign;
 pub mod slot;
 pub mod state;

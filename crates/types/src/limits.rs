@@ -1,7 +1,7 @@
 //! Every bound has a name here. A full queue pushes back; it never grows.
 
-/// Slots of a group; fixed for its life (`docs/consensus.md`, "Overview").
-pub const SLOTS: u16 = 4096;
+/// The slots of an epoch below cluster version 7 (`docs/consensus.md`, "Overview"), and the most that one command lists.
+pub const NARROW_SLOTS: u16 = 4096;
 
 /// Bodies up to this many bytes travel inside their command; larger ones go to the vaults first.
 pub const INLINE_BODY_LEN_MAX: usize = 128 * 1024;

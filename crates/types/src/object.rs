@@ -184,7 +184,7 @@ impl Placement {
 pub enum Body {
     /// The bytes themselves, at most [`crate::limits::INLINE_BODY_LEN_MAX`]; empty bodies too.
     #[n(0)]
-    Inline(#[cbor(n(0), with = "cbor_bytes")] Bytes),
+    Inline(#[cbor(n(0), with = "crate::shared_bytes")] Bytes),
     /// They are in the vaults.
     #[n(1)]
     Placed(#[n(0)] Placement),

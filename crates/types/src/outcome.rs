@@ -59,6 +59,21 @@ pub enum Outcome {
     Batch(#[cbor(skip)] Vec<Outcome>),
 }
 
+impl Outcome {
+    /// The outcome of one command of a batch, or this outcome if it is not that of a batch.
+    ///
+    /// # Panics
+    ///
+    /// If the batch has no such item.
+    #[must_use]
+    pub fn of_item(&self, item: usize) -> &Self {
+        match self {
+            Self::Batch(outcomes) => &outcomes[item],
+            outcome => outcome,
+        }
+    }
+}
+
 /// What an operation of a transaction did.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Changed {

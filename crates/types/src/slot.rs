@@ -1,14 +1,14 @@
 //! Slots: the unit of order. Two commands that share a slot are ordered by consensus.
 
-use crate::limits::SLOTS;
+use crate::limits::NARROW_SLOTS;
 
-/// A slot of a group, below [`SLOTS`].
+/// One of the 65,536 slots of a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Slot(pub u16);
 
 impl Slot {
     /// The slot of a key: the first eight bytes (big endian) of
-    /// `BLAKE3("entangle/slot/v1" || u32 len(bucket) || bucket || key)`, modulo [`SLOTS`].
+    /// `BLAKE3("entangle/slot/v1" || u32 len(bucket) || bucket || key)`, modulo 65,536.
     #[must_use]
     pub fn of(bucket: &str, key: &str) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -16,10 +16,14 @@ impl Slot {
         hasher.update(&u32::try_from(bucket.len()).unwrap_or(u32::MAX).to_be_bytes());
         hasher.update(bucket.as_bytes());
         hasher.update(key.as_bytes());
-        let mut word = [0; 8];
-        word.copy_from_slice(&hasher.finalize().as_bytes()[..8]);
-        #[expect(clippy::cast_possible_truncation, reason = "below SLOTS, which fits u16")]
-        Self((u64::from_be_bytes(word) % u64::from(SLOTS)) as u16)
+        let [_, _, _, _, _, _, high, low, ..] = *hasher.finalize().as_bytes();
+        Self(u16::from_be_bytes([high, low]))
+    }
+
+    /// The slot that contains this one in an epoch with [`NARROW_SLOTS`]. Tables of that size use it as their index.
+    #[must_use]
+    pub fn narrow(self) -> Self {
+        Self(self.0 % NARROW_SLOTS)
     }
 }
 
@@ -40,6 +44,14 @@ impl SlotSet {
         slots.sort_unstable();
         slots.dedup();
         Self::Some(slots)
+    }
+
+    /// The same slots in an epoch with [`NARROW_SLOTS`], or `None` if they are no different there.
+    #[must_use]
+    pub fn narrowed(&self) -> Option<Self> {
+        let Self::Some(slots) = self else { return None };
+        let is_wide = slots.last().is_some_and(|last| last.narrow() != *last);
+        is_wide.then(|| Self::of(slots.iter().map(|slot| slot.narrow()).collect()))
     }
 
     /// Whether the two share a slot.

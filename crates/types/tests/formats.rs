@@ -62,7 +62,8 @@ fn hex(bytes: &[u8]) -> String {
 fn computed(name: &str) -> Option<String> {
     if let Some(path) = name.strip_prefix("slot ") {
         let (bucket, key) = path.split_once('/')?;
-        return Some(hex(&Slot::of(bucket, key).0.to_be_bytes()));
+        let slot = Slot::of(bucket, key);
+        return Some(hex(&[slot.0.to_be_bytes(), slot.narrow().0.to_be_bytes()].concat()));
     }
     Some(match name {
         "command-id" => hex(&ID.to_bytes()),
@@ -142,6 +143,7 @@ fn a_reconfig_touches_every_slot_and_is_told_apart() {
 
 #[test]
 fn malformed_proposals_are_refused() {
+    let too_many = encode_proposal(&SlotSet::of((0..=4096).map(Slot).collect()), b"payload");
     let malformed: [&[u8]; 7] = [
         b"",
         b"\x00",
@@ -149,7 +151,7 @@ fn malformed_proposals_are_refused() {
         b"\x00\x02\x00\x01",         // cut short
         b"\x00\x02\x00\x01\x00\x01", // double
         b"\x00\x02\x00\x02\x00\x01", // falling
-        b"\x00\x01\x10\x00",         // slot 4096
+        &too_many,
     ];
     for body in malformed {
         assert!(decode_proposal(body).is_err(), "{body:?}");

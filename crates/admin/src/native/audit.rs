@@ -32,6 +32,7 @@ impl NativeRoutes {
                 _ => return Err(s3_error!(InvalidArgument, "There is no parameter {name:?} on this route.")),
             }
         }
+        self.node.catch_up_ledger().await;
         let node = self.node.clone();
         let page =
             tokio::task::spawn_blocking(move || node.search_log(&query)).await.map_err(S3Error::internal_error)?;

@@ -37,6 +37,7 @@ impl NativeRoutes {
     /// Principals with the monitor right see all buckets. Others see the buckets that they may list without a prefix.
     async fn own_usage(&self, context: &RequestContext) -> S3Result<Usage> {
         reads::catch_up_shared(&self.node).await?;
+        self.node.catch_up_ledger().await;
         let sees_all = self.authorizer.identities.principal(&context.caller)?.cluster_right() >= ClusterRight::Monitor;
         let base = context.native_permission();
         let view = self.node.read();

@@ -24,7 +24,7 @@ pub(crate) fn attach(draft: &mut Draft<'_>, body: &Body, order: OrderKey, number
     match body {
         Body::Inline(bytes) if bytes.is_empty() => BodyAt::Nothing,
         Body::Inline(bytes) => {
-            draft.put(Table::Bodies, body_key(order, number).to_vec(), bytes.clone());
+            draft.put(Table::Bodies, body_key(order, number), bytes.clone());
             BodyAt::Inline
         }
         Body::Placed(placement) => {
@@ -56,7 +56,7 @@ pub(crate) fn remove_part(draft: &mut Draft<'_>, holder: OrderKey, number: u16, 
 /// Removes the inline bytes, or the reference to the placement, of a body that `order` wrote.
 fn detach(draft: &mut Draft<'_>, body: &BodyAt, order: OrderKey, number: u16) {
     match body {
-        BodyAt::Inline => draft.delete(Table::Bodies, body_key(order, number).to_vec()),
+        BodyAt::Inline => draft.delete(Table::Bodies, body_key(order, number)),
         BodyAt::Placed(placement) => draft.delete(Table::Catalog, key::reference(placement.id, order, number)),
         BodyAt::Nothing | BodyAt::Parts(_) => {}
     }

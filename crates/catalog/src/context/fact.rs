@@ -19,8 +19,13 @@ use crate::logic::{LOGIC_WITH_EFFECTS, LOGIC_WITH_REVERSIBLE_HISTORY, principal_
 use crate::rows::{self, ObjectRow};
 
 /// The fact of a whole command, as if it were applied; execution adds what it finds. For a multi-delete it
-/// speaks of the first key, and counts only when nothing is deleted ([`of_item`] makes the others).
+/// speaks of the first key, and counts only when nothing is deleted ([`of_item`] makes the others). The fact of a
+/// put lacks its names until [`name_put`].
 pub(crate) fn of(command: &Command, order: OrderKey) -> Fact {
+    let principal = match command.op {
+        Op::PutObject(_) => String::new(),
+        _ => clip(&command.principal, principal_len_max(command)),
+    };
     let mut fact = Fact {
         order,
         kind: kind(&command.op),
@@ -28,10 +33,19 @@ pub(crate) fn of(command: &Command, order: OrderKey) -> Fact {
         salt: command.salt,
         bucket: String::new(),
         key: String::new(),
-        detail: FactDetail { principal: clip(&command.principal, principal_len_max(command)), ..FactDetail::default() },
+        detail: FactDetail { principal, ..FactDetail::default() },
     };
     describe(&mut fact, command);
     fact
+}
+
+/// Moves the principal, the bucket and the key of an executed put into its fact. Does nothing for other commands.
+pub(crate) fn name_put(fact: &mut Fact, command: Command) {
+    let principal_max = principal_len_max(&command);
+    let Op::PutObject(put) = command.op else { return };
+    let clipped = |text: String, len_max: usize| if text.len() <= len_max { text } else { clip(&text, len_max) };
+    fact.detail.principal = clipped(command.principal, principal_max);
+    (fact.bucket, fact.key) = (clipped(put.bucket, BUCKET_NAME_LEN_MAX), clipped(put.key, KEY_LEN_MAX));
 }
 
 /// The fact of one operation of a transaction.
@@ -41,6 +55,7 @@ pub(crate) fn of_operation(whole: &Fact, order: OrderKey, operation: &Operation)
     match operation {
         Operation::Put(op) => {
             fact.kind = FactKind::Put;
+            (fact.bucket, fact.key) = names(&op.bucket, &op.key);
             describe_put(&mut fact, op);
         }
         Operation::Delete { bucket, item } => {
@@ -312,7 +327,6 @@ fn group_key(op: &GroupOp) -> String {
 }
 
 fn describe_put(fact: &mut Fact, op: &PutObject) {
-    (fact.bucket, fact.key) = names(&op.bucket, &op.key);
     fact.detail.len = Some(op.len);
     fact.detail.digest = Some(op.digest);
     fact.detail.etag = Some(rows::hex(&op.md5));

@@ -1,16 +1,20 @@
 //! The command that is being executed, with its changes and facts so far.
 
-use std::rc::Rc;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use types::command::{AccessVersion, Command};
+use types::command::Command;
 use types::fact::Fact;
-use types::state::{ReadError, StateRead};
+use types::state::ReadError;
 use types::{OrderKey, Refusal, Timestamp};
 
 use super::stop::Stop;
 use crate::draft::Draft;
 use crate::query;
 use crate::rows::{BucketRow, key};
+
+/// The most entries in each map of [`SharedRows`].
+const CACHED_MAX: usize = 256;
 
 /// The execution of one command.
 pub(crate) struct Run<'a> {
@@ -20,32 +24,34 @@ pub(crate) struct Run<'a> {
     first: OrderKey,
     pub(crate) command: &'a Command,
     pub(crate) facts: Vec<Fact>,
-    /// `None` unless a batch is executed.
-    cache: Option<BatchCache<'a>>,
+    /// `None` unless a put or a batch is executed.
+    cache: Option<&'a mut SharedRows>,
 }
 
 impl<'a> Run<'a> {
-    pub(crate) fn new(state: &'a dyn StateRead, first: OrderKey, command: &'a Command) -> Self {
-        let facts = Vec::with_capacity(1);
-        Self { draft: Draft::new(state), timestamp: first.timestamp, first, command, facts, cache: None }
+    pub(crate) fn new(
+        draft: Draft<'a>,
+        first: OrderKey,
+        command: &'a Command,
+        cache: Option<&'a mut SharedRows>,
+    ) -> Self {
+        Self { draft, timestamp: first.timestamp, first, command, facts: Vec::with_capacity(1), cache }
     }
 
     /// Moves to a command of a batch. Its refusal keeps the changes of the commands before it.
     pub(crate) fn begin_item(&mut self, item: u32, command: &'a Command) {
         (self.first.item, self.command) = (item, command);
-        self.cache.get_or_insert_default();
         self.draft.savepoint();
     }
 
     /// The row of a bucket, if the bucket exists.
-    pub(crate) fn bucket(&mut self, name: &str) -> Result<Option<Rc<BucketRow>>, ReadError> {
-        let mut known = self.cache.iter().flat_map(|cache| &cache.buckets);
-        if let Some((_, row)) = known.find(|(known, _)| known == name) {
-            return Ok(Some(Rc::clone(row)));
+    pub(crate) fn bucket(&mut self, name: &str) -> Result<Option<Arc<BucketRow>>, ReadError> {
+        if let Some(row) = self.cache.as_ref().and_then(|cache| cache.buckets.get(name)) {
+            return Ok(Some(Arc::clone(row)));
         }
-        let row = self.draft.row(&key::bucket(name))?.map(Rc::new);
+        let row = self.draft.row::<BucketRow>(&key::bucket(name))?.map(Arc::new);
         if let (Some(cache), Some(row)) = (&mut self.cache, &row) {
-            cache.buckets.push((name.to_owned(), Rc::clone(row)));
+            insert_bounded(&mut cache.buckets, name, Arc::clone(row));
         }
         Ok(row)
     }
@@ -60,7 +66,7 @@ impl<'a> Run<'a> {
     /// told to whom it may not be told any more. Of a bucket that is gone the operation says so.
     pub(crate) fn is_judged_well(&mut self) -> Result<bool, ReadError> {
         for judged in &self.command.judged {
-            if self.cache.as_ref().is_some_and(|cache| cache.current.contains(&judged)) {
+            if self.cache.as_ref().is_some_and(|cache| cache.current.get(&judged.bucket) == Some(&judged.access)) {
                 continue;
             }
             let is_current = if let Some(id) = judged.as_key() {
@@ -74,18 +80,26 @@ impl<'a> Run<'a> {
                 return Ok(false);
             }
             if let Some(cache) = &mut self.cache {
-                cache.current.push(judged);
+                insert_bounded(&mut cache.current, &judged.bucket, judged.access);
             }
         }
         Ok(true)
     }
 }
 
-/// What the puts of a batch have read of buckets and identities. No put changes those rows, so each is decoded once.
+/// What consecutive puts have read of buckets and identities. No put changes those rows, so each is decoded once.
 #[derive(Default)]
-struct BatchCache<'a> {
-    current: Vec<&'a AccessVersion>,
-    buckets: Vec<(String, Rc<BucketRow>)>,
+pub(crate) struct SharedRows {
+    /// The access versions that were found to be current, by name.
+    current: BTreeMap<String, OrderKey>,
+    buckets: BTreeMap<String, Arc<BucketRow>>,
+}
+
+fn insert_bounded<T>(map: &mut BTreeMap<String, T>, name: &str, value: T) {
+    if map.len() >= CACHED_MAX {
+        map.clear();
+    }
+    map.insert(name.to_owned(), value);
 }
 
 /// The bucket, or the refusal that there is none.

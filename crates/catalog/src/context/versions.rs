@@ -26,7 +26,7 @@ pub(crate) fn current(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<Object
     if record::is_unsettled(draft, name)? {
         return Err(Stop::Unsettled);
     }
-    Ok(draft.row(&key::object(name.bucket, name.key))?)
+    Ok(draft.row(key::object_on_stack(name.bucket, name.key).as_ref())?)
 }
 
 /// Makes `new` the current version, over `current`, as the versioning of the bucket has it.
@@ -61,7 +61,7 @@ pub(crate) fn write(
     if let Some(replaced) = replaced.filter(|_| new.origin().is_none()) {
         note_removal(draft, name, &replaced)?;
     }
-    draft.put_row(key::object(name.bucket, name.key), &new);
+    draft.put_row(key::object_on_stack(name.bucket, name.key), &new);
     Ok(())
 }
 

@@ -22,12 +22,12 @@ pub(crate) fn check(op: &Autopilot) -> Result<(), Refusal> {
 pub(crate) fn apply(run: &mut Run<'_>, op: &Autopilot) -> Result<Outcome, Stop> {
     let order = run.order(0);
     match op {
-        Autopilot::SetMode(mode) => run.draft.put_row(MODE_KEY.to_vec(), &ModeRow { order, mode: *mode }),
+        Autopilot::SetMode(mode) => run.draft.put_row(MODE_KEY, &ModeRow { order, mode: *mode }),
         Autopilot::Record(decisions) => {
             let mut history = run.draft.row::<HistoryRow>(HISTORY_KEY)?.unwrap_or_default();
             history.0.extend(decisions.iter().map(|decision| (order, decision.clone())));
             history.0.drain(..history.0.len().saturating_sub(HISTORY_MAX));
-            run.draft.put_row(HISTORY_KEY.to_vec(), &history);
+            run.draft.put_row(HISTORY_KEY, &history);
         }
     }
     Ok(Outcome::Done)

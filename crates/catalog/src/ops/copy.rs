@@ -143,7 +143,7 @@ fn share_one(
     match body {
         BodyAt::Inline => {
             let bytes = draft.get(Table::Bodies, &body_key(from.0, from.1))?.ok_or_else(|| lost("body"))?;
-            draft.put(Table::Bodies, body_key(to.0, to.1).to_vec(), bytes);
+            draft.put(Table::Bodies, body_key(to.0, to.1), bytes);
         }
         BodyAt::Placed(placement) => {
             draft.put(Table::Catalog, key::reference(placement.id, to.0, to.1), bytes::Bytes::new());

@@ -120,6 +120,6 @@ pub(super) fn remember_owners(run: &mut Run<'_>, bucket: &str, owners: &[GroupId
         }
         None => add(&mut directory.former_of_any),
     }
-    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    run.draft.put_row(place::DIRECTORY, &directory);
     Ok(())
 }

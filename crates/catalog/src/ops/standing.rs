@@ -17,7 +17,7 @@ pub(super) fn begin(run: &mut Run<'_>, genesis: &Genesis) {
     let group = GroupId::of(founder);
     if group != GroupId::ROOT {
         let standing = StandingRow { group, founder, step: run.order(0), is_stale: true, ..StandingRow::default() };
-        run.draft.put_row(place::STANDING.to_vec(), &standing);
+        run.draft.put_row(place::STANDING, &standing);
     }
 }
 
@@ -50,7 +50,7 @@ pub(super) fn ensure_region(run: &Run<'_>, region: &str) -> Result<(), Stop> {
 pub(super) fn touch_map(run: &mut Run<'_>) -> Result<(), ReadError> {
     if let Some(mut directory) = groups::directory(&run.draft)? {
         directory.changed = run.order(0);
-        run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+        run.draft.put_row(place::DIRECTORY, &directory);
     }
     Ok(())
 }

@@ -14,9 +14,13 @@ pub(crate) trait Row: Encode<()> + for<'b> Decode<'b, ()> {
 
     fn to_value(&self) -> Bytes {
         let mut out = Vec::with_capacity(256);
-        out.push(ROW_VERSION);
-        minicbor::encode(self, &mut out).expect("encoding into a vector cannot fail");
+        self.append_value(&mut out);
         out.into()
+    }
+
+    fn append_value(&self, out: &mut Vec<u8>) {
+        out.push(ROW_VERSION);
+        minicbor::encode(self, out).expect("encoding into a vector cannot fail");
     }
 
     fn from_value(value: &[u8]) -> Result<Self, ReadError> {
@@ -41,9 +45,10 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.extend([byte >> 4, byte & 15].map(|digit| char::from(DIGITS[usize::from(digit)])));
+    let mut text = vec![0_u8; 2 * bytes.len()];
+    for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
+        pair[0] = DIGITS[usize::from(byte >> 4)];
+        pair[1] = DIGITS[usize::from(byte & 15)];
     }
-    text
+    String::from_utf8(text).expect("hex digits are ASCII")
 }

@@ -14,7 +14,7 @@ use types::object::PlacementId;
 use types::state::ReadError;
 use types::{OrderKey, ReplicaId};
 
-use names::{escape_onto, escaped, in_bucket, read_escaped, text};
+use names::{StackKey, escape_onto, escaped, in_bucket, read_escaped, text};
 
 const GENESIS: u8 = b'g';
 const NODE: u8 = b'n';
@@ -199,6 +199,11 @@ pub(crate) fn object(bucket: &str, object: &str) -> Vec<u8> {
     let mut key = in_bucket(OBJECT, bucket, object.len());
     key.extend_from_slice(object.as_bytes());
     key
+}
+
+/// The same bytes as [`object`], usually without an allocation.
+pub(crate) fn object_on_stack(bucket: &str, object: &str) -> StackKey {
+    StackKey::new(OBJECT, bucket, object)
 }
 
 /// Current rows whose object key starts with `prefix`.
@@ -456,6 +461,14 @@ mod tests {
         fn no_key_makes_a_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let _ = (read_object(&bytes), read_version(&bytes), read_upload(&bytes), read_named(&bytes));
             let _ = (read_part(&bytes), read_reference(&bytes));
+        }
+    }
+
+    #[test]
+    fn a_key_on_the_stack_has_the_same_bytes_at_every_length() {
+        for len in 0..300 {
+            let name = "k".repeat(len);
+            assert_eq!(object_on_stack("bucket", &name).as_ref(), object("bucket", &name).as_slice());
         }
     }
 

@@ -79,6 +79,8 @@ fn it_makes_no_difference_whether_an_expired_row_was_removed() {
     let (key, value) = world.state.rows[&Table::Retry].iter().next().map(|(k, v)| (k.clone(), v.clone())).unwrap();
     assert!(catalog::retry_is_expired(&value, world.now));
     assert!(!catalog::retry_is_expired(&value, world.now.minus_ns(1)));
+    assert_eq!(catalog::retry_expiry(&value), Some(world.now));
+    assert_eq!(catalog::retry_expiry(&value[..2]), None);
     let mut swept = World { state: world.state.clone(), principal: "alice".to_owned(), last: None, ..World::empty() };
     (swept.now, swept.counter) = (world.now, world.counter);
     swept.state.rows.get_mut(&Table::Retry).unwrap().remove(&key);

@@ -33,7 +33,7 @@ use crate::status::Phase;
 use crate::timer::Timing;
 
 pub use self::notice::{Notice, Standing};
-pub use self::route::{HelloError, ReconfigError};
+pub use self::route::{HelloError, LOGIC_WITH_WIDE_SLOTS, ReconfigError};
 pub use self::vouch::{Claims, EpochClaim, Vouch};
 
 /// Makes a fresh core what the driver wants: time-outs, leases, zones. Called once for each core, before it starts.
@@ -130,6 +130,8 @@ pub struct Replica {
     replica: ReplicaId,
     set_up: SetUp,
     started: bool,
+    /// See [`Replica::set_outdated_alone`].
+    is_outdated_alone: bool,
     now: Now,
     /// By number. At most a few: a Reconfig is proposed only when the epoch before is over.
     served: BTreeMap<Epoch, Served>,
@@ -168,6 +170,7 @@ impl Replica {
             replica,
             set_up,
             started: false,
+            is_outdated_alone: false,
             now: Now::default(),
             served: BTreeMap::new(),
             known: BTreeMap::new(),

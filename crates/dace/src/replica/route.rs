@@ -20,6 +20,10 @@ use crate::status::Phase;
 use crate::stream::{Beat, Hello, PeerBase, Refused, StreamError};
 use crate::timer::Timing;
 
+/// The cluster version from which an epoch has 65,536 slots. Callers always name those. For an older epoch they are
+/// narrowed here, when the epoch is known, because a command may be encoded in one epoch and proposed in the next.
+pub const LOGIC_WITH_WIDE_SLOTS: u32 = 7;
+
 /// Why the stream of a peer's epoch is not taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HelloError {
@@ -115,8 +119,17 @@ impl Replica {
         Some((epoch, self.with(now, epoch, handle)?))
     }
 
+    /// Whether a single member is below [`LOGIC_WITH_WIDE_SLOTS`], so that an older build must be able to read its journal.
+    pub fn set_outdated_alone(&mut self, is_outdated: bool) {
+        self.is_outdated_alone = is_outdated;
+    }
+
     /// Proposes a command in the newest epoch ([`Core::handle_submit`]).
     pub fn handle_submit(&mut self, now: Now, submission: Submission) -> Result<(Epoch, CommandId), SubmitError> {
+        // A single member executes in timestamp order, so its commands and reads need not agree on the slots.
+        let narrows =
+            self.newest().is_some_and(|of| is_narrow(of) || (self.is_outdated_alone && of.members.len() == 1));
+        let submission = if narrows { submission.narrowed() } else { submission };
         let (epoch, result) = self.at_present(now, |core| core.handle_submit(now, submission)).ok_or(self.absent())?;
         Ok((epoch, result?))
     }
@@ -148,6 +161,7 @@ impl Replica {
 
     /// Begins a linearizable read in the newest epoch ([`Core::handle_read`]). Reads are numbered per epoch.
     pub fn handle_read(&mut self, now: Now, slots: SlotSet) -> Result<(Epoch, u64), SubmitError> {
+        let slots = self.newest().and_then(|newest| narrowed(newest, &slots)).unwrap_or(slots);
         let (epoch, result) = self.at_present(now, |core| core.handle_read(now, slots)).ok_or(self.absent())?;
         Ok((epoch, result?))
     }
@@ -180,8 +194,18 @@ impl Replica {
         let outlives = |core: &Core| core.mutates(Mutant::LeaseOutlivesEpoch) && core.lease_until(zone).is_some();
         let held = self.served.iter().find(|(_, served)| outlives(&served.core)).map(|(epoch, _)| *epoch);
         let Some(epoch) = held.or(self.present().map(|(epoch, _)| epoch)) else { return Err(LeaseError::NotHeld) };
-        let read = self.with(now, epoch, |core| core.handle_leased_read_of(now, zone, keys, slots.clone()));
+        let slots = narrowed(&self.served[&epoch].membership, slots).unwrap_or_else(|| slots.clone());
+        let read = self.with(now, epoch, |core| core.handle_leased_read_of(now, zone, keys, slots));
         Ok((epoch, read.unwrap_or(Err(LeaseError::NotHeld))?))
+    }
+
+    /// Whether the state holds every command at or below `place` that touches these slots ([`Core::has_executed`]).
+    #[must_use]
+    pub fn has_executed(&self, slots: &SlotSet, place: (Timestamp, CommandId)) -> bool {
+        // The core of an older epoch may know while the newest one still waits for the state.
+        self.served.values().any(|served| {
+            served.core.has_executed(narrowed(&served.membership, slots).as_ref().unwrap_or(slots), place)
+        })
     }
 
     /// Wants the lease of a zone, in this epoch and all later ones ([`Core::want_lease`]).
@@ -400,4 +424,14 @@ impl Replica {
     pub fn base(&mut self, epoch: Epoch, cut: Timestamp) -> Option<Base> {
         self.served.get_mut(&epoch)?.core.base(cut)
     }
+}
+
+/// The epoch of a single member does not tell its cluster version.
+fn is_narrow(membership: &Membership) -> bool {
+    membership.logic < LOGIC_WITH_WIDE_SLOTS && membership.members.len() > 1
+}
+
+/// The slots that an epoch uses in place of these, if they differ.
+fn narrowed(membership: &Membership, slots: &SlotSet) -> Option<SlotSet> {
+    if is_narrow(membership) { slots.narrowed() } else { None }
 }

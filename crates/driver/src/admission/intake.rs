@@ -11,7 +11,8 @@ use crate::batching::{self, BatchGroup};
 use crate::context::Context;
 use crate::effect::{Effect, Rejection};
 use crate::leases::Leases;
-use crate::pacing::Pacer;
+use crate::pacing::{HELD_MAX, Pacer};
+use crate::spacing::Spacing;
 use crate::tail::RECORD_OVERHEAD_LEN;
 
 /// Commands up to this length do not queue behind the larger ones of their access key.
@@ -52,6 +53,7 @@ pub(crate) struct Intake<W> {
     /// The proposals that are not executed yet: their epoch, their time, and their number of writes.
     proposals: BTreeMap<CommandId, (Epoch, u64, usize)>,
     pub(crate) pacer: Pacer,
+    pub(crate) spacing: Spacing,
 }
 
 impl<W> Intake<W> {
@@ -63,6 +65,7 @@ impl<W> Intake<W> {
             gathered_since_ns: 0,
             proposals: BTreeMap::new(),
             pacer: Pacer::default(),
+            spacing: Spacing::default(),
         }
     }
 
@@ -81,6 +84,7 @@ impl<W> Intake<W> {
     pub(crate) fn advance<R>(&mut self, context: &mut Context<W, R>, free_len: u64, are_links_the_limit: bool) {
         let now_ns = context.now.mono_ns;
         self.pacer.tick(now_ns);
+        self.spacing.tick(now_ns);
         self.free_len = free_len.saturating_sub(self.gathered.iter().map(|(ticket, _)| ticket.len).sum());
         while self.free_len > 0
             && let Some((ticket, write)) = self.queue.pop()
@@ -92,6 +96,7 @@ impl<W> Intake<W> {
             context.emit(Effect::WriteRejected(write, Rejection::Overloaded));
         }
         if self.deadline().is_some_and(|due_ns| due_ns <= now_ns) {
+            self.spacing.proposed(now_ns);
             for batch in batching::proposals(core::mem::take(&mut self.gathered), |(ticket, _)| ticket.group) {
                 context.emit(Effect::Encode(batch.into_iter().map(|(_, write)| write).collect()));
             }
@@ -101,7 +106,8 @@ impl<W> Intake<W> {
     /// When the gathered puts must be proposed.
     pub(crate) fn deadline(&self) -> Option<u64> {
         let hold_ns = || u64::try_from(self.pacer.hold(self.proposals.len(), self.gathered.len()).as_nanos());
-        (!self.gathered.is_empty()).then(|| self.gathered_since_ns + hold_ns().unwrap_or(0))
+        let spaced_ns = if self.gathered.len() < HELD_MAX { self.spacing.next_proposal_ns() } else { 0 };
+        (!self.gathered.is_empty()).then(|| spaced_ns.max(self.gathered_since_ns + hold_ns().unwrap_or(0)))
     }
 
     pub(crate) fn handle_proposed(&mut self, now_ns: u64, (epoch, id): (Epoch, CommandId), writes: usize) {
@@ -110,7 +116,9 @@ impl<W> Intake<W> {
 
     pub(crate) fn handle_executed(&mut self, now_ns: u64, id: CommandId) {
         if let Some((epoch, proposed_ns, writes)) = self.proposals.remove(&id) {
-            self.pacer.observe(epoch, writes, Duration::from_nanos(now_ns.saturating_sub(proposed_ns)));
+            let latency_ns = now_ns.saturating_sub(proposed_ns);
+            self.pacer.observe(epoch, writes, Duration::from_nanos(latency_ns));
+            self.spacing.observe(epoch, latency_ns);
         }
     }
 

@@ -13,6 +13,7 @@ use dace::{LeaseTiming, Reconfig, ReconfigError, Stored, Submission, Timing};
 use types::command::PutZone;
 use types::{CommandId, Epoch, Now, ReplicaId, Slot, SlotSet, Timestamp};
 
+use crate::activity::Activity;
 use crate::admission::{Deliveries, Intake, Ticket};
 use crate::bootstrap::Bootstrap;
 use crate::clock_watch::ClockOffset;
@@ -25,6 +26,7 @@ use crate::frame::Frame;
 use crate::journals::Journals;
 use crate::leases::Leases;
 use crate::peers::{PeerHealth, Peers};
+use crate::preference::ProposalAge;
 use crate::readiness::Tracker;
 use crate::reads::{Read, Reads};
 use crate::sessions::Offer;
@@ -41,7 +43,9 @@ use turn::{TURN, Task};
 pub struct Driver<W, R> {
     context: Context<W, R>,
     peers: Peers,
+    activity: Activity,
     round_trips: RoundTrips,
+    proposal_age: ProposalAge,
     clocks: Clocks,
     streams: Streams,
     journals: Journals,
@@ -63,7 +67,7 @@ pub struct Driver<W, R> {
     /// Whether records wait for the next piece to the members that do not need them at once.
     defers: bool,
     /// When the peers may next be asked to send their records at once.
-    hurry_due_ns: u64,
+    position_due_ns: u64,
     /// Set while timeouts and the lease term follow measured delays.
     tuning: Option<TuningLimits>,
     /// Whether the held reads were tried since the last input, and some were held again.
@@ -90,7 +94,9 @@ impl<W, R> Driver<W, R> {
         let mut entropy = Entropy::new(config.seed);
         Self {
             peers: Peers::new(now.mono_ns),
+            activity: Activity::new(now.mono_ns),
             round_trips: RoundTrips::default(),
+            proposal_age: ProposalAge::default(),
             clocks: Clocks::default(),
             streams: Streams::default(),
             journals: Journals::new(&consensus, replica),
@@ -109,7 +115,7 @@ impl<W, R> Driver<W, R> {
             zones_changed: true,
             may_hold_leases: true,
             defers: true,
-            hurry_due_ns: 0,
+            position_due_ns: 0,
             tuning: None,
             has_retried_reads: false,
             cluster_version_max: config.cluster_version_max,
@@ -156,14 +162,24 @@ impl<W, R> Driver<W, R> {
     /// When [`Driver::handle_tick`] is due at the latest, on the monotonic clock.
     #[must_use]
     pub fn deadline(&self) -> u64 {
+        // A quiet replica does its periodic work along with its heartbeats.
+        let is_active = !self.activity.is_quiet;
         let timers = [
             self.context.consensus.deadline(),
             self.journals.deadline().filter(|_| self.sends_heartbeats()),
-            self.sends_heartbeats().then_some(self.peers.notice_due_ns),
+            self.journals.flush_due_ns(),
+            (is_active && self.sends_heartbeats()).then_some(self.peers.notice_due_ns),
+            is_active.then_some(self.streams.connect_due_ns.min(self.preference_due_ns)),
             self.peers.deadline(&self.context.timers),
             self.intake.deadline(),
         ];
-        timers.into_iter().flatten().fold(self.streams.connect_due_ns.min(self.preference_due_ns), u64::min)
+        timers.into_iter().flatten().min().unwrap_or(self.preference_due_ns).max(self.next_turn_ns())
+    }
+
+    /// Inputs should gather until this time, on the monotonic clock. It is in the future only under a heavy load.
+    #[must_use]
+    pub fn next_turn_ns(&self) -> u64 {
+        self.intake.spacing.next_turn_ns()
     }
 
     /// The least time from the start of one batch of inputs to the start of the next. Zero unless the CPU is overloaded.
@@ -191,6 +207,7 @@ impl<W, R> Driver<W, R> {
     pub fn handle_link_down(&mut self, now: Now, peer: ReplicaId) {
         self.context.now = now;
         self.peers.set_link(&mut self.context, peer, false);
+        self.activity.note(now.mono_ns);
     }
 
     /// The round trip on the link to a peer, if it has been measured. May be called between two effects.
@@ -212,6 +229,7 @@ impl<W, R> Driver<W, R> {
         self.context.watch_clock();
         let Self { context, peers, streams, rollback_check, snapshots, .. } = self;
         peers.heard(context, from, &frame);
+        self.activity.handle_frame(context, &frame);
         match frame {
             Frame::Claims { life, claims } => {
                 let response = RollbackCheck::respond(context, from, life, &claims);
@@ -248,7 +266,7 @@ impl<W, R> Driver<W, R> {
             Frame::Message(epoch, message) if context.is_started => {
                 context.consensus.handle_message(now, from, epoch, message);
             }
-            Frame::Message(..) => {}
+            Frame::Message(..) | Frame::Hurry => {}
             Frame::RoundTrips(report) => self.round_trips.handle_report(&context.membership, from, report),
             Frame::ClockProbe { sent_ns } => Clocks::handle_probe(context, peers, from, sent_ns),
             Frame::ClockReply(reply) => self.clocks.handle_reply(context, from, reply),
@@ -285,14 +303,21 @@ impl<W, R> Driver<W, R> {
 
     /// This node has signed new ledger heads, which a notice should carry soon.
     pub fn handle_heads_signed(&mut self) {
-        self.peers.announce_heads(&self.context.timers);
+        self.peers.announce_heads(&self.context.timers, self.activity.is_hurried);
+        self.activity.note(self.context.now.mono_ns);
+    }
+
+    /// Somebody waits here for the ledger. Call it before each tick for as long as that lasts.
+    pub fn handle_ledger_awaited(&mut self, now: Now) {
+        self.context.now = now;
+        self.activity.handle_ledger_awaited(&mut self.context, &self.peers);
     }
 
     /// A client waits here for a write that another member has coordinated. A quorum read makes the peers send their
     /// records at once; its result is not needed.
     pub fn handle_position_awaited(&mut self, now: Now) {
         self.context.now = now;
-        if !self.is_alone() && self.context.is_due(&mut self.hurry_due_ns, self.context.timers.notice_ns) {
+        if !self.is_alone() && self.context.is_due(&mut self.position_due_ns, self.context.timers.notice_ns) {
             // If the core refuses, the records only come with the next heartbeat.
             let _ = self.context.consensus.handle_read(now, SlotSet::of(vec![Slot(0)]));
         }
@@ -373,6 +398,7 @@ impl<W, R> Driver<W, R> {
     /// A client's write. It ends in [`Effect::Encode`] or [`Effect::WriteRejected`].
     pub fn handle_request(&mut self, now: Now, ticket: Ticket, write: W) {
         self.context.now = now;
+        self.activity.note(now.mono_ns);
         self.intake.handle_request(&mut self.context, ticket, write);
     }
 
@@ -417,6 +443,7 @@ impl<W, R> Driver<W, R> {
     /// Changes the intervals and timeouts. The failure detectors forget what they have learned.
     pub fn set_timers(&mut self, now: Now, timers: Timers) {
         self.context.timers = timers;
+        self.activity.note(now.mono_ns);
         self.peers.by_id.values_mut().for_each(|peer| peer.health.reset_detector(&timers, now.mono_ns));
     }
 
@@ -469,8 +496,7 @@ impl<W, R> Driver<W, R> {
     /// Whether the state holds every command at or below `place` that touches these slots.
     #[must_use]
     pub fn has_executed(&self, slots: &SlotSet, place: (Timestamp, CommandId)) -> bool {
-        // The core of an older epoch may know while the newest one still waits for the state.
-        self.cores().any(|core| core.has_executed(slots, place))
+        self.context.consensus.has_executed(slots, place)
     }
 
     /// The number that identifies this process in its claims.
@@ -507,5 +533,6 @@ impl<W, R> Driver<W, R> {
     fn reconnect_soon(&mut self) {
         self.streams.connect_due_ns = 0;
         self.peers.announce_soon();
+        self.activity.note(self.context.now.mono_ns);
     }
 }

@@ -108,10 +108,14 @@ impl<W, R> Driver<W, R> {
 
     fn append(&mut self, epoch: Epoch, record: Record) {
         let (context, header) = (&mut self.context, record.header);
-        if header.kind == RecordKind::Propose {
-            self.deliveries.handle_proposal(context.now.mono_ns, epoch, &record);
+        match header.kind {
+            RecordKind::Propose => self.deliveries.handle_proposal(context.now.mono_ns, epoch, &record),
+            RecordKind::Ack => self.proposal_age.handle_ack(context, epoch, header.timestamp),
+            _ => {}
         }
-        self.journals.appended(&context.consensus, epoch, &header);
+        self.journals.appended(context, epoch, &header);
+        self.activity.note(context.now.mono_ns);
+        self.peers.rouse(context.now.mono_ns);
         context.emit(Effect::Append(epoch, record));
         if header.kind == RecordKind::Prepare
             && context.has_flow_control(epoch)
@@ -128,6 +132,10 @@ impl<W, R> Driver<W, R> {
             && context.consensus.core(epoch).is_some_and(|core| core.has_attached(id))
         {
             message = Message::FetchDecision { id };
+        }
+        if matches!(message, Message::Ask { .. }) {
+            self.activity.handle_ask(context);
+            self.peers.rouse(context.now.mono_ns);
         }
         self.peers.send(context, to, Frame::Message(epoch, message));
     }

@@ -1,18 +1,19 @@
 //! The periodic work of the driver, as a list of tasks that each tick runs through.
 
-use dace::Beat;
-use types::{Epoch, ReplicaId};
-
 use super::Driver;
 use crate::effect::{Effect, Observation};
 use crate::heartbeats::Pace;
+use crate::journals::Taken;
 use crate::preference;
 use crate::readiness::Readiness;
+use crate::tail::Heartbeat;
 
 /// One step of a turn. The effects of a task, and the outputs of the core that it causes, come before the next task.
 pub(super) enum Task {
     Admit,
+    Assess,
     Flush,
+    Write,
     Start,
     Connect,
     Suspect,
@@ -23,14 +24,15 @@ pub(super) enum Task {
     Readiness,
     LookUpZones,
     Heartbeat,
-    PublishHeartbeat(Epoch, Beat, Vec<ReplicaId>),
+    PublishHeartbeat(Taken),
     Retry,
     Trim,
 }
 
-/// The tasks of a tick. The flush comes early, so that the disk works while the others run.
-pub(super) const TURN: [Task; 12] = [
+/// The tasks of a tick. The first flush comes early, so that the disk works while the others run.
+pub(super) const TURN: [Task; 14] = [
     Task::Admit,
+    Task::Assess,
     Task::Flush,
     Task::Start,
     Task::Connect,
@@ -42,10 +44,14 @@ pub(super) const TURN: [Task; 12] = [
     Task::Heartbeat,
     Task::Retry,
     Task::Trim,
+    Task::Flush,
 ];
 
 impl<W, R> Driver<W, R> {
     pub(super) fn run(&mut self, task: Task) {
+        if matches!(task, Task::Connect | Task::MeasureLinks) && !self.does_periodic_work() {
+            return;
+        }
         let Self { context, peers, streams, .. } = self;
         match task {
             Task::Admit => {
@@ -54,7 +60,9 @@ impl<W, R> Driver<W, R> {
                 let free_len = free_len.saturating_sub(self.writes.waiting_len());
                 self.intake.advance(context, free_len, self.deliveries.are_links_the_limit());
             }
-            Task::Flush => context.emit(Effect::Flush),
+            Task::Assess => self.assess(),
+            Task::Flush => self.flush(),
+            Task::Write => context.emit(Effect::Flush),
             Task::Start => {
                 if self.rollback_check.try_start(context) {
                     self.bootstrap.started_ns = context.now.mono_ns;
@@ -70,22 +78,27 @@ impl<W, R> Driver<W, R> {
                 }
             }
             Task::Suspect => {
-                if peers.evaluate(context) {
+                let timers = context.timers;
+                let gap_ns =
+                    if self.activity.is_quiet { timers.heartbeat_quiet_ns() } else { timers.heartbeat_idle_ns };
+                if peers.evaluate(context, gap_ns) {
                     self.update_health();
                 }
             }
             Task::MeasureLinks => {
                 let due_ns = self.preference_due_ns;
                 if context.is_due(&mut self.preference_due_ns, context.timers.preference_ns) {
-                    self.deliveries.handle_lag(if due_ns == 0 { 0 } else { context.now.mono_ns - due_ns });
+                    let is_timed = due_ns > self.activity.quiet_until_ns;
+                    self.deliveries.handle_lag(if is_timed { context.now.mono_ns - due_ns } else { 0 });
                     context.emit(Effect::MeasureLinks);
                     self.agenda.push_front(Task::Prefer);
                 }
             }
             Task::Prefer => {
-                preference::update(context, peers, &self.deliveries);
+                let distance_ns = preference::update(context, peers, &self.deliveries, &mut self.proposal_age);
+                self.intake.spacing.set_distance(distance_ns, context.timers.flushes_per_round_trip);
                 self.round_trips.update(context, peers);
-                self.clocks.update(context, peers);
+                self.clocks.update(context, peers, self.activity.is_hurried);
                 if let Some(limits) = &self.tuning {
                     let (timing, term_ns) = limits.tune(peers.slowest_response_ns(context));
                     context.consensus.set_timing(timing);
@@ -106,9 +119,10 @@ impl<W, R> Driver<W, R> {
                 }
             }
             Task::Heartbeat => self.heartbeat(),
-            Task::PublishHeartbeat(epoch, beat, readers) => {
+            Task::PublishHeartbeat(Taken { epoch, beat, readers, when_durable }) => {
                 if let Some(base) = context.consensus.peer_base(epoch) {
-                    context.emit(Effect::Heartbeat { epoch, beat, base, readers });
+                    let is_quiet = self.activity.is_quiet;
+                    context.emit(Effect::Heartbeat(epoch, Heartbeat { beat, base, is_quiet, readers, when_durable }));
                 }
             }
             Task::Retry => {
@@ -133,27 +147,62 @@ impl<W, R> Driver<W, R> {
         }
     }
 
+    /// Finds whether the group is hurried, and whether it is quiet.
+    fn assess(&mut self) {
+        let is_settled =
+            || self.sends_heartbeats() && self.peers.are_fed(self.context.membership.epoch) && !self.is_busy();
+        let is_quiet = self.activity.is_silent(&self.context) && is_settled();
+        let was_hurried = self.activity.is_hurried;
+        self.activity.update(&mut self.context, is_quiet);
+        if self.activity.is_hurried && !was_hurried {
+            self.peers.announce_heads(&self.context.timers, true);
+        }
+    }
+
+    /// A quiet replica wakes its peers only with its heartbeats.
+    fn does_periodic_work(&self) -> bool {
+        !self.activity.is_quiet || self.journals.deadline().is_none_or(|due_ns| due_ns <= self.context.now.mono_ns)
+    }
+
+    fn flush(&mut self) {
+        let now_ns = self.context.now.mono_ns;
+        let Some(due_ns) = self.journals.flush_due_ns() else { return };
+        let is_hurried = self.activity.is_hurried || !self.defers || self.activity.is_reading(now_ns);
+        if due_ns <= now_ns || is_hurried || self.peers.may_need_any_vote(&self.context) {
+            self.intake.spacing.flushed(now_ns);
+            self.agenda.push_front(Task::Write);
+            self.journals.begin_flush(&mut self.context, |taken| self.agenda.push_front(Task::PublishHeartbeat(taken)));
+        }
+    }
+
     fn heartbeat(&mut self) {
-        self.peers.announce(&mut self.context);
+        if self.does_periodic_work() {
+            self.peers.announce(&mut self.context);
+        }
         if !self.sends_heartbeats() {
             return;
         }
         let (timers, now_ns, is_busy) = (self.context.timers, self.context.now.mono_ns, self.is_busy());
         let needs_promises = self.cores().any(dace::Core::needs_promises);
-        let idle_ns = timers.heartbeat_idle_ns;
+        let is_hurried = self.activity.is_hurried || self.cores().any(dace::Core::has_global_command);
+        let idle_ns = if self.activity.is_quiet { timers.heartbeat_quiet_ns() } else { timers.heartbeat_idle_ns };
         // On a narrow link, frequent heartbeats would take a tenth of the bandwidth, only to wait behind bodies.
         let shortest_ns = timers.heartbeat_busy_ns.max((self.deliveries.queueing_ns / 4).min(idle_ns / 2));
         let pace_of = |id| {
             let peer = self.peers.by_id.get(&id);
             let awaits_all = !self.defers || peer.is_some_and(|peer| now_ns < peer.reads_until_ns);
-            // What is deferred should be late by only a small part of the round trip.
-            let round_trip_ns = peer.and_then(|peer| peer.health.round_trip_ns).unwrap_or(0);
-            let deferred_ns = (round_trip_ns / 8).clamp(2 * timers.heartbeat_busy_ns, 4 * timers.heartbeat_busy_ns);
-            let busy_ns = if awaits_all || needs_promises { shortest_ns } else { shortest_ns.max(deferred_ns) };
+            let busy_ns = if awaits_all || needs_promises {
+                shortest_ns
+            } else if is_hurried {
+                // What is deferred should be late by only a small part of the round trip.
+                let round_trip_ns = peer.and_then(|peer| peer.health.round_trip_ns).unwrap_or(0);
+                shortest_ns.max((round_trip_ns / 8).clamp(2 * timers.heartbeat_busy_ns, 4 * timers.heartbeat_busy_ns))
+            } else {
+                idle_ns
+            };
             Pace { busy_ns: busy_ns.min(idle_ns), idle_ns, awaits_all }
         };
-        // Taking a heartbeat may append a record, which must be in the tail before the heartbeat is published.
-        let publish = |epoch, beat, readers| self.agenda.push_front(Task::PublishHeartbeat(epoch, beat, readers));
+        let publish = |taken| self.agenda.push_front(Task::PublishHeartbeat(taken));
         self.journals.heartbeats(&mut self.context, is_busy, pace_of, publish);
     }
 
@@ -162,8 +211,9 @@ impl<W, R> Driver<W, R> {
     }
 
     pub(super) fn is_heartbeat_overdue(&self) -> bool {
-        let is_overdue = |since_ns| self.context.now.mono_ns >= since_ns + self.context.timers.heartbeat_idle_ns;
-        self.sends_heartbeats() && self.journals.silent_since().is_some_and(is_overdue)
+        // A quiet replica leaves it to the next turn, whose periodic work would otherwise be skipped.
+        let is_late = self.journals.late_ns().is_some_and(|late_ns| self.context.now.mono_ns >= late_ns);
+        self.sends_heartbeats() && !self.activity.is_quiet && is_late
     }
 
     /// Whether anything waits for promises, which heartbeats carry.

@@ -48,6 +48,8 @@ pub enum Frame {
     ClockProbe { sent_ns: u64 },
     /// The response to a probe.
     ClockReply(ClockReply),
+    /// Somebody waits for the ledger at the sender. From cluster version 7 on.
+    Hurry,
 }
 
 /// What a node's clocks showed when a probe arrived.
@@ -77,6 +79,8 @@ pub struct Piece {
     pub beat: Option<Beat>,
     /// The batches that became durable since the last piece, if the reader keeps up.
     pub seals: Vec<Seal>,
+    /// The writer is idle, and its next heartbeat may come much later than usual. From cluster version 7 on.
+    pub is_quiet: bool,
 }
 
 /// How far a reader has come in a journal. It is no vote: the records need not be durable anywhere.

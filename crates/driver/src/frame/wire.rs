@@ -7,8 +7,8 @@ use dace::{
 };
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
-use types::journal::{BatchHead, RecordHeader};
-use types::limits::{MEMBERS_MAX, PEER_FRAME_LEN_MAX, SLOTS};
+use types::journal::{BatchHead, BodyHash, RecordHeader, body_hash};
+use types::limits::{MEMBERS_MAX, NARROW_SLOTS, PEER_FRAME_LEN_MAX};
 use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
 use super::{ClockReply, Frame, Piece, Receipt, Seal, SignedHead};
@@ -63,6 +63,8 @@ enum Wire {
     ClockProbe(#[n(0)] u64),
     #[n(21)]
     ClockReply(#[n(0)] ClockReply),
+    #[n(11)]
+    Hurry,
 }
 
 #[derive(Encode, Decode)]
@@ -109,6 +111,8 @@ struct WirePiece {
     beat: Option<WireBeat>,
     #[n(4)]
     seals: Option<Vec<WireSeal>>,
+    #[n(5)]
+    is_quiet: Option<bool>,
 }
 
 #[derive(Encode, Decode)]
@@ -237,6 +241,7 @@ impl Frame {
             Self::RoundTrips(report) => Wire::RoundTrips(report.clone()),
             Self::ClockProbe { sent_ns } => Wire::ClockProbe(*sent_ns),
             Self::ClockReply(reply) => Wire::ClockReply(*reply),
+            Self::Hurry => Wire::Hurry,
             Self::Notice(notice, signed) => {
                 let epochs = notice.epochs.iter().cloned().map(Into::into).collect();
                 Wire::Notice(epochs, notice.over, (!signed.is_empty()).then(|| signed.clone()))
@@ -247,6 +252,11 @@ impl Frame {
 
     /// The inverse of [`Frame::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, FrameError> {
+        Self::from_bytes_with(bytes, body_hash)
+    }
+
+    /// The same with another implementation of the hash that checks the bodies of records.
+    pub fn from_bytes_with(bytes: &[u8], hash: BodyHash) -> Result<Self, FrameError> {
         let malformed = |error: &dyn core::fmt::Display| FrameError::Malformed(error.to_string());
         let (version, rest) = bytes.split_first().ok_or(FrameError::Len(0))?;
         if bytes.len() > PEER_FRAME_LEN_MAX {
@@ -263,7 +273,7 @@ impl Frame {
         Ok(match wire {
             Wire::Hello(epoch, entry, session, hello) => Self::Hello { epoch, entry, session, hello: hello.into() },
             Wire::Want(session, position) => Self::Want { session, position },
-            Wire::Piece(piece) => Self::Piece(piece.try_into()?),
+            Wire::Piece(piece) => Self::Piece(check_bodies(piece.try_into()?, hash)?),
             Wire::Stop(session) => Self::Stop { session },
             Wire::Backlog(epoch) => Self::Backlog(epoch),
             Wire::Receipt(receipt) => Self::Receipt(receipt),
@@ -278,12 +288,23 @@ impl Frame {
             Wire::RoundTrips(report) => Self::RoundTrips(report),
             Wire::ClockProbe(sent_ns) => Self::ClockProbe { sent_ns },
             Wire::ClockReply(reply) => Self::ClockReply(reply),
+            Wire::Hurry => Self::Hurry,
             Wire::Notice(epochs, over, signed) => {
                 let epochs = epochs.into_iter().map(Into::into).collect();
                 Self::Notice(Notice { epochs, over }, signed.unwrap_or_default())
             }
         })
     }
+}
+
+/// A body must be as long as its header says, and have the hash that stands there.
+fn check_bodies(piece: Piece, hash: BodyHash) -> Result<Piece, FrameError> {
+    for Record { header, salt, body } in piece.records.iter().filter(|record| !record.body.is_empty()) {
+        if body.len() != header.body_len as usize || hash(salt, body) != header.body_hash {
+            return Err(FrameError::Malformed(format!("the body of record {} does not match", header.position)));
+        }
+    }
+    Ok(piece)
 }
 
 /// `records_len`: about how many bytes of it are records and their seals.
@@ -342,6 +363,7 @@ impl From<&Piece> for WirePiece {
             records: piece.records.iter().map(Into::into).collect(),
             beat: piece.beat.map(Into::into),
             seals: (!piece.seals.is_empty()).then(|| piece.seals.iter().map(Into::into).collect()),
+            is_quiet: piece.is_quiet.then_some(true),
         }
     }
 }
@@ -371,6 +393,7 @@ impl TryFrom<WirePiece> for Piece {
             records: piece.records.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             beat: piece.beat.map(Into::into),
             seals: piece.seals.unwrap_or_default().into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            is_quiet: piece.is_quiet == Some(true),
         })
     }
 }
@@ -413,7 +436,6 @@ impl From<&Record> for WireRecord {
 impl TryFrom<WireRecord> for Record {
     type Error = FrameError;
 
-    /// A body must be as long as the header says, and the one that it names.
     fn try_from(record: WireRecord) -> Result<Self, FrameError> {
         let malformed = |reason: &dyn core::fmt::Display| FrameError::Malformed(reason.to_string());
         let header = RecordHeader::from_bytes(&record.header).map_err(|error| malformed(&error))?;
@@ -421,13 +443,6 @@ impl TryFrom<WireRecord> for Record {
             Some(body) => (body.salt, body.bytes),
             None => ([0; 32], Bytes::new()),
         };
-        if !body.is_empty() {
-            let is_its =
-                body.len() == header.body_len as usize && types::journal::body_hash(&salt, &body) == header.body_hash;
-            if !is_its {
-                return Err(malformed(&format_args!("the body of record {} does not match", header.position)));
-            }
-        }
         Ok(Self { header, salt, body })
     }
 }
@@ -511,8 +526,8 @@ fn to_slots(slots: Vec<u16>) -> Result<SlotSet, FrameError> {
         return Ok(SlotSet::All);
     }
     let rise = slots.windows(2).all(|pair| pair[0] < pair[1]);
-    if !rise || slots.iter().any(|slot| *slot >= SLOTS) {
-        return Err(FrameError::Malformed("slots rise and are in range".to_owned()));
+    if !rise || slots.len() > usize::from(NARROW_SLOTS) {
+        return Err(FrameError::Malformed("the slots do not rise, or are too many".to_owned()));
     }
     Ok(SlotSet::Some(slots.into_iter().map(Slot).collect()))
 }

@@ -35,6 +35,9 @@ pub(super) const INITIAL_WINDOW_LEN: u64 = 2 * 1024 * 1024;
 /// Packets that may come before one has to be acknowledged at once. With the usual one, every third packet of a link is a bare
 /// acknowledgement, and costs as much as any other.
 const UNACKNOWLEDGED_MAX: u32 = 7;
+/// How long an acknowledgement may wait for a packet that is sent anyway. This is above the interval of heartbeats. The
+/// library lowers it to the round trip, or to 25 ms, so it delays the recovery of a loss by no more than that.
+const ACK_DELAY_MAX: Duration = Duration::from_millis(60);
 /// Bytes of a packet, where the path is found to carry them, as within a data centre. Ten go to the system in one call, of 64 KiB at most.
 const PACKET_LEN_MAX: u16 = super::tunnel::DATAGRAM_LEN_MAX;
 
@@ -62,7 +65,7 @@ pub(super) fn transport(idle_timeout: Duration, stream_window_len: u32) -> Trans
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW_LEN);
     let mut acknowledgements = AckFrequencyConfig::default();
-    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_MAX));
+    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_MAX)).max_ack_delay(Some(ACK_DELAY_MAX));
     let mut discovery = MtuDiscoveryConfig::default();
     discovery.upper_bound(PACKET_LEN_MAX);
     let mut transport = TransportConfig::default();

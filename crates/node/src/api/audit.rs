@@ -1,7 +1,9 @@
 //! What operators look up: ledger entries by bucket, principal and time, and the usage of buckets.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use ledger::Entry;
 use ledger::side::{Readable, SideRecord, names, opens};
 use store::log::LogFiles;
@@ -48,6 +50,17 @@ impl Node {
     #[must_use]
     pub fn usage(&self, bucket: &str) -> Option<Usage> {
         self.group().state.overlay.usage().of(bucket)
+    }
+
+    /// Waits until the ledger and the usage of buckets have the writes that this node has executed. Gives up after a second,
+    /// so that a node without a quorum can still show what it has.
+    #[boxed]
+    pub async fn catch_up_ledger(&self) {
+        let group = self.group();
+        if group.host.config.ledger {
+            let signed = group.ledger.wait_signed(group.state.overlay.newest_timestamp());
+            let _ = tokio::time::timeout(Duration::from_secs(1), signed).await;
+        }
     }
 
     /// Searches the ledger. Blocks.

@@ -122,6 +122,10 @@ impl Node {
     #[boxed]
     pub async fn reach_point(&self, point: &Point) -> Result<(), HistoryError> {
         let Point::Time(time) = *point else { return Ok(()) };
+        if self.group().ledger.head().cut < time && self.group().state.overlay.newest_timestamp() > time {
+            // A later write will close that time soon. A barrier would delay all writes.
+            self.catch_up_ledger().await;
+        }
         while self.group().ledger.head().cut < time {
             self.wait_for_time(time).await?;
             // Concurrent readers share one barrier.

@@ -19,7 +19,7 @@ impl Node {
     /// The newest checkpoint that a quorum of the members has signed; empty before the first, and after a start until they have.
     #[must_use]
     pub fn checkpoint(&self) -> Arc<Vec<u8>> {
-        self.group().ledger.certified().checkpoint.clone()
+        self.group().ledger.checkpoint()
     }
 
     /// The policy that verifies this node's checkpoints and receipts, as text.
@@ -78,13 +78,14 @@ impl Node {
     /// Waits until everything up to `order` is in the log under a head that enough of the witnesses have cosigned.
     #[boxed]
     pub async fn included_witnessed(&self, order: OrderKey) {
+        let _hurry = self.group().ledger.demand.hurry();
         self.group().ledger.witnesses.wait_witnessed(order).await;
     }
 
     /// The newest checkpoint that enough of the witnesses have cosigned, besides a quorum of the members; empty before the first.
     #[must_use]
     pub fn witnessed_checkpoint(&self) -> Arc<Vec<u8>> {
-        self.group().ledger.witnesses.newest().checkpoint
+        self.group().ledger.witnessed_checkpoint()
     }
 
     /// What the witnesses are to cosign now; `None` before the first round. About once a second there is another one, while the log grows.

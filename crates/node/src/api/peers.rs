@@ -7,8 +7,9 @@ use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use types::ReplicaId;
+use types::journal::RecordKind;
 use types::limits::{PEER_FRAMES_LEN_MAX, PEER_FRAMES_MAX};
+use types::{CommandId, ReplicaId};
 
 use super::requests;
 use crate::export::Exports;
@@ -17,6 +18,7 @@ use crate::group::inbox::{Event, Heard, Inbox};
 use crate::host::lifetime::Stopping;
 use crate::jobs::erase::Progress;
 use crate::net::{Link, Links};
+use crate::replica::{Prepared, sha256};
 use driver::{Frame, FrameError};
 
 /// The entry point for everything that a node's links receive. Cheap to clone, and it does not keep the node alive.
@@ -103,7 +105,8 @@ impl Peers {
         let frame = self.frame_of(peer, bytes)?;
         // Never closed.
         if let Ok(permit) = self.permits(peer).ordered.acquire_many_owned(places(bytes)).await {
-            self.tell(peer, Heard::Frame(Box::new(frame), permit));
+            let prepared = prepare(&frame);
+            self.tell(peer, Heard::Frame(Box::new(frame), prepared, permit));
         }
         Ok(())
     }
@@ -112,14 +115,14 @@ impl Peers {
     pub fn urgent(&self, peer: ReplicaId, bytes: &[u8]) -> Result<(), FrameError> {
         let frame = self.frame_of(peer, bytes)?;
         if let Ok(permit) = self.permits(peer).urgent.try_acquire_many_owned(places(bytes)) {
-            self.tell(peer, Heard::Frame(Box::new(frame), permit));
+            self.tell(peer, Heard::Frame(Box::new(frame), Vec::new(), permit));
         }
         Ok(())
     }
 
     /// The frame; what it says of signed heads of the log is taken up at once, beside the loop.
     fn frame_of(&self, peer: ReplicaId, bytes: &[u8]) -> Result<Frame, FrameError> {
-        let frame = Frame::from_bytes(bytes)?;
+        let frame = Frame::from_bytes_with(bytes, sha256::body_hash)?;
         if let Frame::Notice(_, signed) = &frame
             && !signed.is_empty()
             && let Some(group) = self.group.upgrade()
@@ -139,6 +142,13 @@ impl Peers {
     fn tell(&self, peer: ReplicaId, heard: Heard) {
         self.inbox.tell(Event::Peer(peer, heard));
     }
+}
+
+/// Decodes and checks the proposals in a frame, which the loop would otherwise do when it executes them.
+fn prepare(frame: &Frame) -> Vec<(CommandId, Prepared)> {
+    let Frame::Piece(piece) = frame else { return Vec::new() };
+    let proposals = piece.records.iter().filter(|record| record.header.kind == RecordKind::Propose);
+    proposals.filter_map(|record| Some((record.header.id, Prepared::of(&record.body)?))).collect()
 }
 
 /// For the frames of a peer that wait for the loop. Each lane has its own: a journal that is caught up with takes all that it gets.

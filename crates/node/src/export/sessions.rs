@@ -244,7 +244,7 @@ async fn prove(group: &Group, marker: &SealMarker) -> Result<Snapshot, ExportErr
     let included = group.ledger.wait_included(types::OrderKey { timestamp: marker.cut, ..Default::default() });
     let late = |_| ExportError::Unavailable("too few members have signed the ledger".to_owned());
     tokio::time::timeout(group.host.config.write_timeout, included).await.map_err(late)?;
-    let checkpoint = group.ledger.certified().checkpoint.clone();
+    let checkpoint = group.ledger.checkpoint();
     let signed = SignedCheckpoint::from_bytes(&checkpoint).map_err(damaged)?.checkpoint().size;
     let epochs = handovers::files(&group.host.config.data).into_keys();
     let snapshot = Snapshot {

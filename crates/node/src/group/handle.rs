@@ -21,6 +21,7 @@ use crate::group::duty::Duty;
 use crate::group::identity::Identity;
 use crate::group::inbox::{Event, Inbox};
 use crate::group::ledger::Ledger;
+use crate::group::ledger::demand::Demand;
 use crate::group::members::Members;
 use crate::group::read::Reads;
 use crate::group::readiness::{PublishedReadiness, ReadinessInputs};
@@ -106,7 +107,10 @@ impl Group {
         });
         let blobs = Arc::new(Blobs::new(host.clone(), vault, links.clone(), members.subscribe(), (replica, catalog)));
         let transfer = Transfer::new(&host, &state, &log, &links);
-        let ledger = Arc::new(Ledger::new(host.clone(), identity.clone(), members.clone(), state.clone(), log)?);
+        let told = inbox.clone();
+        let demand = Demand::new(move || told.tell(Event::LedgerAwaited));
+        let ledger =
+            Arc::new(Ledger::new(host.clone(), identity.clone(), members.clone(), state.clone(), log, demand)?);
         let duty = Arc::new(Duty::new(replica, members.clone(), readiness.clone()));
         let autopilot =
             Autopilot::new(&host.config, members.clone(), duty.clone(), links.clone(), inbox.clone(), leased.clone());

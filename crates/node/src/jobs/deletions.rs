@@ -9,6 +9,7 @@ use types::groups::GroupOp;
 use super::background::Background;
 use crate::error::WriteError;
 use crate::group::handle::Group;
+use crate::host::clock::poll_pause;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A little longer than a request waits for the groups, so that a client that is still connected learns which group is down.
@@ -16,7 +17,7 @@ const CANCEL_AFTER_NS: u64 = 12_000_000_000;
 
 pub(super) async fn run(background: Background) -> Option<()> {
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        poll_pause(CHECK_INTERVAL).await;
         let group = background.begin()?;
         if group.cluster.is_root()
             && group.duty.is_mine()

@@ -10,6 +10,7 @@ use store::vault::{DiskCondition, FailureDomain, Vault};
 use super::background::Background;
 use crate::group::handle::Group;
 use crate::group::repair::while_running;
+use crate::host::clock::poll_pause;
 use crate::host::disks;
 use crate::host::lifetime::blocking;
 
@@ -54,7 +55,7 @@ fn may_have_disks(group: &Group) -> bool {
 
 async fn add_after_upgrade(background: Background) -> Option<()> {
     while !may_have_disks(background.begin()?.as_ref()) {
-        tokio::time::sleep(TICK).await;
+        poll_pause(TICK).await;
     }
     let group = background.begin()?;
     if let Err(error) = blocking(move || disks::configure(&group.blobs.vault, &group.host.config.disks)).await.ok()? {
@@ -83,14 +84,14 @@ async fn watch(background: Background) -> Option<()> {
             known = disks.into_iter().map(|status| (status.path, status.condition)).collect();
             group.blobs.vault.check_disks();
         }
-        tokio::time::sleep(TICK).await;
+        poll_pause(TICK).await;
     }
 }
 
 async fn move_files(background: Background) -> Option<()> {
     let (mut known, mut due) = (None, Instant::now());
     loop {
-        tokio::time::sleep(TICK).await;
+        poll_pause(TICK).await;
         let group = background.begin()?;
         let (vault, began) = (&group.blobs.vault, Instant::now());
         let has_codes = !group.blobs.vaults().is_ok_and(|vaults| vaults.row.codes().is_empty());

@@ -8,6 +8,7 @@ use types::ReplicaId;
 use super::background::Background;
 use crate::group::duty::{Fitness, LOGIC_WITH_FITNESS};
 use crate::group::handle::Group;
+use crate::host::clock::poll_pause;
 use crate::net::requests::{Request, ask_peer};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ pub(super) async fn run(background: Background) -> Option<()> {
         let are_ready = reported.values().all(|fitness| *fitness == Fitness::Ready);
         group.duty.publish(reported);
         drop(group);
-        tokio::time::sleep(if are_ready { POLL_INTERVAL } else { UNREADY_POLL_INTERVAL }).await;
+        poll_pause(if are_ready { POLL_INTERVAL } else { UNREADY_POLL_INTERVAL }).await;
     }
 }
 

@@ -17,6 +17,7 @@ use super::background::Background;
 use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
 use crate::group::repair::{peers, while_running};
+use crate::host::clock::poll_pause;
 use crate::host::lifetime::blocking;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -34,7 +35,7 @@ pub(super) async fn run(background: Background) -> Option<()> {
                 vault.end_check();
             });
         }
-        tokio::time::sleep(TICK).await;
+        poll_pause(TICK).await;
     }
 }
 

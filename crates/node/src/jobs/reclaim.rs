@@ -8,6 +8,7 @@ use super::background::{AtWork, Background};
 use crate::config::Engine;
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
+use crate::host::clock::poll_pause;
 use crate::host::lifetime::blocking;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -28,7 +29,7 @@ async fn run(background: Background) {
     let (mut pause, mut seen_len, mut was_full, mut has_failed) = (CHECK_EVERY, 0, false, false);
     let (mut changed_at, mut clean_at) = (Instant::now(), Instant::now());
     loop {
-        tokio::time::sleep(std::mem::replace(&mut pause, CHECK_EVERY)).await;
+        poll_pause(std::mem::replace(&mut pause, CHECK_EVERY)).await;
         let Some(group) = background.begin() else { return };
         let (garbage, is_full) = (group.state.stored().garbage(), group.host.has_space().is_err());
         if std::mem::replace(&mut seen_len, garbage.len) != garbage.len {

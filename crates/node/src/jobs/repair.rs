@@ -12,6 +12,7 @@ use super::background::Background;
 use super::disks::DiskSituation;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose, while_running};
+use crate::host::clock::poll_pause;
 use crate::host::folder::RESTORED;
 use crate::host::lifetime::blocking;
 use crate::net::repair::Report;
@@ -37,7 +38,7 @@ pub(super) fn spawn(group: &Arc<Group>) {
 
 async fn watch_members(background: Background) -> Option<()> {
     loop {
-        tokio::time::sleep(TICK).await;
+        poll_pause(TICK).await;
         let group = background.begin()?;
         let members = group.members.current().members.clone();
         let is_absent = |member: &ReplicaId| *member != group.identity.replica && !group.links.is_up(*member);
@@ -67,7 +68,7 @@ async fn detach_restored(background: Background) -> Option<()> {
                 while_running(&group.host, Box::pin(detach(&group, !vaults.handles.is_empty()))).await.ok()?;
             }
         }
-        tokio::time::sleep(DETACH_EVERY).await;
+        poll_pause(DETACH_EVERY).await;
     }
 }
 
@@ -114,7 +115,7 @@ async fn run_passes(background: Background) -> Option<()> {
     let (mut followed_at, mut known_disks) = (Instant::now(), DiskSituation::default());
     let (mut known_uncounted, mut disk_passes_left) = (Vec::new(), 0_u32);
     loop {
-        tokio::time::sleep(TICK).await;
+        poll_pause(TICK).await;
         let group = background.begin()?;
         let situation = Situation::of(&group);
         let disks = DiskSituation::of(&group.blobs.vault);

@@ -15,6 +15,7 @@ use super::background::Background;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Pacer, Purpose, while_running};
 use crate::host::clock;
+use crate::host::clock::poll_pause;
 use crate::host::folder::write_durably;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{decode, encode};
@@ -55,7 +56,7 @@ pub(crate) fn age(group: &Group) -> Duration {
 async fn run(background: Background, mut saved: Saved) -> Option<()> {
     let mut pause = TICK;
     loop {
-        tokio::time::sleep(pause).await;
+        poll_pause(pause).await;
         let group = background.begin()?;
         let health = &group.blobs.health;
         let period_ms = u64::try_from(group.host.config.storage.scrub_period.as_millis()).unwrap_or(u64::MAX);

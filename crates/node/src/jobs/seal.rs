@@ -19,6 +19,7 @@ use super::background::Background;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
+use crate::host::clock::poll_pause;
 use crate::host::keys::ClusterKey;
 use crate::host::lifetime::blocking;
 
@@ -51,7 +52,7 @@ enum Failure {
 pub(super) async fn run(background: Background) -> Option<()> {
     let mut failed: BTreeMap<OrderKey, Instant> = BTreeMap::new();
     loop {
-        tokio::time::sleep(CHECK_EVERY).await;
+        poll_pause(CHECK_EVERY).await;
         failed.retain(|_, at| at.elapsed() < RETRY_AFTER);
         let group = background.begin()?;
         if group.readiness.check().is_err() {

@@ -8,6 +8,7 @@ use types::state::ReadError;
 
 use super::background::Background;
 use crate::group::handle::Group;
+use crate::host::clock::poll_pause;
 use crate::replica::usage::{Totals, Usage};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -22,7 +23,7 @@ pub(super) async fn run(background: Background) {
             tracing::warn!(%error, "the usage of buckets could not be counted; quotas are not enforced at this node");
             pause = RETRY_AFTER;
         }
-        tokio::time::sleep(pause).await;
+        poll_pause(pause).await;
     }
 }
 

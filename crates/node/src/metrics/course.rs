@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use types::Slot;
+
 /// What the loop saw of a command that it has proposed and decided.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Course {
@@ -13,6 +15,29 @@ pub(crate) struct Course {
     pub(crate) stable: Option<Instant>,
     /// It was decided at a ballot above 0.
     pub(crate) is_slow: bool,
+    pub(crate) contended: Contended,
+}
+
+/// The slots of a command in which another coordinator had a pending command when it was proposed. Slots share its 64
+/// bits, so a set that is not empty may seem to contain others too.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Contended(u64);
+
+impl Contended {
+    /// Whether it may contain the slot of a key.
+    pub(crate) fn has(self, bucket: &str, key: &str) -> bool {
+        self.0 != 0 && self.0 & Self::bit(Slot::of(bucket, key)) != 0
+    }
+
+    fn bit(slot: Slot) -> u64 {
+        1 << (slot.0 % 64)
+    }
+}
+
+impl FromIterator<Slot> for Contended {
+    fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> Self {
+        Self(slots.into_iter().fold(0, |mask, slot| mask | Self::bit(slot)))
+    }
 }
 
 impl Course {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dace::{Beat, PeerBase, Record};
-use driver::{FeedBehind, FeedStep, Frame, Seal, Tail, len_of};
+use dace::Record;
+use driver::{FeedBehind, FeedStep, Frame, Heartbeat, Seal, Tail, len_of};
 use parking_lot::Mutex;
 use store::journal::{ReadError, Reader, SealedBatch, StoredBody, StoredRecord};
 use tokio::sync::watch;
@@ -15,7 +15,7 @@ use types::{GroupId, ReplicaId};
 
 use super::{Link, LinkClosed};
 
-/// The tail of a journal, written by the loop and read by the feed tasks.
+/// The tail of a journal, written by the loop and the journal's writer, and read by the feed tasks.
 pub(crate) struct SharedTail {
     tail: Mutex<Tail>,
     /// Wakes the feeds of each reader. At most one entry per member of the epoch.
@@ -39,9 +39,18 @@ impl SharedTail {
         self.tail.lock().seal(batches.iter().map(|batch| Seal { head: batch.head, signature: batch.signature }));
     }
 
-    /// Publishes a heartbeat and wakes the feeds of these readers.
-    pub(crate) fn publish(&self, beat: Beat, base: PeerBase, readers: &[ReplicaId]) {
-        self.tail.lock().publish(beat, base);
+    pub(crate) fn publish(&self, heartbeat: Heartbeat) {
+        let readers = self.tail.lock().publish(heartbeat);
+        self.wake(&readers);
+    }
+
+    /// Sends the heartbeats that have waited for the flush up to `position`.
+    pub(crate) fn flushed(&self, position: u64) {
+        let readers = self.tail.lock().flushed(position);
+        self.wake(&readers);
+    }
+
+    fn wake(&self, readers: &[ReplicaId]) {
         let heartbeats = self.heartbeats.lock();
         readers.iter().filter_map(|reader| heartbeats.get(reader)).for_each(|feeds| feeds.send_replace(()));
     }

@@ -9,7 +9,12 @@ use crate::host::keys::random;
 
 /// Encodes and hashes a command for the core.
 pub fn submission(command: &Command) -> Result<dace::Submission, WriteError> {
-    driver::submission(command, random()).map_err(unencodable)
+    encode(command, command.encoded_len(), random())
+}
+
+/// The same for a command whose encoded length is known. See [`driver::submission_with`].
+pub(crate) fn encode(command: &Command, len: usize, salt: [u8; 32]) -> Result<dace::Submission, WriteError> {
+    driver::submission_with(command, len, salt, super::sha256::body_hash).map_err(unencodable)
 }
 
 /// The error for a command that cannot be encoded.

@@ -4,13 +4,15 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use catalog::CheckedCommand;
 use dace::{Entry, Membership, Reconfig};
 use types::command::BeginEpoch;
 use types::state::StateRead;
 use types::{Command, CommandId, Epoch, Op, SlotSet, Timestamp};
 
-use super::apply::{self, ApplyError, Executed};
-use super::overlay::Overlay;
+use super::apply::{self, Applier, ApplyError, Executed};
+use super::overlay::{Layered, Overlay};
+use super::prepared::{Prepared, PreparedCommands};
 
 /// Everything that a cut closes: executed commands with timestamps in `(previous cut, cut]`, in
 /// `(timestamp, id)` order.
@@ -30,6 +32,8 @@ pub struct Executor<S: ?Sized> {
     state: Arc<S>,
     /// Commands proposed by this replica, which need not be decoded again.
     proposed: HashMap<CommandId, (SlotSet, Command)>,
+    prepared: PreparedCommands,
+    applier: Applier,
     /// Executed and in no block yet, in `(timestamp, id)` order.
     pub(super) unsealed: VecDeque<Arc<Executed>>,
     /// The newest cut.
@@ -40,7 +44,14 @@ impl<S: StateRead + ?Sized> Executor<S> {
     /// The overlay must be empty: the commands above `cut` are executed again.
     pub fn new(state: Arc<S>, cut: Timestamp, overlay: Arc<Overlay>) -> Self {
         assert!(overlay.is_empty(), "a replica starts with nothing executed above its state");
-        Self { overlay, state, proposed: HashMap::new(), unsealed: VecDeque::new(), cut }
+        let (prepared, applier) = (PreparedCommands::default(), Applier::default());
+        Self { overlay, state, proposed: HashMap::new(), prepared, applier, unsealed: VecDeque::new(), cut }
+    }
+
+    /// Keeps a command that another thread has decoded and checked, so that [`Executor::execute`] need not. This never
+    /// changes a result. The command is dropped if too many wait, or if it is not executed within a few seconds.
+    pub fn prepare(&mut self, id: CommandId, prepared: Prepared) {
+        self.prepared.insert(id, prepared);
     }
 
     /// Keeps a command of this replica until it is executed.
@@ -60,11 +71,16 @@ impl<S: StateRead + ?Sized> Executor<S> {
         place: (Timestamp, CommandId),
         body: &Bytes,
     ) -> Result<(Arc<Executed>, Option<Membership>), ApplyError> {
-        let (slots, command, next) = match self.proposed.remove(&place.1) {
-            Some((slots, command)) => (slots, command, None),
-            None => resolve(epoch, place, body)?,
+        let (slots, checked, next) = match (self.prepared.take(place.1, body), self.proposed.remove(&place.1)) {
+            (Some((slots, checked)), _) => (slots, checked, None),
+            (None, Some((slots, command))) => (slots, CheckedCommand::new(command), None),
+            (None, None) => {
+                let (slots, command, next) = resolve(epoch, place, body)?;
+                (slots, CheckedCommand::new(command), next)
+            }
         };
-        let executed = apply::apply(&self.overlay, self.state.as_ref(), epoch, place, slots, &command)?;
+        let rows = Layered { overlay: self.overlay.as_ref(), state: self.state.as_ref() };
+        let executed = self.applier.apply(&rows, epoch, place, slots, checked, body.len())?;
         let at = self.unsealed.partition_point(|earlier| (earlier.timestamp, earlier.id) < place);
         self.unsealed.insert(at, executed.clone());
         Ok((executed, next))
@@ -73,6 +89,7 @@ impl<S: StateRead + ?Sized> Executor<S> {
     /// The block of the commands at or below a cut, if there are any.
     pub fn close(&mut self, epoch: Epoch, cut: Timestamp) -> Option<Block> {
         self.cut = self.cut.max(cut);
+        self.prepared.sweep(self.cut);
         let count = self.unsealed.partition_point(|executed| executed.timestamp <= cut);
         let executed: Vec<_> = self.unsealed.drain(..count).collect();
         (!executed.is_empty()).then_some(Block { epoch, cut, executed })
@@ -91,6 +108,8 @@ impl<S: StateRead + ?Sized> Executor<S> {
     /// Continues from a snapshot at `cut`, and drops everything executed above the old state.
     pub(crate) fn install(&mut self, state: Arc<S>, cut: Timestamp) {
         (self.state, self.cut) = (state, cut);
+        // It has cached rows of the old state.
+        self.applier = Applier::default();
         self.overlay.clear();
         self.unsealed.clear();
     }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use types::command::ForwardId;
 use types::fact::Fact;
-use types::{Command, Op, OrderKey, Outcome, Refusal, ReplicaId};
+use types::{Command, OrderKey, Outcome, Refusal, ReplicaId};
 
 /// The outcome of a command, and the order key that its client is told.
 pub(crate) type Learned = (Outcome, OrderKey);
@@ -31,13 +31,14 @@ impl Forwards {
         ForwardWatch { learned, forwards: self, id }
     }
 
-    /// Reports a command that was executed. Its changes must be visible already.
-    pub(super) fn executed(&self, command: &Command, outcome: &Outcome, facts: &[Fact]) {
-        // Each put of a batch has one fact. Any other command is named by its first.
-        for ((command, outcome), fact) in parts(command, outcome).zip(facts) {
-            let Some(id) = command.forwarded.filter(|_| *outcome != Outcome::Refused(Refusal::Superseded)) else {
+    /// Reports the [`forward_ids`] of a command that was executed. Its changes must be visible already.
+    pub(super) fn executed(&self, forwarded: &[(usize, ForwardId)], outcome: &Outcome, facts: &[Fact]) {
+        for &(item, id) in forwarded {
+            // Each put of a batch has one fact. Any other command is named by its first.
+            let (outcome, fact) = (outcome.of_item(item), &facts[item]);
+            if *outcome == Outcome::Refused(Refusal::Superseded) {
                 continue;
-            };
+            }
             let mut waiting = self.waiting.lock();
             if waiting.get(&id).is_some_and(|(home, _)| *home == fact.order.id.replica)
                 && let Some((_, sender)) = waiting.remove(&id)
@@ -54,14 +55,7 @@ impl Drop for ForwardWatch<'_> {
     }
 }
 
-/// The commands of a batch with their outcomes, or the command itself.
-pub(super) fn parts<'a>(
-    command: &'a Command,
-    outcome: &'a Outcome,
-) -> impl Iterator<Item = (&'a Command, &'a Outcome)> {
-    let (commands, outcomes) = match (&command.op, outcome) {
-        (Op::Batch(batch), Outcome::Batch(outcomes)) => (batch.commands(), &outcomes[..]),
-        _ => (core::slice::from_ref(command), core::slice::from_ref(outcome)),
-    };
-    commands.iter().zip(outcomes)
+/// The parts of a command that were forwarded, by item.
+pub(super) fn forward_ids(command: &Command) -> Vec<(usize, ForwardId)> {
+    command.parts().iter().enumerate().filter_map(|(item, part)| Some((item, part.forwarded?))).collect()
 }

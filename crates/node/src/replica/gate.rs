@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
-use types::limits::SLOTS;
+use types::limits::NARROW_SLOTS;
 use types::{Slot, SlotSet};
 
 /// One counter per slot and one for `*` commands. Raised by one thread, read by all.
@@ -50,7 +50,7 @@ impl Generation {
 impl Default for Gate {
     fn default() -> Self {
         Self {
-            slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            slots: (0..NARROW_SLOTS).map(|_| AtomicU64::new(0)).collect(),
             all: AtomicU64::new(0),
             all_changed: Notify::new(),
         }
@@ -61,7 +61,7 @@ impl Gate {
     /// The slot's generation. Read it before the rows.
     pub(crate) fn generation(&self, slot: Slot) -> Generation {
         Generation {
-            slot: self.slots[usize::from(slot.0)].load(Ordering::SeqCst),
+            slot: self.slots[usize::from(slot.narrow().0)].load(Ordering::SeqCst),
             all: self.all.load(Ordering::SeqCst),
         }
     }
@@ -82,25 +82,24 @@ impl Gate {
 
     /// Runs what makes an execution visible.
     pub(crate) fn pass<T>(&self, slots: &SlotSet, show: impl FnOnce() -> T) -> T {
-        self.raise(slots);
+        self.raise(slots, 0);
         let shown = show();
-        self.raise(slots);
+        self.raise(slots, 1);
         if matches!(slots, SlotSet::All) {
             self.all_changed.notify_waiters();
         }
         shown
     }
 
-    fn raise(&self, slots: &SlotSet) {
+    /// Raises the counters whose parity is `from`. Slots can share a counter, which must then rise only once.
+    fn raise(&self, slots: &SlotSet, from: u64) {
+        let raise = |counter: &AtomicU64| {
+            let next = |count: u64| (count % 2 == from).then_some(count + 1);
+            let _ = counter.fetch_update(Ordering::SeqCst, Ordering::SeqCst, next);
+        };
         match slots {
-            SlotSet::All => {
-                self.all.fetch_add(1, Ordering::SeqCst);
-            }
-            SlotSet::Some(slots) => {
-                for slot in slots {
-                    self.slots[usize::from(slot.0)].fetch_add(1, Ordering::SeqCst);
-                }
-            }
+            SlotSet::All => raise(&self.all),
+            SlotSet::Some(slots) => slots.iter().for_each(|slot| raise(&self.slots[usize::from(slot.narrow().0)])),
         }
     }
 }

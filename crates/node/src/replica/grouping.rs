@@ -1,10 +1,11 @@
 //! Group commit for the sealer (`docs/consensus.md`, "Cuts").
 //!
 //! Whatever its size, a sealed block costs a state batch, four file writes, a journal record, two signatures and a message
-//! to each peer. Under overload, the blocks of one window share these.
+//! to each peer. The blocks of one window share these: of a long window while nobody waits for the ledger, and otherwise
+//! of a short one, only under overload.
 //!
 //! A head is certified only if a majority signs the same one. Each member decides for itself whether to group, but no
-//! group spans two windows. So all members sign the last head of every window.
+//! group spans two windows. So all members sign the last head of every long window, and of every short one while hurried.
 
 use std::time::Duration;
 
@@ -15,20 +16,26 @@ use types::{Now, ReplicaId, SlotSet, Timestamp};
 
 use super::Block;
 
-/// Divides a second, because witnesses cosign the last head of each second.
+/// Divides the long window.
 const WINDOW_NS: u64 = 5 * TICK_NS;
+/// Divides a second, because witnesses cosign the last head of each second.
+const LONG_WINDOW_NS: u64 = 5 * WINDOW_NS;
 /// Blocks are held only while they arrive at least this much later than they can.
 const DELAY_MIN: Duration = Duration::from_millis(10);
 /// The longest wait for the rest of a window, which may have no more blocks.
 const HOLD_MAX_NS: u64 = WINDOW_NS + TICK_NS;
-/// With this many bytes of rows, a group gains nothing from more blocks.
+/// With this many bytes of rows and entries, a group gains nothing from more blocks.
 const LEN_MAX: usize = 1 << 20;
+/// About the size of a ledger entry with its side record.
+const ENTRY_LEN: usize = 400;
 
 /// The blocks that wait to be sealed together: at most those of one window.
 #[derive(Default)]
 pub(crate) struct Grouping {
     /// Detects overload from the age of blocks on arrival.
     pacer: Pacer,
+    /// Whether nobody waits for the ledger.
+    is_unhurried: bool,
     held: Vec<Block>,
     len: usize,
     /// When the oldest held block arrived, and when the last block did.
@@ -39,7 +46,9 @@ pub(crate) struct Grouping {
 impl Grouping {
     /// Takes the next block. Returns the groups that are to be sealed now, in order.
     pub(crate) fn push(&mut self, block: Block, now: Now) -> impl Iterator<Item = Vec<Block>> + use<> {
-        let is_overloaded = self.observe(&block, now);
+        let may_hold = self.observe(&block, now) || self.is_unhurried;
+        let window_ns = if self.is_unhurried { LONG_WINDOW_NS } else { WINDOW_NS };
+        let window_of = |cut: Timestamp| cut.0 / window_ns;
         let is_next_window = self.held.first().is_some_and(|held| window_of(held.cut) != window_of(block.cut));
         let earlier = if is_next_window { self.take() } else { None };
         if self.held.is_empty() {
@@ -47,13 +56,19 @@ impl Grouping {
         }
         let writes = block.executed.iter().flat_map(|executed| &executed.writes);
         self.len += writes.map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len)).sum::<usize>();
+        self.len += ENTRY_LEN * block.executed.iter().map(|executed| executed.facts.len()).sum::<usize>();
         let ends_window = window_of(block.cut.plus_ns(TICK_NS)) != window_of(block.cut);
         // Membership changes and other administrative commands are not delayed.
         let is_urgent = block.executed.iter().any(|executed| executed.slots == SlotSet::All);
         self.held.push(block);
-        let is_due = !is_overloaded || ends_window || is_urgent || self.len >= LEN_MAX;
+        let is_due = !may_hold || ends_window || is_urgent || self.len >= LEN_MAX;
         let current = if is_due { self.take() } else { None };
         earlier.into_iter().chain(current)
+    }
+
+    /// Whether somebody waits for the ledger, as is assumed at first. No blocks may be held.
+    pub(crate) fn set_hurried(&mut self, is_hurried: bool) {
+        self.is_unhurried = !is_hurried;
     }
 
     /// Blocks that take as long as a round trip to a peer are no sign of overload.
@@ -63,7 +78,10 @@ impl Grouping {
 
     /// When the held blocks must be sealed, in monotonic nanoseconds.
     pub(crate) fn due_ns(&self) -> Option<u64> {
-        (!self.held.is_empty()).then_some(self.first_ns + HOLD_MAX_NS)
+        let first = self.held.first()?;
+        // The last block of the window comes as late after its cut as the first, or one heartbeat later.
+        let rest_ns = if self.is_unhurried { LONG_WINDOW_NS - first.cut.0 % LONG_WINDOW_NS } else { 0 };
+        Some(self.first_ns + rest_ns + HOLD_MAX_NS)
     }
 
     /// The held blocks, if there are any.
@@ -84,10 +102,6 @@ impl Grouping {
         let follows_closely = now.mono_ns - core::mem::replace(&mut self.last_ns, now.mono_ns) <= WINDOW_NS;
         follows_closely && self.pacer.delay() >= DELAY_MIN
     }
-}
-
-fn window_of(cut: Timestamp) -> u64 {
-    cut.0 / WINDOW_NS
 }
 
 #[cfg(test)]
@@ -175,6 +189,18 @@ mod tests {
         assert_eq!(grouping.due_ns(), Some((1_610 + 40 + 60) * MS));
         assert_eq!(grouping.take().unwrap().len(), 2);
         assert_eq!(grouping.due_ns(), None);
+    }
+
+    #[test]
+    fn while_nobody_waits_each_group_ends_with_the_last_block_of_a_long_window() {
+        let mut grouping = Grouping::default();
+        grouping.set_hurried(false);
+        let groups = push(&mut grouping, busy([1_000, 1_100, 1_240, 1_300, 1_400, 1_600]), 2);
+        assert_eq!(groups, [vec![1_000, 1_100, 1_240], vec![1_300, 1_400]]);
+        assert_eq!(grouping.due_ns(), Some((1_750 + 2 + 60) * MS));
+        assert_eq!(push(&mut grouping, [block(1_610, &command(Op::Barrier))], 2), [[1_600, 1_610]]);
+        grouping.set_hurried(true);
+        assert_eq!(push(&mut grouping, busy([1_620]), 2), [[1_620]]);
     }
 
     #[test]

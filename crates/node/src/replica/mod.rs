@@ -13,9 +13,12 @@ pub(crate) mod gate;
 pub(crate) mod grouping;
 pub(crate) mod log;
 pub mod overlay;
+mod prepared;
+mod reads;
 pub(crate) mod references;
 pub(crate) mod rows;
 pub(crate) mod seal;
+pub(crate) mod sha256;
 pub(crate) mod stagger;
 pub(crate) mod usage;
 
@@ -30,6 +33,7 @@ use overlay::Overlay;
 
 pub use apply::{ApplyError, Executed};
 pub use executor::Block;
+pub use prepared::Prepared;
 pub use seal::{Head, SealError, SealMarker, Sealer};
 
 /// What a [`Replica`] needs done, in this order.

@@ -131,7 +131,8 @@ impl Overlay {
                 rows.len -= row_len(&write.key, value.as_ref());
             }
             if !versions.is_empty() {
-                table.insert(key, versions);
+                // The key shares a buffer with sealed rows. A row that is rewritten all the time would never release it.
+                table.insert(Bytes::copy_from_slice(&key), versions);
             }
         }
     }

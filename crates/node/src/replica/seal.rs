@@ -1,21 +1,24 @@
 //! Seals complete blocks: appends their ledger entries and advances the stored state to the last cut, in one atomic batch.
 //! Sealing happens after the response. Whatever a crash loses here is rebuilt from the journal.
 
+mod changes;
 mod error;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod fixture;
 mod history;
 mod refill;
+mod retries;
 
-use core::ops::{ControlFlow, Range};
+use core::ops::Range;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::digest::StateDigest;
 use ledger::block::{self, Cut};
-use ledger::tree::{Frontier, Hash};
+use ledger::encoder::leaf_hash_with;
+use ledger::tree::{Frontier, Hash, StoredHash};
 use minicbor::{Decode, Encode};
 use store::log::{LogFiles, LogRow};
 use store::state::{Snapshot, State, StateBatch};
@@ -23,8 +26,11 @@ use types::state::{ReadError, Table, Write};
 use types::{GroupId, Timestamp};
 
 use super::overlay::Overlay;
+use super::sha256::sha256;
 use super::{Block, rows};
+use changes::{Change, Changes};
 pub use error::SealError;
+use retries::RetrySweep;
 
 /// Version byte of the seal marker.
 const VERSION: u8 = 1;
@@ -140,10 +146,7 @@ pub struct Sealer<S: ?Sized> {
     stale_rows: Vec<rows::Key>,
     /// The entries whose rows were too many to note at the start, and are not removed yet (`refill.rs`).
     old_rows: Range<u64>,
-    /// Retry rows that no retry can ask for any more; removed with the next batch, unless that writes them.
-    stale_retries: Vec<Bytes>,
-    /// Where the search for such rows goes on.
-    retry_cursor: Bytes,
+    retries: RetrySweep,
     /// While the state is copied: rows that have changed since it was looked at last.
     changed: Option<BTreeSet<(Table, Bytes)>>,
 }
@@ -160,8 +163,14 @@ pub struct CopyView {
 
 /// Rows of which it is noted that they have changed.
 const COPY_CHANGES_MAX: usize = 1 << 20;
-/// Retry rows looked at per checkpoint.
-const RETRY_ROWS_LOOKED_AT: usize = 100_000;
+
+/// What the blocks of one batch add to the ledger.
+#[derive(Default)]
+struct Appended {
+    items: Vec<LogRow>,
+    /// The roots of the tiles that the entries complete.
+    roots: Vec<StoredHash>,
+}
 
 impl<S: State + ?Sized> Sealer<S> {
     /// Resumes from the marker of the stored state: cuts the log's files to what the state knows, or fills
@@ -190,8 +199,7 @@ impl<S: State + ?Sized> Sealer<S> {
             rows: Vec::new(),
             stale_rows: Vec::new(),
             old_rows: 0..0,
-            stale_retries: Vec::new(),
-            retry_cursor: Bytes::new(),
+            retries: RetrySweep::default(),
             changed: None,
         };
         if let Some(bytes) = sealer.state.applied()? {
@@ -261,41 +269,47 @@ impl<S: State + ?Sized> Sealer<S> {
         let overlay = self.overlay.clone();
         let sealing = overlay.usage().sealing();
         let first = self.frontier.size();
-        let (mut newest, mut items) = (Vec::new(), Vec::new());
-        for block in blocks {
+        let changes = Changes::of(blocks, self.state.as_ref())?;
+        let mut appended = Appended::default();
+        for (block, changed) in blocks.iter().zip(&changes.by_block) {
             assert!(block.cut > self.cut, "cuts rise");
-            let mut writes =
-                newest_per_row(block.executed.iter().flat_map(|executed| &executed.writes).rev().collect());
-            self.fold(&writes, &newest)?;
-            writes.append(&mut newest);
-            newest = newest_per_row(writes);
+            self.fold(changed);
             if self.ledger {
-                self.form_entries(block, &mut items)?;
+                self.form_entries(block, &mut appended)?;
             }
             self.commands += block.executed.len() as u64;
             self.cut = block.cut;
         }
-        self.stale_retries.retain(|key| find(&newest, Table::Retry, key).is_none());
-        let rows = if self.packs_rows {
-            rows::packed(first, &items)
-        } else {
-            (first..).zip(&items).map(|(index, item)| rows::single(index, item)).collect()
-        };
-        self.rows.extend(rows.iter().filter_map(|row| rows::Key::from_bytes(&row.key)));
-        let mut writes: Vec<Write> = newest.iter().copied().cloned().chain(rows).collect();
+        let Appended { items, roots } = appended;
+        let mut writes: Vec<Write> = changes.newest.iter().copied().cloned().collect();
+        let retry_rows = writes.iter().filter(|write| write.table == Table::Retry).count();
+        writes.extend(self.ledger_rows(first, &items));
         writes.extend(self.stale_rows.drain(..).map(rows::Key::removal));
-        writes.extend(self.stale_retries.drain(..).map(|key| Write { table: Table::Retry, key, value: None }));
+        let expired = self.retries.take_expired().into_iter().filter(|key| !changes.writes(Table::Retry, key));
+        writes.extend(expired.map(|key| Write { table: Table::Retry, key, value: None }));
         writes.extend(overlay.usage().take_rows(self.state.as_ref(), self.stores_usage)?);
         self.note_changes(&writes);
         self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
         drop(sealing);
         crate::faults::pass("state_sealed");
         if !items.is_empty() {
-            self.log.append(first, &items)?;
+            self.log.append_with_roots(first, &items, &roots)?;
         }
         crate::faults::pass("log_sealed");
-        self.overlay.sealed(self.cut, newest);
+        self.overlay.sealed(self.cut, changes.newest);
+        self.retries.after_batch(self.state.as_ref(), self.cut, retry_rows)?;
         Ok(self.head())
+    }
+
+    /// The rows that hold entries until the log's files are synced.
+    fn ledger_rows(&mut self, first: u64, items: &[LogRow]) -> Vec<Write> {
+        let written: Vec<Write> = if self.packs_rows {
+            rows::packed(first, items)
+        } else {
+            (first..).zip(items).map(|(index, item)| rows::single(index, item)).collect()
+        };
+        self.rows.extend(written.iter().filter_map(|row| rows::Key::from_bytes(&row.key)));
+        written
     }
 
     /// Makes state and log durable; the journal may then be trimmed up to the cut that is returned.
@@ -309,7 +323,7 @@ impl<S: State + ?Sized> Sealer<S> {
         }
         self.state.sync()?;
         crate::faults::pass("stored");
-        self.look_for_stale_retries()?;
+        self.retries.after_checkpoint(self.state.as_ref(), self.cut)?;
         Ok(self.cut)
     }
 
@@ -347,26 +361,6 @@ impl<S: State + ?Sized> Sealer<S> {
         self.state = state;
     }
 
-    /// Goes on through the retry window; what has expired by the cut can be asked for by no later command.
-    fn look_for_stale_retries(&mut self) -> Result<(), SealError> {
-        let mut looked = 0;
-        let mut last = Bytes::new();
-        let (cut, stale) = (self.cut, &mut self.stale_retries);
-        self.state.scan(Table::Retry, &self.retry_cursor, b"", &mut |key, value| {
-            looked += 1;
-            if catalog::retry_is_expired(value, cut) {
-                stale.push(Bytes::copy_from_slice(key));
-            }
-            if looked < RETRY_ROWS_LOOKED_AT {
-                return ControlFlow::Continue(());
-            }
-            last = Bytes::copy_from_slice(key);
-            ControlFlow::Break(())
-        })?;
-        self.retry_cursor = last;
-        Ok(())
-    }
-
     fn marker(&self) -> SealMarker {
         SealMarker {
             cut: self.cut,
@@ -379,67 +373,44 @@ impl<S: State + ?Sized> Sealer<S> {
         }
     }
 
-    /// Folds what a block changes in the catalog into the state digest and the usage of buckets. `unstored` are the
-    /// changes of earlier blocks of the same batch.
-    fn fold(&mut self, newest: &[&Write], unstored: &[&Write]) -> Result<(), SealError> {
-        for write in newest.iter().filter(|write| write.table == Table::Catalog) {
-            let key = &write.key;
-            let old = match find(unstored, Table::Catalog, key) {
-                Some(earlier) => earlier.value.clone(),
-                None => self.state.get(Table::Catalog, key)?,
-            };
-            if old == write.value {
-                continue;
+    /// Folds what a block changes in the catalog into the state digest and the usage of buckets.
+    fn fold(&mut self, changes: &[Change<'_>]) {
+        for change in changes {
+            self.overlay.usage().record(change.key, change.old.as_deref(), change.new);
+            if let Some(old) = &change.old {
+                self.digest.remove(change.key, old);
             }
-            self.overlay.usage().record(key, old.as_deref(), write.value.as_deref());
-            if let Some(old) = old {
-                self.digest.remove(key, &old);
-            }
-            if let Some(new) = &write.value {
-                self.digest.add(key, new);
+            if let Some(new) = change.new {
+                self.digest.add(change.key, new);
             }
         }
-        Ok(())
     }
 
-    /// Forms the entries of the block and appends them to the tree and to `items`.
-    fn form_entries(&mut self, block: &Block, items: &mut Vec<LogRow>) -> Result<(), SealError> {
-        let cut = Cut {
-            previous: self.cut,
-            at: block.cut,
-            epoch: block.epoch,
-            group: self.group,
-            state_digest: self.digest.sha256(),
-        };
-        let entries: Vec<_> = block.executed.iter().flat_map(|executed| executed.entries(self.group)).collect();
-        let formed = block::close(&self.frontier, &cut, entries.into_iter().cloned())
-            .map_err(|error| SealError::Block(block.cut, error))?;
-        self.frontier = formed.frontier;
-        let parts = formed.entries.into_iter().zip(formed.leaf_hashes).zip(formed.sides);
-        items.extend(parts.map(|((entry, leaf), side)| LogRow { entry, leaf, side: side.into() }));
-        Ok(())
+    /// Forms the entries of the block and appends them to the tree and to `appended`.
+    fn form_entries(&mut self, block: &Block, appended: &mut Appended) -> Result<(), SealError> {
+        let group = self.group;
+        let state_digest = sha256(&self.digest.to_bytes());
+        let cut = Cut { previous: self.cut, at: block.cut, epoch: block.epoch, group, state_digest };
+        let entries = block.executed.iter().flat_map(|executed| executed.entries(group)).cloned();
+        let formed = block::each_entry(&cut, entries, |entry, side| {
+            let entry = entry.to_bytes();
+            let leaf = leaf_hash_with(sha256, &entry);
+            self.frontier.append_with(leaf, |hash| {
+                if hash.level > 0 {
+                    appended.roots.push(hash);
+                }
+            });
+            appended.items.push(LogRow { entry, leaf, side });
+        });
+        formed.map_err(|error| SealError::Block(block.cut, error))
     }
-}
-
-/// Of writes that are given newest first, the newest of each row, in order of table and key.
-fn newest_per_row(mut writes: Vec<&Write>) -> Vec<&Write> {
-    // Stable: of the writes of one row the newest stays the first.
-    writes.sort_by_key(|write| row_of(write));
-    writes.dedup_by_key(|write| row_of(write));
-    writes
-}
-
-fn find<'a>(sorted: &[&'a Write], table: Table, key: &Bytes) -> Option<&'a Write> {
-    sorted.binary_search_by(|write| row_of(write).cmp(&(table, key))).ok().map(|at| sorted[at])
-}
-
-fn row_of(write: &Write) -> (Table, &Bytes) {
-    (write.table, &write.key)
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use core::ops::ControlFlow;
+
     use store::disk::MemDisk;
     use types::command::{CreateBucket, DeleteBucket};
     use types::state::StateRead as _;

@@ -36,7 +36,7 @@ impl Downtime {
     pub(super) async fn follow(self: Arc<Self>, endpoint: Endpoint) {
         loop {
             self.record(endpoint.peers().iter().map(|status| (status.peer, status.link.is_some())), Instant::now());
-            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            node::clock::poll_pause(SAMPLE_INTERVAL).await;
         }
     }
 

@@ -25,7 +25,10 @@ impl World {
             Effect::Append(epoch, record) => self.appended(at, epoch, record)?,
             Effect::OmitBody { epoch, position, readers } => self.tail(at, epoch).omit_body(position, readers),
             Effect::Keep(epoch, kept) => self.machines[at].disk.append(epoch, Item::Kept(kept)),
-            Effect::Flush => self.start_flush(at),
+            Effect::Flush => {
+                self.life(at).into_iter().for_each(|life| life.wants_flush = true);
+                self.start_flush(at);
+            }
             Effect::Trim { epoch, base } => self.trim(at, epoch, base),
             Effect::BeginEpoch(membership) => self.begin_epoch(at, membership),
             Effect::EpochOver(epoch) => {
@@ -63,13 +66,13 @@ impl World {
                 self.start_feed(at, (self.index(to), epoch), (session, after), first);
             }
             Effect::StopFeed { session } => self.stop_feed(at, session),
-            Effect::Heartbeat { epoch, beat, base, readers } => {
-                self.tail(at, epoch).publish(beat, base);
+            Effect::Heartbeat(epoch, heartbeat) => {
+                let readers = self.tail(at, epoch).publish(heartbeat);
                 self.run_feeds(at, epoch, &readers);
             }
             Effect::MeasureLinks => self.measure_links(at),
-            // Simulated journals are not signed.
-            Effect::PeerBatch { .. } => {}
+            // Simulated journals and blocks are not signed.
+            Effect::PeerBatch { .. } | Effect::Hurry(_) => {}
             Effect::Encode(askers) => self.encode(at, askers),
             Effect::Proposed { epoch, id, body, proposer } => self.proposed(at, (epoch, id), body, proposer)?,
             Effect::WriteRejected(asker, why) | Effect::ReadRejected(asker, why) => self.rejected(at, asker, why),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dace::{Entry, Mutant, Reconfig};
 use types::journal::{RecordKind, decode_proposal};
-use types::{Command, CommandId, Epoch, Timestamp};
+use types::{Command, CommandId, Epoch, SlotSet, Timestamp};
 
-use super::check::{Checked, ensure, violation};
+use super::check::{Checked, Violation, ensure, violation};
 use super::defect;
 use super::disk::Item;
 use super::reconf::{Stage, stand_in};
@@ -84,6 +84,7 @@ impl World {
             Ok(command) => command,
             Err(error) => return violation("integrity", format!("the command of {id} at r{at}: {error}", at = at + 1)),
         };
+        let slots = self.check_slots(epoch, &slots, &command)?;
         let defect = self.options.defect.filter(|defect| defect.is_met_at(at));
         let machine = &mut self.machines[at];
         let Some(life) = machine.life.as_mut() else { return Ok(()) };
@@ -117,6 +118,19 @@ impl World {
             life.unsealed.insert((timestamp, id), done);
         }
         reconfig.map_or(Ok(()), |next| self.executed_reconfig(at, epoch, Entry { reconfig: id, at: timestamp }, next))
+    }
+
+    /// The slots in which a command must be ordered. Its body must list those that its epoch uses for them.
+    fn check_slots(&self, epoch: Epoch, listed: &SlotSet, command: &Command) -> Result<SlotSet, Box<Violation>> {
+        let slots = if *listed == SlotSet::All { SlotSet::All } else { command.slots() };
+        if let Some(of) = self.reconf.epochs.get(&epoch) {
+            let is_narrow = of.logic < dace::LOGIC_WITH_WIDE_SLOTS && of.members.len() > 1;
+            let narrowed = slots.narrowed().filter(|_| is_narrow);
+            ensure(listed == narrowed.as_ref().unwrap_or(&slots), "epochs", || {
+                format!("a command on {slots:?} lists {listed:?} in epoch {epoch}")
+            })?;
+        }
+        Ok(slots)
     }
 
     /// An epoch has ended here.

@@ -29,6 +29,11 @@ impl Transport {
         self.tails.remove(&epoch);
     }
 
+    /// A flush has ended. Returns the readers that have waited for it.
+    pub(crate) fn flushed(&mut self, epoch: Epoch, position: u64) -> Vec<ReplicaId> {
+        self.tails.get_mut(&epoch).map(|tail| tail.flushed(position)).unwrap_or_default()
+    }
+
     /// Whether a journal is being fed to a machine.
     pub(crate) fn feeds(&self, peer: usize) -> bool {
         self.feeds.values().any(|(to, ..)| *to == peer)

@@ -137,6 +137,8 @@ pub(crate) struct Life {
     pub(crate) observed: Observed,
     pub(crate) cockpit: Cockpit,
     pub(crate) tick_at: Option<Instant>,
+    /// The driver has asked for a flush that has not begun yet.
+    pub(crate) wants_flush: bool,
     pub(crate) is_checkpointing: bool,
     /// The driver has asked for a checkpoint that has not begun yet.
     pub(crate) wants_checkpoint: bool,
@@ -167,6 +169,7 @@ impl Life {
             observed: Observed::new(now),
             cockpit: Cockpit::default(),
             tick_at: None,
+            wants_flush: false,
             is_checkpointing: false,
             wants_checkpoint: false,
         }

@@ -121,11 +121,14 @@ impl World {
     pub(crate) fn drain(&mut self, at: usize) -> Checked {
         // Some faults make a paused process run. Its clock must not be set back behind what it saw then.
         self.machines[at].frozen = None;
-        if self.plan.batch == 0 {
+        let (now, machine) = (self.queue.now(), &self.machines[at]);
+        let spaced =
+            machine.life.as_ref().map_or(now, |life| machine.clock.instant_of(life.driver.next_turn_ns(), now));
+        if self.plan.batch == 0 && spaced <= now {
             return self.end_turn(at);
         }
         self.effects(at)?;
-        let due = self.queue.now() + self.random.below(self.plan.batch);
+        let due = spaced.max(now + self.random.below(self.plan.batch.max(1)));
         self.tick_by(at, due);
         Ok(())
     }
@@ -134,13 +137,16 @@ impl World {
     pub(crate) fn end_turn(&mut self, at: usize) -> Checked {
         self.effects(at)?;
         let (now, clock) = (self.queue.now(), self.clock(at));
+        let is_awaited = !self.options.is_calm && self.random.one_in(2_000);
         let Some(life) = self.life(at) else { return Ok(()) };
+        if is_awaited {
+            life.driver.handle_ledger_awaited(clock);
+        }
         life.driver.handle_tick(clock);
         self.effects(at)?;
         if let Some(life) = self.life(at).filter(|life| !life.driver.needs_snapshot()) {
             life.observed.trimmed = None;
         }
-        self.start_flush(at);
         let machine = &self.machines[at];
         if let Some(life) = &machine.life {
             // The runtime's timer is no finer than this.

@@ -108,7 +108,10 @@ impl Reconfigs {
         let is_oldest = random.one_in(8);
         // Some groups get echo commit only by a change of their version.
         let is_before_echo = Random::new(options.seed, "group version").one_in(6);
-        let newer = if is_before_echo { dace::LOGIC_WITH_ECHO - 1 } else { catalog::LOGIC_VERSION };
+        // Others get their wide slots that way.
+        let is_narrow = Random::new(options.seed, "group slots").one_in(4);
+        let recent = if is_narrow { dace::LOGIC_WITH_WIDE_SLOTS - 1 } else { catalog::LOGIC_VERSION };
+        let newer = if is_before_echo { dace::LOGIC_WITH_ECHO - 1 } else { recent };
         let logic = if is_oldest { 1 } else { newer };
         let first = Membership { epoch: EPOCH, members: members.collect(), f, logic, entry: None };
         let traps = if options.is_calm { 0 } else { *random.pick(&[0, 1, 3]) };

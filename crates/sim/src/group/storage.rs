@@ -13,13 +13,15 @@ use super::state::Image;
 use super::world::World;
 
 impl World {
-    /// Starts a flush of what is queued, if none is running.
+    /// Starts a flush of what is queued, if the driver has asked for one and none is running.
     pub(crate) fn start_flush(&mut self, at: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[at];
-        if machine.life.is_none() || !machine.disk.start_flush() {
+        let Some(life) = machine.life.as_mut().filter(|life| life.wants_flush) else { return };
+        if !machine.disk.start_flush() {
             return;
         }
+        life.wants_flush = false;
         let (least, most) = self.plan.flush;
         let factor = if machine.disk.slow_until > now { 20 } else { 1 };
         let latency = (least + self.random.below(most - least + 1)) * factor;
@@ -53,9 +55,12 @@ impl World {
             self.trace.mark(&[10, now, at as u64, position]);
             if let Some(life) = self.life(at) {
                 life.driver.handle_durable(clock, epoch, position);
+                let readers = life.transport.flushed(epoch, position);
+                self.run_feeds(at, epoch, &readers);
             }
             self.effects(at)?;
         }
+        self.start_flush(at);
         self.drain(at)
     }
 

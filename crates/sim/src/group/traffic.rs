@@ -1,6 +1,7 @@
 //! Counts the frames that a healthy group sends for a steady load, and measures the latency of that load.
 
 use types::Op;
+use types::journal::RecordKind;
 
 use super::capacity::Capacity;
 use super::check::{Ask, Checked, Violation, ensure};
@@ -33,6 +34,12 @@ pub struct Load {
     pub duration_ms: u64,
     /// Without it, every member gets every record as soon as it is durable.
     pub defers: bool,
+    /// How long a flush takes.
+    pub flush_ms: u64,
+    /// The CPU time of an event, and of each record in it. With it, puts go through admission and batching.
+    pub cost_us: u64,
+    /// Whether flushes and proposals are spaced, and coordinators keep a quorum that is only slow.
+    pub is_paced: bool,
 }
 
 /// What a load cost.
@@ -44,6 +51,12 @@ pub struct Traffic {
     pub write_us: u64,
     /// The mean latency of reads.
     pub read_us: u64,
+    /// The flushes of all members per hundred requests.
+    pub flushes: u64,
+    /// The proposals per hundred requests.
+    pub proposals: u64,
+    /// The proposals that took the slow path, in percent.
+    pub slow_percent: u64,
 }
 
 /// Runs a load. All checks of the random runs apply.
@@ -52,17 +65,21 @@ pub fn run(load: Load) -> Result<Traffic, Box<Violation>> {
     let (nodes, mut random) = (load.group.0, Random::new(1, "group traffic"));
     let frames = |world: &World| world.coverage.beats + world.coverage.messages;
     let (began, frames_before, first) = (world.queue.now(), frames(&world), world.judge.history.operations.len());
-    let duration = load.duration_ms * MS;
+    let (duration, work_before) = (load.duration_ms * MS, work(&world));
     let mut times: Vec<_> = (0..load.rate * duration / SECOND).map(|_| began + random.below(duration)).collect();
     times.sort_unstable();
     for time in times {
         play_to(&mut world, time)?;
         let put = world.mix.sized_put(format!("k{}", random.below(load.keys)), 16);
-        let ask = if random.below(100) < load.read_percent {
+        let mut ask = if random.below(100) < load.read_percent {
             Ask::Get { bucket: put.bucket, key: put.key }
         } else {
             world.mix.write("loader", Op::PutObject(put))
         };
+        if let Ask::Write(command) = &mut ask {
+            // The history cannot follow the retry of one put in a batch.
+            command.request = None;
+        }
         world.visitor(random.index(nodes), ask)?;
     }
     play_to(&mut world, began + duration)?;
@@ -74,17 +91,39 @@ pub fn run(load: Load) -> Result<Traffic, Box<Violation>> {
     let operations = &world.judge.history.operations[first..];
     let writes = operations.iter().filter_map(|write| Some(write.outcome.as_ref()?.0 - write.invoked));
     let reads = operations.iter().filter_map(|read| Some(read.read.as_ref()?.answered - read.invoked));
-    Ok(Traffic { frames_per_second, write_us: mean_us(writes), read_us: mean_us(reads) })
+    let work_after = work(&world);
+    let [flushes, proposals, slow] = [0, 1, 2].map(|index| work_after[index] - work_before[index]);
+    let requests = (load.rate * duration / SECOND).max(1);
+    Ok(Traffic {
+        frames_per_second,
+        write_us: mean_us(writes),
+        read_us: mean_us(reads),
+        flushes: 100 * flushes / requests,
+        proposals: 100 * proposals / requests,
+        slow_percent: 100 * slow / proposals.max(1),
+    })
+}
+
+/// The flushes, the proposals and the slow paths so far.
+fn work(world: &World) -> [u64; 3] {
+    let records = |kind| world.coverage.records.get(&kind).copied().unwrap_or(0);
+    [world.coverage.flushes, records(RecordKind::Propose), records(RecordKind::Accept)]
 }
 
 fn start(load: &Load) -> Result<World, Box<Violation>> {
     let (nodes, regions) = (load.group.0, Regions::aws(load.group.0));
     let delay = |a, b| if load.is_distant { regions.one_way_ns(a, b) } else { MS / 10 };
     let delays: Vec<Vec<u64>> = (0..nodes).map(|a| (0..nodes).map(|b| delay(a, b)).collect()).collect();
-    let capacity = Capacity::unlimited(nodes);
+    let mut capacity = Capacity::unlimited(nodes);
+    capacity.ignores_progress = !load.is_paced;
     let mut world = calm_world(1, load.group, catalog::LOGIC_VERSION, Net::new(&delays, 0), capacity)?;
     // Without random delays, two runs of one load differ only by what is deferred.
-    (world.plan.flush, world.plan.batch) = ((MS, MS), 0);
+    (world.plan.flush, world.plan.batch) = ((load.flush_ms * MS, load.flush_ms * MS), 0);
+    (world.capacity.cost, world.capacity.has_admission) = (load.cost_us * MS / 1_000, load.cost_us > 0);
+    if !load.is_paced {
+        // The next dial hands these to the drivers.
+        world.plan.timers.flushes_per_round_trip = 0;
+    }
     for life in world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()) {
         life.driver.consensus_mut().set_lease_term(2 * SECOND);
         if !load.defers {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use ledger::tree::{Hash, HashReadError, HashReader, TILE_WIDTH, leaf_hash, root_of_hashes};
+use ledger::tree::{Hash, HashReadError, HashReader, StoredHash, TILE_WIDTH, leaf_hash, root_of_hashes};
 use parking_lot::{Mutex, RwLock};
 
 mod mark;
@@ -160,6 +160,12 @@ impl LogFiles {
 
     /// Appends entries from index `first` on. Those already there, or durable, are compared and passed over.
     pub fn append(&self, first: u64, rows: &[LogRow]) -> Result<(), LogError> {
+        self.append_with_roots(first, rows, &[])
+    }
+
+    /// Like [`LogFiles::append`]. `roots` are hashes above level 0 that the caller has computed already. Any others are
+    /// computed from the files.
+    pub fn append_with_roots(&self, first: u64, rows: &[LogRow], roots: &[StoredHash]) -> Result<(), LogError> {
         let mut writer = self.writer()?;
         let len = self.len();
         if first > len {
@@ -189,14 +195,21 @@ impl LogFiles {
         self.side.write(&buffers.side, writer.side_len)?;
         self.side_index.write(&buffers.index, len * 8)?;
         let end = len + rows.len() as u64;
-        self.append_hashes(&mut writer, len, end, &buffers.leaves)?;
+        self.append_hashes(&mut writer, len, end, &buffers.leaves, roots)?;
         writer.side_len = side_len;
         self.len.store(end, Ordering::Release);
         Ok(())
     }
 
     /// Writes leaf hashes and the roots of what they complete.
-    fn append_hashes(&self, writer: &mut WriterState, len: u64, end: u64, leaves: &[u8]) -> Result<(), LogError> {
+    fn append_hashes(
+        &self,
+        writer: &mut WriterState,
+        len: u64,
+        end: u64,
+        leaves: &[u8],
+        known: &[StoredHash],
+    ) -> Result<(), LogError> {
         self.level(0)?.write(leaves, len * HASH_LEN as u64)?;
         let (mut len, mut end, mut level) = (len, end, 0);
         loop {
@@ -208,6 +221,10 @@ impl LogFiles {
             }
             let mut roots = Vec::new();
             for index in len..end {
+                if let Some(root) = known.iter().find(|root| usize::from(root.level) == level && root.index == index) {
+                    roots.extend_from_slice(&root.hash);
+                    continue;
+                }
                 let tile = below.read(index * (TILE_WIDTH * HASH_LEN) as u64, TILE_WIDTH * HASH_LEN)?;
                 roots.extend_from_slice(&root_of_hashes(tile.as_chunks::<HASH_LEN>().0.iter().copied()));
             }

@@ -12,6 +12,7 @@ use ::fjall::{
 };
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use types::arena::Arena;
 use types::state::{ReadError, StateRead, Table, Visit};
 
 use super::garbage::{Deleted, Garbage, compaction_len};
@@ -77,6 +78,9 @@ struct Shared {
     published: Mutex<fjall::Snapshot>,
     /// For each of [`RECLAIMED`].
     deleted: [Deleted; 2],
+    /// For the rows of each table. A memtable keeps the buffers that it is given but counts only their lengths, and a row
+    /// may be a slice of a far larger buffer. So rows are copied, into chunks that are freed with their memtable.
+    arenas: Mutex<[Arena; 4]>,
 }
 
 impl FjallState {
@@ -110,7 +114,8 @@ impl FjallState {
         let meta_options = || KeyspaceCreateOptions::default().max_memtable_size(1024 * 1024);
         let meta = database.keyspace("meta", meta_options).map_err(fail)?;
         let deleted = [Deleted::of(&tables[1]), Deleted::of(&tables[0])];
-        let shared = Arc::new(Shared { writing: Mutex::new(()), published: Mutex::new(database.snapshot()), deleted });
+        let published = Mutex::new(database.snapshot());
+        let shared = Arc::new(Shared { writing: Mutex::new(()), published, deleted, arenas: Mutex::default() });
         Ok(Self { database, tables, meta, folder: Arc::clone(folder), shared })
     }
 
@@ -262,16 +267,20 @@ impl FjallState {
     }
 
     fn table(&self, table: Table) -> &Keyspace {
-        match table {
-            Table::Catalog => &self.tables[0],
-            Table::Bodies => &self.tables[1],
-            Table::Retry => &self.tables[2],
-            Table::Ledger => &self.tables[3],
-        }
+        &self.tables[index(table)]
     }
 
     fn failed(&self, error: fjall::Error) -> StateError {
         failed(&self.folder, error)
+    }
+}
+
+fn index(table: Table) -> usize {
+    match table {
+        Table::Catalog => 0,
+        Table::Bodies => 1,
+        Table::Retry => 2,
+        Table::Ledger => 3,
     }
 }
 
@@ -352,18 +361,21 @@ impl State for FjallState {
         // `Buffer`: handed to the operating system, not flushed.
         let mut changes = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), batch.writes.len() + 1)
             .durability(Some(PersistMode::Buffer));
+        let mut arenas = self.shared.arenas.lock();
         for write in batch.writes {
-            let table = self.table(write.table);
+            let (table, arena) = (self.table(write.table), &mut arenas[index(write.table)]);
+            let key = arena.copy(&write.key);
             match write.value {
-                Some(value) => changes.insert(table, write.key, value),
+                Some(value) => changes.insert(table, key, arena.copy(&value)),
                 None => {
                     if let Some(at) = RECLAIMED.iter().position(|reclaimed| *reclaimed == write.table) {
                         self.shared.deleted[at].count(table, &write.key);
                     }
-                    changes.remove(table, write.key);
+                    changes.remove(table, key);
                 }
             }
         }
+        drop(arenas);
         changes.insert(&self.meta, APPLIED_KEY, batch.applied);
         self.commit(changes, &self.shared.writing.lock())
     }

@@ -45,6 +45,12 @@ impl Batch {
         &self.0
     }
 
+    /// Takes the batch apart.
+    #[must_use]
+    pub fn into_commands(self) -> Vec<Command> {
+        self.0
+    }
+
     /// The operations of the commands.
     pub fn puts(&self) -> impl Iterator<Item = &PutObject> {
         self.0.iter().filter_map(|command| match &command.op {
@@ -84,7 +90,10 @@ fn operation(mut decoder: Decoder<'_>) -> Result<u32, Error> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
+    use crate::object::Body;
 
     fn with(op: Op) -> Command {
         Command {
@@ -96,6 +105,25 @@ mod tests {
             judged: Vec::new(),
             forwarded: None,
         }
+    }
+
+    #[test]
+    fn bodies_are_slices_of_a_shared_input_and_copies_otherwise() {
+        let put = |body: &'static [u8]| {
+            with(Op::PutObject(PutObject { body: Body::Inline(Bytes::from_static(body)), ..PutObject::default() }))
+        };
+        let batch = Batch::command(vec![put(b"one"), put(b""), put(b"two")]);
+        let input = Bytes::from(batch.to_bytes().unwrap());
+        let slices = |command: &Command| {
+            let Op::Batch(batch) = &command.op else { panic!("not a batch") };
+            let is_slice = |body: &Bytes| input.as_ptr_range().contains(&body.as_ptr());
+            batch.puts().filter(|put| matches!(&put.body, Body::Inline(body) if is_slice(body))).count()
+        };
+        let (shared, copied) = (Command::from_shared(&input).unwrap(), Command::from_bytes(&input).unwrap());
+        assert_eq!((&shared, &copied), (&batch, &batch));
+        assert_eq!((slices(&shared), slices(&copied)), (2, 0));
+        drop(shared);
+        assert!(input.is_unique(), "the decoder keeps no reference");
     }
 
     #[test]

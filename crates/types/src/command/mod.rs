@@ -9,6 +9,7 @@ mod objects;
 mod operate;
 mod uploads;
 
+use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 pub use self::AccessVersion as Judged;
@@ -322,6 +323,20 @@ impl Command {
         match bytes.len() - decoder.position() {
             0 => Ok(command),
             left => Err(CodecError::Trailing(left)),
+        }
+    }
+
+    /// Like [`Command::from_bytes`], but inline bodies are slices of `bytes`. Each keeps that whole buffer allocated.
+    pub fn from_shared(bytes: &Bytes) -> Result<Self, CodecError> {
+        crate::shared_bytes::slicing(bytes, || Self::from_bytes(bytes))
+    }
+
+    /// The commands of a batch, or the command itself.
+    #[must_use]
+    pub fn parts(&self) -> &[Self] {
+        match &self.op {
+            Op::Batch(batch) => batch.commands(),
+            _ => core::slice::from_ref(self),
         }
     }
 

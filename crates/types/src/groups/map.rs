@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use super::GROUPS_MAX;
 use crate::command::PutNode;
-use crate::limits::SLOTS;
+use crate::limits::NARROW_SLOTS;
 use crate::{GroupId, OrderKey, Slot};
 
 /// What a node or a gateway needs to route requests. A cached map is only a hint: the owner checks every request.
@@ -139,15 +139,16 @@ impl Route {
     /// A route with one shard of equal size in each of these groups.
     #[must_use]
     pub fn over(location: &Location, groups: &[GroupId]) -> Self {
-        let first = |index: usize| u16::try_from(index * usize::from(SLOTS) / groups.len()).unwrap_or(SLOTS);
+        let first =
+            |index: usize| u16::try_from(index * usize::from(NARROW_SLOTS) / groups.len()).unwrap_or(NARROW_SLOTS);
         let shards = groups.iter().enumerate().map(|(index, group)| Shard { first: first(index), group: *group });
         Self { location: location.name.clone(), strict: location.strict, shards: shards.collect() }
     }
 
-    /// The hash that selects a key's shard, below [`SLOTS`].
+    /// The hash that selects a key's shard, below [`NARROW_SLOTS`].
     #[must_use]
     pub fn hash(key: &str) -> u16 {
-        Slot::of("", key).0
+        Slot::of("", key).narrow().0
     }
 
     /// The group that holds a key.
@@ -183,6 +184,6 @@ impl Route {
     pub fn is_valid(&self) -> bool {
         self.shards.len() <= GROUPS_MAX
             && self.shards.first().is_some_and(|shard| shard.first == 0)
-            && self.shards.is_sorted_by(|a, b| a.first < b.first && b.first < SLOTS)
+            && self.shards.is_sorted_by(|a, b| a.first < b.first && b.first < NARROW_SLOTS)
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn deliver(
         standing.position.sequence = delivery.sequence;
     }
     (standing.profile, standing.step) = (Some(delivery.profile.clone()), run.order(0));
-    run.draft.put_row(place::STANDING.to_vec(), &standing);
+    run.draft.put_row(place::STANDING, &standing);
     Ok(())
 }
 
@@ -59,7 +59,7 @@ pub(super) fn suspend(run: &mut Run<'_>, standing: StandingRow) -> Result<(), Re
 /// Makes the root send a full copy. Deliveries that are under way no longer apply.
 pub(super) fn copy_again(run: &mut Run<'_>, mut standing: StandingRow) {
     (standing.position.phase, standing.step) = (Phase::Start, run.order(0));
-    run.draft.put_row(place::STANDING.to_vec(), &standing);
+    run.draft.put_row(place::STANDING, &standing);
 }
 
 fn continues(position: &Position, delivery: &Delivery) -> bool {

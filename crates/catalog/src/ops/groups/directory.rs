@@ -127,7 +127,7 @@ pub(super) fn put_location(
         directory.default_location = Some(location.name.clone());
     }
     (directory.changed, directory.s3_region) = (run.order(0), s3_region.to_owned());
-    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    run.draft.put_row(place::DIRECTORY, &directory);
     Ok(())
 }
 
@@ -140,7 +140,7 @@ pub(super) fn remove_location(run: &mut Run<'_>, name: &str) -> Result<(), Stop>
     let mut directory = enable(run)?;
     directory.default_location.take_if(|default| default == name);
     directory.changed = run.order(0);
-    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    run.draft.put_row(place::DIRECTORY, &directory);
     Ok(())
 }
 
@@ -155,7 +155,7 @@ pub(super) fn begin_generation(run: &mut Run<'_>, founder: ReplicaId) -> Result<
     if let Some(mut directory) = groups::directory(&run.draft)?.filter(|_| run.command.logic >= LOGIC_WITH_GENERATIONS)
     {
         directory.generation = directory.generation.max(Some(Generation { founder, since: run.timestamp }));
-        run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+        run.draft.put_row(place::DIRECTORY, &directory);
     }
     for row in groups::groups(&run.draft)?.iter().filter(|row| row.is_following()) {
         // Cancelling the closes of one group appends to the outboxes of others, so each row is read again.
@@ -203,7 +203,7 @@ pub(super) fn enable(run: &mut Run<'_>) -> Result<DirectoryRow, Stop> {
     let are_own = query::nodes(&run.draft)?.iter().all(|row| GroupId::of(row.node.member.replica) == GroupId::ROOT);
     ensure(are_own, "a node has a number of 200,000 or more, and those numbers belong to other groups")?;
     let directory = DirectoryRow { changed: run.order(0), ..DirectoryRow::default() };
-    run.draft.put_row(place::DIRECTORY.to_vec(), &directory);
+    run.draft.put_row(place::DIRECTORY, &directory);
     run.draft.put_row(place::group(GroupId::ROOT), &groups::root_row());
     Ok(directory)
 }

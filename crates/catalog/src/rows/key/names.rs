@@ -12,6 +12,40 @@ pub(super) fn in_bucket(tag: u8, bucket: &str, spare: usize) -> Vec<u8> {
     key
 }
 
+/// The longest key that [`StackKey`] holds without an allocation.
+const STACK_LEN: usize = 160;
+
+/// The key `tag bucket 00 object`, on the stack if it is short.
+pub(crate) enum StackKey {
+    Short([u8; STACK_LEN], usize),
+    Long(Vec<u8>),
+}
+
+impl StackKey {
+    pub(super) fn new(tag: u8, bucket: &str, object: &str) -> Self {
+        let (start, len) = (2 + bucket.len(), 2 + bucket.len() + object.len());
+        if len > STACK_LEN {
+            let mut key = in_bucket(tag, bucket, object.len());
+            key.extend_from_slice(object.as_bytes());
+            return Self::Long(key);
+        }
+        let mut key = [0; STACK_LEN];
+        key[0] = tag;
+        key[1..start - 1].copy_from_slice(bucket.as_bytes());
+        key[start..len].copy_from_slice(object.as_bytes());
+        Self::Short(key, len)
+    }
+}
+
+impl AsRef<[u8]> for StackKey {
+    fn as_ref(&self) -> &[u8] {
+        match self {
+            Self::Short(key, len) => &key[..*len],
+            Self::Long(key) => key,
+        }
+    }
+}
+
 pub(super) fn escape_onto(out: &mut Vec<u8>, text: &str) {
     for &byte in text.as_bytes() {
         out.push(byte);

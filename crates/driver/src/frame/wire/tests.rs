@@ -113,6 +113,8 @@ fn frames() -> Vec<Frame> {
         Frame::RoundTrips(vec![(ReplicaId(2), 1_000)]),
         Frame::ClockProbe { sent_ns: 5 },
         Frame::ClockReply(ClockReply { sent_ns: 5, wall_ns: 7, reading: Some(Timestamp(8)) }),
+        Frame::Hurry,
+        Frame::Piece(Piece { session: 1, beat: Some(beat()), is_quiet: true, ..Piece::default() }),
     ]
 }
 
@@ -201,7 +203,7 @@ fn what_makes_no_sense_is_refused() {
     let mut longer = record(1, b"entangle");
     longer.header.body_len += 1;
     assert!(matches!(Frame::from_bytes(&piece(longer)), Err(FrameError::Malformed(_))));
-    for slots in [vec![1, 1], vec![2, 1], vec![4096]] {
+    for slots in [vec![1, 1], vec![2, 1], (0..=4096).collect()] {
         assert!(to_slots(slots).is_err());
     }
 }

@@ -1,5 +1,6 @@
 //! The record of one link's probes: what was sent, what came back, what arrived from the peer. Pure: time is an argument.
 
+use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub(in crate::links) struct Record {
     /// The newest probes that count as lost.
     overdue: VecDeque<Probe>,
     round_trips: VecDeque<Duration>,
+    /// Of those, once somebody has asked. They are asked for far more often than they change.
+    quantiles: OnceCell<Option<RoundTrip>>,
     shortest: Duration,
     /// Whether each of the last probes was echoed.
     fates: VecDeque<bool>,
@@ -67,6 +70,7 @@ impl Record {
             open: VecDeque::new(),
             overdue: VecDeque::new(),
             round_trips: VecDeque::new(),
+            quantiles: OnceCell::new(),
             shortest: Duration::ZERO,
             fates: VecDeque::new(),
             suspicion: Suspicion::new(steady_interval, now),
@@ -119,6 +123,7 @@ impl Record {
         // A late echo still tells the round trip. Otherwise a path that is slower than the timeout would never be measured.
         let Some(probe) = in_time.or_else(|| take(&mut self.overdue)) else { return };
         remember(&mut self.round_trips, now.saturating_sub(probe.sent), probe.weight);
+        self.quantiles.take();
         self.shortest = self.round_trips.iter().copied().min().unwrap_or_default();
         if in_time.is_some() {
             remember(&mut self.fates, true, 1);
@@ -131,6 +136,7 @@ impl Record {
         self.open.clear();
         self.overdue.clear();
         self.round_trips.clear();
+        self.quantiles.take();
         self.fates.clear();
     }
 
@@ -166,6 +172,10 @@ impl Record {
 
     /// Quantiles by nearest rank: the smallest value that enough of the samples do not exceed.
     pub(in crate::links) fn round_trip(&self) -> Option<RoundTrip> {
+        *self.quantiles.get_or_init(|| self.rank_round_trips())
+    }
+
+    fn rank_round_trips(&self) -> Option<RoundTrip> {
         let last = *self.round_trips.back()?;
         let mut sorted: Vec<Duration> = self.round_trips.iter().copied().collect();
         sorted.sort_unstable();

@@ -17,6 +17,7 @@ use crate::group::state::Copied;
 use crate::group::transfer::fetch::Incoming;
 use crate::host::Host;
 use crate::net::Link;
+use crate::replica::Prepared;
 use crate::replica::overlay::View;
 use crate::replica::seal::CopyView;
 use driver::Frame;
@@ -103,6 +104,8 @@ pub(crate) enum Event {
     Keep(Kept),
     /// This node has signed heads of the log.
     Signed,
+    /// Somebody has begun to wait for the ledger.
+    LedgerAwaited,
     /// The autopilot's plan has changed.
     Zones,
     /// Something came of another node.
@@ -130,6 +133,6 @@ pub(crate) enum Heard {
     Up(Arc<dyn Link>),
     /// The link is down.
     Down,
-    /// A frame came; the permit is room in the queue of this peer.
-    Frame(Box<Frame>, OwnedSemaphorePermit),
+    /// A frame came, with its decoded proposals. The permit counts it against the limit of this peer's queue.
+    Frame(Box<Frame>, Vec<(CommandId, Prepared)>, OwnedSemaphorePermit),
 }

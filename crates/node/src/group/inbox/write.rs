@@ -10,7 +10,7 @@ use crate::error::WriteError;
 use crate::group::ledger::receipts::Answer;
 use crate::host::keys::random;
 use crate::replica::backlog::Counted;
-use crate::replica::command::{submission, unencodable};
+use crate::replica::command::{encode, submission};
 
 /// A command that is to be ordered and executed.
 pub(crate) enum Write {
@@ -82,7 +82,7 @@ impl Proposal {
         };
         let (commands, askers) = writes.into_iter().map(part).unzip();
         let command = Batch::command(commands);
-        let submission = driver::batch_submission(&command, parts_len, random()).map_err(unencodable);
+        let submission = encode(&command, parts_len, random());
         Self::new(submission, command, Asker::Batch(askers))
     }
 

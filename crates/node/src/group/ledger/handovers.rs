@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use catalog::query;
 use ledger::checkpoint::Checkpoint;
@@ -22,7 +21,8 @@ use types::state::StateRead;
 use types::{Epoch, ReplicaId};
 
 use super::Ledger;
-use super::heads::{Certified, line};
+use super::certified::Certified;
+use super::heads::line;
 use crate::host::folder::{HANDOVERS, write_durably};
 use crate::replica::log::Files;
 use crate::replica::seal::Head;
@@ -169,7 +169,6 @@ impl Ledger {
             }
         }
         let head = Head { size, root, ..Head::default() };
-        let checkpoint = Arc::new(self.signed_checkpoint(&head, lines).to_string().into_bytes());
-        Some(Certified { head, membership: None, checkpoint })
+        Some(Certified::cosigned(head, None, lines))
     }
 }

@@ -7,7 +7,6 @@ mod accusations;
 mod majority;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use dace::Membership;
 use ledger::checkpoint::Checkpoint;
@@ -49,16 +48,6 @@ impl<'a> Quorum<'a> {
     fn is_reached<'b>(&self, by: impl Iterator<Item = &'b ReplicaId>) -> bool {
         by.filter(|replica| self.members.contains(replica)).count() >= self.needed
     }
-}
-
-/// The newest certified head.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Certified {
-    pub(crate) head: Head,
-    /// The epoch whose quorum has signed it; none before the first.
-    pub(crate) membership: Option<Arc<Membership>>,
-    /// The checkpoint with the signatures (a signed note); empty before the first.
-    pub(crate) checkpoint: Arc<Vec<u8>>,
 }
 
 /// A head that this node has formed and signed.

@@ -3,6 +3,8 @@
 //! Each member signs the head after each batch that it seals, once that head is durable, and sends the signature with its
 //! notices. A head that a quorum of the epoch has signed is *certified*: it proves the log below it to anyone.
 
+mod certified;
+pub(crate) mod demand;
 mod early_buckets;
 pub(crate) mod handovers;
 mod heads;
@@ -21,9 +23,9 @@ use ledger::policy::{POLICY_ITEMS_MAX, of_epoch, of_group, with_witnesses};
 use parking_lot::Mutex;
 use store::log::LogFiles;
 use tokio::sync::watch;
-use types::ReplicaId;
 use types::limits::WITNESSES_MAX;
 use types::sign::Signer as _;
+use types::{ReplicaId, Timestamp};
 
 use crate::error::StartError;
 use crate::group::identity::{Identity, name_of};
@@ -32,8 +34,10 @@ use crate::group::state::StateStore;
 use crate::host::lifetime::blocking_here;
 use crate::host::{Host, clock};
 use crate::replica::seal::Head;
+use certified::Certified;
+use demand::Demand;
 use driver::SignedHead;
-use heads::{Certified, Diverged, Heads, Quorum};
+use heads::{Diverged, Heads, Quorum};
 use rounds::Rounds;
 use witnesses::Witnesses;
 
@@ -57,6 +61,7 @@ pub(crate) struct Ledger {
     writing_handover: Mutex<()>,
     early_buckets: early_buckets::EarlyBuckets,
     pub(crate) witnesses: Witnesses,
+    pub(crate) demand: Demand,
 }
 
 impl Ledger {
@@ -66,6 +71,7 @@ impl Ledger {
         members: Arc<Members>,
         state: Arc<StateStore>,
         log: Arc<LogFiles>,
+        demand: Demand,
     ) -> Result<Self, StartError> {
         let Identity { genesis, replica, .. } = &*identity;
         of_group(&genesis.origin, &genesis.members, genesis.quorum)
@@ -88,6 +94,7 @@ impl Ledger {
             members,
             state,
             log,
+            demand,
         })
     }
 
@@ -101,9 +108,29 @@ impl Ledger {
         self.published.subscribe()
     }
 
+    /// Waits until this node has signed a head with entries, at this time or later.
+    pub(crate) async fn wait_signed(&self, time: Timestamp) -> Head {
+        let mut published = self.subscribe();
+        let has_all = |head: &Head| head.size > 0 && head.cut >= time;
+        let _hurry = (!has_all(&self.head())).then(|| self.demand.hurry());
+        // The wait fails only when the sender is dropped, and `self` owns the sender.
+        published.wait_for(has_all).await.map(|head| *head).unwrap_or_default()
+    }
+
     /// The newest head that a quorum has signed. Do not hold the result: it blocks the next one.
     pub(crate) fn certified(&self) -> watch::Ref<'_, Certified> {
         self.certified.borrow()
+    }
+
+    /// The checkpoint of the newest head that a quorum has signed; empty before the first.
+    pub(crate) fn checkpoint(&self) -> Arc<Vec<u8>> {
+        let certified = self.certified().clone();
+        self.checkpoint_of(&certified)
+    }
+
+    /// The checkpoint of a head, as a signed note. This node signs it as the log when it is first read.
+    fn checkpoint_of(&self, certified: &Certified) -> Arc<Vec<u8>> {
+        certified.checkpoint(|lines| self.signed_checkpoint(&certified.head, lines))
     }
 
     /// The signatures for the next notice to the peers.
@@ -164,13 +191,12 @@ impl Ledger {
         known.or_else(|| self.members.key_of(of))
     }
 
-    /// Shows the newest head that a quorum of the present epoch has signed, signed by this node as the log.
+    /// Shows the newest head that a quorum of the present epoch has signed.
     pub(crate) fn certify(&self) {
         let mut heads = self.heads.lock();
         let membership = self.members.current();
         let Some((head, lines)) = heads.certify(&Quorum::of(&membership, self.identity.genesis.quorum)) else { return };
-        let checkpoint = Arc::new(self.signed_checkpoint(&head, lines).to_string().into_bytes());
-        self.certified.send_replace(Certified { head, membership: Some(membership), checkpoint });
+        self.certified.send_replace(Certified::cosigned(head, Some(membership), lines));
     }
 
     /// A head with the cosignatures of members, signed by this node as the log.

@@ -9,7 +9,7 @@ use ledger::tree::{Hash, TILE_WIDTH, inclusion_proof, leaf_hash, root_from_inclu
 use types::OrderKey;
 
 use super::Ledger;
-use super::heads::Certified;
+use super::certified::Certified;
 use crate::error::ProofError;
 use crate::replica::log::{Files, check_side};
 
@@ -38,6 +38,10 @@ impl Ledger {
     /// Waits until everything up to `order` is under a head that a quorum has signed.
     pub(crate) async fn wait_included(&self, order: OrderKey) {
         let mut certified = self.certified.subscribe();
+        if certified.borrow().head.cut >= order.timestamp {
+            return;
+        }
+        let _hurry = self.demand.hurry();
         // The wait fails only when the sender is dropped, and `self` owns the sender.
         let _ = certified.wait_for(|certified| certified.head.cut >= order.timestamp).await;
     }
@@ -99,7 +103,7 @@ impl Ledger {
         if leads_to.ok() != Some(under.head.root) {
             return Err(ProofError::damaged(&format!("the hashes above entry {index} do not lead to the signed root")));
         }
-        let checkpoint = String::from_utf8_lossy(&under.checkpoint).into_owned();
+        let checkpoint = String::from_utf8_lossy(&self.checkpoint_of(under)).into_owned();
         Ok(TlogProof::of_entry(entry, index, hashes, checkpoint))
     }
 

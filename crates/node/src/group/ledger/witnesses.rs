@@ -17,7 +17,8 @@ use tokio::sync::watch;
 use types::OrderKey;
 
 use super::Ledger;
-use super::heads::{Certified, Quorum};
+use super::certified::Certified;
+use super::heads::Quorum;
 use crate::config::WitnessConfig;
 use crate::error::ProofError;
 use crate::host::clock;
@@ -103,6 +104,11 @@ impl Witnesses {
 }
 
 impl Ledger {
+    /// The checkpoint of the newest head that enough witnesses have cosigned; empty before the first.
+    pub(crate) fn witnessed_checkpoint(&self) -> Arc<Vec<u8>> {
+        self.checkpoint_of(&self.witnesses.newest())
+    }
+
     /// What the witnesses are to cosign now; `None` before the first round. About once a second there is another one, while the log grows.
     pub(crate) fn witness_round(&self) -> Option<Arc<WitnessRound>> {
         let (now, membership) = (clock::now(), self.members.current());
@@ -162,11 +168,11 @@ impl Ledger {
         }) {
             checkpoint.push(line.clone());
         }
-        let checkpoint = Arc::new(checkpoint.to_string().into_bytes());
+        let checkpoint = checkpoint.to_string().into_bytes();
         witnesses.newest.send_if_modified(|newest| {
             let is_newer = round.head.size >= newest.head.size;
             if is_newer {
-                *newest = Certified { head: round.head, membership: Some(round.membership.clone()), checkpoint };
+                *newest = Certified::complete(round.head, Some(round.membership.clone()), checkpoint);
             }
             is_newer
         });

@@ -134,7 +134,7 @@ impl Loop {
                     }
                     Event::Trim(cut) => self.stored(cut),
                     Event::Signed => self.due.notice = 0,
-                    Event::Zones => {}
+                    Event::Zones | Event::LedgerAwaited => {}
                     Event::Peer(from, heard) => self.hear(from, heard),
                     // The sealer ends only after the loop, or by a failure that it has reported itself.
                     Event::Store => drop(self.sealing.send(SealingMessage::Checkpoint)),
@@ -254,7 +254,7 @@ impl Loop {
                 self.due.notice = 0;
             }
             Heard::Down => drop(self.links.remove(&from)),
-            Heard::Frame(frame, _) => {
+            Heard::Frame(frame, ..) => {
                 // Heads of the ledger were taken out before; all else is of the other engine.
                 if let PeerFrame::Claims { .. } = *frame {
                     tracing::warn!(

@@ -113,7 +113,8 @@ fn pieces(view: &dyn StateRead, cluster: &ClusterKey, row: &ObjectRow) -> Result
 fn inline(view: &dyn StateRead, key: &[u8; BODY_KEY_LEN], digest: &[u8; 32]) -> Result<Bytes, ReadError> {
     let bytes = query::inline_body(view, key)?;
     if blake3::hash(&bytes).as_bytes() == digest {
-        return Ok(bytes);
+        // The stored value may be a slice of a whole proposal or of a memtable's chunk, which the cache must not keep.
+        return Ok(Bytes::copy_from_slice(&bytes));
     }
     let what = "the stored bytes of an object differ from those that were written: check this node's data directory \
                 with `entangle ledger verify`";

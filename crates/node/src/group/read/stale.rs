@@ -83,7 +83,7 @@ impl Reads {
             match position {
                 Position::Order(order) => self.follow(order, bucket, key).await,
                 Position::Size(size) => {
-                    let mut published = self.ledger.subscribe();
+                    let (mut published, _hurry) = (self.ledger.subscribe(), self.ledger.demand.hurry());
                     // Ends with an error only when the node is dropped; then nobody waits.
                     let _ = published.wait_for(|head| head.size >= size).await;
                     Ok(())

@@ -20,6 +20,7 @@ pub(super) struct Batcher {
     /// Ledger heads that wait for a flush, and until when.
     heads: Vec<Kept>,
     heads_due_ns: Option<u64>,
+    has_queued_heads: bool,
     /// The journal with heads in flight, and how many. Only one journal has any, so that heads become durable in order.
     heads_in_flight: (Epoch, usize),
 }
@@ -34,6 +35,7 @@ impl Batcher {
             len: 0,
             heads: Vec::new(),
             heads_due_ns: None,
+            has_queued_heads: false,
             heads_in_flight: (Epoch(0), 0),
         }
     }
@@ -82,12 +84,15 @@ impl Batcher {
         self.heads_due_ns.filter(|_| journals.newest().is_some_and(|newest| self.accepts_heads(newest)))
     }
 
-    /// Queues the heads that have waited long enough.
-    pub(super) fn write_due_heads(&mut self, journals: &mut Journals, consensus: &dace::Replica, now_ns: u64) {
-        if let Some(newest) = journals.newest().filter(|_| self.heads_due_ns.is_some_and(|due| now_ns >= due)) {
+    /// Queues the heads that have waited long enough. Returns whether any were queued since the last call. They must be
+    /// written now, even if the records beside them could wait.
+    pub(super) fn queue_due_heads(&mut self, journals: &mut Journals, consensus: &dace::Replica, now_ns: u64) -> bool {
+        let is_due = self.deadline(journals).is_some_and(|due_ns| now_ns >= due_ns);
+        if let Some(newest) = journals.newest().filter(|_| is_due) {
             self.switch(journals, consensus, newest);
             self.queue(journals, consensus);
         }
+        core::mem::take(&mut self.has_queued_heads)
     }
 
     pub(super) fn heads_durable(&mut self, count: usize) {
@@ -117,6 +122,7 @@ impl Batcher {
         let epoch = self.epoch;
         if journals.newest() == Some(epoch) && self.accepts_heads(epoch) {
             self.heads_due_ns = None;
+            self.has_queued_heads |= !self.heads.is_empty();
             self.heads_in_flight = (epoch, self.heads_in_flight.1 + self.heads.len());
             self.kept.append(&mut self.heads);
         }

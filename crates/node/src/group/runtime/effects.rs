@@ -86,6 +86,7 @@ impl Loop {
                     .into_iter()
                     .for_each(|block| self.tell_sealer(SealingMessage::Block(block)));
             }
+            Effect::Hurry(is_hurried) => self.tell_sealer(SealingMessage::Hurry(is_hurried)),
             Effect::Checkpoint => self.tell_sealer(SealingMessage::Checkpoint),
             Effect::LookUpGenesis => self.look_up_genesis()?,
             Effect::LookUpZones => self.look_up_zones()?,
@@ -100,8 +101,10 @@ impl Loop {
                 }
             }
             Effect::StopFeed { session } => self.transport.stop_feed(session),
-            Effect::Heartbeat { epoch, beat, base, readers } => {
-                self.journals.shared_tail(epoch).into_iter().for_each(|tail| tail.publish(beat, base, &readers));
+            Effect::Heartbeat(epoch, heartbeat) => {
+                if let Some(tail) = self.journals.shared_tail(epoch) {
+                    tail.publish(heartbeat);
+                }
             }
             Effect::MeasureLinks => {
                 self.transport.report(&mut self.driver);
@@ -142,7 +145,8 @@ impl Loop {
         let Some(proposal) = write.into_proposal() else { return };
         let Proposal { command, submission, answer } = *proposal;
         self.executor.remember(id, submission.slots, command);
-        self.waiting.insert(epoch, id, answer);
+        let contended = self.driver.consensus().core(epoch).map(|core| core.contended_slots(id).collect());
+        self.waiting.insert(epoch, id, answer, contended.unwrap_or_default());
     }
 
     fn reject(&self, write: Write, why: Rejection) {

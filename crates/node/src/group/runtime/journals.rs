@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dace::Membership;
 use store::disk::RealDisk;
-use store::journal::{Append, Journal, JournalOptions, Refused, Writer, WriterOptions};
+use store::journal::{Append, Flushed, Journal, JournalOptions, Refused, Writer, WriterOptions};
 use types::Epoch;
 
 use crate::error::{StartError, StopReason};
@@ -20,8 +20,15 @@ pub(crate) struct EpochJournal {
     pub(crate) writer: Arc<Writer>,
     /// What peers read of it.
     pub(crate) tail: Arc<SharedTail>,
-    /// What this turn of the loop has said, and what the writer's queue had no room for; bounded by what the core lets be in flight.
+    /// What waits for the next flush, or for room in the writer's queue. Bounded by the core's limit on commands in flight.
     backlog: VecDeque<Append>,
+    /// Whether the writer's queue was full when the backlog was last written.
+    is_refused: bool,
+}
+
+/// The last position that a flush made durable, if it has records.
+pub(super) fn last_position(flushed: &Flushed) -> Option<u64> {
+    flushed.batches.last().map(|batch| batch.head.position + u64::from(batch.head.count) - 1)
 }
 
 impl EpochJournal {
@@ -36,6 +43,7 @@ impl EpochJournal {
             Err(Refused::Full(append)) => self.backlog.push_front(append),
             Err(refused) => return Err(StopReason::journal(refused)),
         }
+        self.is_refused = !self.backlog.is_empty();
         Ok(())
     }
 }
@@ -60,9 +68,16 @@ impl Opener {
         let (told, flushes) = (self.inbox.clone(), self.host.metrics.durations.flushes.clone());
         let options =
             WriterOptions { flush_delay: self.host.config.flush_delay, is_eager: membership.members.len() > 1 };
+        let tail = Arc::new(SharedTail::new());
+        let read_tail = (membership.members.len() > 1).then(|| tail.clone());
         let writer = Writer::start(journal, options, move |event| match event {
             store::journal::Event::Flushed(flushed, timings) => {
+                let read = read_tail.as_ref().zip(last_position(&flushed));
+                // The seals come before any heartbeat that covers them, and the loop hears of the flush before a peer can
+                // respond to it.
+                read.iter().for_each(|(tail, _)| tail.seal(&flushed.batches));
                 told.tell(Event::Durable(epoch, flushed));
+                read.iter().for_each(|(tail, last)| tail.flushed(*last));
                 flushes.observe(timings.flushing.as_secs_f64());
             }
             store::journal::Event::Stalled => tracing::error!("the disk is full; delete objects or add space"),
@@ -71,7 +86,7 @@ impl Opener {
         .map_err(|source| StartError::Io { path: self.folders.journal(epoch), source })?;
         let writer = Arc::new(writer);
         self.host.writers.lock().begin(&writer);
-        Ok(EpochJournal { membership, writer, tail: Arc::new(SharedTail::new()), backlog: VecDeque::new() })
+        Ok(EpochJournal { membership, writer, tail, backlog: VecDeque::new(), is_refused: false })
     }
 }
 
@@ -106,6 +121,11 @@ impl Journals {
     /// a message to every peer, and a check of that signature there.
     pub(crate) fn write(&mut self) -> Result<(), StopReason> {
         self.by_epoch.values_mut().try_for_each(EpochJournal::append_backlog)
+    }
+
+    /// Offers the writers again what their queues had no room for.
+    pub(crate) fn write_refused(&mut self) -> Result<(), StopReason> {
+        self.by_epoch.values_mut().filter(|journal| journal.is_refused).try_for_each(EpochJournal::append_backlog)
     }
 
     /// The newest epoch that has a journal.

@@ -13,7 +13,7 @@ use types::{Epoch, ReplicaId};
 
 use super::batch::Batcher;
 use super::following::Followers;
-use super::journals::Journals;
+use super::journals::{Journals, last_position};
 use super::sealing::SealingMessage;
 use super::threads::end_loop;
 use super::transport::Transport;
@@ -108,23 +108,31 @@ impl Loop {
     /// Waits for inputs, at most until something is due.
     fn take_inputs(&mut self, requests: &mut Vec<Submitted>, events: &mut Vec<Event>, last_turn: Instant) {
         let deadline = self.batcher.deadline(&self.journals).into_iter().fold(self.driver.deadline(), u64::min);
-        let timeout = || Duration::from_nanos(deadline.saturating_sub(clock::now().mono_ns));
-        let pause = self.driver.pause();
+        let until = |time_ns: u64| Duration::from_nanos(time_ns.saturating_sub(clock::now().mono_ns));
+        let paced = self.driver.pause().saturating_sub(last_turn.elapsed()).min(until(deadline));
+        let pause = paced.max(until(self.driver.next_turn_ns()));
         if !pause.is_zero() {
-            std::thread::sleep(pause.saturating_sub(last_turn.elapsed()).min(timeout()));
+            std::thread::sleep(pause);
         }
-        self.group.inbox.take(requests, events, Some(timeout()));
+        self.group.inbox.take(requests, events, Some(until(deadline)));
     }
 
     fn end_turn(&mut self) -> Result<(), StopReason> {
+        // A root of one member stays at the version of the other groups.
+        let is_alone = self.driver.consensus().newest().is_some_and(|newest| newest.members.len() == 1);
+        let is_outdated = is_alone && self.group.cluster.logic() < dace::LOGIC_WITH_WIDE_SLOTS;
+        self.driver.consensus_mut().set_outdated_alone(is_outdated);
+        if self.group.ledger.demand.is_awaited() {
+            self.driver.handle_ledger_awaited(clock::now());
+        }
         self.driver.handle_tick(clock::now());
         self.drain(None)?;
         self.followers.wake(&self.driver);
         if let Some(newest) = self.driver.cores().last() {
             self.group.incarnation.store(newest.status().incarnation.0, Ordering::Relaxed);
         }
-        self.batcher.write_due_heads(&mut self.journals, self.driver.consensus(), clock::now().mono_ns);
-        self.journals.write()
+        let has_heads = self.batcher.queue_due_heads(&mut self.journals, self.driver.consensus(), clock::now().mono_ns);
+        if has_heads { self.journals.write() } else { self.journals.write_refused() }
     }
 
     fn handle_event(&mut self, event: Event) -> Result<(), StopReason> {
@@ -144,7 +152,7 @@ impl Loop {
             Event::Zones => self.driver.handle_zones_changed(),
             Event::Store => self.tell_sealer(SealingMessage::Checkpoint),
             Event::Copy(view) => self.tell_sealer(SealingMessage::Copy(view)),
-            Event::Stop => {}
+            Event::Stop | Event::LedgerAwaited => {}
             #[cfg(feature = "raft")]
             Event::Look => {}
         }
@@ -196,8 +204,9 @@ impl Loop {
                 self.transport.links.remove(&peer);
                 self.driver.handle_link_down(clock::now(), peer);
             }
-            Heard::Frame(frame, permit) => {
+            Heard::Frame(frame, prepared, permit) => {
                 _permit = Some(permit);
+                prepared.into_iter().for_each(|(id, prepared)| self.executor.prepare(id, prepared));
                 self.driver.handle_frame(clock::now(), peer, *frame);
             }
         }
@@ -207,11 +216,7 @@ impl Loop {
     fn handle_flush(&mut self, epoch: Epoch, flushed: &Arc<Flushed>) -> Result<(), StopReason> {
         crate::faults::pass("flushed");
         let is_served = self.journals.by_epoch.contains_key(&epoch);
-        if let Some(head) = flushed.batches.last().map(|batch| &batch.head).filter(|_| is_served) {
-            let last = head.position + u64::from(head.count) - 1;
-            if let Some(tail) = self.journals.shared_tail(epoch) {
-                tail.seal(&flushed.batches);
-            }
+        if let Some(last) = last_position(flushed).filter(|_| is_served) {
             self.waiting.flushed(epoch, last, flushed);
             self.driver.handle_durable(clock::now(), epoch, last);
             self.drain(Some(flushed))?;

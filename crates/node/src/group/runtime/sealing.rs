@@ -60,8 +60,10 @@ impl Since {
 
 /// What the sealer is told.
 pub(crate) enum SealingMessage {
-    /// Seal this block. Under overload it may wait for the next ones ([`Grouping`]).
+    /// Seal this block. It may wait for the next ones ([`Grouping`]).
     Block(Block),
+    /// Whether somebody waits for the ledger.
+    Hurry(bool),
     /// Make what is sealed durable now: an epoch that began waits for it.
     Checkpoint,
     /// Have the newest head made durable once more, in the newest journal.
@@ -131,6 +133,7 @@ impl Sealing {
                     self.observe_round_trips(&mut grouping);
                     grouping.push(block, clock::now()).try_for_each(|blocks| self.seal(&blocks, &mut since))?;
                 }
+                Ok(SealingMessage::Hurry(is_hurried)) => grouping.set_hurried(is_hurried),
                 Ok(SealingMessage::Checkpoint) => is_wanted = true,
                 Ok(SealingMessage::KeepHead) => {
                     let head = self.sealer.head();

@@ -12,7 +12,7 @@ use types::{CommandId, Epoch};
 use crate::error::WriteError;
 use crate::group::inbox::Asker;
 use crate::group::ledger::receipts::{Answer, AnswerBatch};
-use crate::metrics::course::Course;
+use crate::metrics::course::{Contended, Course};
 use crate::net::seals::PeerBatch;
 use crate::replica::apply::Executed;
 
@@ -23,6 +23,7 @@ struct Waits {
     epoch: Epoch,
     reply: Asker,
     proposed: Instant,
+    contended: Contended,
     commit: Option<Commit>,
     executed: Option<Arc<Executed>>,
     /// Batches in which other members speak of it.
@@ -57,9 +58,12 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    pub(crate) fn insert(&mut self, epoch: Epoch, id: CommandId, reply: Asker) {
+    pub(crate) fn insert(&mut self, epoch: Epoch, id: CommandId, reply: Asker, contended: Contended) {
         let proposed = Instant::now();
-        self.clients.insert(id, Waits { epoch, reply, proposed, commit: None, executed: None, vouchers: Vec::new() });
+        self.clients.insert(
+            id,
+            Waits { epoch, reply, proposed, contended, commit: None, executed: None, vouchers: Vec::new() },
+        );
     }
 
     /// Removes the client of a command that will not be executed here.
@@ -150,7 +154,8 @@ impl Waiting {
             let stable = (over.as_ref().map(Arc::as_ptr) != flushed.map(Arc::as_ptr)).then(Instant::now);
             self.answer(executed, over, |waits| {
                 let Commit { ballot, at: decided, .. } = waits.commit?;
-                Some(Course { proposed: waits.proposed, decided, durable: durable?, stable, is_slow: ballot > 0 })
+                let Waits { proposed, contended, .. } = *waits;
+                Some(Course { proposed, decided, durable: durable?, stable, is_slow: ballot > 0, contended })
             });
         }
     }

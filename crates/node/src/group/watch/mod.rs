@@ -29,6 +29,7 @@ use types::notify::Cursor;
 use crate::error::WriteError;
 use crate::group::identity::Identity;
 use crate::group::ledger::Ledger;
+use crate::group::ledger::demand::Hurry;
 use crate::group::readiness::PublishedReadiness;
 use crate::host::Host;
 use crate::replica::overlay::Overlay;
@@ -100,6 +101,7 @@ pub struct Watch {
     is_proved: bool,
     listener: Option<Arc<Listener>>,
     _permit: OwnedSemaphorePermit,
+    _hurry: Hurry,
 }
 
 /// What all watches of one group share.
@@ -195,20 +197,25 @@ impl Watchers {
         }
         let filter = Arc::new(Filter { bucket: bucket.to_owned(), prefix: prefix.to_owned() });
         let (watchers, listener, is_proved) = (self.clone(), None, false);
-        let mut watch = Watch { watchers, filter, tokens, next, is_proved, listener, _permit: permit };
+        let mut watch = Watch {
+            watchers,
+            filter,
+            tokens,
+            next,
+            is_proved,
+            listener,
+            _permit: permit,
+            _hurry: self.ledger.demand.hurry(),
+        };
         watch.prove(self.ledger.head().size)?;
         Ok(watch)
     }
 
     /// Where the log stands once it has all that was executed here before.
     async fn sealed(&self) -> Result<Position, WriteError> {
-        let executed = self.overlay.newest_timestamp();
-        let mut published = self.ledger.subscribe();
-        let has_all = published.wait_for(|head| head.size > 0 && head.cut >= executed);
-        match tokio::time::timeout(SEAL_TIMEOUT, has_all).await {
-            Ok(Ok(head)) => Ok(tail::position_of(*head)),
-            _ => Err(WriteError::NotReady("its ledger has not caught up with its cluster".to_owned())),
-        }
+        let late = |_| WriteError::NotReady("its ledger has not caught up with its cluster".to_owned());
+        let signed = self.ledger.wait_signed(self.overlay.newest_timestamp());
+        tokio::time::timeout(SEAL_TIMEOUT, signed).await.map(tail::position_of).map_err(late)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::group::inbox::{Asker, Proposal, Put, Write};
 use crate::group::ledger::receipts::Answer;
 use crate::host::keys::random;
 use crate::replica::backlog::Counted;
-use crate::replica::command::unencodable;
+use crate::replica::command::encode;
 
 /// When a write is answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -124,11 +124,11 @@ impl Writes {
     ) -> Result<Accepted, WriteError> {
         let (answer, answered) = oneshot::channel();
         let answer = Asker::new(answer, counted);
-        let len = self.forms_batches().then(|| command.encoded_len());
-        let write = if let Some(len) = len.filter(|len| driver::batching::small_put(&command, *len).is_some()) {
+        let len = command.encoded_len();
+        let write = if driver::batching::small_put(&command, len).is_some() && self.forms_batches() {
             Write::Put(Box::new(Put { command, len, answer }))
         } else {
-            let submission = driver::submission(&command, journal_salt).map_err(unencodable)?;
+            let submission = encode(&command, len, journal_salt)?;
             Write::Alone(Box::new(Proposal { command, submission, answer }))
         };
         Ok(Accepted { write, answered })

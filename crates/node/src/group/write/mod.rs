@@ -85,6 +85,8 @@ impl Writes {
     /// Writes to this group.
     async fn write_here(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
         let (wait, began) = (request.wait, Instant::now());
+        // The other members hear of the wait no later than of the write.
+        let _hurry = (wait != Wait::Commit).then(|| self.ledger.demand.hurry());
         self.readiness.check_soon().await?;
         let accepted = self.accept(*request)?;
         count_write(&self.observer, &accepted.write.command().op);
@@ -130,10 +132,10 @@ impl Writes {
         let answer = self.commit(answered).await?;
         answer.fact().into_iter().for_each(|fact| time(&fact.bucket, &fact.key));
         let course = answer.course;
-        if course.is_some_and(|course| course.is_slow || course.stable.is_some())
-            // In a batch, the conflict may have been about any of its keys.
-            && answer.executed().commands() == 1
+        if let Some(course) = course.filter(|course| course.is_slow || course.stable.is_some())
             && let Some(fact) = answer.fact().filter(|fact| !fact.bucket.is_empty())
+            // In a batch, the conflict may have been about any of its keys.
+            && (answer.executed().commands() == 1 || course.contended.has(&fact.bucket, &fact.key))
         {
             self.observer.count(Access::Conflict, &fact.bucket, &fact.key);
         }

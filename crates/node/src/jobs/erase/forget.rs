@@ -29,6 +29,7 @@ use super::{Progress, rewrite};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::write::accept::{Wait, WriteRequest};
+use crate::host::clock::poll_pause;
 use crate::host::epochs::EpochFolders;
 use crate::host::folder::write_durably;
 use crate::jobs::background::Background;
@@ -65,7 +66,7 @@ pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
 async fn run(background: Background, erasure: Arc<Mutex<Progress>>) {
     let (mut work, mut batch, mut pause) = (None, Batch::default(), EVERY);
     loop {
-        tokio::time::sleep(pause).await;
+        poll_pause(pause).await;
         let Some(group) = background.begin() else { return };
         let waits_for = step(&group, &erasure, &mut batch, &mut work).await.err().map(|error| error.to_string());
         pause = if waits_for.is_some() { (pause * 2).clamp(AGAIN[0], AGAIN[1]) } else { EVERY };

@@ -22,6 +22,7 @@ use types::{Op, OrderKey, Outcome, Timestamp};
 use super::error::EraseError;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
+use crate::host::clock::poll_pause;
 use crate::jobs::background::Background;
 
 /// How often it is looked whether an object is being erased.
@@ -37,7 +38,7 @@ pub(super) fn spawn(group: &Arc<Group>) {
 
 async fn run(background: Background) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        poll_pause(EVERY).await;
         let Some(group) = background.begin() else { return };
         if let Err(reason) = pass(&group).await {
             tracing::warn!(%reason, "the ledger search for an erased object failed; it will run again");

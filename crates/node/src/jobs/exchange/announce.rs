@@ -11,6 +11,7 @@ use types::groups::{GroupInfo, GroupState, Term};
 
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
+use crate::host::clock::poll_pause;
 use crate::net::groups::Call;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,7 +22,7 @@ pub(super) async fn run(group: &Group) {
     let mut told: BTreeMap<GroupId, (GroupInfo, Term)> = BTreeMap::new();
     let mut repeated = Instant::now();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        poll_pause(CHECK_INTERVAL).await;
         if !group.duty.is_mine() {
             continue;
         }

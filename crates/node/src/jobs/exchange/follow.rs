@@ -77,7 +77,7 @@ pub(super) async fn run(group: &Group) {
                     tracing::info!("this node follows the root group again");
                 }
                 failing_since = None;
-                sleep(pause).await;
+                clock::poll_pause(pause).await;
             }
             Err(error) => {
                 follower.is_settled = false;

@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 use super::background::Background;
 use crate::group::handle::Group;
 use crate::group::repair::pulse;
+use crate::host::clock::poll_pause;
 use crate::host::lifetime::blocking;
 
 /// Between two requests to a member or a group.
@@ -40,7 +41,7 @@ pub(super) async fn run(background: Background) {
 async fn watch_members(group: &Group) {
     let (mut asked_at, mut saved_ms) = (Instant::now(), group.host.last_backup.unix_ms());
     loop {
-        tokio::time::sleep(TICK).await;
+        poll_pause(TICK).await;
         let (pulses, membership) = (pulse::recent(group), group.members.current());
         let is_starting = membership
             .members

@@ -17,6 +17,7 @@ use types::state::ReadError;
 use super::background::Background;
 use crate::error::HistoryError;
 use crate::group::handle::Group;
+use crate::host::clock::poll_pause;
 
 /// The pause after a step has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -57,7 +58,7 @@ async fn run<J: Job>(background: Background, mut job: J) {
             job = J::default();
         }
         drop(group);
-        tokio::time::sleep(pause).await;
+        poll_pause(pause).await;
     }
 }
 

@@ -2,6 +2,11 @@
 //! told, and knows what must not happen.
 
 mod blocks;
+/// A body without its slots, which depend on the epoch that takes it.
+fn payload(body: &[u8]) -> &[u8] {
+    types::journal::decode_proposal(body).map_or(body, |(_, start)| &body[start..])
+}
+
 #[cfg(test)]
 mod cross;
 mod graph;
@@ -121,7 +126,7 @@ impl Judge {
         body: &[u8],
     ) -> Checked {
         self.decided(replica, place.1, place.0)?;
-        ensure(self.history.body(place.1) == body, "integrity", || {
+        ensure(payload(self.history.body(place.1)) == payload(body), "integrity", || {
             format!("r{replica} executes {} with another body than was submitted", place.1, replica = replica + 1)
         })?;
         let cut = self.blocks.cut(replica);
