@@ -37,6 +37,18 @@ impl Core {
         ids.into_iter().for_each(|id| self.arm_fetch(0, id));
     }
 
+    /// Asks the trusted members in turn for a command that this replica may not recover, because its clock is ahead.
+    /// If they have decided and trimmed the command, no journal tells that any more.
+    pub(crate) fn fetch_in_place_of_recovery(&mut self, id: CommandId) {
+        let trusted: Vec<Member> =
+            self.preference.iter().copied().filter(|member| self.suspects & bit(*member) == 0).collect();
+        let attempts = self.commands.at(id).map_or(0, |known| known.attempts) as usize;
+        if let Some(to) = trusted.get(attempts % trusted.len().max(1)) {
+            self.counters.fetches += 1;
+            self.outputs.push_back(Output::Send { to: self.config.members[*to], message: Message::Fetch { id } });
+        }
+    }
+
     fn needs_fetch(&self, id: CommandId) -> bool {
         self.commands.at(id).is_some_and(|known| {
             let is_undecided = known.stage == Stage::Undecided && known.decision.is_none();

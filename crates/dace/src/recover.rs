@@ -9,6 +9,7 @@ use crate::config::Member;
 use crate::core::Core;
 use crate::grant::Withheld;
 use crate::mutant::Mutant;
+use crate::readings::Verdict;
 use crate::status::Phase;
 use crate::stream::{ACCEPTED, ATTACHED_BY_ACK, ATTACHED_BY_REPORT, COMMITTED, said};
 use crate::timer::Timer;
@@ -113,8 +114,12 @@ impl Core {
         if !ready || self.phase != Phase::Running {
             return;
         }
-        if !self.verdict().speaks() {
+        let verdict = self.verdict();
+        if !verdict.speaks() {
             self.counters.muted += 1;
+            if matches!(verdict, Verdict::Ahead(_)) {
+                self.fetch_in_place_of_recovery(id);
+            }
             return;
         }
         self.prepare(id);
