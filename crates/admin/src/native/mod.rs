@@ -313,8 +313,12 @@ impl NativeRoutes {
             }
             (Method::GET, Route::Checkpoint) => {
                 let node = &self.node;
-                let checkpoint =
-                    if asks_for_witnesses(&request.uri) { node.witnessed_checkpoint() } else { node.checkpoint() };
+                let checkpoint = if asks_for_witnesses(&request.uri) {
+                    node.witnessed_checkpoint()
+                } else {
+                    node.catch_up_checkpoint().await;
+                    node.checkpoint()
+                };
                 if checkpoint.is_empty() {
                     return Err(not_in_ledger());
                 }

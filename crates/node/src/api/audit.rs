@@ -7,6 +7,7 @@ use async_recursion::async_recursion as boxed;
 use ledger::Entry;
 use ledger::side::{Readable, SideRecord, names, opens};
 use store::log::LogFiles;
+use types::OrderKey;
 use types::fact::FactKind;
 
 use super::Node;
@@ -16,6 +17,7 @@ use crate::replica::usage::Usage;
 
 /// Entries that one page searches, whether they match or not.
 const SEARCHED_MAX: u64 = 100_000;
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which ledger entries to list.
 #[derive(Clone, Debug, Default)]
@@ -59,7 +61,17 @@ impl Node {
         let group = self.group();
         if group.host.config.ledger {
             let signed = group.ledger.wait_signed(group.state.overlay.newest_timestamp());
-            let _ = tokio::time::timeout(Duration::from_secs(1), signed).await;
+            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, signed).await;
+        }
+    }
+
+    /// Waits in the same way until a quorum has signed a checkpoint with those writes.
+    #[boxed]
+    pub async fn catch_up_checkpoint(&self) {
+        let group = self.group();
+        if group.host.config.ledger {
+            let order = OrderKey { timestamp: group.state.overlay.newest_timestamp(), ..OrderKey::default() };
+            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, group.ledger.wait_included(order)).await;
         }
     }
 
