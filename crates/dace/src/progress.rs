@@ -15,6 +15,9 @@ use crate::core::Core;
 /// member that is busy but decides nothing from blocking the others for good.
 const POSTPONEMENTS_MAX: u8 = 16;
 
+/// How often it is postponed for a command on the slow path, although later commands have been decided.
+const SLOW_PATH_POSTPONEMENTS_MAX: u8 = 2;
+
 /// How many more timeouts a coordinator waits for a quorum that is only slow. Recovery begins after four by default.
 const QUORUM_WAITS_MAX: u8 = 2;
 
@@ -125,8 +128,10 @@ impl Core {
         } else {
             self.is_advancing(leader)
         };
-        // Queues keep their order. If a later command is decided, this one waits for something else.
-        let is_overtaken = self.journals[coordinator].progress.committed > id;
+        // Queues keep their order. If a later command is decided, this one waits for something else, unless it is on
+        // the slow path, whose records pass through the same queues a second time.
+        let is_slow_path = known.joined == self.first_ballot(id) && known.postponements < SLOW_PATH_POSTPONEMENTS_MAX;
+        let is_overtaken = self.journals[coordinator].progress.committed > id && !is_slow_path;
         if !is_at_work || is_overtaken || known.postponements >= POSTPONEMENTS_MAX {
             return false;
         }
