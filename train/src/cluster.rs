@@ -45,6 +45,8 @@ struct Member {
     tail: Tail,
     feeds: BTreeMap<u64, (usize, Feed)>,
     appended: u64,
+    /// The position up to which the driver has asked for a flush.
+    requested: u64,
     /// The position up to which flushes have been started.
     flushed: u64,
     is_flushing: bool,
@@ -142,6 +144,7 @@ fn member(trace: &Trace, at: usize, control: Control<'_>) -> Member {
         tail: Tail::new(1 << 20),
         feeds: BTreeMap::new(),
         appended: 0,
+        requested: 0,
         flushed: 0,
         is_flushing: false,
         tick_ns: u64::MAX,
@@ -176,6 +179,8 @@ impl World<'_> {
                 Event::Flushed(position) => {
                     member.is_flushing = false;
                     member.driver.handle_durable(now, EPOCH, position);
+                    let readers = member.tail.flushed(position);
+                    self.feed(at, &readers);
                 }
                 Event::Request(request) => self.request(request),
                 Event::Forwarded(key, waiter) => self.put(at, key, waiter),
@@ -288,7 +293,7 @@ impl World<'_> {
         let due_ns = member.driver.deadline().max(self.now_ns + MS / 50);
         let is_sooner = due_ns < member.tick_ns;
         member.tick_ns = member.tick_ns.min(due_ns);
-        if !member.is_flushing && member.appended > member.flushed {
+        if !member.is_flushing && member.requested > member.flushed {
             (member.is_flushing, member.flushed) = (true, member.appended);
             let flushed = Event::Flushed(member.flushed);
             self.at(self.now_ns + FLUSH_NS, at, flushed);
@@ -306,6 +311,7 @@ impl World<'_> {
                     member.appended = record.header.position;
                     member.tail.push(record);
                 }
+                Effect::Flush => member.requested = member.appended,
                 Effect::Execute { id, .. } => {
                     member.proposed.remove(&id).into_iter().for_each(|waiter| self.answer(at, waiter))
                 }
@@ -321,15 +327,9 @@ impl World<'_> {
                     first.into_iter().for_each(|frame| self.send(at, to.0 as usize - 1, frame));
                 }
                 Effect::StopFeed { session } => drop(member.feeds.remove(&session)),
-                Effect::Heartbeat { beat, base, .. } => {
-                    member.tail.publish(beat, base);
-                    let mut pieces = Vec::new();
-                    for (to, feed) in member.feeds.values_mut() {
-                        while let FeedStep::Send(piece) = feed.next(&member.tail) {
-                            pieces.push((*to, piece));
-                        }
-                    }
-                    pieces.into_iter().for_each(|(to, piece)| self.send(at, to, Frame::Piece(piece)));
+                Effect::Heartbeat(_, heartbeat) => {
+                    let readers = member.tail.publish(heartbeat);
+                    self.feed(at, &readers);
                 }
                 Effect::MeasureLinks => {
                     for peer in (0..self.members.len()).filter(|peer| *peer != at) {
@@ -347,6 +347,16 @@ impl World<'_> {
                 _ => {}
             }
         }
+    }
+
+    fn feed(&mut self, at: usize, readers: &[ReplicaId]) {
+        let (member, mut pieces) = (&mut self.members[at], Vec::new());
+        for (to, feed) in member.feeds.values_mut().filter(|(_, feed)| readers.contains(&feed.reader())) {
+            while let FeedStep::Send(piece) = feed.next(&member.tail) {
+                pieces.push((*to, piece));
+            }
+        }
+        pieces.into_iter().for_each(|(to, piece)| self.send(at, to, Frame::Piece(piece)));
     }
 
     fn send(&mut self, from: usize, to: usize, frame: Frame) {
