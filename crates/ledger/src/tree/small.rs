@@ -48,7 +48,7 @@ impl SmallTree {
         if index >= self.leaves {
             return None;
         }
-        let mut proof = Vec::new();
+        let mut proof = Vec::with_capacity(self.leaves.next_power_of_two().ilog2() as usize);
         let (mut start, mut width, mut index) = (0, self.leaves, index);
         while width > 1 {
             let sibling = index ^ 1;
