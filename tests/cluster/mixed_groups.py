@@ -59,7 +59,9 @@ def upgrade(cluster, load):
         expect_refusal(cluster, "cluster upgrade", NEW_FEATURE)
         if name == "root":
             expect_refusal(cluster, "--group NAME", ["cluster", "upgrade", "--group", "root"])
-    cluster.run("cluster", "upgrade")
+        if name == EU[0]:
+            expect_refusal(cluster, "start the new build on r", ["cluster", "upgrade", "--group", "eu"])
+    assert "The cluster version is now" in cluster.run("cluster", "upgrade")
     cluster.run(*NEW_FEATURE)
     load.advance("the cluster version is raised")
 

@@ -99,7 +99,11 @@ async fn upgrade(
     } else {
         change(args, &MemberChange::Upgrade(true).into(), console, environment).await?
     };
-    upgraded.json["upgraded"] = (was_raised || !is_current).into();
+    let is_raised = was_raised || !is_current;
+    if is_raised {
+        upgraded.text = format!("The cluster version is now {}.\n\n{}", upgraded.json["logic"], upgraded.text);
+    }
+    upgraded.json["upgraded"] = is_raised.into();
     Ok(upgraded)
 }
 
@@ -161,7 +165,7 @@ fn describe(members: &Members, style: Style) -> String {
         faults => format!("{faults} of them may fail"),
     };
     let noun = if size == 1 { "member" } else { "members" };
-    let head = format!("Epoch {}: {size} {noun}, {survives}.", members.epoch);
+    let head = format!("Epoch {}: {size} {noun}, {survives}. Cluster version {}.", members.epoch, members.logic);
     let health = super::storage::describe_health(members.health.as_ref(), style);
     format!("{}\n\n{}{health}", style.bold(&head), columns(style, &rows))
 }

@@ -85,6 +85,17 @@ pub enum ChangeError {
     /// Nothing would change.
     #[error("the cluster version is already {0}, the newest that all members support")]
     Upgraded(u32),
+    /// This node supports a newer cluster version, but other members do not.
+    #[error(
+        "the cluster version is already {version}, the newest that all members support: start the new build on \
+         {nodes}, and try again"
+    )]
+    HeldBack {
+        /// The current cluster version.
+        version: u32,
+        /// The members that have not confirmed a newer one.
+        nodes: String,
+    },
     /// The core refused it.
     #[error("{0}")]
     Consensus(String),

@@ -250,7 +250,7 @@ async fn logic_of(
     present: u32,
     is_upgrade: bool,
 ) -> Result<(u32, usize), ChangeError> {
-    let (mut newest, mut silent) = (catalog::LOGIC_VERSION, 0);
+    let (mut newest, mut silent, mut older) = (catalog::LOGIC_VERSION, 0, Vec::new());
     for node in members.iter().copied().filter(|node| *node != group.identity.replica) {
         // One that cannot be reached has the present one, as a member; as a new node it is refused later.
         let Some(link) = group.links.link_to(node) else {
@@ -283,6 +283,10 @@ async fn logic_of(
             return Err(ChangeError::Outdated { node, has, needed: present });
         }
         newest = newest.min(has);
+        older.extend((has == present).then(|| node.to_string()));
+    }
+    if is_upgrade && present < catalog::LOGIC_VERSION && !older.is_empty() {
+        return Err(ChangeError::HeldBack { version: present, nodes: older.join(", ") });
     }
     Ok((newest.max(present), silent))
 }
