@@ -21,7 +21,7 @@ pub(super) async fn run_verify(data: &Path, keys: Option<PathBuf>, console: Cons
     let style = console.style;
     let mut bodies = format!("{}, {}", count(report.bodies), bytes(report.body_bytes));
     if report.bodies_elsewhere > 0 {
-        bodies.push_str(&format!("; {} more are not here", count(report.bodies_elsewhere)));
+        bodies.push_str(&format!("; {} more not stored here", count(report.bodies_elsewhere)));
     }
     let rows = [
         ("entries", format!("{} in {}", count(report.entries), counted(report.blocks, "block", "blocks"))),
@@ -50,7 +50,7 @@ pub(super) async fn run_verify(data: &Path, keys: Option<PathBuf>, console: Cons
     }
     text.push_str(&columns(style, &rows));
     for note in &report.notes {
-        text.push_str(&format!("\n  {} {} {}", style.dim("Note:"), note.place, note.what));
+        text.push_str(&format!("\n  {} {}: {}", style.dim("Note:"), escaped(&note.place), note.what));
     }
     if !verified {
         text.push_str(

@@ -32,6 +32,7 @@ use types::state::{ReadError, StateRead};
 
 use crate::error::WriteError;
 use crate::host::Host;
+use crate::host::folder::CACHE;
 use crate::host::memory::{Reservation, Transfer};
 use crate::net::Links;
 use health::Health;
@@ -91,7 +92,7 @@ impl Blobs {
             replica,
             catalog,
             vaults: Mutex::default(),
-            cache: ChunkCache::new(host.config.data.join("cache"), host.config.storage.cache_len),
+            cache: ChunkCache::new(host.config.data.join(CACHE), host.config.storage.cache_len),
             health: Health::default(),
             fence: Fence::new(host.config.storage.grace),
             slow_members: shards::SlowMembers::default(),

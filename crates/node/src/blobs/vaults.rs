@@ -23,13 +23,11 @@ use types::storage::VaultState;
 use super::admission::{Gate, VaultLimit};
 use super::topology::Stripe;
 use crate::host::Host;
-use crate::host::folder::{RESTORED, write_durably};
+use crate::host::folder::{MARKED, RESTORED, write_durably};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
 use crate::net::repair::VaultDistance;
 
-/// In the data directory. It holds an empty file for each vault whose marker this member has seen.
-const MARKED: &str = "marked";
 /// A request waits this long for the member's first check of a vault, which may write its marker.
 const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two probes of a failing vault is a tenth of the outage so far, within these bounds.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use types::GroupId;
 
+use super::first_start::{ISOLATED, QUARANTINE, REJOIN};
 use super::keys::NODE_KEY;
 use crate::config::KEYS_INSIDE;
 use crate::error::StartError;
@@ -33,9 +34,32 @@ pub const EVIDENCE: &str = "evidence";
 pub const HANDOVERS: &str = "handovers";
 /// The file with the cached map of the cluster, outside the root group.
 pub const MAP: &str = "map";
+/// The file with the last use of each access key.
+pub(crate) const KEY_USAGE: &str = "key-usage";
+/// The file with the time of the last backup.
+pub(crate) const LAST_BACKUP: &str = "last-backup";
+/// The file with the progress of the scrub. It holds no data: without it the scrub starts again.
+pub(crate) const SCRUB: &str = "scrub";
+/// The file that says how far this member has carried out erasures.
+pub(crate) const ERASED: &str = "erased";
+/// The folder with an empty file for each vault whose marker this member has seen.
+pub(crate) const MARKED: &str = "marked";
+/// The folder of the chunk cache.
+pub(crate) const CACHE: &str = "cache";
 
 /// The folders in it.
 const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];
+
+/// Whether a node creates an entry of this name in its data directory, be it only while it replaces a file.
+pub fn is_own_entry(name: &str) -> bool {
+    const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
+    const MARKERS: [&str; 5] = [ALLOW_ADMIN, ISOLATED, QUARANTINE, REJOIN, RESTORED];
+    const OTHERS: [&str; 10] =
+        [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, MAP, MARKED, SCRUB];
+    let name = name.strip_suffix(".new").unwrap_or(name);
+    let is_state = name.strip_prefix("state-").is_some_and(|number| number.parse::<u32>().is_ok());
+    is_state || [&PARTS[..], &FIXED, &MARKERS, &OTHERS].iter().any(|names| names.contains(&name))
+}
 
 /// An opened data folder; the lock is held until it is dropped.
 pub struct DataFolder {
@@ -413,6 +437,22 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+
+    #[test]
+    fn the_files_of_a_node_are_told_from_foreign_ones() {
+        let root = tempfile::tempdir().unwrap();
+        DataFolder::open(root.path(), true).unwrap();
+        for entry in fs::read_dir(root.path()).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            assert!(is_own_entry(&name), "{name}");
+        }
+        for name in ["key-usage", "last-backup", "marked", "scrub.new", "state-2"] {
+            assert!(is_own_entry(name), "{name}");
+        }
+        for name in ["notes.txt", "notes.new", "state-old", ".new"] {
+            assert!(!is_own_entry(name), "{name}");
+        }
+    }
 
     #[test]
     fn what_is_stored_is_for_its_owner_only() {

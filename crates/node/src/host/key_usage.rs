@@ -12,11 +12,10 @@ use parking_lot::Mutex;
 use types::OrderKey;
 use types::limits::ACCESS_KEYS_MAX;
 
-use super::folder::write_durably;
+use super::folder::{KEY_USAGE, write_durably};
 
 /// Keys whose last use is kept. Removed keys count until the next [`KeyUsage::retain`].
 pub(crate) const ENTRIES_MAX: usize = 2 * ACCESS_KEYS_MAX;
-const FILE: &str = "key-usage";
 const HEADER: &str = "entangle-key-usage-v1";
 
 /// Keys by the command that added them, each with its last use in Unix seconds.
@@ -51,7 +50,7 @@ pub(crate) struct KeyUsage {
 impl KeyUsage {
     /// Reads the file of a data directory. A damaged file loses the times, and must not keep the node from starting.
     pub(crate) fn load(data: &Path) -> Self {
-        let path = data.join(FILE);
+        let path = data.join(KEY_USAGE);
         let saved = match std::fs::read_to_string(&path)
             .and_then(|text| parse(&text).ok_or(ErrorKind::InvalidData.into()))
         {
@@ -136,7 +135,7 @@ mod tests {
         let usage = KeyUsage::load(data.path());
         let (used, _unused) = (usage.of(key(1)), usage.of(key(2)));
         usage.save().unwrap();
-        assert!(!data.path().join(FILE).exists(), "nothing is written before a key is used");
+        assert!(!data.path().join(KEY_USAGE).exists(), "nothing is written before a key is used");
         used.record(20);
         usage.merge(&[(key(1), 10), (key(3), 30)]);
         usage.save().unwrap();
@@ -149,9 +148,9 @@ mod tests {
     fn the_documented_file_is_read_and_a_damaged_one_is_ignored() {
         let data = tempfile::tempdir().unwrap();
         let text = format!("entangle-key-usage-v1\n0000000000000001{} 1800000000\n", "0".repeat(40));
-        std::fs::write(data.path().join(FILE), &text).unwrap();
+        std::fs::write(data.path().join(KEY_USAGE), &text).unwrap();
         assert_eq!(KeyUsage::load(data.path()).entries(None), [(key(1), 1_800_000_000)]);
-        std::fs::write(data.path().join(FILE), &text[..30]).unwrap();
+        std::fs::write(data.path().join(KEY_USAGE), &text[..30]).unwrap();
         assert_eq!(KeyUsage::load(data.path()).entries(None), []);
     }
 

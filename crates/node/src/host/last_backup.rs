@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::clock;
-use super::folder::write_durably;
+use super::folder::{LAST_BACKUP, write_durably};
 
-const FILE: &str = "last-backup";
 const HEADER: &str = "entangle-last-backup-v1";
 /// A time further ahead comes from a wrong clock. It is ignored, or it would hide missed backups until it has passed.
 const AHEAD_MS_MAX: u64 = 15 * 60 * 1000;
@@ -23,7 +22,7 @@ pub(crate) struct LastBackup {
 impl LastBackup {
     /// A file that cannot be read counts as no backup, which raises the alert.
     pub(crate) fn load(data: &Path) -> Self {
-        let path = data.join(FILE);
+        let path = data.join(LAST_BACKUP);
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         let unix_ms = text.strip_prefix(HEADER).and_then(|time| time.trim().parse().ok()).unwrap_or(0);
         Self { path, unix_ms: AtomicU64::new(unix_ms), saved_ms: Mutex::new(unix_ms) }
@@ -62,7 +61,7 @@ mod tests {
     #[test]
     fn the_newest_time_that_is_not_in_the_future_survives_a_restart() {
         let data = tempfile::tempdir().unwrap();
-        std::fs::write(data.path().join(FILE), format!("{HEADER}\n{}\n", u64::MAX)).unwrap();
+        std::fs::write(data.path().join(LAST_BACKUP), format!("{HEADER}\n{}\n", u64::MAX)).unwrap();
         let last = LastBackup::load(data.path());
         assert_eq!(last.unix_ms(), None);
         [Some(20), Some(10), None, Some(u64::MAX)].into_iter().for_each(|time| last.merge(time));

@@ -16,14 +16,12 @@ use crate::group::handle::Group;
 use crate::group::repair::{self, Pacer, Purpose, while_running};
 use crate::host::clock;
 use crate::host::clock::poll_pause;
-use crate::host::folder::write_durably;
+use crate::host::folder::{SCRUB, write_durably};
 use crate::host::lifetime::blocking;
 use crate::net::requests::{decode, encode};
 
 const TICK: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-/// In the data directory. It holds no data: without it the scrub starts again.
-const FILE: &str = "scrub";
 
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 struct Saved {
@@ -37,7 +35,7 @@ struct Saved {
 }
 
 pub(super) fn spawn(group: &Arc<Group>) {
-    let read = std::fs::read(group.host.config.data.join(FILE)).ok().and_then(|bytes| decode::<Saved>(&bytes).ok());
+    let read = std::fs::read(group.host.config.data.join(SCRUB)).ok().and_then(|bytes| decode::<Saved>(&bytes).ok());
     let fresh = || Saved { since_ms: now_ms(), scrubbed_ms: vec![0; 256], suspects: Vec::new() };
     let saved = read.filter(|saved| saved.scrubbed_ms.len() == 256).unwrap_or_else(fresh);
     group.blobs.health.scrubbed_ms.lock().clone_from(&saved.scrubbed_ms);
@@ -75,7 +73,7 @@ async fn run(background: Background, mut saved: Saved) -> Option<()> {
         let suspects = health.suspects.lock().iter().copied().collect();
         let current = Saved { since_ms: saved.since_ms, scrubbed_ms: health.scrubbed_ms.lock().clone(), suspects };
         if current != saved {
-            let (path, bytes) = (group.host.config.data.join(FILE), encode(&current));
+            let (path, bytes) = (group.host.config.data.join(SCRUB), encode(&current));
             if let Ok(Err(error)) = blocking(move || write_durably(&path, &bytes)).await {
                 tracing::warn!(%error, "the progress of the scrub could not be saved");
             }

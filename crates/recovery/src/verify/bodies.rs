@@ -53,7 +53,7 @@ pub(super) fn check(
     let elsewhere = bodies.found.report.bodies_elsewhere;
     if elsewhere > 0 {
         let what = format!(
-            "{elsewhere} bodies of large objects are missing or incomplete here, and were not checked: they may be \
+            "bodies of large objects that are missing or incomplete here ({elsewhere}) were not checked: they may be \
              on other members or in external vaults; `entangle scrub` checks them on the running cluster"
         );
         bodies.found.note("vault", what);
@@ -273,8 +273,7 @@ impl Bodies<'_> {
             Ok(names) => {
                 let orphans = names.iter().filter(|name| !self.seen.contains(&name.placement)).count();
                 if orphans > 0 {
-                    let what =
-                        format!("{orphans} chunks belong to unreferenced bodies; garbage collection will remove them");
+                    let what = format!("garbage collection will remove the chunks of unreferenced bodies ({orphans})");
                     self.found.note("vault", what);
                 }
             }

@@ -98,7 +98,7 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found)
         let handover = std::fs::read(path).ok().and_then(|text| Handover::from_bytes(&text).ok());
         let head = handover.as_ref().and_then(|handover| handover.checkpoint().ok());
         if head.is_some_and(|head| head.checkpoint().size > log.len()) {
-            found.note(place, "is for a longer ledger than is stored here, as after a crash; it was not checked");
+            found.note(place, "it is for a longer ledger than is stored here, as after a crash; it was not checked");
         } else if !handover.is_some_and(|it| handover_holds(&it, epoch, sources.state.as_ref(), log)) {
             found.finding(
                 place,

@@ -22,7 +22,7 @@ use node::config::GroupConfig;
 use node::error::StartError;
 use node::keys::Keys;
 use node::replica::{Head, SealMarker};
-use node::stopped::{DataFolder, EVIDENCE, HANDOVERS, Places, Recovered, cluster_id, recover};
+use node::stopped::{DataFolder, HANDOVERS, Places, Recovered, cluster_id, is_own_entry, recover};
 use serde::Serialize;
 use store::log::LogFiles;
 use store::state::{FjallOptions, FjallState, State as _};
@@ -364,39 +364,13 @@ fn note_missing_journal(recovered: &Recovered, found: &mut Found) {
     }
 }
 
-/// Notes what is in the folder and is nothing of ours.
+/// Notes the entries of the data directory that Entangle has not created.
 fn note_strangers(folder: &DataFolder, found: &mut Found) -> Result<(), VerifyError> {
-    const KNOWN: &[&str] = &[
-        "format",
-        "cluster",
-        "lock",
-        "journal",
-        "state",
-        "ledger",
-        "vault",
-        "shadow",
-        "epochs",
-        "state.current",
-        EVIDENCE,
-        HANDOVERS,
-        node::stopped::ALLOW_ADMIN,
-        node::stopped::QUARANTINE,
-        node::stopped::ISOLATED,
-        node::stopped::REJOIN,
-        "erased",
-        "cache",
-        "scrub",
-        node::stopped::MAP,
-        "map.new",
-        node::stopped::RESTORED,
-    ];
-    let is_volume = |name: &str| files::is_volume_entry(name.as_ref()) || name == node::config::KEYS_INSIDE;
-    let is_state = |name: &str| name.strip_prefix("state-").is_some_and(|number| number.parse::<u32>().is_ok());
     let fail = |source| VerifyError::Io { path: folder.root().to_owned(), source };
     for entry in fs::read_dir(folder.root()).map_err(fail)? {
         let name = entry.map_err(fail)?.file_name().to_string_lossy().into_owned();
-        if !KNOWN.contains(&name.as_str()) && !is_state(&name) && !is_volume(&name) {
-            found.note(name, "was not created by Entangle, and was not checked");
+        if !is_own_entry(&name) && !files::is_volume_entry(name.as_ref()) {
+            found.note(name, "not created by Entangle, and not checked");
         }
     }
     Ok(())

@@ -31,7 +31,7 @@ use crate::group::inbox::Event;
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::clock::poll_pause;
 use crate::host::epochs::EpochFolders;
-use crate::host::folder::write_durably;
+use crate::host::folder::{ERASED, write_durably};
 use crate::jobs::background::Background;
 use crate::jobs::{collect, collect_vaults};
 use crate::net::requests::Request;
@@ -46,11 +46,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const LEASE_DRAIN: Duration = Duration::from_secs(4);
 /// Side records that are replaced at a time: the sealer waits meanwhile.
 const SIDES_AT_A_TIME: usize = 128;
-/// The file that says how far this member is.
-const FILE: &str = "erased";
 
 pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
-    let done = match fs::read_to_string(group.host.config.data.join(FILE)) {
+    let done = match fs::read_to_string(group.host.config.data.join(ERASED)) {
         Ok(text) => OrderKey::from_hex(text.trim_end()).unwrap_or_default(),
         Err(error) => {
             if error.kind() != ErrorKind::NotFound {
@@ -146,7 +144,7 @@ async fn step(
         return Err(EraseError::SnapshotInstalled);
     }
     remove_bodies(group, erasure, &begun.placements).await?;
-    let (path, upto) = (group.host.config.data.join(FILE), begun.upto);
+    let (path, upto) = (group.host.config.data.join(ERASED), begun.upto);
     write_durably(&path, format!("{}\n", upto.to_hex()).as_bytes())
         .map_err(|source| EraseError::Progress { path, source })?;
     erasure.lock().done = upto;
