@@ -60,7 +60,7 @@ def upgrade(cluster, load):
         if name == "root":
             expect_refusal(cluster, "--group NAME", ["cluster", "upgrade", "--group", "root"])
         if name == EU[0]:
-            expect_refusal(cluster, "start the new build on r", ["cluster", "upgrade", "--group", "eu"])
+            expect_refusal(cluster, "start the new build on r", ["cluster", "upgrade", "--group", "eu"], name)
     assert "The cluster version is now" in cluster.run("cluster", "upgrade")
     cluster.run(*NEW_FEATURE)
     load.advance("the cluster version is raised")
@@ -78,10 +78,10 @@ def prune_one_group(cluster):
     print("the part of the old backup stayed until it was deleted by hand")
 
 
-def expect_refusal(cluster, advice, arguments):
-    """Asks the root, because a node of the old release does not know the new routes."""
+def expect_refusal(cluster, advice, arguments, node="root"):
+    """Asks the root by default, because a node of the old release does not know the new routes."""
     try:
-        cluster.run(*arguments, "--endpoint", cluster.url("root"))
+        cluster.run(*arguments, "--endpoint", cluster.url(node))
     except CommandError as error:
         if advice not in str(error):
             raise

@@ -283,7 +283,7 @@ async fn logic_of(
             return Err(ChangeError::Outdated { node, has, needed: present });
         }
         newest = newest.min(has);
-        older.extend((has == present).then(|| node.to_string()));
+        older.extend((has == present).then(|| format!("r{node}")));
     }
     if is_upgrade && present < catalog::LOGIC_VERSION && !older.is_empty() {
         return Err(ChangeError::HeldBack { version: present, nodes: older.join(", ") });
