@@ -1,120 +1,112 @@
-"""Runs three applications at three sites, and turns the nodes' access logs into traces. Called by record.sh."""
+"""Runs applications against one node, and writes their requests to recorded/. Called by record.sh."""
 
-import collections.abc
+import argparse
+import asyncio
 import concurrent.futures
-import datetime
-import functools
-import json
+import contextlib
+import multiprocessing
 import os
-import pathlib
 import random
-import subprocess
-import sys
 import time
+from pathlib import Path
 
-import pyarrow
-from deltalake import CommitProperties, DeltaTable, write_deltalake
+from harness import processes
+from harness.nodes import Program
+from harness.signing import KEYS
+from record_jobs import APPLICATIONS
+from record_relay import Relay, Request
 
-SECONDS = 360
-WORK, OUT, NODES = pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[2]), sys.argv[3:]
-ACCESS_KEY, SECRET_KEY = os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"]
-TABLE = "s3://delta/events"
-RETRIES = CommitProperties(max_commit_retries=200)
-Job = collections.abc.Callable[[], object]
-
-
-def change_files(tree: pathlib.Path, count: int) -> None:
-    for number in random.sample(range(120), count):
-        file = tree / ["pages", "images", "styles"][number % 3] / str(number)
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(random.randbytes(random.randrange(500, 20_000)))
+# The start and the end of one run of a job.
+Span = tuple[float, float]
+# Longer directory names are hashes, and are replaced by numbers.
+NAME_LEN_MAX = 16
 
 
-def restic(site: int, *arguments: str) -> None:
-    options = ["--repo", f"s3:{NODES[site]}/restic", "--cache-dir", str(WORK / f"cache{site}"), "--retry-lock", "1m", "--quiet"]
-    subprocess.run(["restic", *options, *arguments], env=os.environ | {"RESTIC_PASSWORD": "test"}, check=True, stdout=subprocess.DEVNULL)
+def enter(directory: Path, url: str) -> None:
+    """Points this process, and the programs that it starts, at the given endpoint and at no other."""
+    keys = {"AWS_ACCESS_KEY_ID": KEYS[0], "AWS_SECRET_ACCESS_KEY": KEYS[1], "AWS_REGION": "us-east-1"}
+    environment = processes.environment(keys | {"AWS_ENDPOINT_URL": url, "AWS_ENDPOINT": url, "AWS_ALLOW_HTTP": "true"})
+    os.environ.clear()
+    os.environ.update(environment)
+    os.chdir(directory)
 
 
-def back_up(site: int) -> None:
-    change_files(WORK / f"host{site}", 20)
-    restic(site, "backup", "--host", f"host{site}", str(WORK / f"host{site}"))
+def prepare(name: str, directory: Path, url: str) -> None:
+    enter(directory, url)
+    APPLICATIONS[name].prepare(0)
 
 
-def rclone(site: int, *arguments: str) -> None:
-    settings = {"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": NODES[site], "ACCESS_KEY_ID": ACCESS_KEY, "SECRET_ACCESS_KEY": SECRET_KEY}
-    environment = os.environ | {f"RCLONE_CONFIG_NODE_{name}": value for name, value in settings.items()}
-    subprocess.run(["rclone", "--config", os.devnull, "--quiet", *arguments], env=environment, check=True)
+def repeat(name: str, number: int, directory: Path, url: str, span: Span) -> list[Span]:
+    """Runs a client during `span`, with pauses that vary by a fifth."""
+    enter(directory, url)
+    client, runs = APPLICATIONS[name].clients[number], []
+    due = span[0] + random.uniform(0, client.pause_s)
+    while due < span[1]:
+        time.sleep(max(0, due - time.monotonic()))
+        start = time.monotonic()
+        client.job(client.site)
+        runs.append((start, time.monotonic()))
+        due = time.monotonic() + client.pause_s * random.uniform(0.8, 1.2)
+    return runs
 
 
-def publish(count: int) -> None:
-    change_files(WORK / "site", count)
-    rclone(0, "sync", str(WORK / "site"), "node:rclone")
+def pool(size: int) -> concurrent.futures.ProcessPoolExecutor:
+    """Runs each task in a new process, because the libraries keep their settings and threads."""
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload(["record_jobs"])
+    return concurrent.futures.ProcessPoolExecutor(size, context, max_tasks_per_child=1)
 
 
-def storage(site: int) -> dict[str, str]:
-    keys = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
-    return keys | {"AWS_ENDPOINT_URL": NODES[site], "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
+async def record(names: list[str], work: Path, port: int, seconds: float) -> None:
+    relays = {(name, number): Relay(port) for name in names for number in range(len(APPLICATIONS[name].clients))}
+    loop, began = asyncio.get_running_loop(), time.monotonic() + 3
+    async with contextlib.AsyncExitStack() as stack:
+        for relay in relays.values():
+            await stack.enter_async_context(await relay.start())
+        workers, span = stack.enter_context(pool(len(relays))), (began, began + seconds)
+        running = [loop.run_in_executor(workers, repeat, name, number, work / name, relay.url, span) for (name, number), relay in relays.items()]
+        runs = dict(zip(relays, await asyncio.gather(*running, return_exceptions=True), strict=True))
+    failures = []
+    for name in names:
+        clients = [(relays[client].requests, found) for client, found in runs.items() if client[0] == name]
+        if errors := [f"{name}: {found!r}" for _, found in clients if isinstance(found, BaseException)]:
+            failures += errors
+        else:
+            save(name, [(requests, found) for requests, found in clients if isinstance(found, list)], began)
+    if failures:
+        raise SystemExit("\n".join(failures))
 
 
-def append(site: int) -> None:
-    rows = pyarrow.table({"site": [site] * 100, "value": [random.random() for _ in range(100)]})
-    settings = {"delta.checkpointInterval": "10"}
-    write_deltalake(TABLE, rows, mode="append", configuration=settings, storage_options=storage(site), commit_properties=RETRIES)
-
-
-def repeat(end: float, pause: float, job: Job) -> None:
-    """Runs a job until `end`, with pauses that vary by a fifth."""
-    wait = random.uniform(0, pause)
-    while time.monotonic() + wait < end:
-        time.sleep(wait)
-        job()
-        wait = pause * random.uniform(0.8, 1.2)
-
-
-def convert(began_ms: int) -> None:
-    """Writes a file for each bucket. A key becomes its directory and a number; a listing has no key."""
-    requests = collections.defaultdict(list)
-    for site in range(len(NODES)):
-        for line in (WORK / f"n{site}.access").read_text().splitlines():
-            entry = json.loads(line)
-            at_ms = round(datetime.datetime.fromisoformat(entry["time"]).timestamp() * 1000) - began_ms
-            is_listing = (entry["operation"] or "").startswith("ListObjects")
-            if 0 <= at_ms < SECONDS * 1000 and (entry["key"] or is_listing):
-                kind = "list" if is_listing else "read" if entry["method"] in ("GET", "HEAD") else "write"
-                requests[entry["bucket"]].append((at_ms, site, kind, entry["key"] or ""))
-    for bucket, found in requests.items():
-        numbers: dict[str, int] = {}
-        lines = ["ms,site,kind,directory,key"]
-        for at_ms, site, kind, key in sorted(found):
-            lines.append(f"{at_ms},{site},{kind},{key[: key.rfind('/') + 1]},{numbers.setdefault(key, len(numbers))}")
-        (OUT / f"{bucket}.csv").write_text("\n".join(lines) + "\n")
+def save(name: str, clients: list[tuple[list[Request], list[Span]]], began: float) -> None:
+    """A key becomes its directory and a number. A listing keeps its prefix up to the last slash."""
+    numbers: dict[str, int] = {}
+    lines = ["client,site,job_ms,start_ms,end_ms,kind,directory,key"]
+    for client, (requests, runs) in enumerate(clients):
+        for start, end in runs:
+            for request in (request for request in requests if request.kind and start <= request.start <= end):
+                parts = request.name.split("/")[:-1]
+                directory = "".join(f"{part if len(part) <= NAME_LEN_MAX else numbers.setdefault(part, len(numbers))}/" for part in parts)
+                key = 0 if request.kind == "list" else numbers.setdefault(request.name, len(numbers))
+                times = (round((moment - began) * 1000) for moment in (start, request.start, request.end))
+                lines.append(",".join(map(str, [client, APPLICATIONS[name].clients[client].site, *times, request.kind, directory, key])))
+    (Path(__file__).parent / "recorded" / f"{name}.csv").write_text("\n".join(lines) + "\n")
 
 
 def main() -> None:
-    restic(0, "init")
-    rclone(0, "mkdir", "node:rclone")
-    rclone(0, "mkdir", "node:delta")
-    back_up(0)
-    publish(120)
-    append(0)
-    jobs: list[tuple[float, Job]] = [
-        *((30, functools.partial(back_up, site)) for site in range(3)),
-        (100, lambda: restic(0, "forget", "--keep-last", "3", "--prune")),
-        (70, lambda: restic(1, "check", "--read-data")),
-        (50, lambda: restic(2, "restore", "latest", "--target", str(WORK / "restored"))),
-        (25, lambda: publish(30)),
-        (15, lambda: rclone(1, "sync", "node:rclone", str(WORK / "mirror1"))),
-        (40, lambda: rclone(2, "sync", "node:rclone", str(WORK / "mirror2"))),
-        (3, lambda: append(0)),
-        (6, lambda: append(1)),
-        (10, lambda: DeltaTable(TABLE, storage_options=storage(2)).to_pyarrow_table()),
-        (45, lambda: DeltaTable(TABLE, storage_options=storage(0)).optimize.compact(commit_properties=RETRIES)),
-    ]
-    began_ms, end = round(time.time() * 1000), time.monotonic() + SECONDS
-    with concurrent.futures.ThreadPoolExecutor(len(jobs)) as pool:
-        for running in [pool.submit(repeat, end, pause, job) for pause, job in jobs]:
-            running.result()
-    convert(began_ms)
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="APPLICATION", help=f"some of {', '.join(APPLICATIONS)}")
+    parser.add_argument("--seconds", type=float, default=360, help="the evaluation needs %(default)s")
+    options = parser.parse_args()
+    names = options.names or list(APPLICATIONS)
+    if unknown := set(names) - APPLICATIONS.keys():
+        parser.error(f"unknown applications: {', '.join(sorted(unknown))}")
+    with processes.workspace() as work, (program := Program(work)).node("data") as node:
+        with pool(1) as worker:
+            for name in names:
+                (work / name).mkdir()
+                program.run("bucket", "create", name, "--endpoint", node.account.url)
+                worker.submit(prepare, name, work / name, node.account.url).result()
+        asyncio.run(record(names, work, node.account.port, options.seconds))
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ pub fn latencies() {
                         let rates = |_| if number < 2 { (0.0, 0.0) } else { rates };
                         Round::idle(&round_trips, faults).draw(rates, ("", keys), random)
                     };
-                    let trace = Trace { members, faults, rounds: (0..10).map(round).collect() };
+                    let trace = Trace::new(faults, (0..10).map(round).collect());
                     let schedule = vec![Choice { holders, home }; trace.rounds.len()];
                     measured += cluster::run(&trace, Control::Schedule(&schedule)).mean_ms / 2.0;
                     predicted += fluid::run(&trace, Control::Schedule(&schedule)).mean_ms / 2.0;

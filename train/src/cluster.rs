@@ -13,6 +13,7 @@ use driver::{Config, Driver, Effect, Feed, FeedStep, Frame, Proposer, Read, Tail
 use types::command::{Autopilot, AutopilotMode, Genesis, PutObject};
 use types::{ClusterId, Command, CommandId, Epoch, GroupId, Now, Op, ReplicaId, Slot, SlotSet, Timestamp};
 
+use crate::clients::{Due, Replay};
 use crate::fluid::{Control, Outcome, id};
 use crate::trace::{BUCKET, Kind, Request, Trace};
 
@@ -23,6 +24,8 @@ const START_NS: u64 = 4 * SECOND;
 const FLUSH_NS: u64 = MS;
 /// The gateway's share of a request, which is not simulated.
 const GATEWAY_NS: u64 = MS / 2;
+/// Clients fall behind the recording by at most so many rounds.
+const LATE_ROUNDS_MAX: usize = 600;
 const EPOCH: Epoch = Epoch(1);
 
 /// A request and its time of arrival; `None` for a decision.
@@ -63,6 +66,7 @@ struct World<'a> {
     trace: &'a Trace,
     control: Control<'a>,
     members: Vec<Member>,
+    clients: Replay<'a>,
     events: BTreeMap<(u64, u64), (usize, Event)>,
     sequence: u64,
     now_ns: u64,
@@ -81,6 +85,7 @@ pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
         trace,
         control,
         members: (0..trace.members).map(|at| member(trace, at, control)).collect(),
+        clients: Replay::new(&trace.clients, START_NS),
         events: BTreeMap::new(),
         sequence: 0,
         now_ns: 0,
@@ -92,20 +97,21 @@ pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
         latency_ns: 0,
     };
     (0..trace.members).for_each(|at| world.turn(at));
-    for (number, round) in trace.rounds.iter().enumerate() {
-        let begin_ns = START_NS + number as u64 * SECOND;
-        world.at(begin_ns, 0, Event::Round(number));
-        for request in &round.requests {
-            world.at(begin_ns + u64::from(request.offset_ns), request.member, Event::Request(*request));
+    let first = world.clients.start();
+    world.schedule(first);
+    for number in 0..trace.rounds.len() + LATE_ROUNDS_MAX {
+        let (begin_ns, round) = (START_NS + number as u64 * SECOND, trace.rounds.get(number));
+        if round.is_none() && world.answered.max(1.0) == trace.requests() {
+            break;
         }
+        world.at(begin_ns, 0, Event::Round(number));
+        let requests = round.into_iter().flat_map(|round| &round.requests).filter(|request| request.origin.is_none());
+        world.schedule(requests.map(|request| (begin_ns + u64::from(request.offset_ns), *request)).collect());
         world.play(begin_ns + SECOND);
     }
-    let end_ns = world.now_ns + 30 * SECOND;
-    while world.answered < trace.requests() && world.now_ns < end_ns {
-        world.play(world.now_ns + SECOND / 4);
-    }
     assert_eq!(world.answered.max(1.0), trace.requests(), "every request is answered");
-    Outcome { mean_ms: world.latency_ns as f64 / 1e6 / trace.requests(), decisions: world.decisions }
+    let mean_ms = world.latency_ns as f64 / 1e6 / trace.requests();
+    Outcome { mean_ms, decisions: world.decisions, job_ms: world.clients.mean_job_ms() }
 }
 
 fn clocks(now_ns: u64) -> Now {
@@ -160,6 +166,10 @@ impl World<'_> {
     fn at(&mut self, time_ns: u64, member: usize, event: Event) {
         self.sequence += 1;
         self.events.insert((time_ns, self.sequence), (member, event));
+    }
+
+    fn schedule(&mut self, due: Due) {
+        due.into_iter().for_each(|(time_ns, request)| self.at(time_ns, request.member, Event::Request(request)));
     }
 
     fn one_way_ns(&self, from: usize, to: usize) -> u64 {
@@ -245,7 +255,9 @@ impl World<'_> {
         let change = match self.control {
             Control::Pilot(AutopilotMode::Off) => None,
             _ if self.pending.is_some() => None,
-            Control::Schedule(schedule) => (schedule[number] != self.scheduled).then(|| (Vec::new(), schedule[number])),
+            Control::Schedule(schedule) => {
+                schedule.get(number).filter(|choice| **choice != self.scheduled).map(|choice| (Vec::new(), *choice))
+            }
             Control::Pilot(mode) => {
                 let report = |at: usize| {
                     let round_trips_us = (0..n).map(|to| (id(to), (self.one_way_ns(at, to) / 500) as u32)).collect();
@@ -272,6 +284,10 @@ impl World<'_> {
             request.time(&self.members[request.member].observer, latency_ns);
             self.latency_ns += latency_ns + GATEWAY_NS;
             self.answered += 1.0;
+            if let Some(origin) = request.origin {
+                let due = self.clients.answer(origin, since_ns + latency_ns + GATEWAY_NS);
+                self.schedule(due);
+            }
             return;
         }
         let Some((changes, choice)) = self.pending.take() else { return };

@@ -23,6 +23,8 @@ pub enum Control<'a> {
 pub struct Outcome {
     pub mean_ms: f64,
     pub decisions: f64,
+    /// The mean time of a recorded job, up to its last response. Only the real driver measures it.
+    pub job_ms: Option<f64>,
 }
 
 /// The production pilot and observers, one round at a time.
@@ -53,7 +55,7 @@ pub fn run(trace: &Trace, control: Control<'_>) -> Outcome {
             (cost, decisions) = (flight.cost, flight.decisions);
         }
     }
-    Outcome { mean_ms: cost / trace.requests(), decisions }
+    Outcome { mean_ms: cost / trace.requests(), decisions, job_ms: None }
 }
 
 pub fn id(member: usize) -> ReplicaId {
@@ -188,7 +190,7 @@ mod tests {
         for (seed, family) in (0..).zip(Family::ALL).filter(|(_, family)| *family != Family::Directories) {
             let trace = family.trace(seed, 60);
             let objective = |control| {
-                let Outcome { mean_ms, decisions } = run(&trace, control);
+                let Outcome { mean_ms, decisions, .. } = run(&trace, control);
                 mean_ms + decisions * DECISION_MS / trace.requests()
             };
             let (oracle, fixed) = (oracle(&trace), best_static(&trace));

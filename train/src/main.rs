@@ -1,10 +1,12 @@
 //! Evaluates the autopilot's policies. `README.md` describes the method.
 
 mod calibrate;
+mod clients;
 mod cluster;
 mod evaluate;
 mod fluid;
-mod held_out;
+mod recorded;
+mod scenarios;
 mod stress;
 mod time;
 mod trace;
@@ -17,7 +19,7 @@ use clap::Parser;
 enum Command {
     /// Compare the policies on the held-out families, on the real driver
     Evaluate,
-    /// Compare the policies on the training families
+    /// Compare the policies on the generated training families
     Validate {
         /// Traces of each family
         #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
@@ -25,6 +27,9 @@ enum Command {
         /// Use the real driver instead of the fast model
         #[arg(long)]
         driver: bool,
+        /// Use the recorded training applications instead, on the real driver
+        #[arg(long)]
+        recorded: bool,
     },
     /// Count the switches under steady loads, and measure the cost of loads that are designed to cause switches
     Stability(stress::Loads),
@@ -39,7 +44,8 @@ enum Command {
 fn main() {
     match Command::parse() {
         Command::Evaluate => evaluate::held_out(),
-        Command::Validate { seeds, driver } => {
+        Command::Validate { seeds, recorded: true, .. } => evaluate::validate_recorded(seeds),
+        Command::Validate { seeds, driver, .. } => {
             evaluate::validate(seeds, if driver { cluster::run } else { fluid::run })
         }
         Command::Stability(loads) => stress::stability(&loads),

@@ -1,18 +1,11 @@
-//! The held-out families. No policy may be tuned on them: `README.md` has the rules.
+//! Training families that imitate a service's traffic over time.
 
 use std::f64::consts::TAU;
 
-use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use crate::trace::{HELD_OUT_REGIONS, Kind, Request, Round, Trace, log_uniform, random_regions};
-
-/// The evaluation uses consecutive seeds from this one.
-pub const FIRST_SEED: u64 = 7_000_000;
-pub const ROUNDS: usize = 240;
-/// The length of the files in `recorded/`.
-const RECORDED_ROUNDS: usize = 360;
+use crate::trace::{ROUNDS, Round, TRAINING_REGIONS, Trace, log_uniform};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Family {
@@ -22,37 +15,24 @@ pub enum Family {
     FlashCrowds,
     /// Beside steady readers, a job in one region first reads and then writes, every 25 to 60 s.
     BatchJobs,
-    /// Three hosts back up to one repository, and prune, check and restore it.
-    Restic,
-    /// One site publishes a tree of files, and two mirror it.
-    Rclone,
-    /// Two sites append to a Delta table, and a third queries it.
-    Delta,
 }
 
 /// A member's reads and writes per second, in a round.
 type Rates = Box<dyn Fn(usize, usize) -> (f64, f64)>;
 
 impl Family {
-    pub const ALL: [Self; 6] =
-        [Self::DailyCycles, Self::FlashCrowds, Self::BatchJobs, Self::Restic, Self::Rclone, Self::Delta];
+    pub const ALL: [Self; 3] = [Self::DailyCycles, Self::FlashCrowds, Self::BatchJobs];
 
     pub fn trace(self, seed: u64) -> Trace {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         random.set_stream(100 + self as u64);
-        let members = [3, 5][seed as usize % 2];
-        let round_trips = random_regions(HELD_OUT_REGIONS, members, random);
-        let faults = random.random_range(1..=(members - 1) / 2);
-        let idle = (0..ROUNDS).map(|_| Round::idle(&round_trips, faults)).collect();
-        let rounds = match self {
-            Self::DailyCycles => draw(idle, &daily_cycles(members, random), random),
-            Self::FlashCrowds => draw(idle, &flash_crowds(members, random), random),
-            Self::BatchJobs => draw(idle, &batch_jobs(members, random), random),
-            Self::Restic => replay(idle, include_str!("../recorded/restic.csv"), random),
-            Self::Rclone => replay(idle, include_str!("../recorded/rclone.csv"), random),
-            Self::Delta => replay(idle, include_str!("../recorded/delta.csv"), random),
+        let idle = Trace::idle(TRAINING_REGIONS, seed, random);
+        let rates = match self {
+            Self::DailyCycles => daily_cycles(idle.members, random),
+            Self::FlashCrowds => flash_crowds(idle.members, random),
+            Self::BatchJobs => batch_jobs(idle.members, random),
         };
-        Trace { members, faults, rounds }
+        Trace { rounds: draw(idle.rounds, &rates, random), ..idle }
     }
 }
 
@@ -117,31 +97,10 @@ fn batch_jobs(members: usize, random: &mut ChaCha8Rng) -> Rates {
     })
 }
 
-/// A random stretch of a recording, with its three sites at random members.
-fn replay(mut rounds: Vec<Round>, recording: &'static str, random: &mut ChaCha8Rng) -> Vec<Round> {
-    let mut members: Vec<usize> = (0..rounds[0].network.size()).collect();
-    members.shuffle(random);
-    let from_ms = random.random_range(0..(RECORDED_ROUNDS - ROUNDS) * 1000);
-    for line in recording.lines().skip(1) {
-        let cells: Vec<&'static str> = line.split(',').collect();
-        let number = |column: usize| cells[column].parse::<usize>().expect("a number");
-        let kind = match cells[2] {
-            "read" => Kind::Read,
-            "list" => Kind::List,
-            _ => Kind::Write,
-        };
-        if let Some(ms) = number(0).checked_sub(from_ms).filter(|ms| *ms < ROUNDS * 1000) {
-            let (offset_ns, member) = ((ms % 1000 * 1_000_000) as u32, members[number(1)]);
-            let request = Request { offset_ns, member, kind, directory: cells[3], key: number(4) as u32 };
-            rounds[ms / 1000].requests.push(request);
-        }
-    }
-    rounds
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::trace::Kind;
 
     #[test]
     fn every_trace_has_reads_and_writes_and_depends_only_on_its_seed() {

@@ -72,7 +72,7 @@ pub fn contended() {
         let (members, random) = (round_trips.len(), &mut ChaCha8Rng::seed_from_u64(0));
         let (faults, rate) = (members / 2, 500.0 / members as f64);
         let round = |_| Round::idle(&round_trips, faults).draw(|_| (0.0, rate), ("", 5), random);
-        let trace = Trace { members, faults, rounds: (0..30).map(round).collect() };
+        let trace = Trace::new(faults, (0..30).map(round).collect());
         let modes = [AutopilotMode::Off, AutopilotMode::Optimizer, AutopilotMode::Learned];
         let [off, optimizer, learned] = modes.map(|mode| cluster::run(&trace, Control::Pilot(mode)).mean_ms);
         let homes = by_seed(members as u64, |home| {
@@ -130,7 +130,7 @@ fn flapping(mode: AutopilotMode, period: Option<usize>, seed: u64) -> (f64, Trac
         rounds.push(Round::idle(&round_trips, faults).draw(rates, ("", 100_000), random));
         flight.play(&rounds[second], faults);
     }
-    let trace = Trace { members, faults, rounds };
+    let trace = Trace::new(faults, rounds);
     let off = fluid::run(&trace, Control::Pilot(AutopilotMode::Off));
     (percent(flight.cost / trace.requests(), off.mean_ms), trace)
 }

@@ -8,7 +8,11 @@ use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
 use rand_distr::{Distribution as _, Poisson};
 
+use crate::clients::{Client, Origin};
+
 pub const BUCKET: &str = "data";
+/// The length of a trace in an evaluation.
+pub const ROUNDS: usize = 240;
 /// Google Cloud's regions.
 pub const TRAINING_REGIONS: &str = include_str!("../../crates/entangle/src/commands/demo/rtt_gcp.csv");
 /// AWS's regions.
@@ -18,6 +22,8 @@ pub struct Trace {
     pub members: usize,
     pub faults: usize,
     pub rounds: Vec<Round>,
+    /// On the real driver, these send the requests that have an origin, instead of the rounds.
+    pub clients: Vec<Client>,
 }
 
 /// One second.
@@ -35,6 +41,7 @@ pub struct Request {
     /// Empty, or ends with a slash.
     pub directory: &'static str,
     pub key: u32,
+    pub origin: Option<Origin>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,6 +53,18 @@ pub enum Kind {
 }
 
 impl Trace {
+    pub fn new(faults: usize, rounds: Vec<Round>) -> Self {
+        Self { members: rounds[0].network.size(), faults, rounds, clients: Vec::new() }
+    }
+
+    /// A trace without requests, in random regions of a table: three for an even seed, and otherwise five.
+    pub fn idle(table: &str, seed: u64, random: &mut ChaCha8Rng) -> Self {
+        let members = [3, 5][seed as usize % 2];
+        let round_trips = random_regions(table, members, random);
+        let faults = random.random_range(1..=(members - 1) / 2);
+        Self::new(faults, (0..ROUNDS).map(|_| Round::idle(&round_trips, faults)).collect())
+    }
+
     pub fn requests(&self) -> f64 {
         self.rounds.iter().map(|round| round.requests.len()).sum::<usize>().max(1) as f64
     }
@@ -69,7 +88,7 @@ impl Round {
             for (kind, rate) in [(Kind::Read, reads), (Kind::Write, writes)] {
                 for _ in 0..Poisson::new(rate).map_or(0.0, |poisson| poisson.sample(random)) as usize {
                     let (offset_ns, key) = (random.random_range(0..1_000_000_000), random.random_range(0..keys));
-                    self.requests.push(Request { offset_ns, member, kind, directory, key });
+                    self.requests.push(Request { offset_ns, member, kind, directory, key, origin: None });
                 }
             }
         }

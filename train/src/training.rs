@@ -80,7 +80,7 @@ impl Family {
             };
             rounds = rounds.into_iter().enumerate().map(draw).collect();
         }
-        Trace { members, faults, rounds }
+        Trace::new(faults, rounds)
     }
 
     fn shape(self, n: usize, rounds: usize, random: &mut ChaCha8Rng) -> Shape {
