@@ -35,7 +35,7 @@ async fn a_sound_folder_is_verified_and_stays_as_it_is() {
     fill(&data).await;
     let verified = sound(&data);
     // Both chunks of the part of an upload that was aborted.
-    assert!(matches!(&verified.notes[..], [note] if note.what.starts_with("2 chunks")), "{verified:?}");
+    assert!(matches!(&verified.notes[..], [note] if note.what.ends_with("bodies (2)")), "{verified:?}");
     assert!(verified.entries > 150 && verified.blocks > 0 && verified.side_records > 100, "{verified:?}");
     assert_eq!(verified.tree_size, verified.entries);
     // Nine of different sizes (one is empty), uploads, small ones and versions, one with a token, two copies.
