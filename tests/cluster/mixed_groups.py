@@ -61,7 +61,7 @@ def upgrade(cluster, load):
             expect_refusal(cluster, "--group NAME", ["cluster", "upgrade", "--group", "root"])
         if name == EU[0]:
             expect_refusal(cluster, "start the new build on r", ["cluster", "upgrade", "--group", "eu"], name)
-    assert "The cluster version is now" in cluster.run("cluster", "upgrade")
+    assert "The cluster version was raised" in cluster.run("cluster", "upgrade")
     cluster.run(*NEW_FEATURE)
     load.advance("the cluster version is raised")
 

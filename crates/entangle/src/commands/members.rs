@@ -101,7 +101,7 @@ async fn upgrade(
     };
     let is_raised = was_raised || !is_current;
     if is_raised {
-        upgraded.text = format!("The cluster version is now {}.\n\n{}", upgraded.json["logic"], upgraded.text);
+        upgraded.text = format!("The cluster version was raised.\n\n{}", upgraded.text);
     }
     upgraded.json["upgraded"] = is_raised.into();
     Ok(upgraded)
