@@ -99,7 +99,8 @@ impl Member {
         let log = Arc::new(LogFiles::open(Arc::new(MemDisk::new())).expect("an empty disk"));
         let (state, overlay) = (Arc::new(MemState::new()), Arc::new(Overlay::default()));
         let sealer = Sealer::resume(GROUP, state.clone(), log, overlay.clone(), true).expect("an empty state");
-        let membership = Membership { epoch: EPOCH, members: MEMBERS.to_vec(), f: 1, logic: 1, entry: None };
+        let membership =
+            Membership { epoch: EPOCH, members: MEMBERS.to_vec(), f: 1, logic: catalog::LOGIC_VERSION, entry: None };
         let remains = Remains { stored: Some(Stored { cut: Timestamp::ZERO, membership }), ..Remains::default() };
         let mut consensus = dace::Replica::new(GROUP, id, remains, Arc::new(|_| {})).expect("a group of three");
         for other in MEMBERS {
