@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use autopilot::{Change, Choice, Follower, Observer, Pilot, Placement, Plan, Report};
+use catalog::LOGIC_VERSION;
 use dace::{LeaseTiming, Membership, Remains, Stored, Zone};
 use driver::leases::{CatalogZones, Check, Leases};
 use driver::{Config, Driver, Effect, Feed, FeedStep, Frame, Proposer, Read, Tail, Timers, TuningLimits};
@@ -120,7 +121,7 @@ fn clocks(now_ns: u64) -> Now {
 
 fn member(trace: &Trace, at: usize, control: Control<'_>) -> Member {
     let members = (0..trace.members).map(id).collect();
-    let membership = Membership { epoch: EPOCH, members, f: trace.faults as u32, logic: 5, entry: None };
+    let membership = Membership { epoch: EPOCH, members, f: trace.faults as u32, logic: LOGIC_VERSION, entry: None };
     let stored = Some(Stored { cut: Timestamp::ZERO, membership: membership.clone() });
     let set_up = Arc::new(|core: &mut dace::Core| {
         core.set_lease_timing(LeaseTiming { rate_error_ppm: 102_000, ..LeaseTiming::default() });
@@ -136,7 +137,7 @@ fn member(trace: &Trace, at: usize, control: Control<'_>) -> Member {
         is_started: false,
         cut: Timestamp::ZERO,
         executed: Timestamp::ZERO,
-        cluster_version_max: 5,
+        cluster_version_max: LOGIC_VERSION,
         seed: [at as u8; 32],
         timers: Timers::DEFAULT,
     };

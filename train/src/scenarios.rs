@@ -15,13 +15,27 @@ pub enum Family {
     FlashCrowds,
     /// Beside steady readers, a job in one region first reads and then writes, every 25 to 60 s.
     BatchJobs,
+    /// One region writes each batch into a new directory, and another then reads it once or twice.
+    Pipeline,
+    /// All regions read many directories now and then, and one region writes `logs/` without pause.
+    BusyLogs,
+}
+
+/// Twenty-four directories in a parent.
+macro_rules! directories {
+    ($parent:literal) => {
+        directories!($parent, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23)
+    };
+    ($parent:literal, $($number:literal)*) => {
+        [$(concat!($parent, $number, "/")),*]
+    };
 }
 
 /// A member's reads and writes per second, in a round.
 type Rates = Box<dyn Fn(usize, usize) -> (f64, f64)>;
 
 impl Family {
-    pub const ALL: [Self; 3] = [Self::DailyCycles, Self::FlashCrowds, Self::BatchJobs];
+    pub const ALL: [Self; 5] = [Self::DailyCycles, Self::FlashCrowds, Self::BatchJobs, Self::Pipeline, Self::BusyLogs];
 
     pub fn trace(self, seed: u64) -> Trace {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
@@ -31,6 +45,8 @@ impl Family {
             Self::DailyCycles => daily_cycles(idle.members, random),
             Self::FlashCrowds => flash_crowds(idle.members, random),
             Self::BatchJobs => batch_jobs(idle.members, random),
+            Self::Pipeline => return pipeline(idle, random),
+            Self::BusyLogs => return busy_logs(idle, random),
         };
         Trace { rounds: draw(idle.rounds, &rates, random), ..idle }
     }
@@ -95,6 +111,39 @@ fn batch_jobs(members: usize, random: &mut ChaCha8Rng) -> Rates {
             _ => (reads, writes),
         }
     })
+}
+
+fn pipeline(idle: Trace, random: &mut ChaCha8Rng) -> Trace {
+    let (rate, passes) = (log_uniform(random, (4.0, 30.0)), random.random_range(1.0..2.0));
+    let writer = random.random_range(0..idle.members);
+    let reader = (writer + random.random_range(1..idle.members)) % idle.members;
+    // The writing and the reading each last this long, and the pause after them varies.
+    let length = random.random_range(2..=8);
+    let mut steps = Vec::new();
+    for directory in directories!("batches/") {
+        steps.extend(std::iter::repeat_n((directory, writer, (0.0, rate)), length));
+        steps.extend(std::iter::repeat_n((directory, reader, (passes * rate, 0.0)), length));
+        steps.extend(std::iter::repeat_n((directory, reader, (0.0, 0.0)), random.random_range(2..=10)));
+    }
+    let mut steps = steps.into_iter();
+    let draw = |round: Round| match steps.next() {
+        Some((directory, site, rates)) => {
+            round.draw(|member| if member == site { rates } else { (0.0, 0.0) }, (directory, 1000), random)
+        }
+        None => round,
+    };
+    Trace { rounds: idle.rounds.into_iter().map(draw).collect(), ..idle }
+}
+
+fn busy_logs(idle: Trace, random: &mut ChaCha8Rng) -> Trace {
+    let (reads, writes) = (log_uniform(random, (0.01, 0.2)), log_uniform(random, (5.0, 60.0)));
+    let writer = random.random_range(0..idle.members);
+    let draw = |round: Round| {
+        let round = round.draw(|member| (0.0, writes * f64::from(member == writer)), ("logs/", 100_000), random);
+        let read = |round: Round, directory| round.draw(|_| (reads, 0.0), (directory, 1000), random);
+        directories!("").into_iter().fold(round, read)
+    };
+    Trace { rounds: idle.rounds.into_iter().map(draw).collect(), ..idle }
 }
 
 #[cfg(test)]
