@@ -217,10 +217,11 @@ impl World<'_> {
                 None => self.put(at, key, waiter),
             };
         }
+        member.leases.note_read();
         let holds = |zone: &[u8]| catalog::zone::holds_key(zone, BUCKET, &key);
         let (slot, is_atomic) = (Slot::of(BUCKET, &key), request.kind == Kind::List);
         let (slots, zone) = if is_atomic {
-            (SlotSet::All, member.leases.held(holds, now.mono_ns))
+            (SlotSet::All, member.leases.held(|zone| catalog::zone::holds_prefix(zone, BUCKET, &key), now.mono_ns))
         } else {
             match member.leases.check(slot, holds, || now) {
                 Check::Ready => return self.answer(at, waiter),
@@ -259,7 +260,7 @@ impl World<'_> {
             Control::Schedule(schedule) => {
                 schedule.get(number).filter(|choice| **choice != self.scheduled).map(|choice| (Vec::new(), *choice))
             }
-            Control::Pilot(mode) => {
+            Control::Pilot(_) => {
                 let report = |at: usize| {
                     let round_trips_us = (0..n).map(|to| (id(to), (self.one_way_ns(at, to) / 500) as u32)).collect();
                     let counted = self.members[at].observer.take(self.now_ns, self.members[at].follower.plan());
@@ -267,7 +268,8 @@ impl World<'_> {
                 };
                 let (members, reports): (Vec<ReplicaId>, _) = ((0..n).map(id).collect(), (0..n).map(report).collect());
                 let (faults, time_ms) = (self.trace.faults as u32, self.now_ns / MS);
-                let round = autopilot::Round { mode, members: &members, faults, reports, manual: &[], time_ms };
+                let round =
+                    autopilot::Round { has_exceptions: true, members: &members, faults, reports, manual: &[], time_ms };
                 Some((self.pilot.decide(round, || 0), Choice::default())).filter(|(changes, _)| !changes.is_empty())
             }
         };
@@ -333,7 +335,7 @@ impl World<'_> {
                     member.proposed.remove(&id).into_iter().for_each(|waiter| self.answer(at, waiter))
                 }
                 Effect::Cut { cut, .. } => member.cut = cut,
-                Effect::LookUpZones => member.driver.handle_zones(member.follower.zones(Vec::new())),
+                Effect::LookUpZones => member.driver.handle_zones(member.follower.zones(&[])),
                 Effect::Send(to, frame) => self.send(at, to.0 as usize - 1, frame),
                 Effect::Announce(notice) => {
                     let others = (0..self.members.len()).filter(|to| *to != at);

@@ -1,4 +1,4 @@
-//! Compares the policies on families of traces.
+//! Compares the autopilot with its baselines on families of traces.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -21,6 +21,8 @@ const FIRST_SEED: u64 = 8_000_000;
 const BASELINE_SHARE: u64 = 4;
 /// The most by which the learned policy may be slower than no autopilot in any family, in percent.
 const LOSS_MAX: f64 = 5.0;
+/// The outcomes of the optimizer of release 0.3.0 on the held-out traces. `README.md` says how they were measured.
+const OPTIMIZER: &str = include_str!("../optimizer.csv");
 
 /// The fast model or the real driver.
 pub type Simulator = fn(&Trace, Control<'_>) -> Outcome;
@@ -28,23 +30,36 @@ pub type Simulator = fn(&Trace, Control<'_>) -> Outcome;
 /// The outcomes of one trace.
 struct Run {
     off: Outcome,
-    optimizer: Outcome,
+    /// Only for the held-out traces.
+    optimizer: Option<Outcome>,
     learned: Outcome,
     /// The best fixed choice and the oracle.
     baselines: Option<[Outcome; 2]>,
 }
 
 type Family = (String, Vec<Run>);
+/// One outcome of a run.
+type Pick = fn(&Run) -> Option<Outcome>;
 
-/// Prints the tables of the held-out evaluation, and the default policy that follows from them.
+/// Prints the table of the held-out evaluation, and whether its thresholds are met.
 pub fn held_out() {
-    let families = Application::HELD_OUT.map(|application| replay(application, FIRST_SEED, SEEDS));
+    let families = Application::HELD_OUT.map(|application| {
+        let (name, mut runs) = replay(application, FIRST_SEED, SEEDS);
+        (FIRST_SEED..).zip(&mut runs).for_each(|(seed, run)| run.optimizer = optimizer(&name, seed));
+        (name, runs)
+    });
     report(&families);
-    let (passes, default) = verdict(&families);
-    println!("\nThe thresholds are {}. The default policy is `{default}`.", if passes { "met" } else { "missed" });
+    println!("\nThe thresholds are {}.", if meets_thresholds(&families) { "met" } else { "missed" });
 }
 
-/// Prints the same tables for the generated training families.
+fn optimizer(application: &str, seed: u64) -> Option<Outcome> {
+    let start = format!("{application},{seed},");
+    let mut cells =
+        OPTIMIZER.lines().find_map(|line| line.strip_prefix(&start))?.split(',').map(|cell| cell.parse().ok());
+    Some(Outcome { mean_ms: cells.next()??, decisions: cells.next()??, job_ms: cells.next()? })
+}
+
+/// Prints the same table for the generated training families.
 pub fn validate(seeds: u64, simulator: Simulator) {
     let shapes = training::Family::ALL
         .map(|family| (format!("{family:?}"), runs(seeds, simulator, |seed| family.trace(seed, ROUNDS))));
@@ -53,7 +68,7 @@ pub fn validate(seeds: u64, simulator: Simulator) {
     report(&shapes.into_iter().chain(scenarios).collect::<Vec<_>>());
 }
 
-/// Prints the same tables for the recorded training applications.
+/// Prints the same table for the recorded training applications.
 pub fn validate_recorded(seeds: u64) {
     report(&Application::TRAINING.map(|application| replay(application, 0, seeds)));
 }
@@ -89,22 +104,16 @@ fn runs(seeds: u64, simulator: Simulator, trace: impl Fn(u64) -> Trace + Sync) -
         let follow = |schedule: fluid::Schedule| simulator(&trace, Control::Schedule(&schedule));
         let baselines = (seed < seeds / BASELINE_SHARE)
             .then(|| [follow(fluid::best_static(&trace)), follow(fluid::oracle(&trace))]);
-        let [off, optimizer, learned] =
-            [AutopilotMode::Off, AutopilotMode::Optimizer, AutopilotMode::Learned].map(pilot);
-        Run { off, optimizer, learned, baselines }
+        let [off, learned] = [AutopilotMode::Off, AutopilotMode::Learned].map(pilot);
+        Run { off, optimizer: None, learned, baselines }
     })
 }
 
-/// Whether both thresholds are met, and the policy that is to be the default.
-fn verdict(families: &[Family]) -> (bool, &'static str) {
-    let worst = |policy: fn(&Run) -> Outcome| {
-        let loss = |(_, runs): &Family| mean(runs.iter().map(|run| percent(policy(run).mean_ms, run.off.mean_ms)));
-        families.iter().map(loss).fold(f64::MIN, f64::max)
-    };
-    let (optimizer, learned) = (worst(|run| run.optimizer), worst(|run| run.learned));
-    let [_, _, high] = against_optimizer(&all(families));
-    let passes = high < 0.0 && learned <= LOSS_MAX;
-    (passes, if passes || learned < optimizer { "learned" } else { "optimizer" })
+fn meets_thresholds(families: &[Family]) -> bool {
+    let is_harmless =
+        |(_, runs): &Family| mean(runs.iter().map(|run| percent(run.learned.mean_ms, run.off.mean_ms))) <= LOSS_MAX;
+    let beats_optimizer = against(&all(families), |run| run.optimizer).is_some_and(|[_, _, high]| high < 0.0);
+    beats_optimizer && families.iter().all(is_harmless)
 }
 
 fn all(families: &[Family]) -> Vec<&Run> {
@@ -112,45 +121,40 @@ fn all(families: &[Family]) -> Vec<&Run> {
 }
 
 fn report(families: &[Family]) {
-    let head = ["Latency, ms", "Job time, ms", "Learned against optimizer, %", "Against off, %", "Decisions a minute"];
-    println!("| Family | {} |\n| --- |{}", head.join(" | "), " ---: |".repeat(head.len()));
+    let against =
+        "Against off, % | Against the optimizer, % | Against the best fixed choice, % | Against the oracle, %";
+    println!(
+        "| Family | Latency, ms | Job time, ms | {against} | Decisions a minute |\n| --- |{}",
+        " ---: |".repeat(7)
+    );
     families.iter().for_each(|(name, runs)| comparison(name, &runs.iter().collect::<Vec<_>>()));
     comparison("All", &all(families));
-    println!("\n| Family | Oracle, ms | Off, % | Best fixed, % | Optimizer, % | Learned, % |");
-    println!("| --- |{}", " ---: |".repeat(5));
-    for (name, runs) in families {
-        let all = |run: &Run| run.baselines.map(|[fixed, oracle]| [oracle, run.off, fixed, run.optimizer, run.learned]);
-        let runs: Vec<[Outcome; 5]> = runs.iter().filter_map(all).collect();
-        let above = |policy: usize| mean(runs.iter().map(|run| percent(run[policy].mean_ms, run[0].mean_ms)));
-        let cells = [1, 2, 3, 4].map(|policy| format!("{:+.1}", above(policy)));
-        if !runs.is_empty() {
-            println!("| {name} | {:.1} | {} |", mean(runs.iter().map(|run| run[0].mean_ms)), cells.join(" | "));
-        }
-    }
 }
 
 /// Prints a row. A cell with several figures has them in the order off, optimizer, learned.
 fn comparison(name: &str, runs: &[&Run]) {
-    let cell = |first: usize, digits: usize, value: fn(&Outcome, &Run) -> f64| {
-        let of =
-            |policy: usize| mean(runs.iter().map(|run| value([&run.off, &run.optimizer, &run.learned][policy], run)));
-        (first..3).map(|policy| format!("{:.digits$}", of(policy))).collect::<Vec<_>>().join(" / ")
+    let policies: [Pick; 3] = [|run| Some(run.off), |run| run.optimizer, |run| Some(run.learned)];
+    let cell = |policies: &[Pick], digits: usize, value: fn(Outcome) -> Option<f64>| {
+        let values = |policy: &Pick| runs.iter().map(|run| value(policy(run)?)).collect::<Option<Vec<f64>>>();
+        let means = policies.iter().filter_map(values).map(|values| format!("{:.digits$}", mean(values.into_iter())));
+        means.collect::<Vec<_>>().join(" / ")
     };
-    let has_jobs = runs.iter().all(|run| run.off.job_ms.is_some());
-    let [middle, low, high] = against_optimizer(runs);
+    let baselines: [Pick; 4] = [policies[0], policies[1], |run| Some(run.baselines?[0]), |run| Some(run.baselines?[1])];
+    let text = |[middle, low, high]: [f64; 3]| format!("{middle:+.1} ({low:+.1}, {high:+.1})");
     let cells = [
-        cell(0, 1, |outcome, _| outcome.mean_ms),
-        if has_jobs { cell(0, 0, |outcome, _| outcome.job_ms.unwrap_or(f64::NAN)) } else { String::new() },
-        format!("{middle:+.1} ({low:+.1}, {high:+.1})"),
-        cell(1, 1, |outcome, run| percent(outcome.mean_ms, run.off.mean_ms)),
-        cell(1, 1, |outcome, _| outcome.decisions * 60.0 / ROUNDS as f64),
+        cell(&policies, 1, |outcome| Some(outcome.mean_ms)),
+        cell(&policies, 0, |outcome| outcome.job_ms),
+        baselines.map(|baseline| against(runs, baseline).map(text).unwrap_or_default()).join(" | "),
+        cell(&policies[1..], 1, |outcome| Some(outcome.decisions * 60.0 / ROUNDS as f64)),
     ];
     println!("| {name} | {} |", cells.join(" | "));
 }
 
-/// The learned policy's latency against the optimizer's, in percent, with its interval.
-fn against_optimizer(runs: &[&Run]) -> [f64; 3] {
-    interval(&runs.iter().map(|run| percent(run.learned.mean_ms, run.optimizer.mean_ms)).collect::<Vec<_>>())
+/// The learned policy's latency against a baseline's, in percent, with its interval. `None` if no run has the baseline.
+fn against(runs: &[&Run], baseline: Pick) -> Option<[f64; 3]> {
+    let values: Vec<f64> =
+        runs.iter().filter_map(|run| Some(percent(run.learned.mean_ms, baseline(run)?.mean_ms))).collect();
+    (!values.is_empty()).then(|| interval(&values))
 }
 
 fn mean(values: impl ExactSizeIterator<Item = f64>) -> f64 {
@@ -172,28 +176,35 @@ mod tests {
     use super::*;
 
     /// Each family has the latencies of off, the optimizer and the learned policy.
-    fn verdict_on(latencies: &[[f64; 3]]) -> (bool, &'static str) {
+    fn verdict_on(latencies: &[[f64; 3]]) -> bool {
         let run = |latencies: &[f64; 3]| {
             let [off, optimizer, learned] = latencies.map(|mean_ms| Outcome { mean_ms, decisions: 0.0, job_ms: None });
-            Run { off, optimizer, learned, baselines: None }
+            Run { off, optimizer: Some(optimizer), learned, baselines: None }
         };
         let family = |latencies| (String::new(), (0..SEEDS).map(|_| run(latencies)).collect());
-        verdict(&latencies.iter().map(family).collect::<Vec<_>>())
+        meets_thresholds(&latencies.iter().map(family).collect::<Vec<_>>())
     }
 
     #[test]
-    fn the_learned_policy_must_beat_the_optimizer_and_do_little_harm_or_else_do_less_harm() {
-        assert_eq!(verdict_on(&[[100.0, 50.0, 40.0], [100.0, 100.0, 104.0]]), (true, "learned"));
-        assert_eq!(verdict_on(&[[100.0, 50.0, 40.0], [100.0, 100.0, 106.0]]), (false, "optimizer"));
-        assert_eq!(verdict_on(&[[100.0, 50.0, 60.0], [100.0, 110.0, 100.0]]), (false, "learned"));
+    fn the_learned_policy_must_beat_the_optimizer_and_do_little_harm() {
+        assert!(verdict_on(&[[100.0, 50.0, 40.0], [100.0, 100.0, 104.0]]));
+        assert!(!verdict_on(&[[100.0, 50.0, 40.0], [100.0, 100.0, 106.0]]));
+        assert!(!verdict_on(&[[100.0, 50.0, 60.0], [100.0, 110.0, 100.0]]));
     }
 
     #[test]
-    fn the_fast_model_is_close_to_the_driver_and_the_optimizer_beats_no_autopilot_there() {
+    fn every_held_out_trace_has_an_outcome_of_the_optimizer() {
+        for application in Application::HELD_OUT {
+            assert!((FIRST_SEED..FIRST_SEED + SEEDS).all(|seed| optimizer(application.name, seed).is_some()));
+        }
+    }
+
+    #[test]
+    fn the_fast_model_is_close_to_the_driver_and_the_learner_beats_no_autopilot_there() {
         let trace = training::Family::FollowTheSun.trace(2, 30);
         let run = |simulator: Simulator, mode| simulator(&trace, Control::Pilot(mode)).mean_ms;
         let (off, predicted) = (run(cluster::run, AutopilotMode::Off), run(fluid::run, AutopilotMode::Off));
         assert!((off / predicted - 1.0).abs() < 0.15, "{off} ms, predicted {predicted} ms");
-        assert!(run(cluster::run, AutopilotMode::Optimizer) < off);
+        assert!(run(cluster::run, AutopilotMode::Learned) < off);
     }
 }

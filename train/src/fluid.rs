@@ -102,9 +102,8 @@ impl Flight {
             (id(from), Report { round_trips_us: (0..count).map(round_trip).collect(), may_hold: true, ..counted })
         };
         let reports = self.observers.iter().enumerate().map(report).collect();
-        let (members, mode, time_ms): (Vec<ReplicaId>, _, _) =
-            ((0..count).map(id).collect(), self.mode, self.rounds * 1000);
-        let round = autopilot::Round { mode, members: &members, faults, reports, manual: &[], time_ms };
+        let (members, time_ms): (Vec<ReplicaId>, _) = ((0..count).map(id).collect(), self.rounds * 1000);
+        let round = autopilot::Round { has_exceptions: true, members: &members, faults, reports, manual: &[], time_ms };
         let changes = self.pilot.decide(round, || 0);
         self.pilot.apply(&changes);
         self.decisions += f64::from(!changes.is_empty());
@@ -114,7 +113,8 @@ impl Flight {
 }
 
 fn covering<'a>(plan: &'a Plan, directory: &str) -> Option<&'a Placement> {
-    plan.placements.iter().rev().find(|placed| directory.starts_with(&placed.prefix[BUCKET.len() + 1..]))
+    let name = format!("{BUCKET}/{directory}");
+    plan.placements.iter().rev().find(|placed| name.starts_with(&placed.prefix))
 }
 
 fn choice_of(placement: Option<&Placement>) -> Choice {
@@ -196,7 +196,7 @@ mod tests {
             let (oracle, fixed) = (oracle(&trace), best_static(&trace));
             let bound = objective(Control::Schedule(&oracle)) - 1e-6;
             assert!(bound <= objective(Control::Schedule(&fixed)), "{family:?}");
-            assert!(bound <= objective(Control::Pilot(AutopilotMode::Optimizer)), "{family:?}");
+            assert!(bound <= objective(Control::Pilot(AutopilotMode::Learned)), "{family:?}");
         }
     }
 }

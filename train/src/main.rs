@@ -1,4 +1,4 @@
-//! Evaluates the autopilot's policies. `README.md` describes the method.
+//! Evaluates the autopilot. `README.md` describes the method.
 
 mod calibrate;
 mod clients;
@@ -14,12 +14,12 @@ mod training;
 
 use clap::Parser;
 
-/// Evaluates the autopilot's policies.
+/// Evaluates the autopilot.
 #[derive(Parser)]
 enum Command {
-    /// Compare the policies on the held-out families, on the real driver
+    /// Compare the autopilot with its baselines on the held-out families, on the real driver
     Evaluate,
-    /// Compare the policies on the generated training families
+    /// Compare the autopilot with its baselines on the generated training families
     Validate {
         /// Traces of each family
         #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]

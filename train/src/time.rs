@@ -1,12 +1,11 @@
-//! Times the pilot's rounds where they cost most: both policies run, and nine members all read and write every range.
+//! Times the pilot's rounds where they cost most: nine members all read and write every range.
 
 use std::time::Instant;
 
-use autopilot::{Access, Fallback, Observer, Pilot, Report, Round, Statistics};
+use autopilot::{Access, Observer, Pilot, Report, Round, Statistics};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use types::ReplicaId;
-use types::command::AutopilotMode;
 
 use crate::trace::{TRAINING_REGIONS, random_regions};
 
@@ -17,24 +16,24 @@ const ROUNDS: u64 = 100;
 
 /// Prints the time of `Pilot::decide`, divided by the number of ranges.
 pub fn decisions() {
-    println!("| Ranges | Median per range, ms | Maximum per range, ms | Fallback |");
+    println!("| Ranges | Median per range, ms | Maximum per range, ms | Forecasts suspended |");
     println!("| ---: | ---: | ---: | --- |");
-    for ranges in [1, 64] {
-        let (mut times_ms, fallback) = measure(ranges);
+    for ranges in [1, 30] {
+        let (mut times_ms, was_suspended) = measure(ranges);
         times_ms.sort_by(f64::total_cmp);
         let (median, maximum) = (times_ms[times_ms.len() / 2], times_ms[times_ms.len() - 1]);
-        println!("| {ranges} | {median:.3} | {maximum:.3} | {} |", fallback.map_or("none", Fallback::name));
+        println!("| {ranges} | {median:.3} | {maximum:.3} | {was_suspended} |");
     }
 }
 
-/// The milliseconds per range of each round, and the first reason why the learned policy did not run, if there was one.
-fn measure(ranges: usize) -> (Vec<f64>, Option<Fallback>) {
+/// The milliseconds per range of each round, and whether the forecasts were suspended in any.
+fn measure(ranges: usize) -> (Vec<f64>, bool) {
     let mut random = ChaCha8Rng::seed_from_u64(0);
     let round_trips_ms = random_regions(TRAINING_REGIONS, MEMBERS, &mut random);
     let members: Vec<ReplicaId> = (1..).take(MEMBERS).map(ReplicaId).collect();
     let observers: Vec<Observer> = members.iter().map(|_| Observer::default()).collect();
     let (mut pilot, began) = (Pilot::new(1), Instant::now());
-    let (mut times_ms, mut first_fallback) = (Vec::new(), None);
+    let (mut times_ms, mut was_suspended) = (Vec::new(), false);
     for number in 0..WARM_UP_ROUNDS + ROUNDS {
         let (plan, mut reports) = (pilot.plan().unwrap_or_default(), Vec::new());
         for ((id, observer), row) in members.iter().zip(&observers).zip(&round_trips_ms) {
@@ -49,18 +48,18 @@ fn measure(ranges: usize) -> (Vec<f64>, Option<Fallback>) {
             let counted = observer.take(number * 1_000_000_000, &plan);
             reports.push((*id, Report { round_trips_us, may_hold: true, ..counted }));
         }
-        let (mode, time_ms) = (AutopilotMode::Shadow, number * 1000);
-        let round = Round { mode, members: &members, faults: 4, reports, manual: &[], time_ms };
+        let (has_exceptions, time_ms) = (true, number * 1000);
+        let round = Round { has_exceptions, members: &members, faults: 4, reports, manual: &[], time_ms };
         let deciding = Instant::now();
         let changes = pilot.decide(round, || began.elapsed().as_nanos() as u64);
         let took_ms = deciding.elapsed().as_secs_f64() * 1000.0;
         pilot.apply(&changes);
         if number >= WARM_UP_ROUNDS {
-            let Statistics { ranges: tracked, fallback, .. } = pilot.statistics();
+            let Statistics { ranges: tracked, is_suspended, .. } = pilot.statistics();
             assert_eq!(tracked, ranges, "every bucket is one range");
             times_ms.push(took_ms / ranges as f64);
-            first_fallback = first_fallback.or(fallback);
+            was_suspended |= is_suspended;
         }
     }
-    (times_ms, first_fallback)
+    (times_ms, was_suspended)
 }

@@ -316,6 +316,18 @@ impl Authorizer {
         matches!(verdict(), Ok(Verdict::Granted))
     }
 
+    /// Whether the local state grants a permission whatever tags its object has or gets.
+    pub fn grants_for_any_tags(&self, permission: &Permission) -> S3Result<bool> {
+        let (principal, rules) = (self.identities.principal(&permission.caller)?, self.rules(&permission.bucket)?);
+        let rules = rules.as_deref();
+        let of_bucket = rules.and_then(|rules| rules.policy.as_ref());
+        let of_source = rules.and_then(|rules| Some(&rules.source.as_deref()?.policy));
+        let mut policies =
+            [principal.own_policy(), principal.session_policy(), of_bucket, of_source].into_iter().flatten();
+        let reads_tags = policies.any(|policy| policy.reads_object_tags() || policy.reads_request_tags());
+        Ok(!reads_tags && self.grants(permission, &principal, rules))
+    }
+
     /// A node that is cut off does not learn of revocations. Past the bound it serves old state only to administrators, who may need it
     /// to recover from the outage.
     pub async fn bound_staleness(&self, context: &RequestContext, bucket: &str, key: &str) -> S3Result<()> {

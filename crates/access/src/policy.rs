@@ -27,6 +27,7 @@ use s3wire::signature::{Location, Signer, Version};
 use smallvec::SmallVec;
 use types::OrderKey;
 
+use self::key::Key;
 use crate::action::{Action, Actions};
 use condition::Condition;
 use document::Notes;
@@ -340,8 +341,17 @@ impl Policy {
 
     /// Whether evaluating it needs the tags of the object.
     pub(crate) fn reads_object_tags(&self) -> bool {
+        self.uses(Key::is_object_tag)
+    }
+
+    /// Whether evaluating it needs the tags that a request writes.
+    pub(crate) fn reads_request_tags(&self) -> bool {
+        self.uses(|key| matches!(key, Key::RequestTag(_) | Key::RequestTagKeys))
+    }
+
+    fn uses(&self, is_meant: fn(&Key) -> bool) -> bool {
         self.statements.iter().any(|statement| {
-            statement.resources.reads_object_tags() || statement.conditions.iter().any(Condition::reads_object_tags)
+            statement.resources.uses(is_meant) || statement.conditions.iter().any(|condition| condition.uses(is_meant))
         })
     }
 
@@ -378,13 +388,13 @@ impl Statement {
     /// Whether its resources and conditions include the request. A condition that `is_outdated` counts against the caller.
     fn covers(&self, resource: &str, query: &PolicyQuery<'_>, is_outdated: impl Fn(&Condition) -> bool) -> bool {
         let (lacks_tags, is_denial) = (query.observed.lacks_object_tags, self.effect == Effect::Deny);
-        let has_resource = if lacks_tags && self.resources.reads_object_tags() {
+        let has_resource = if lacks_tags && self.resources.uses(Key::is_object_tag) {
             is_denial
         } else {
             self.resources.have(resource, query)
         };
         let holds = |condition: &Condition| {
-            if (lacks_tags && condition.reads_object_tags()) || is_outdated(condition) {
+            if (lacks_tags && condition.uses(Key::is_object_tag)) || is_outdated(condition) {
                 is_denial
             } else {
                 condition.holds(query)

@@ -338,6 +338,7 @@ interface Learning {
   forecast: { replica: number; reads: number; writes: number }[];
   weights: { name: string; reads: number; writes: number }[];
   period_s: number | null;
+  follows_forecast?: boolean;
   is_barred: boolean;
   last_change: { predicted_saving_ms: number; measured_saving_ms: number | null } | null;
 }

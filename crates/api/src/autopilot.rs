@@ -52,9 +52,9 @@ open_enum! {
     Mode {
         /// Only key ranges set by hand have leases and homes.
         Off = "off",
-        /// The optimizer decides.
+        /// The same as `learned`. Before 0.4.0, a fixed rule decided.
         Optimizer = "optimizer",
-        /// The optimizer decides, and the learned policy is compared with it.
+        /// The same as `learned`. Before 0.4.0, the learned policy was only compared with that rule.
         Shadow = "shadow",
         /// The learned policy decides.
         Learned = "learned",
@@ -66,11 +66,11 @@ open_enum! {
 pub struct Piloting {
     /// Tracked prefixes.
     pub ranges: u64,
-    /// Why the optimizer stands in for the learned policy.
+    /// Why the learned policy does not decide in full.
     pub fallback: Option<Fallback>,
     /// The predicted mean latency of recent requests without the autopilot.
     pub off_ms: Option<f64>,
-    /// The same under the optimizer.
+    /// The same in the mode `optimizer`. Since 0.4.0 it equals `learned_ms`.
     pub optimizer_ms: Option<f64>,
     /// The same under the learned policy.
     pub learned_ms: Option<f64>,
@@ -85,15 +85,15 @@ pub struct Piloting {
 }
 
 open_enum! {
-    /// Why the optimizer stands in for the learned policy.
+    /// Why the learned policy does not decide in full.
     Fallback {
         /// A pilot of 0.2.0 has no usable model.
         NoModel = "no_model",
         /// The model of a pilot of 0.2.0 was not trained for this cluster's size or delays.
         OutOfRange = "out_of_range",
-        /// The learned policy was too slow.
+        /// Deciding was too slow, and the forecasts are suspended.
         Slow = "slow",
-        /// The learned policy did worse than the optimizer.
+        /// The learned policy of a pilot before 0.4.0 did worse than the optimizer.
         Worse = "worse",
     }
 }
@@ -101,7 +101,7 @@ open_enum! {
 /// A key range, with its load and the choice in effect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Range {
-    /// A prefix of `bucket/key`.
+    /// A prefix of `bucket/key`. The empty one stands for all buckets that are not decided separately.
     pub prefix: String,
     /// Its ID in decisions and traces, in hex.
     pub id: String,
@@ -182,7 +182,7 @@ pub struct ExplainedRange {
     pub without: Choice,
     /// The selected ranges inside this one.
     pub parts: Vec<Range>,
-    /// What the learned policy knows of it; `null` in mode `optimizer`. Since 0.3.0.
+    /// What the learned policy knows of it; `null` unless it has a choice of its own. Since 0.3.0.
     pub learning: Option<Learning>,
 }
 
@@ -191,6 +191,8 @@ pub struct ExplainedRange {
 pub struct Learning {
     /// The seconds that it has observed.
     pub observed_s: u32,
+    /// Whether the forecast decides, and not the best fixed choice of the last minutes. Since 0.4.0.
+    pub follows_forecast: Option<bool>,
     /// The load that it expects in the next seconds.
     pub forecast: Vec<MemberLoad>,
     /// The forecasts that this is mixed from.

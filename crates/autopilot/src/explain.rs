@@ -2,23 +2,22 @@
 
 use serde::Serialize;
 
-use crate::forecast::MEDIUM;
+use crate::decisions::predict;
 use crate::latency::{Choice, Load, ratio};
 use crate::learner::{Learner, Saving};
-use crate::optimizer::Scores;
 use crate::pilot::Pilot;
 use crate::ranges::Range;
 
 /// A tracked prefix.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct RangeSummary {
-    /// The prefix of `bucket/key`.
+    /// The prefix of `bucket/key`; empty for all buckets that are not decided separately.
     pub prefix: String,
     /// The ID in decisions and traces, in hex.
     pub id: String,
     /// How the autopilot treats it.
     pub scope: Scope,
-    /// Reads per second, over about ten seconds.
+    /// Reads per second, over about ten seconds, without those of its exceptions.
     pub reads: f64,
     /// Writes per second.
     pub writes: f64,
@@ -32,11 +31,11 @@ pub struct RangeSummary {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
-    /// It has one choice for all its keys.
+    /// It has one choice for all its keys, apart from its exceptions.
     Whole,
-    /// Its directories are decided separately, or it is part of a larger range.
+    /// It is part of a larger range.
     Other,
-    /// It overlaps a zone that was set by hand.
+    /// A zone that was set by hand decides for it.
     Manual,
 }
 
@@ -78,9 +77,9 @@ pub struct Explanation {
     pub runner_up: Option<Alternative>,
     /// Neither leases nor a home.
     pub without: Alternative,
-    /// The selected ranges inside this one.
+    /// Its exceptions.
     pub parts: Vec<RangeSummary>,
-    /// What the learned policy knows of it, unless the mode is `optimizer`.
+    /// What the learned policy knows of it, if it has a choice of its own.
     pub learning: Option<Learning>,
 }
 
@@ -89,6 +88,8 @@ pub struct Explanation {
 pub struct Learning {
     /// The seconds that it has observed.
     pub observed_s: u32,
+    /// Whether the forecast decides. Otherwise the range has the best fixed choice of the last minutes.
+    pub follows_forecast: bool,
     /// The load that it expects in the next seconds.
     pub forecast: Vec<MemberLoad>,
     /// The forecasts that this is mixed from.
@@ -139,32 +140,28 @@ impl Pilot {
     /// All tracked prefixes, in byte order.
     #[must_use]
     pub fn summaries(&self) -> Vec<RangeSummary> {
-        self.ranges.by_prefix.iter().map(|(prefix, range)| self.summary(prefix, range)).collect()
+        self.ranges.shown().map(|(prefix, range)| self.summary(prefix, range)).collect()
     }
 
-    /// Explains the selected range that contains a prefix of `bucket/key`, or else the longest tracked prefix of it.
+    /// Explains the range that decides for a prefix of `bucket/key`, or else the longest tracked prefix of it.
     #[must_use]
     pub fn explain(&self, name: &str) -> Option<Explanation> {
-        let containing = || self.ranges.by_prefix.iter().filter(|(prefix, _)| name.starts_with(*prefix));
-        let (prefix, range) = containing().find(|(_, range)| range.is_selected).or_else(|| containing().next_back())?;
-        let current = range.position.choice;
-        let runner_up = match range.learner.as_ref().filter(|_| self.is_learner_in_control) {
-            Some(learner) => learner.runner_up(&self.delays.network, &range.forecast, current),
-            None => {
-                let best = Scores::new(&self.network, &range.forecast).shortlist(range.position).best;
-                best.into_iter().map(|(_, choice)| choice).find(|choice| *choice != current)
-            }
-        };
+        let containing = || self.ranges.shown().rev().filter(|(prefix, _)| name.starts_with(*prefix));
+        let deciding = containing().find(|(_, range)| range.is_selected || range.is_manual);
+        let (prefix, range) = deciding.or_else(|| containing().next())?;
+        let learner = range.learner.as_ref().filter(|_| range.is_selected);
+        let runner_up =
+            learner.and_then(|learner| learner.runner_up(&self.delays, &range.record, range.position.choice));
         let is_part =
             |(inner, part): &(&String, &Range)| part.is_selected && *inner != prefix && inner.starts_with(prefix);
         let parts = self.ranges.by_prefix.iter().filter(is_part);
         Some(Explanation {
             range: self.summary(prefix, range),
-            members: self.by_member(&range.forecast.views[MEDIUM]),
-            runner_up: runner_up.filter(|_| range.is_selected).map(|other| self.alternative(range, other)),
+            members: self.by_member(&range.record.recent),
+            runner_up: runner_up.map(|other| self.alternative(range, other)),
             without: self.alternative(range, Choice::default()),
             parts: parts.map(|(inner, part)| self.summary(inner, part)).collect(),
-            learning: range.learner.as_ref().map(|learner| self.learning(range, learner)),
+            learning: learner.map(|learner| self.learning(range, learner)),
         })
     }
 
@@ -184,6 +181,7 @@ impl Pilot {
         let weights = learner.weights().into_iter().map(|(name, [reads, writes])| Weight { name, reads, writes });
         Learning {
             observed_s: learner.rounds(),
+            follows_forecast: learner.follows_forecast(),
             forecast: self.by_member(learner.outlook()),
             weights: weights.collect(),
             period_s: learner.period_rounds(),
@@ -201,7 +199,7 @@ impl Pilot {
     }
 
     fn summary(&self, prefix: &str, range: &Range) -> RangeSummary {
-        let load = &range.forecast.views[MEDIUM];
+        let load = &range.record.recent;
         RangeSummary {
             prefix: prefix.to_owned(),
             id: format!("{:016x}", range.id),
@@ -218,10 +216,7 @@ impl Pilot {
     }
 
     fn alternative(&self, range: &Range, choice: Choice) -> Alternative {
-        // The optimizer's average fades within seconds of the last request.
-        let load = Some(self.expected(range)).filter(|load| load.requests() > 0.1);
-        let load = load.unwrap_or(&range.forecast.views[MEDIUM]);
-        let (cost, (holders, home)) = (self.cost(range, load, choice), self.named(choice));
+        let ((load, cost), (holders, home)) = (predict(&self.delays.network, range, choice), self.named(choice));
         Alternative {
             leases: holders.iter().map(|holder| holder.0).collect(),
             home: home.map(|home| home.0),

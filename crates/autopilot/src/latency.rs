@@ -5,6 +5,7 @@
 //! simulations of the real driver.
 
 use serde::{Deserialize, Serialize};
+use types::ReplicaId;
 use types::limits::MEMBERS_MAX;
 
 /// The part of a round that passes before a decision takes effect: reports, the ledger entry, the plan and the grants.
@@ -38,6 +39,13 @@ pub struct Choice {
     pub home: Option<usize>,
 }
 
+impl Choice {
+    /// The holders and the home by replica ID, given the members in rising order.
+    pub(crate) fn named(self, members: &[ReplicaId]) -> (Vec<ReplicaId>, Option<ReplicaId>) {
+        (members_of(self.holders).map(|holder| members[holder]).collect(), self.home.map(|home| members[home]))
+    }
+}
+
 /// The requests of a key range, per second.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Load {
@@ -49,7 +57,7 @@ pub struct Load {
     pub conflicts: f64,
     /// The product of two different members' write rates of a key, summed over keys and ordered pairs of members.
     pub write_pairs: f64,
-    /// The product of a key's read rate and write rate, summed over keys.
+    /// The product of a key's read rate and write rate, summed over keys. A listing reads every key under its prefix.
     pub read_pairs: f64,
 }
 
@@ -64,6 +72,17 @@ impl Load {
     #[must_use]
     pub fn requests(&self) -> f64 {
         self.reads.iter().chain(&self.writes).sum()
+    }
+
+    /// Replaces this load with a weighted sum of itself and another one.
+    pub(crate) fn blend(&mut self, weight: f64, other: &Self, other_weight: f64) {
+        let own = [&mut self.conflicts, &mut self.write_pairs, &mut self.read_pairs];
+        let others =
+            other.reads.iter().chain(&other.writes).chain([&other.conflicts, &other.write_pairs, &other.read_pairs]);
+        for (own, other) in self.reads.iter_mut().chain(&mut self.writes).chain(own).zip(others) {
+            // Subnormal numbers would make an idle range slow.
+            *own = Some(*own * weight + other * other_weight).filter(|sum| sum.abs() > 1e-12).unwrap_or(0.0);
+        }
     }
 }
 
@@ -100,7 +119,7 @@ impl Cost {
     }
 }
 
-/// Factors on the predicted cost of contention.
+/// Factors on the predicted cost of contention, and a doubt about homes.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Correction {
     /// Of conflicts between writes, without a home.
@@ -109,11 +128,16 @@ pub(crate) struct Correction {
     pub(crate) home_conflicts: f64,
     /// Of reads that wait for a pending write.
     pub(crate) read_waits: f64,
+    /// Added to each write through a home, so that an error in the measured delays does not make a detour look shorter.
+    pub(crate) detour_ms: f64,
 }
 
 impl Correction {
-    pub(crate) const NONE: Self = Self { conflicts: 1.0, home_conflicts: 1.0, read_waits: 1.0 };
-    pub(crate) const UNCONTENDED: Self = Self { conflicts: 0.0, home_conflicts: 0.0, read_waits: 0.0 };
+    pub(crate) const NONE: Self = Self { conflicts: 1.0, home_conflicts: 1.0, read_waits: 1.0, detour_ms: 0.0 };
+    pub(crate) const UNCONTENDED: Self = Self { conflicts: 0.0, home_conflicts: 0.0, read_waits: 0.0, detour_ms: 0.0 };
+    /// Before any measurement. `train calibrate` shows that the formulas overrate contention, and that writes through a home do
+    /// not delay each other.
+    pub(crate) const PRIOR: Self = Self { conflicts: 0.8, read_waits: 0.8, ..Self::UNCONTENDED };
 }
 
 /// The choice in effect for a key range, and its recent past.
@@ -221,6 +245,11 @@ impl Network {
     #[must_use]
     pub fn round_trip_ms(&self, from: usize, to: usize) -> f64 {
         self.round_trips_ms[from][to]
+    }
+
+    /// The round trip from a member to its nearest majority.
+    pub(crate) fn majority_ms(&self, member: usize) -> f64 {
+        self.majority_ms[member]
     }
 
     /// The cost of a load under a choice that has taken effect.
@@ -364,14 +393,14 @@ pub(crate) struct Priced<'a> {
 impl Priced<'_> {
     pub(crate) fn cost(&self, home: Option<usize>) -> Cost {
         let Self { demand, leased, .. } = self;
-        let Correction { conflicts, home_conflicts, read_waits } = demand.correction;
+        let Correction { conflicts, home_conflicts, read_waits, detour_ms } = demand.correction;
         let (commits, extra) = match home {
             None => {
                 let delays = conflicts * self.trips_per_conflict() * demand.conflict_trips;
                 (dot(&demand.load.writes, &leased.commit_ms), delays)
             }
             Some(home) => {
-                let forwarding = demand.forwarding[home] + demand.writes * demand.network.stall_ms(home);
+                let forwarding = demand.forwarding[home] + demand.writes * (demand.network.stall_ms(home) + detour_ms);
                 let delays = home_conflicts * HOME_CONFLICT_TRIPS * demand.conflict_trips;
                 (demand.writes * leased.commit_ms[home], forwarding + delays)
             }

@@ -10,45 +10,47 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `observer` | counts requests by prefix, without locks |
-//! | `ranges` | the tracked prefixes, and which of them are decided as a whole |
-//! | `forecast` | moving averages of a range's load |
-//! | `latency` | predicts the latency of a choice |
-//! | `optimizer` | scores all choices, with hysteresis |
-//! | `learner` | the learned policy: online forecasts, corrections from measured latencies, and when to switch |
-//! | `guard` | takes control from the learned policy if it is slow or does worse than the optimizer |
+//! | `ranges`, `record` | the tracked prefixes, and the requests that each has had |
+//! | `contention` | how often requests meet on a key |
+//! | `latency`, `candidates` | predict the latency of each choice |
+//! | `selection` | which prefixes get a choice of their own |
+//! | `learner` | chooses for one of them: the best fixed choice, or a forecast's while that pays |
+//! | `guard` | suspends the forecasts if deciding takes too long |
 //! | `health` | which members respond, and their delays |
-//! | `policies` | runs both policies on a range |
+//! | `decisions` | turns the learners' choices into changes of the plan |
 //! | `pilot` | one round, from reports to decisions |
 //! | `plan` | what members are told, and how they follow it |
 //! | `explain`, `trace` | what operators see, record and replay |
 
+mod candidates;
+mod contention;
+mod decisions;
 mod explain;
-mod forecast;
 mod guard;
 mod health;
 mod latency;
 mod learner;
 mod observer;
-mod optimizer;
 mod pilot;
 mod plan;
-mod policies;
 mod ranges;
+mod record;
+mod selection;
 mod trace;
 
 use types::command::AutopilotMode;
 
+pub use self::candidates::DECISION_MS;
+pub use self::decisions::Change;
 pub use self::explain::{Alternative, Explanation, LastChange, Learning, MemberLoad, RangeSummary, Scope, Weight};
-pub use self::guard::Fallback;
 pub use self::latency::{Choice, Cost, Load, Member, Network, Position, SWITCH_LAG};
 pub use self::learner::{LESSONS_MAX, Lesson, learner_hash};
 pub use self::observer::{Access, Counts, Observer, Report, Timed};
-pub use self::optimizer::DECISION_MS;
-pub use self::pilot::{Change, Pilot, Round, Statistics};
+pub use self::pilot::{Pilot, Round, Statistics};
 pub use self::plan::{Follower, Placement, Plan};
 pub use self::trace::{Frame, FrameError, Policy, RangeLoad, Replay};
 
-/// The mode that a new cluster starts with. `train/README.md` states the rule that selects it.
-pub const DEFAULT_MODE: AutopilotMode = AutopilotMode::Shadow;
+/// The mode that a new cluster starts with.
+pub const DEFAULT_MODE: AutopilotMode = AutopilotMode::Learned;
 /// The time between two rounds, in milliseconds. All durations in rounds assume it.
 pub const ROUND_MS: u64 = 1000;

@@ -1,7 +1,8 @@
 //! Counts a member's requests by prefix, in fixed memory and without locks.
 //!
 //! A request counts for the deepest directory of its key that has an entry, or can get one. Each depth has a table of
-//! its own, so a flood of deep directories cannot crowd out the shallow ones. A prefix is never a whole key.
+//! its own, so a flood of deep directories cannot crowd out the shallow ones. A prefix is never a whole key. If not
+//! even the bucket gets an entry, the request counts for the empty prefix.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI32, AtomicU32, AtomicU64};
@@ -75,7 +76,7 @@ impl Report {
 /// The inner product of two sketches estimates how many pairs of their requests have the same key.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Counts {
-    /// `bucket/`, or a directory in it, such as `bucket/a/b/`.
+    /// `bucket/`, or a directory in it, such as `bucket/a/b/`. Empty for the buckets that found no entry.
     #[n(0)]
     pub prefix: String,
     /// See [`Access::Read`].
@@ -96,6 +97,9 @@ pub struct Counts {
     /// The reads and the writes that have ended. From cluster version 6 on.
     #[n(6)]
     pub timed: Option<[Timed; 2]>,
+    /// How many of the reads were listings. From cluster version 7 on.
+    #[n(7)]
+    pub listings: Option<u32>,
 }
 
 /// Requests whose latency was measured.
@@ -119,6 +123,7 @@ struct Window {
     since_ns: u64,
     /// One open-addressing table for each depth, one after the other.
     entries: Box<[Entry]>,
+    overflow: Entry,
 }
 
 #[derive(Default)]
@@ -128,6 +133,7 @@ struct Entry {
     /// Set only by the thread that claimed the entry, so nobody waits for it.
     prefix: OnceLock<String>,
     reads: AtomicU32,
+    listings: AtomicU32,
     writes: AtomicU32,
     conflicts: AtomicU32,
     read_keys: [AtomicI32; SKETCH_LEN],
@@ -163,7 +169,12 @@ impl Observer {
 
     /// Counts a listing as a read, for the deepest directory that contains all keys with `prefix`.
     pub fn count_listing(&self, bucket: &str, prefix: &str) {
-        self.count(Access::Read, bucket, &key_under(prefix));
+        let window = self.window.load();
+        // Without a key in the sketch: a listing meets every write under its prefix.
+        if let Some((entry, _)) = window.as_ref().and_then(|window| window.entry(bucket, &key_under(prefix))) {
+            entry.reads.fetch_add(1, Relaxed);
+            entry.listings.fetch_add(1, Relaxed);
+        }
     }
 
     /// Adds the time for which a counted read or write has waited for consensus.
@@ -184,14 +195,15 @@ impl Observer {
     /// their writes are never counted for a parent.
     pub fn take(&self, now_ns: u64, plan: &Plan) -> Report {
         let entries = (0..(DEPTH_MAX + 1) * ENTRIES_PER_DEPTH).map(|_| Entry::default()).collect();
-        let next = Window { since_ns: now_ns, entries };
+        let next =
+            Window { since_ns: now_ns, entries, overflow: Entry { prefix: String::new().into(), ..Entry::default() } };
         for (bucket, directory) in plan.placements.iter().filter_map(|placed| placed.prefix.split_once('/')) {
             next.entry(bucket, &key_under(directory));
         }
         let Some(window) = self.window.swap(Some(Arc::new(next))) else { return Report::default() };
         Report {
             window_ms: u32::try_from(now_ns.saturating_sub(window.since_ns) / 1_000_000).unwrap_or(u32::MAX),
-            prefixes: window.entries.iter().filter_map(Entry::counts).collect(),
+            prefixes: window.entries.iter().chain([&window.overflow]).filter_map(Entry::counts).collect(),
             ..Report::default()
         }
     }
@@ -223,8 +235,8 @@ impl Window {
         let entry = (0..=depth).rev().find_map(|depth| {
             let (hash, len) = directories[depth];
             self.claim(depth, mix(hash).max(1), || [bucket, "/", &key[..len]].concat())
-        })?;
-        Some((entry, mix(hash)))
+        });
+        Some((entry.unwrap_or(&self.overflow), mix(hash)))
     }
 
     fn claim(&self, depth: usize, tag: u64, prefix: impl Fn() -> String) -> Option<&Entry> {
@@ -258,6 +270,7 @@ impl Entry {
             read_keys: load(&self.read_keys),
             write_keys: load(&self.write_keys),
             timed,
+            listings: Some(self.listings.load(Relaxed)).filter(|listings| *listings > 0),
         })
     }
 }

@@ -2,14 +2,16 @@
 //!
 //! A plan lives in memory only. Its prefixes can be parts of key names, so they enter neither the state nor the ledger.
 
+use std::collections::BTreeSet;
+
 use minicbor::{Decode, Encode};
 use types::ReplicaId;
 use types::command::{Holders, PutZone};
 
 use crate::learner::{LESSONS_MAX, Lesson};
-use crate::observer::PREFIX_LEN_MAX;
+use crate::observer::{DEPTH_MAX, PREFIX_LEN_MAX};
 
-/// Key ranges with a lease or a home.
+/// Key ranges in a plan.
 pub(crate) const PLACEMENTS_MAX: usize = 64;
 /// Rounds without word from a pilot after which a member drops the plan.
 const EXPIRY_ROUNDS: u32 = 10;
@@ -25,15 +27,15 @@ const LESSON_ROUNDS: u32 = 900;
 /// The lease holders and homes that the autopilot has chosen.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Plan {
-    /// In byte order of their prefixes.
+    /// In byte order of their prefixes. From cluster version 7 on they may lie inside each other, and the narrowest decides.
     #[n(0)]
     pub placements: Vec<Placement>,
 }
 
-/// The lease holders and the home of one key range.
+/// The lease holders and the home of one key range. With neither, it is an exception from a wider range.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Placement {
-    /// A prefix of `bucket/key` that ends with a slash.
+    /// A prefix of `bucket/key` that ends with a slash, or the empty one.
     #[n(0)]
     pub prefix: String,
     /// The ID under which the ledger knows the range.
@@ -143,20 +145,24 @@ impl Follower {
         self.drain_rounds > 0
     }
 
-    /// The zones set by hand, and the placements that overlap none of them, in byte order.
+    /// The zones set by hand, and the placements that lie in none of them, in byte order. The narrowest zone of a key decides,
+    /// so a manual zone gets the holders of the manual zones around it.
     #[must_use]
-    pub fn zones(&self, mut manual: Vec<PutZone>) -> Vec<PutZone> {
+    pub fn zones(&self, manual: &[PutZone]) -> Vec<PutZone> {
+        let widen = |inner: &PutZone| {
+            let around = manual.iter().filter(|outer| inner.zone.starts_with(&outer.zone));
+            PutZone { holders: around.fold(Holders::Nobody, |all, outer| union(all, &outer.holders)), ..inner.clone() }
+        };
         let zone = |placed: &Placement| PutZone {
             zone: placed.prefix.clone(),
             holders: if placed.holders.is_empty() { Holders::Nobody } else { Holders::These(placed.holders.clone()) },
             home: placed.home,
         };
-        let free = self.plan.placements.iter().filter(|placed| !overlaps(&manual, &placed.prefix));
-        let free: Vec<PutZone> = free.map(zone).collect();
-        manual.extend(free);
-        manual.sort_by(|a, b| a.zone.cmp(&b.zone));
-        manual.dedup_by(|a, b| a.zone == b.zone);
-        manual
+        let free = self.plan.placements.iter().filter(|placed| !is_inside(manual, &placed.prefix));
+        let mut zones: Vec<PutZone> = manual.iter().map(widen).chain(free.map(zone)).collect();
+        zones.sort_by(|a, b| a.zone.cmp(&b.zone));
+        zones.dedup_by(|a, b| a.zone == b.zone);
+        zones
     }
 
     fn replace(&mut self, mut plan: Plan) -> bool {
@@ -173,6 +179,22 @@ impl Follower {
     }
 }
 
+fn union(one: Holders, other: &Holders) -> Holders {
+    match (one, other) {
+        (Holders::Everyone, _) | (_, Holders::Everyone) => Holders::Everyone,
+        (one, Holders::Nobody) => one,
+        (Holders::Nobody, other) => other.clone(),
+        (Holders::These(one), Holders::These(other)) => {
+            Holders::These(one.iter().chain(other).copied().collect::<BTreeSet<_>>().into_iter().collect())
+        }
+    }
+}
+
+/// Whether all keys under `prefix` lie in one of the zones.
+pub(crate) fn is_inside(zones: &[PutZone], prefix: &str) -> bool {
+    zones.iter().any(|zone| prefix.starts_with(&zone.zone))
+}
+
 /// Whether a key can lie both under `prefix` and in one of the zones.
 pub(crate) fn overlaps(zones: &[PutZone], prefix: &str) -> bool {
     zones.iter().any(|zone| zone.zone.starts_with(prefix) || prefix.starts_with(&zone.zone))
@@ -180,5 +202,6 @@ pub(crate) fn overlaps(zones: &[PutZone], prefix: &str) -> bool {
 
 /// Whether a name from another member has the form of a range's prefix.
 pub(crate) fn is_prefix(name: &str) -> bool {
-    name.len() <= PREFIX_LEN_MAX && name.ends_with('/') && !name.starts_with('/')
+    let is_shallow = name.matches('/').count() <= DEPTH_MAX + 1;
+    name.is_empty() || (name.len() <= PREFIX_LEN_MAX && is_shallow && name.ends_with('/') && !name.starts_with('/'))
 }

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::limits::MEMBERS_MAX;
 
-use crate::forecast::{Forecast, LAST};
+use crate::contention::Contention;
 use crate::latency::{Choice, Load, Member, Network, Position, ratio};
 use crate::learner::{Delays, Learner, Observation};
 use crate::observer::Timings;
-use crate::optimizer::Scores;
-use crate::plan::PLACEMENTS_MAX;
 use crate::ranges::{RANGES_MAX, Range, Ranges};
+use crate::record::Record;
 
 const VERSION: u32 = 1;
 /// No rate or delay in a frame is larger, so that no cost overflows.
@@ -30,7 +29,7 @@ pub struct Frame {
     pub faults: usize,
     /// A row for each member.
     pub round_trips_ms: Vec<Vec<f64>>,
-    /// The busiest selected ranges.
+    /// The selected ranges.
     pub ranges: Vec<RangeLoad>,
 }
 
@@ -59,17 +58,15 @@ pub enum FrameError {
 
 impl Frame {
     pub(crate) fn new(time_ms: u64, network: &Network, ranges: &Ranges) -> Self {
-        let mut selected: Vec<&Range> = ranges.by_prefix.values().filter(|range| range.is_selected).collect();
-        selected.sort_by(|a, b| b.forecast.recent_requests().total_cmp(&a.forecast.recent_requests()));
-        let load =
-            |range: &Range| RangeLoad { id: format!("{:016x}", range.id), load: range.forecast.views[LAST].clone() };
+        let selected = ranges.by_prefix.values().filter(|range| range.is_selected);
+        let load = |range: &Range| RangeLoad { id: format!("{:016x}", range.id), load: range.record.last.clone() };
         Self {
             version: VERSION,
             time_ms,
             members: network.members.clone(),
             faults: network.faults,
             round_trips_ms: network.round_trips_ms.clone(),
-            ranges: selected.into_iter().take(PLACEMENTS_MAX).map(load).collect(),
+            ranges: selected.map(load).collect(),
         }
     }
 
@@ -98,8 +95,6 @@ impl Frame {
 pub enum Policy {
     /// Nobody: there are no leases and no homes.
     Off,
-    /// The optimizer.
-    Optimizer,
     /// The learned policy. It learns from the trace alone, which has no measured latencies.
     Learned,
 }
@@ -109,7 +104,7 @@ pub struct Replay {
     policy: Policy,
     delays: Delays,
     members: usize,
-    ranges: BTreeMap<String, (Forecast, Learner, Position)>,
+    ranges: BTreeMap<String, (Contention, Record, Learner, Position)>,
     cost: f64,
     /// The requests so far.
     pub requests: f64,
@@ -141,23 +136,19 @@ impl Replay {
         }
         self.delays.update(&network);
         for RangeLoad { id, load } in &frame.ranges {
-            let new = || (Forecast::new(network.size()), Learner::new(network.size()), Position::default());
-            let (mut forecast, mut learner, mut position) = before.remove(id).unwrap_or_else(new);
+            let (members, off) = (network.size(), Choice::default());
+            let new = || (Contention::default(), Record::new(members), Learner::new(members, off), Position::default());
+            let (mut contention, mut record, mut learner, mut position) = before.remove(id).unwrap_or_else(new);
             self.cost += network.round_cost(load, position);
             self.requests += load.requests();
-            forecast.update(load);
-            let choice = match self.policy {
-                Policy::Off => Choice::default(),
-                Policy::Optimizer => Scores::new(&network, &forecast).shortlist(position).chosen,
-                Policy::Learned => {
-                    let (delays, time_ms, timings) = (&self.delays, frame.time_ms, Timings::default());
-                    learner.observe(Observation { delays, time_ms, load, timings, in_effect: position });
-                    learner.charge(&delays.network, position, true);
-                    learner.choose(&delays.network, &forecast, position).0
-                }
-            };
-            self.decisions += u64::from(position.step(choice));
-            self.ranges.insert(id.clone(), (forecast, learner, position));
+            if self.policy == Policy::Learned {
+                // The traces of older releases have the noise of the sketches.
+                record.update(contention.filter(load.clone()), &[]);
+                let (delays, time_ms, timings) = (&self.delays, frame.time_ms, Timings::default());
+                learner.observe(Observation { delays, time_ms, load: &record.last, timings, in_effect: position });
+                self.decisions += u64::from(position.step(learner.choose(delays, &record, position.choice, true).0));
+            }
+            self.ranges.insert(id.clone(), (contention, record, learner, position));
         }
         Ok(())
     }

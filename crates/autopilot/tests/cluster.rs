@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use autopilot::{Access, Follower, Observer, Pilot, Report, Round};
 use types::ReplicaId;
-use types::command::{AutopilotMode, Decision, PutZone};
+use types::command::{Decision, PutZone};
 
 /// Round trips between Virginia, London and Tokyo, in milliseconds.
 const THREE_REGIONS: [[u32; 3]; 3] = [[0, 76, 146], [76, 0, 215], [146, 215, 0]];
@@ -19,7 +19,7 @@ pub(crate) struct Node {
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) pilot: Pilot,
-    pub(crate) mode: AutopilotMode,
+    pub(crate) has_exceptions: bool,
     pub(crate) manual: Vec<PutZone>,
     pub(crate) ledger: Vec<Decision>,
     /// Whether decisions fail to be recorded.
@@ -32,17 +32,17 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn three(mode: AutopilotMode) -> Self {
-        Self::new(THREE_REGIONS.map(Vec::from).into(), mode)
+    pub(crate) fn three() -> Self {
+        Self::new(THREE_REGIONS.map(Vec::from).into())
     }
 
-    pub(crate) fn new(round_trips_ms: Vec<Vec<u32>>, mode: AutopilotMode) -> Self {
+    pub(crate) fn new(round_trips_ms: Vec<Vec<u32>>) -> Self {
         let node =
             |_| Node { observer: Observer::default(), follower: Follower::default(), is_up: true, may_hold: true };
         let mut cluster = Self {
             nodes: round_trips_ms.iter().map(node).collect(),
             pilot: Pilot::new(1),
-            mode,
+            has_exceptions: true,
             manual: Vec::new(),
             ledger: Vec::new(),
             is_ledger_down: false,
@@ -98,9 +98,9 @@ impl Cluster {
                 reports.push((*id, report));
             }
         }
-        let (mode, manual, time_ms) = (self.mode, &self.manual, self.rounds * 1000);
+        let (has_exceptions, manual, time_ms) = (self.has_exceptions, &self.manual, self.rounds * 1000);
         let clock = Cell::new(0);
-        let round = Round { mode, members: &members, faults: 1, reports, manual, time_ms };
+        let round = Round { has_exceptions, members: &members, faults: 1, reports, manual, time_ms };
         let changes = self.pilot.decide(round, || clock.replace(clock.get() + self.clock_step_ns));
         if !self.is_ledger_down {
             self.ledger.extend(changes.iter().map(|change| change.decision.clone()));
@@ -121,6 +121,12 @@ impl Cluster {
             format!("{} {holders:?}{home}", placed.prefix)
         };
         placements.map(text).collect()
+    }
+
+    /// Whether a member (from 1) is to hold the lease of a name of the form `bucket/key`.
+    pub(crate) fn is_local(&self, member: u32, name: &str) -> bool {
+        let zones = self.nodes[member as usize - 1].follower.zones(&self.manual);
+        zones.iter().rfind(|zone| name.starts_with(&zone.zone)).is_some_and(|zone| zone.holders.has(ReplicaId(member)))
     }
 
     pub(crate) fn reasons(&self) -> Vec<&'static str> {

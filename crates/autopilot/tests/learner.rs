@@ -1,13 +1,12 @@
-//! What only the learned policy does: forecasts, corrections, its budget, lessons, and the guards around it.
+//! What the learner does: forecasts, corrections, its budget, lessons, and the guards around it.
 
-use autopilot::{Access, Fallback, Learning, Lesson, Pilot, Policy, Replay, learner_hash};
-use types::command::AutopilotMode;
+use autopilot::{Access, Learning, Lesson, Pilot, learner_hash};
 
 use crate::cluster::Cluster;
 use crate::limits::line;
 
 fn cluster() -> Cluster {
-    Cluster::three(AutopilotMode::Learned)
+    Cluster::three()
 }
 
 fn learning(cluster: &Cluster, prefix: &str) -> Learning {
@@ -65,32 +64,43 @@ fn a_lease_is_ready_before_periodic_reads_begin() {
 #[test]
 fn a_range_that_is_idle_between_its_jobs_is_remembered() {
     let (mut cluster, mut missed) = (cluster(), Vec::new());
-    for second in 0..3000 {
-        if second % 600 < 30 {
+    for second in 0..6000 {
+        if second % 1200 < 30 {
             missed.extend(cluster.plan().is_empty().then_some(second));
             cluster.read(3, "app/job/", 20);
         }
         cluster.round();
     }
-    assert!(cluster.reasons().contains(&"idle") && missed.iter().all(|second| *second < 1800), "{missed:?}");
+    assert!(cluster.reasons().contains(&"idle") && missed.iter().all(|second| *second < 3600), "{missed:?}");
 }
 
 #[test]
-fn the_next_pilot_continues_from_a_lesson_and_an_erasure_drops_it() {
+fn the_next_pilot_continues_from_a_lesson() {
     let mut cluster = cluster();
     periodic(&mut cluster, 0..200, (30, 8));
     let lessons = cluster.nodes[1].follower.lessons();
-    cluster.pilot = Pilot::new(2);
+    cluster.pilot = Pilot::new(1 << 32);
     periodic(&mut cluster, 200..201, (30, 8));
     assert_eq!(learning(&cluster, "app/job/").period_s, None);
     for lesson in &lessons {
         cluster.pilot.resume(&minicbor::decode(&minicbor::to_vec(lesson).unwrap()).unwrap());
     }
     assert_eq!((periodic(&mut cluster, 201..250, (30, 8)).0, learning(&cluster, "app/job/").period_s), (0, Some(30)));
+}
 
+#[test]
+fn an_erasure_drops_the_lessons_of_its_directories() {
+    let mut cluster = cluster();
+    cluster.run(30, |cluster| {
+        cluster.read(3, "app/config/", 20);
+        cluster.write(2, "app/ada/", 40);
+    });
     let prefixes = |cluster: &Cluster| cluster.nodes[1].follower.lessons().into_iter().map(|lesson| lesson.prefix);
-    assert!(prefixes(&cluster).any(|prefix| prefix == "app/job/"));
-    cluster.nodes.iter_mut().for_each(|node| _ = node.follower.erase("app", "job/key1"));
+    let lessons = cluster.nodes[1].follower.lessons();
+    assert!(prefixes(&cluster).any(|prefix| prefix.len() > "app/".len()));
+    for key in ["ada/key1", "config/key1"] {
+        cluster.nodes.iter_mut().for_each(|node| _ = node.follower.erase("app", key));
+    }
     // These were on their way.
     lessons.into_iter().for_each(|lesson| cluster.nodes[1].follower.remember(lesson));
     cluster.run(100, |_| {});
@@ -101,7 +111,7 @@ fn the_next_pilot_continues_from_a_lesson_and_an_erasure_drops_it() {
 fn a_malformed_lesson_is_ignored_and_an_absurd_one_does_no_harm() {
     let mut taught = cluster();
     periodic(&mut taught, 0..80, (30, 8));
-    let good = taught.nodes[1].follower.lessons().into_iter().find(|lesson| lesson.prefix == "app/job/").unwrap();
+    let good = taught.nodes[1].follower.lessons().into_iter().find(|lesson| lesson.prefix == "app/").unwrap();
     type Damage = fn(&mut Lesson);
     let damages: [(Damage, bool); 8] = [
         (|lesson| lesson.members.truncate(2), false),
@@ -119,16 +129,16 @@ fn a_malformed_lesson_is_ignored_and_an_absurd_one_does_no_harm() {
         cluster.pilot.resume(&lesson);
         cluster.run(20, |cluster| cluster.read(3, "app/job/", 100));
         assert_eq!(learning(&cluster, "app/job/").observed_s > 20, is_usable, "damage {number}");
-        assert_eq!(cluster.plan(), ["app/job/ [3]"], "damage {number}");
+        assert_eq!(cluster.plan(), ["app/ [3]"], "damage {number}");
     }
 }
 
 #[test]
 fn the_largest_lesson_fits_into_a_request() {
     let name = format!("app/{}/", "x".repeat(250));
-    let mut cluster = Cluster::new(line(32), AutopilotMode::Learned);
+    let mut cluster = Cluster::new(line(32));
     cluster.run(11, |cluster| cluster.write(1, &name, 20));
-    let mut lesson = cluster.nodes[1].follower.lessons().into_iter().find(|lesson| lesson.prefix == name).unwrap();
+    let mut lesson = Lesson { prefix: name, ..cluster.nodes[1].follower.lessons().remove(0) };
     lesson.histories.fill((599, vec![0; 300 * 64].into()));
     assert!(minicbor::to_vec(&lesson).unwrap().len() + 16 < types::limits::MESH_REQUEST_LEN_MAX);
 }
@@ -181,7 +191,7 @@ fn a_settled_load_gets_a_home_when_its_keys_become_contended() {
 
 #[test]
 fn even_writes_of_distinct_keys_cause_no_decision_however_noisy_the_measurements() {
-    let (mut cluster, mut noise) = (Cluster::new(line(5), AutopilotMode::Learned), noise());
+    let (mut cluster, mut noise) = (Cluster::new(line(5)), noise());
     for _ in 0..600 {
         cluster.round_trips_ms = line(5);
         cluster.round_trips_ms.iter_mut().flatten().for_each(|ms| *ms += noise(4) * noise(300));
@@ -206,7 +216,7 @@ fn delayed_reads(cluster: &mut Cluster, rounds: usize, added_ms: (u64, u64)) -> 
         leased += cluster.plan().len();
         barred += cluster.pilot.statistics().barred_ranges;
     }
-    assert_eq!(cluster.pilot.statistics().fallback, None);
+    assert!(!cluster.pilot.statistics().is_suspended);
     (leased, barred)
 }
 
@@ -256,18 +266,13 @@ fn changes_that_measure_worse_than_predicted_end_even_if_no_choice_lasts() {
 
 #[test]
 fn a_load_that_turns_against_every_lease_costs_at_most_five_percent() {
-    let loss = |mode| {
-        let mut cluster = Cluster::three(mode);
-        cluster.run(900, |cluster| match cluster.plan().is_empty() {
-            true => cluster.read(3, "app/", 20),
-            false => cluster.write(2, "app/", 60),
-        });
-        let statistics = cluster.pilot.statistics();
-        let paid_ms = if mode == AutopilotMode::Learned { statistics.learned_ms } else { statistics.optimizer_ms };
-        paid_ms / statistics.off_ms
-    };
-    let [optimizer, learned] = [AutopilotMode::Optimizer, AutopilotMode::Learned].map(loss);
-    assert!(optimizer > 1.1 && learned < 1.05, "{optimizer}, {learned}");
+    let mut cluster = cluster();
+    cluster.run(900, |cluster| match cluster.plan().is_empty() {
+        true => cluster.read(3, "app/", 20),
+        false => cluster.write(2, "app/", 60),
+    });
+    let statistics = cluster.pilot.statistics();
+    assert!(statistics.learned_ms < 1.05 * statistics.off_ms && cluster.ledger.len() > 1, "{statistics:?}");
 }
 
 #[test]
@@ -289,36 +294,31 @@ fn a_steady_load_with_noisy_counts_and_delays_settles() {
 }
 
 #[test]
-fn in_shadow_the_optimizer_decides_and_the_learned_policy_is_scored() {
-    let (mut shadow, mut optimizer) = (Cluster::three(AutopilotMode::Shadow), Cluster::three(AutopilotMode::Optimizer));
-    let mut replays = [Policy::Optimizer, Policy::Learned].map(Replay::new);
-    for second in 0..300 {
-        [&mut shadow, &mut optimizer]
-            .into_iter()
-            .for_each(|cluster| _ = periodic(cluster, second..second + 1, (30, 8)));
-        replays.iter_mut().for_each(|replay| replay.feed(shadow.pilot.frames_after(0).last().unwrap()).unwrap());
-    }
-    let statistics = shadow.pilot.statistics();
-    assert_eq!(shadow.ledger, optimizer.ledger);
-    assert!(statistics.learned_ms < statistics.optimizer_ms && replays[1].mean_ms() < replays[0].mean_ms());
-    assert_eq!(optimizer.pilot.explain("app/job/").unwrap().learning, None);
+fn the_forecast_decides_only_where_that_has_paid() {
+    let mut steady = cluster();
+    steady.run(100, |cluster| cluster.read(3, "app/", 20));
+    let mut moving = cluster();
+    periodic(&mut moving, 0..200, (30, 8));
+    assert_eq!([&steady, &moving].map(|cluster| learning(cluster, "app/").follows_forecast), [false, true]);
 }
 
 #[test]
-fn the_optimizer_takes_over_from_a_learned_policy_that_is_slow_or_does_worse() {
+fn a_slow_pilot_keeps_to_the_best_fixed_choice() {
     let mut slow = cluster();
     slow.clock_step_ns = 6_000_000;
-    slow.run(10, |cluster| cluster.write(1, "logs/", 10));
-    slow.run(3, |cluster| cluster.read(3, "app/", 50));
-    assert_eq!((slow.pilot.statistics().fallback, slow.ledger[0].model), (Some(Fallback::Slow), None));
+    periodic(&mut slow, 0..100, (30, 8));
+    let decisions = slow.ledger.len();
+    periodic(&mut slow, 100..200, (30, 8));
+    assert!(slow.pilot.statistics().is_suspended && !learning(&slow, "app/").follows_forecast);
+    assert_eq!((slow.plan(), slow.ledger.len()), (vec!["app/ [3]".to_owned()], decisions));
+}
 
-    // Member 5 reaches the others quickly only through member 1. Only the optimizer uses a home for such a detour.
+#[test]
+fn a_home_is_used_for_a_detour_that_is_clearly_shorter() {
+    // Member 5 reaches the others quickly only through member 1.
     let mut round_trips_ms = line(5);
     (1..4).for_each(|other| (round_trips_ms[4][other], round_trips_ms[other][4]) = (600, 600));
-    let mut worse = Cluster::new(round_trips_ms, AutopilotMode::Learned);
-    worse.run(70, |cluster| cluster.write(5, "app/", 50));
-    assert_eq!(
-        (worse.pilot.statistics().fallback, worse.plan()),
-        (Some(Fallback::Worse), vec!["app/ [] @1".to_owned()])
-    );
+    let mut cluster = Cluster::new(round_trips_ms);
+    cluster.run(20, |cluster| cluster.write(5, "app/", 50));
+    assert_eq!(cluster.plan(), ["app/ [] @1"]);
 }

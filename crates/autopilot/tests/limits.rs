@@ -2,7 +2,6 @@
 
 use autopilot::{Access, Counts, Observer, Plan, Report};
 use types::ReplicaId;
-use types::command::AutopilotMode;
 
 use crate::cluster::Cluster;
 
@@ -48,7 +47,7 @@ fn reads(report: &Report) -> Vec<(&str, u32)> {
 
 #[test]
 fn only_the_busiest_new_directories_are_looked_up_and_empty_ones_count_for_an_ancestor() {
-    let mut cluster = Cluster::three(AutopilotMode::Optimizer);
+    let mut cluster = Cluster::three();
     cluster.run(1, |cluster| cluster.read(3, "app/ada/", 1));
     let counts = |prefix: &str, reads| Counts { prefix: prefix.to_owned(), reads, ..Counts::default() };
     let mut prefixes = vec![counts("app/ada/", 5), counts("app/new/", 6), counts("app/new/empty/", 7)];
@@ -87,7 +86,7 @@ fn threads_lose_no_count() {
 fn a_flood_of_directories_takes_bounded_memory_and_hides_no_busy_one() {
     let padding = "x".repeat(75);
     let allocated = allocation_counter::measure(|| {
-        let mut cluster = Cluster::new(line(9), AutopilotMode::Learned);
+        let mut cluster = Cluster::new(line(9));
         for round in 0..8 {
             cluster.read(9, "app/config/", 10);
             for (member, number) in (1..=9).flat_map(|member| (0..600).map(move |number| (member, number))) {
@@ -96,7 +95,7 @@ fn a_flood_of_directories_takes_bounded_memory_and_hides_no_busy_one() {
             }
             cluster.round();
         }
-        assert_eq!((cluster.plan(), cluster.pilot.statistics().ranges), (vec!["app/config/ [9]".to_owned()], 256));
+        assert_eq!((cluster.plan(), cluster.pilot.statistics().ranges), (vec!["app/config/ [9]".to_owned()], 255));
     });
     // The observers of all nine members, and the pilot.
     assert!(allocated.bytes_max < 16 << 20 && Observer::LEN_MAX < 1 << 20, "{allocated:?}");
@@ -104,14 +103,16 @@ fn a_flood_of_directories_takes_bounded_memory_and_hides_no_busy_one() {
 
 #[test]
 fn a_plan_has_at_most_64_ranges() {
-    let mut cluster = Cluster::three(AutopilotMode::Optimizer);
+    let mut cluster = Cluster::three();
+    cluster.has_exceptions = false;
     cluster.run(12, |cluster| (0..80).for_each(|bucket| cluster.read(3, &format!("bucket{bucket}/"), 10)));
     assert_eq!((cluster.plan().len(), cluster.ledger.len()), (64, 64));
 }
 
 #[test]
 fn a_far_busier_range_displaces_the_placement_that_saves_least() {
-    let mut cluster = Cluster::three(AutopilotMode::Optimizer);
+    let mut cluster = Cluster::three();
+    cluster.has_exceptions = false;
     let load = |cluster: &Cluster| {
         cluster.read(3, "quiet/", 10);
         (0..63).for_each(|bucket| cluster.read(3, &format!("bucket{bucket}/"), 15));
@@ -136,7 +137,7 @@ fn a_far_busier_range_displaces_the_placement_that_saves_least() {
 
 #[test]
 fn in_the_largest_group_the_busiest_readers_get_leases() {
-    let mut cluster = Cluster::new(line(32), AutopilotMode::Optimizer);
+    let mut cluster = Cluster::new(line(32));
     cluster
         .run(6, |cluster| (1..=32).for_each(|member| cluster.read(member, "app/", if member > 23 { 50 } else { 5 })));
     assert_eq!(cluster.plan(), ["app/ [24, 25, 26, 27, 28, 29, 30, 31, 32]"]);

@@ -5,7 +5,7 @@ use types::attributes::{
     Attributes, BucketChange, CannedAcl, ChangeObject, ConfigureBucket, DocumentKind, ObjectChange, Ownership,
     StorageClass,
 };
-use types::command::{Command, Condition, PutObject};
+use types::command::{Autopilot, Command, Condition, PutObject};
 use types::groups::GroupOp;
 use types::history::Change;
 use types::identity::IdentityChange;
@@ -32,6 +32,9 @@ pub const LOGIC_VERSION: u32 = 7;
 pub const LOGIC_WITH_AUTOPILOT: u32 = 5;
 /// The cluster version in which members report measured latencies, and keep lessons for the next pilot.
 pub const LOGIC_WITH_LESSONS: u32 = 6;
+/// The cluster version in which one lease covers a set of key ranges with exceptions, and the autopilot can decide for many
+/// buckets at once.
+pub const LOGIC_WITH_RANGE_SETS: u32 = 7;
 /// The cluster version that knows imports.
 pub const LOGIC_WITH_IMPORTS: u32 = 6;
 /// The cluster version that records which store a version came from.
@@ -194,6 +197,9 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::CreateUpload(create) => plain(&create.attributes) && !create.encrypted,
         Op::UploadPart(part) => part.sealed_key.is_none(),
+        Op::Autopilot(Autopilot::Record(decisions)) if decisions.iter().any(|it| it.bucket.is_empty()) => {
+            return LOGIC_WITH_RANGE_SETS;
+        }
         Op::Autopilot(_) => return LOGIC_WITH_AUTOPILOT,
         Op::CompleteUpload(complete) => unversioned(&complete.condition),
         Op::AbortUpload(abort) => !abort.expired,

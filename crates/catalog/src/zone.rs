@@ -2,26 +2,80 @@
 //! `photos/2026/` a part of it, and the empty zone is everything. No bucket's name holds a `/`, so that a zone with one
 //! names its bucket whole. Zones may overlap.
 //!
+//! From cluster version 7 on, a lease covers a [`set`] of such prefixes, with exceptions. Every function here takes either form.
+//!
 //! Zones are policy: nothing here takes part in execution.
 
 use types::command::{Command, Op};
+use types::journal::RANGE_SET;
+
+/// Encodes a set of key ranges (`docs/formats/consensus.md`). Each prefix comes with whether its keys belong to the set, and
+/// the longest prefix of a key decides. The prefixes must be in byte order. `None` if no key belongs to the set.
+#[must_use]
+pub fn set<'a>(prefixes: impl IntoIterator<Item = (&'a str, bool)>) -> Option<Vec<u8>> {
+    let (mut encoded, mut enclosing) = (vec![RANGE_SET], Vec::<(&str, bool)>::new());
+    for (prefix, is_included) in prefixes {
+        enclosing.retain(|(outer, _)| prefix.starts_with(outer));
+        if is_included != enclosing.last().is_some_and(|(_, is_included)| *is_included) {
+            encoded.push(u8::from(is_included));
+            encoded.extend(u16::try_from(prefix.len()).ok()?.to_be_bytes());
+            encoded.extend(prefix.as_bytes());
+            enclosing.push((prefix, is_included));
+        }
+    }
+    (encoded.len() > 1).then_some(encoded)
+}
 
 /// Whether `bucket/key` lies in `zone`.
 #[must_use]
 pub fn holds_key(zone: &[u8], bucket: &str, key: &str) -> bool {
-    let bucket = bucket.as_bytes();
-    match zone.strip_prefix(bucket) {
-        Some([]) => true,
-        Some([b'/', prefix @ ..]) => key.as_bytes().starts_with(prefix),
-        Some(_) => false,
-        None => bucket.starts_with(zone),
+    decide(zone, |prefix| is_prefix_of_key(prefix, bucket, key))
+}
+
+/// The same for a name of the form `bucket/key`, or any prefix of one.
+#[must_use]
+pub fn holds_name(zone: &[u8], name: &[u8]) -> bool {
+    decide(zone, |prefix| name.starts_with(prefix))
+}
+
+/// Whether every key of a bucket that begins with `prefix` lies in `zone`, as a listing needs it.
+#[must_use]
+pub fn holds_prefix(zone: &[u8], bucket: &str, prefix: &str) -> bool {
+    let is_inside = |range: &[u8]| {
+        let key = range.strip_prefix(bucket.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
+        key.is_some_and(|key| key.starts_with(prefix.as_bytes()))
+    };
+    let has_exception = |set| entries(set).any(|(range, is_included)| !is_included && is_inside(range));
+    holds_key(zone, bucket, prefix) && !zone.strip_prefix(&[RANGE_SET]).is_some_and(has_exception)
+}
+
+fn decide(zone: &[u8], matches: impl Fn(&[u8]) -> bool) -> bool {
+    match zone {
+        [RANGE_SET, set @ ..] => {
+            entries(set).filter(|(prefix, _)| matches(prefix)).last().is_some_and(|(_, is_included)| is_included)
+        }
+        prefix => matches(prefix),
     }
 }
 
-/// Whether every key that a bucket has or could have lies in `zone`.
-#[must_use]
-pub fn holds_bucket(zone: &[u8], bucket: &str) -> bool {
-    holds_key(zone, bucket, "")
+/// The prefixes of a set. An entry that is cut short ends the set, at the holder and at the grantors alike.
+fn entries(mut set: &[u8]) -> impl Iterator<Item = (&[u8], bool)> {
+    core::iter::from_fn(move || {
+        let ([is_included, len @ ..], rest) = set.split_first_chunk::<3>()?;
+        let (prefix, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes(*len)))?;
+        set = rest;
+        Some((prefix, *is_included != 0))
+    })
+}
+
+fn is_prefix_of_key(prefix: &[u8], bucket: &str, key: &str) -> bool {
+    let bucket = bucket.as_bytes();
+    match prefix.strip_prefix(bucket) {
+        Some([]) => true,
+        Some([b'/', prefix @ ..]) => key.as_bytes().starts_with(prefix),
+        Some(_) => false,
+        None => bucket.starts_with(prefix),
+    }
 }
 
 /// Ends each name in a [`summary`]. UTF-8 has no such byte.
@@ -83,7 +137,7 @@ pub fn summary(command: &Command) -> Vec<u8> {
 #[must_use]
 pub fn touches(zone: &[u8], summary: &[u8]) -> bool {
     summary == EVERY_ZONE
-        || summary.split_inclusive(|byte| *byte == END).any(|name| name[..name.len() - 1].starts_with(zone))
+        || summary.split_inclusive(|byte| *byte == END).any(|name| holds_name(zone, &name[..name.len() - 1]))
 }
 
 #[cfg(test)]
@@ -122,8 +176,8 @@ mod tests {
         ] {
             assert_eq!(holds_key(zone.as_bytes(), bucket, key), holds, "{bucket}/{key} in {zone}");
         }
-        assert!(holds_bucket(b"photos/", "photos") && holds_bucket(b"ph", "photos"));
-        assert!(!holds_bucket(b"photos/2026/", "photos"), "a listing shows more than that");
+        assert!(holds_prefix(b"photos/", "photos", "") && holds_prefix(b"ph", "photos", ""));
+        assert!(!holds_prefix(b"photos/2026/", "photos", ""), "a listing shows more than that");
     }
 
     #[test]
@@ -154,7 +208,33 @@ mod tests {
         assert!(touches(b"elsewhere/", &star), "what keys share is in every zone");
     }
 
+    #[test]
+    fn a_set_keeps_only_the_prefixes_that_change_something() {
+        assert_eq!(set([("a/", false), ("a/b/", false)]), None);
+        let encoded = set([("a/", true), ("a/b/", true), ("a/b/c/", false), ("b/", false)]).unwrap_or_default();
+        assert_eq!(encoded, b"\xff\x01\0\x02a/\0\0\x06a/b/c/");
+        assert!(holds_prefix(&encoded, "a", "b/d") && !holds_prefix(&encoded, "a", "b/"));
+        assert!(!holds_key(&encoded[..4], "a", "k"), "a damaged set does not panic");
+    }
+
     proptest! {
+        #[test]
+        fn the_longest_prefix_in_a_set_decides_and_a_listing_needs_all_of_its_keys(
+            prefixes in prop::collection::btree_map("(a|a/[ab]{0,3}|b/)?", any::<bool>(), 0..8),
+            key in "[ab]{0,4}",
+            listed in 0..4_usize,
+        ) {
+            let zone = set(prefixes.iter().map(|(prefix, is_included)| (prefix.as_str(), *is_included)));
+            let name = format!("a/{key}");
+            let longest = prefixes.iter().filter(|(prefix, _)| name.starts_with(*prefix)).max_by_key(|it| it.0.len());
+            let expected = longest.is_some_and(|(_, is_included)| *is_included);
+            let listed = key[..listed.min(key.len())].to_owned();
+            let put = command(Op::PutObject(PutObject { bucket: "a".to_owned(), key: key.clone(), ..PutObject::default() }));
+            prop_assert_eq!(zone.as_ref().is_some_and(|zone| holds_key(zone, "a", &key)), expected);
+            prop_assert_eq!(zone.as_ref().is_some_and(|zone| touches(zone, &put)), expected);
+            prop_assert!(expected || !zone.is_some_and(|zone| holds_prefix(&zone, "a", &listed)));
+        }
+
         #[test]
         fn holding_is_the_prefix_of_the_joined_name(
             zone in "[ab/]{0,5}", bucket in "[ab]{1,3}", key in "[ab/]{0,4}",

@@ -3,7 +3,7 @@
 //! against a member that lies in a plausible way.
 
 use types::journal::{RecordHeader, RecordKind};
-use types::limits::ZONE_LEN_MAX;
+use types::limits::RANGE_SET_LEN_MAX;
 use types::{CommandId, Incarnation, SlotSet, Timestamp};
 
 use crate::base::POSITION_MAX;
@@ -89,7 +89,7 @@ impl Core {
         if own != (header.kind == RecordKind::LeaseRequest) {
             return Some("a lease asked for by another, or granted to itself");
         }
-        let fits = usize::try_from(header.body_len).is_ok_and(|len| len <= ZONE_LEN_MAX);
+        let fits = usize::try_from(header.body_len).is_ok_and(|len| len <= RANGE_SET_LEN_MAX);
         (!fits).then_some("a zone that is too long")
     }
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use types::journal::{RecordHeader, RecordKind};
-use types::limits::{GRANTS_MAX, ZONE_LEN_MAX};
+use types::journal::{RENEWAL, RecordHeader, RecordKind, body_hash};
+use types::limits::{GRANTS_MAX, RANGE_SET_LEN_MAX};
 use types::{CommandId, Timestamp};
 
 use crate::command::{Known, Stage, bit};
@@ -37,6 +37,15 @@ struct Grant {
     salt: [u8; 32],
     /// It was given in an earlier life.
     is_old: bool,
+    /// See [`Zone::renewal`].
+    renewal: Option<Bytes>,
+}
+
+impl Grant {
+    /// A grant of no length.
+    fn new(zone: &Zone, salt: [u8; 32]) -> Self {
+        Self { until: 0, len: 0, salt, is_old: true, renewal: zone.renewal() }
+    }
 }
 
 /// What this replica has granted. At most [`GRANTS_MAX`] run.
@@ -61,7 +70,7 @@ impl Grants {
 
     /// A grant that a journal or a base remembers; when it ends is not known before the start.
     pub(crate) fn restored(&mut self, to: Member, zone: Zone, len: u64, salt: [u8; 32]) {
-        let grant = self.given.entry((to, zone)).or_insert(Grant { until: 0, len, salt, is_old: true });
+        let grant = self.given.entry((to, zone)).or_insert_with_key(|(_, zone)| Grant::new(zone, salt));
         grant.len = grant.len.max(len);
     }
 
@@ -83,7 +92,7 @@ impl Core {
     /// A durable `LeaseRequest` of a member: granted, unless something is held back on its account.
     pub(crate) fn handle_lease_request(&mut self, member: Member, record: &Record) {
         let header = &record.header;
-        let fits = record.body.len() <= ZONE_LEN_MAX;
+        let fits = record.body.len() <= RANGE_SET_LEN_MAX;
         if member == self.me || self.phase != Phase::Running || header.epoch != self.config.epoch || !fits {
             return;
         }
@@ -95,7 +104,6 @@ impl Core {
             return;
         }
         let now = self.clock.mono_ns();
-        let zone = Zone(record.body.clone());
         // A request may come between the end of a grant and its timer: what has waited for that end goes first, or it would wait anew.
         if self.grants.withheld() > 0 && self.grants.given.values().any(|grant| grant.until <= now) {
             self.grant_ends();
@@ -105,6 +113,7 @@ impl Core {
         if self.grants.given.len() >= GRANTS_MAX || self.grants.asked.len() >= GRANTS_MAX {
             return;
         }
+        let Some(zone) = self.requested_zone(member, &record.body) else { return };
         self.grants.asked.insert((member, zone.clone()), now);
         if self.holds_back_for(member) && !self.mutates(Mutant::RenewsWhileHeldUp) {
             self.counters.grants_refused += 1;
@@ -113,19 +122,33 @@ impl Core {
         let len = self.lease_timing.term_ns;
         let until = now.saturating_add(len);
         let salt = record.salt;
-        let grant = self.grants.given.entry((member, zone)).or_insert(Grant { until, len, salt, is_old: false });
+        let hides_length = self.mutates(Mutant::RenewalHidesLongerTerm);
+        let grant = self.grants.given.entry((member, zone.clone())).or_insert_with(|| Grant::new(&zone, salt));
+        // Replay skips renewals, so the journal or the base must name the zone with its longest term.
+        let body = if len <= grant.len || hides_length { record.body.clone() } else { zone.0 };
         (grant.until, grant.len) = (grant.until.max(until), grant.len.max(len));
         grant.is_old = false;
         self.counters.grants += 1;
-        let (salt, body, body_hash) = (record.salt, record.body.clone(), header.body_hash);
         self.note_lease_mark();
         self.say(RecordKind::LeaseGrant, header.id, self.clock.reading(), |said| {
             said.header.aux = len;
             said.header.body_len = u32::try_from(body.len()).expect("a zone is bounded");
-            said.header.body_hash = body_hash;
+            said.header.body_hash = body_hash(&salt, &body);
             said.salt = salt;
             said.body = body;
         });
+    }
+
+    /// The zone that a request asks for. A renewal names one only while its grant runs here: after that, a base may have
+    /// dropped the zone, and a restart would forget the renewed grant.
+    fn requested_zone(&self, member: Member, body: &Bytes) -> Option<Zone> {
+        if !body.starts_with(&[RENEWAL]) {
+            return Some(Zone(body.clone()));
+        }
+        let is_named = |grant: &Grant| grant.renewal.as_ref() == Some(body) || self.mutates(Mutant::RenewsAnySet);
+        let found = self.grants.given.iter().find(|((to, _), grant)| *to == member && is_named(grant));
+        let unknown = || self.mutates(Mutant::RenewsUnknownSet).then(|| Zone(body.clone()));
+        found.map(|((_, zone), _)| zone.clone()).or_else(unknown)
     }
 
     /// Whether something is held back until `member` has attached it.
@@ -244,7 +267,8 @@ impl Core {
 
     /// An own `LeaseGrant` in the journal.
     pub(crate) fn replay_grant(&mut self, header: &RecordHeader, zone: &Bytes, salt: [u8; 32]) {
-        if let Some(member) = self.config.member(header.id.replica).filter(|member| *member != self.me) {
+        let holder = self.config.member(header.id.replica).filter(|member| *member != self.me);
+        if let Some(member) = holder.filter(|_| !zone.starts_with(&[RENEWAL])) {
             self.grants.restored(member, Zone(zone.clone()), header.aux, salt);
         }
     }

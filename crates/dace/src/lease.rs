@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::journal::{RecordHeader, RecordKind, body_hash};
-use types::limits::{LEASES_MAX, READS_MAX, ZONE_LEN_MAX};
+use types::journal::{RANGE_SET, RENEWAL, RecordHeader, RecordKind, body_hash};
+use types::limits::{LEASES_MAX, RANGE_SET_LEN_MAX, READS_MAX};
 use types::{CommandId, Incarnation, Now, SlotSet};
 
-use crate::command::{Known, Stage};
+use crate::command::{Known, Stage, bit};
 use crate::config::Member;
 use crate::core::Core;
 use crate::mutant::Mutant;
@@ -22,10 +22,18 @@ use crate::reconfig::is_reconfig;
 use crate::status::Phase;
 use crate::timer::Timer;
 
-/// A unit of policy: a bucket, or a prefix of one, as the driver writes it. The core compares zones only through
-/// [`Zones`].
+/// The keys that a lease covers: one key range or a set of them, as the driver writes it. The core compares zones only
+/// through [`Zones`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Zone(pub Bytes);
+
+impl Zone {
+    /// The short body that renews the lease of a set of key ranges. `None` for a single range, which older cluster versions
+    /// must be able to read.
+    pub(crate) fn renewal(&self) -> Option<Bytes> {
+        self.0.starts_with(&[RANGE_SET]).then(|| [&[RENEWAL][..], &body_hash(&[0; 32], &self.0)].concat().into())
+    }
+}
 
 /// Says which zones a command touches. Equal at all replicas.
 pub trait Zones: Send + Sync {
@@ -94,7 +102,7 @@ pub enum LeaseError {
     #[error("too many reads wait, or too many zones are leased")]
     Full,
     /// A zone over the limit.
-    #[error("a zone has at most {ZONE_LEN_MAX} bytes")]
+    #[error("the key ranges of a lease have at most {RANGE_SET_LEN_MAX} bytes")]
     TooLong,
 }
 
@@ -115,6 +123,9 @@ struct Held {
     /// Grants by member, those that are not over.
     grants: BTreeMap<Member, Vec<Counted>>,
     salt: [u8; 32],
+    /// See [`Zone::renewal`].
+    renewal: Option<Bytes>,
+    is_renewed: bool,
 }
 
 /// Requests remembered per zone: an answer to an older one came too late.
@@ -143,6 +154,8 @@ pub(crate) struct Leases {
     published: BTreeMap<Zone, u64>,
     /// Whether the renewal timer is armed. One timer renews all zones.
     is_renewing: bool,
+    /// See [`Core::set_leases_idle`].
+    is_idle: bool,
     /// The length of each member's newest grant, in ns.
     terms_ns: BTreeMap<Member, u64>,
 }
@@ -178,6 +191,11 @@ impl Core {
     /// Sets the length of the grants given from now on. Running grants keep theirs.
     pub fn set_lease_term(&mut self, term_ns: u64) {
         self.lease_timing.term_ns = term_ns;
+    }
+
+    /// While no client reads here, leases are renewed later, which writes less. A slow response then interrupts them briefly.
+    pub fn set_leases_idle(&mut self, is_idle: bool) {
+        self.leases.is_idle = is_idle;
     }
 
     /// The longest term of this replica and of the newest grants that it has received, in ns.
@@ -221,20 +239,25 @@ impl Core {
 
     /// Wants the lease of a zone from now on, and renews it, until [`Core::drop_lease`]. `salt` is fresh and random.
     pub fn want_lease(&mut self, now: Now, zone: &Zone, salt: [u8; 32]) -> Result<(), LeaseError> {
-        if zone.0.len() > ZONE_LEN_MAX {
+        if zone.0.len() > RANGE_SET_LEN_MAX {
             return Err(LeaseError::TooLong);
         }
         if self.leases.held.len() >= LEASES_MAX && !self.leases.held.contains_key(zone) {
             return Err(LeaseError::Full);
         }
         self.clock.advance(now);
-        let fresh = !self.leases.held.contains_key(zone);
-        self.leases.held.entry(zone.clone()).or_default().salt = salt;
-        if fresh {
+        let held = self.leases.held.entry(zone.clone()).or_default();
+        (held.salt, held.renewal) = (salt, zone.renewal());
+        if !core::mem::replace(&mut held.is_renewed, true) {
             self.request_lease(zone);
         }
         self.advance();
         Ok(())
+    }
+
+    /// Stops renewing a lease. Its grants count until they expire, which bridges the time until another lease is granted.
+    pub fn let_lease_expire(&mut self, zone: &Zone) {
+        self.leases.held.get_mut(zone).into_iter().for_each(|held| held.is_renewed = false);
     }
 
     /// Does not want it any more. What is granted runs out.
@@ -294,7 +317,7 @@ impl Core {
         if self.phase == Phase::Running && !self.is_alone() {
             let sent = self.clock.mono_ns();
             self.leases.number += 1;
-            let number = self.leases.number;
+            let (number, body) = (self.leases.number, self.request_body(zone));
             let Some(held) = self.leases.held.get_mut(zone) else { return };
             held.requests.insert(number, sent);
             while held.requests.len() > REQUESTS_MAX {
@@ -302,7 +325,6 @@ impl Core {
             }
             let salt = held.salt;
             let id = CommandId { replica: self.config.replica, incarnation: self.incarnation, counter: number };
-            let body = zone.0.clone();
             self.note_lease_mark();
             self.say(RecordKind::LeaseRequest, id, self.clock.reading(), |said| {
                 said.header.body_len = u32::try_from(body.len()).expect("a zone is bounded");
@@ -316,10 +338,23 @@ impl Core {
         }
     }
 
-    /// A third of the shortest term. The lower bound keeps a peer's tiny grants from flooding the journal.
+    /// The short form, unless a member that is not suspected may have forgotten the zone.
+    fn request_body(&self, zone: &Zone) -> Bytes {
+        let now = self.clock.mono_ns();
+        let is_known = |held: &&Held| {
+            let is_granting = |member| held.grants.get(&member).into_iter().flatten().any(|grant| grant.until > now);
+            let is_excused = |member| member == self.me || self.suspects & bit(member) != 0;
+            self.lease_until(zone).is_some() && (0..self.config.n()).all(|it| is_excused(it) || is_granting(it))
+        };
+        let renewal = self.leases.held.get(zone).filter(is_known).and_then(|held| held.renewal.clone());
+        renewal.unwrap_or_else(|| zone.0.clone())
+    }
+
+    /// A third of the shortest term, or four sevenths while idle. The lower bound keeps a peer's tiny grants from flooding the journal.
     fn renewal_interval_ns(&self) -> u64 {
         let own_ns = self.lease_timing.term_ns;
-        self.leases.terms_ns.values().copied().fold(own_ns, u64::min).max(own_ns / 4) / 3
+        let term_ns = self.leases.terms_ns.values().copied().fold(own_ns, u64::min).max(own_ns / 4);
+        if self.leases.is_idle { term_ns / 7 * 4 } else { term_ns / 3 }
     }
 
     /// The renewal timer has fired.
@@ -337,7 +372,8 @@ impl Core {
 
     /// Asks for every zone wanted again.
     fn renew_leases(&mut self) {
-        let zones: Vec<Zone> = self.leases.held.keys().cloned().collect();
+        let renewed = self.leases.held.iter().filter(|(_, held)| held.is_renewed);
+        let zones: Vec<Zone> = renewed.map(|(zone, _)| zone.clone()).collect();
         for zone in zones {
             self.request_lease(&zone);
         }

@@ -121,6 +121,12 @@ mutants! {
     QuorumIgnoresGrants = "quorum_ignores_grants",
     /// Read leases: grants to a holder on whose account something is held back.
     RenewsWhileHeldUp = "renews_while_held_up",
+    /// Read leases: a renewal is granted although no grant of its set runs.
+    RenewsUnknownSet = "renews_unknown_set",
+    /// Read leases: a renewal extends any grant of its holder, whatever set it names.
+    RenewsAnySet = "renews_any_set",
+    /// Read leases: a grant in the short form is longer than the one that a restart finds.
+    RenewalHidesLongerTerm = "renewal_hides_longer_term",
     /// Quorum reads: a quorum read of too few replies.
     SmallReadQuorum = "small_read_quorum",
     /// Quorum reads: a quorum read waits for a fixed set of replies.
@@ -184,6 +190,9 @@ impl Mutant {
         Self::GrantOfAnyIncarnation,
         Self::QuorumIgnoresGrants,
         Self::RenewsWhileHeldUp,
+        Self::RenewsUnknownSet,
+        Self::RenewsAnySet,
+        Self::RenewalHidesLongerTerm,
     ];
 
     /// Those that take out a rule of reconfiguration: nothing shows where the epoch does not change.

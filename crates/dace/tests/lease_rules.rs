@@ -310,3 +310,82 @@ fn a_voided_lease_needs_grants_for_a_new_request() {
     group.exchange();
     assert!(group.core(3).lease_until(&zone()).is_some());
 }
+
+fn set(name: &[u8]) -> Zone {
+    Zone([&[types::journal::RANGE_SET], name].concat().into())
+}
+
+/// Member 3 holds the lease of a set for 200 ms, and has had it renewed for `term_ms`.
+fn renewed(term_ms: u64, prepare: impl FnOnce(&mut Group)) -> Group {
+    let mut group = Group::new(3, 1);
+    (1..=3).for_each(|r| set_up(&mut group, r, 200));
+    group.start_all();
+    prepare(&mut group);
+    let now = group.node(3).now;
+    group.core(3).want_lease(now, &set(&[7; 500]), [1; 32]).unwrap();
+    group.drain(3);
+    group.exchange();
+    [1, 2].into_iter().for_each(|r| set_up(&mut group, r, term_ms));
+    for _ in 0..8 {
+        group.advance(40 * MS);
+        group.tick(3);
+        group.exchange();
+    }
+    group
+}
+
+#[test]
+fn a_set_is_named_once_and_then_renewed_by_its_digest_until_it_is_left_to_expire() {
+    let mut group = renewed(200, |_| {});
+    for (r, kind) in [(3, RecordKind::LeaseRequest), (1, RecordKind::LeaseGrant)] {
+        let lengths: Vec<u32> = said(&group, r, kind).iter().map(|header| header.body_len).collect();
+        assert!(lengths.len() > 3 && lengths[0] == 501 && lengths[1..].iter().all(|len| *len == 33), "{lengths:?}");
+    }
+    let (zone, requests) = (set(&[7; 500]), said(&group, 3, RecordKind::LeaseRequest).len());
+    group.core(3).let_lease_expire(&zone);
+    let mut is_held = Vec::new();
+    for _ in 0..3 {
+        group.advance(70 * MS);
+        group.tick(3);
+        group.exchange();
+        is_held.push(group.core(3).lease_until(&zone).is_some());
+    }
+    assert_eq!((is_held[0], is_held[2], said(&group, 3, RecordKind::LeaseRequest).len()), (true, false, requests));
+}
+
+/// Whether member 1, after a restart, still waits for the holder at a time that only the renewed term covers.
+fn honours_a_longer_renewal(prepare: impl FnOnce(&mut Group)) -> bool {
+    let mut group = renewed(2000, prepare);
+    group.crash(1);
+    group.restore(1).unwrap();
+    set_up(&mut group, 1, 2000);
+    group.core(1).prefer(&[ReplicaId(2)]);
+    group.start(1);
+    for _ in 0..8 {
+        group.flush(1, None);
+        group.deliver(2, 1).unwrap();
+        group.advance(50 * MS);
+        group.tick(1);
+    }
+    assert!(group.node(3).now.mono_ns < group.core(3).lease_until(&set(&[7; 500])).unwrap(), "it holds the lease");
+    group.deliver(2, 1).unwrap();
+    group.submit(1, &SlotSet::of(vec![Slot(1)]), b"y").0.unwrap();
+    said(&group, 1, RecordKind::Propose).last().unwrap().aux & 0b100 != 0
+}
+
+#[test]
+fn a_renewal_for_a_longer_term_binds_that_long_after_a_restart() {
+    assert!(honours_a_longer_renewal(|_| {}));
+    #[cfg(feature = "mutants")]
+    assert!(!honours_a_longer_renewal(|group| group.core(1).set_mutant(dace::Mutant::RenewalHidesLongerTerm)));
+}
+
+#[test]
+fn an_idle_holder_renews_less_often_and_keeps_its_lease() {
+    let requests = |is_idle| {
+        let mut group = renewed(200, |group| group.core(3).set_leases_idle(is_idle));
+        assert!(group.core(3).lease_until(&set(&[7; 500])).is_some());
+        said(&group, 3, RecordKind::LeaseRequest).len()
+    };
+    assert_eq!([false, true].map(requests), [5, 3]);
+}

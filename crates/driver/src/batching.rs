@@ -61,7 +61,7 @@ mod tests {
     fn split(keys: &[&str]) -> Vec<String> {
         let leases = Leases::default();
         let zone = PutZone { zone: "bucket/leased/".to_owned(), holders: Holders::Everyone, home: None };
-        leases.set_zones(vec![zone], Some(ReplicaId(1)));
+        leases.set_zones(vec![zone], crate::leases::Holding::Combined(ReplicaId(1)), 0);
         let write = |key: &&str| {
             let put = PutObject { bucket: "bucket".to_owned(), key: (*key).to_owned(), ..PutObject::default() };
             let op = if *key == "-" { Op::Barrier } else { Op::PutObject(put) };

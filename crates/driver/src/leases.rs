@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 use arc_swap::ArcSwap;
 use dace::Zone;
@@ -16,7 +16,7 @@ use types::command::PutZone;
 use types::limits::NARROW_SLOTS;
 use types::{Command, Epoch, Now, Op, ReplicaId, Slot, SlotSet};
 
-use crate::clock_watch::ClockOffset;
+use crate::clock_watch::{ClientClocks, ClockOffset};
 
 /// Tells the core which commands touch a zone.
 pub struct CatalogZones;
@@ -46,6 +46,10 @@ pub struct Leases {
     pending_everywhere: AtomicU32,
     /// The offset between the clocks under which the published leases were counted.
     clock_offset: AtomicU64,
+    clients: ClientClocks,
+    /// Whether a client has read since the driver last looked, and when it last found that.
+    was_read: AtomicBool,
+    read_at_ns: AtomicU64,
 }
 
 /// The zones, and the leases that this replica should hold.
@@ -53,13 +57,49 @@ pub struct Leases {
 pub struct ZoneTable {
     /// In byte order, so that the last zone that contains a key is the narrowest.
     pub zones: Vec<PutZone>,
-    /// One for each zone that names this replica as a holder.
+    /// First the leases that are renewed, and then those that they have replaced, which count until they expire.
     pub leases: Vec<Arc<Lease>>,
+    renewed: usize,
 }
 
-/// The lease of one zone.
+/// Which leases a replica should hold.
+#[derive(Clone, Copy)]
+pub(crate) enum Holding {
+    /// None.
+    Nothing,
+    /// One for each zone that names it, as before cluster version 7. These have no exceptions.
+    Separate(ReplicaId),
+    /// One for all keys whose narrowest zone names it.
+    Combined(ReplicaId),
+}
+
+impl Holding {
+    fn leases(self, zones: &[PutZone]) -> Vec<Zone> {
+        match self {
+            Self::Nothing => Vec::new(),
+            Self::Separate(replica) => {
+                let held = zones.iter().filter(|zone| zone.holders.has(replica));
+                held.map(|zone| Zone(zone.zone.clone().into())).collect()
+            }
+            Self::Combined(replica) => {
+                let set = catalog::zone::set(zones.iter().map(|zone| (zone.zone.as_str(), zone.holders.has(replica))));
+                set.into_iter().map(|set| Zone(set.into())).collect()
+            }
+        }
+    }
+}
+
+/// What the core must do after the zones have changed.
+#[derive(PartialEq, Eq, Debug, Default)]
+pub(crate) struct LeaseChanges {
+    pub(crate) requested: Vec<Zone>,
+    pub(crate) expiring: Vec<Zone>,
+    pub(crate) dropped: Vec<Zone>,
+}
+
+/// The lease of one zone, or of a set of them.
 pub struct Lease {
-    /// The zone.
+    /// The keys that it covers.
     pub zone: Zone,
     /// On the monotonic clock; 0 if the lease is not held.
     expiry_ns: AtomicU64,
@@ -122,7 +162,9 @@ impl Probe {
             }
             Step::Clock => {
                 let now = now();
-                now.mono_ns < self.expiry_ns && leases.clock_offset().holds_at(now)
+                now.mono_ns < self.expiry_ns
+                    && leases.clock_offset().holds_at(now)
+                    && leases.clients.agree_at(now.mono_ns)
             }
             Step::Revocation => lease.revocations.load(SeqCst) == self.revocations,
         }
@@ -154,6 +196,9 @@ impl Default for Leases {
             pending,
             pending_everywhere: AtomicU32::new(0),
             clock_offset: AtomicU64::new(0),
+            clients: ClientClocks::default(),
+            was_read: AtomicBool::new(false),
+            read_at_ns: AtomicU64::new(0),
         }
     }
 }
@@ -182,7 +227,30 @@ impl Leases {
     pub fn held(&self, contains: impl Fn(&[u8]) -> bool, now_ns: u64) -> Option<Zone> {
         let table = self.table.load();
         let held = table.leases.iter().find(|lease| contains(&lease.zone.0) && now_ns < lease.expiry_ns());
-        held.map(|lease| lease.zone.clone())
+        held.filter(|_| self.clients.agree_at(now_ns)).map(|lease| lease.zone.clone())
+    }
+
+    /// The zones that name a replica, this one, as a holder, and whose lease it holds now.
+    #[must_use]
+    pub fn held_zones(&self, replica: ReplicaId, now_ns: u64) -> Vec<String> {
+        let is_held = |name: &str| self.held(|zone| catalog::zone::holds_name(zone, name.as_bytes()), now_ns).is_some();
+        let table = self.table.load();
+        let held = table.zones.iter().filter(|zone| zone.holders.has(replica) && is_held(&zone.zone));
+        held.map(|zone| zone.zone.clone()).collect()
+    }
+
+    /// A client reads a key or lists a prefix, under a lease or not.
+    pub fn note_read(&self) {
+        // Nearly all readers only load the flag, so they do not contend for it.
+        if !self.was_read.load(Relaxed) {
+            self.was_read.store(true, Relaxed);
+        }
+    }
+
+    /// An authenticated request is dated so many seconds after this node's wall clock. If that is news, this node may have
+    /// been frozen, and it uses no lease until all earlier grants have expired. Must precede the request's reads.
+    pub fn note_client_lead(&self, lead_s: u64, now_ns: u64) {
+        self.clients.note(lead_s, now_ns);
     }
 
     /// The preferred coordinator for writes of a key, if one is set.
@@ -237,6 +305,15 @@ impl Leases {
         lease.expiry_ns.store(expiry_ns, SeqCst);
     }
 
+    /// Whether no client has read for some seconds.
+    pub(crate) fn is_idle(&self, now_ns: u64) -> bool {
+        const IDLE_NS: u64 = 5_000_000_000;
+        if self.was_read.swap(false, Relaxed) {
+            self.read_at_ns.store(now_ns, Relaxed);
+        }
+        now_ns.saturating_sub(self.read_at_ns.load(Relaxed)) > IDLE_NS
+    }
+
     fn clock_offset(&self) -> ClockOffset {
         ClockOffset(self.clock_offset.load(SeqCst))
     }
@@ -250,24 +327,29 @@ impl Leases {
         }
     }
 
-    /// Replaces the zones. Returns those whose lease `holder` should now request, and those that it should release. A
-    /// replica that may not hold leases passes `None`.
-    pub(crate) fn set_zones(&self, zones: Vec<PutZone>, holder: Option<ReplicaId>) -> (Vec<Zone>, Vec<Zone>) {
-        let before = self.table.load_full();
-        let (mut leases, mut added) = (Vec::new(), Vec::new());
-        for wanted in zones.iter().filter(|zone| holder.is_some_and(|replica| zone.holders.has(replica))) {
-            let zone = Zone(wanted.zone.clone().into_bytes().into());
-            leases.push(before.leases.iter().find(|lease| lease.zone == zone).cloned().unwrap_or_else(|| {
-                added.push(zone.clone());
-                Arc::new(Lease::new(zone))
-            }));
+    /// Replaces the zones. A lease that is held and no longer wanted stays until it expires, so that the keys which it shares
+    /// with its successor stay local while that is requested.
+    pub(crate) fn set_zones(&self, zones: Vec<PutZone>, holding: Holding, now_ns: u64) -> LeaseChanges {
+        let (before, wanted) = (self.table.load_full(), holding.leases(&zones));
+        let (mut leases, mut changes, mut dropped) = (Vec::new(), LeaseChanges::default(), Vec::new());
+        for zone in &wanted {
+            let known = before.leases.iter().position(|lease| lease.zone == *zone);
+            changes.requested.extend(known.is_none_or(|at| at >= before.renewed).then(|| zone.clone()));
+            leases.push(known.map_or_else(|| Arc::new(Lease::new(zone.clone())), |at| before.leases[at].clone()));
         }
-        let is_removed = |old: &&Arc<Lease>| leases.iter().all(|lease| lease.zone != old.zone);
-        let removed: Vec<&Arc<Lease>> = before.leases.iter().filter(is_removed).collect();
-        self.table.store(Arc::new(ZoneTable { zones, leases }));
+        for old in before.leases.iter().filter(|old| !wanted.contains(&old.zone)) {
+            if now_ns < old.expiry_ns() && !wanted.is_empty() {
+                changes.expiring.push(old.zone.clone());
+                leases.push(old.clone());
+            } else {
+                changes.dropped.push(old.zone.clone());
+                dropped.push(old);
+            }
+        }
+        self.table.store(Arc::new(ZoneTable { zones, leases, renewed: wanted.len() }));
         // A reader may still use the old table, whose leases nothing would revoke when their epoch ends.
-        removed.iter().for_each(|lease| lease.revoke());
-        (added, removed.into_iter().map(|lease| lease.zone.clone()).collect())
+        dropped.into_iter().for_each(|lease| lease.revoke());
+        changes
     }
 
     fn each_counter(&self, slots: &SlotSet, change: impl Fn(&AtomicU32) -> u32) {
@@ -288,7 +370,7 @@ mod tests {
 
     const NOW: u64 = 100;
     const LATER: u64 = 200;
-    const ME: Option<ReplicaId> = Some(ReplicaId(1));
+    const ME: Holding = Holding::Separate(ReplicaId(1));
     const CLOCKS: Now = Now { mono_ns: NOW, wall_ns: NOW };
 
     fn everyone(zone: &str) -> PutZone {
@@ -301,8 +383,8 @@ mod tests {
 
     fn wanting(zones: &[&str]) -> Leases {
         let leases = Leases::default();
-        let (added, removed) = leases.set_zones(zones.iter().map(|zone| everyone(zone)).collect(), ME);
-        assert_eq!((added.len(), removed.len()), (zones.len(), 0));
+        let changes = leases.set_zones(zones.iter().map(|zone| everyone(zone)).collect(), ME, NOW);
+        assert_eq!((changes.requested.len(), changes.dropped.len()), (zones.len(), 0));
         leases
     }
 
@@ -353,14 +435,52 @@ mod tests {
         leases.set_expiry(Epoch(1), &zone("a/"), LATER);
         leases.set_expiry(Epoch(1), &zone("b/"), LATER);
         let old = leases.table();
-        let changes = leases.set_zones(vec![everyone("b/"), everyone("c/")], ME);
-        assert_eq!(changes, (vec![zone("c/")], vec![zone("a/")]));
+        let changes = leases.set_zones(vec![everyone("b/"), everyone("c/")], ME, LATER);
+        assert_eq!((changes.requested, changes.dropped), (vec![zone("c/")], vec![zone("a/")]));
         assert_eq!(leases.held(|zone| zone == b"b/", NOW), Some(zone("b/")));
         assert_eq!(leases.held(|zone| zone == b"c/", NOW), None);
         assert_eq!((old.leases[0].expiry_ns(), old.leases[0].revocations.load(SeqCst)), (0, 2));
-        leases.set_zones(vec![everyone("a/")], ME);
+        leases.set_zones(vec![everyone("a/")], ME, LATER);
         leases.set_expiry(Epoch(1), &zone("a/"), LATER);
         assert_eq!((old.leases[0].expiry_ns(), leases.table().leases[0].expiry_ns()), (0, LATER));
+    }
+
+    #[test]
+    fn one_lease_covers_all_zones_but_their_exceptions_and_serves_until_its_successor_is_granted() {
+        let (leases, holding) = (Leases::default(), Holding::Combined(ReplicaId(1)));
+        let logs = PutZone { holders: Holders::Nobody, ..everyone("a/logs/") };
+        let is_local = |bucket, key| leases.held(|zone| catalog::zone::holds_key(zone, bucket, key), NOW).is_some();
+        let first = leases.set_zones(vec![everyone("a/"), logs.clone()], holding, NOW).requested;
+        leases.set_expiry(Epoch(1), &first[0], LATER);
+        let changes = leases.set_zones(vec![everyone("a/"), logs.clone(), everyone("b/")], holding, NOW);
+        assert_eq!((changes.requested.len(), &changes.expiring), (1, &first));
+        assert_eq!([is_local("a", "k"), is_local("a", "logs/1"), is_local("b", "k")], [true, false, false]);
+        leases.set_expiry(Epoch(1), &changes.requested[0], LATER);
+        assert_eq!(leases.held_zones(ReplicaId(1), NOW), ["a/", "b/"]);
+        assert_eq!(leases.set_zones(vec![everyone("a/"), logs], holding, NOW).requested, first, "it is renewed again");
+        assert_eq!(leases.set_zones(Vec::new(), holding, NOW).dropped.len(), 2);
+        assert!(!is_local("a", "k"));
+    }
+
+    #[test]
+    fn a_client_that_is_newly_ahead_suspends_the_leases_and_one_that_stays_ahead_does_not() {
+        const SECOND: u64 = 1_000_000_000;
+        let leases = wanting(&[""]);
+        leases.set_expiry(Epoch(1), &zone(""), u64::MAX);
+        for (second, lead_s, is_local) in [
+            (1, 1, true),
+            (2, 30, false),
+            (3, 0, false),
+            (5, 31, true),
+            (60, 30, true),
+            (61, 40, false),
+            (200, 5, false),
+        ] {
+            let now = Now { mono_ns: second * SECOND, wall_ns: second * SECOND };
+            leases.note_client_lead(lead_s, now.mono_ns);
+            assert_eq!(leases.check(Slot(1), |_| true, || now) == Check::Ready, is_local, "second {second}");
+            assert_eq!(leases.held(|_| true, now.mono_ns).is_some(), is_local, "second {second}");
+        }
     }
 
     #[test]
@@ -379,7 +499,7 @@ mod tests {
     fn the_narrowest_zone_sets_the_home_of_a_key() {
         let leases = Leases::default();
         let homed = |zone: &str, home: Option<u32>| PutZone { home: home.map(ReplicaId), ..everyone(zone) };
-        leases.set_zones(vec![homed("", Some(1)), homed("logs/", None), homed("logs/hot/", Some(3))], ME);
+        leases.set_zones(vec![homed("", Some(1)), homed("logs/", None), homed("logs/hot/", Some(3))], ME, NOW);
         assert_eq!(leases.home("photos", "cat"), Some(ReplicaId(1)));
         assert_eq!(leases.home("logs", "cold"), None);
         assert_eq!(leases.home("logs", "hot/1"), Some(ReplicaId(3)));

@@ -53,7 +53,7 @@ async fn a_reader_gets_a_lease_that_survives_the_pilot_and_yields_to_a_zone_set_
         group.node(2).autopilot_history().await.unwrap().into_iter().next().filter(|first| first.prefix.is_some())
     })
     .await;
-    assert_eq!((first.prefix.as_deref(), first.reason, first.leases), (Some("people/ada-lovelace/"), "load", vec![3]));
+    assert_eq!((first.prefix.as_deref(), first.reason, first.leases), (Some("people/"), "load", vec![3]));
 
     group.stop_node(1).await;
     within(PATIENCE, async || {

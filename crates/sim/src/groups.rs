@@ -238,7 +238,7 @@ pub(crate) fn mutants(arguments: &Arguments) -> ExitCode {
         all += 1;
         caught += u32::from(hunt(mutant.name(), arguments, || group::catch(*mutant, &GROUPS, seeds.clone())));
     }
-    for defect in Defect::ALL.into_iter().filter(|defect| is_asked(defect.name())) {
+    for defect in Defect::ALL.into_iter().chain(Defect::OF_EXCEPTIONS).filter(|defect| is_asked(defect.name())) {
         all += 1;
         caught += u32::from(hunt(defect.name(), arguments, || group::catch_defect(defect, &GROUPS, seeds.clone())));
     }

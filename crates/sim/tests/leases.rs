@@ -14,7 +14,10 @@ fn leases_hold_and_are_used() {
         }
     }
     // A world in which nobody holds a lease holds, too.
-    assert!(met.leased == 40 && met.looks > 40 && met.sieges > 40 && met.leased_listings > 10, "{met}");
+    assert!(
+        met.leased == 40 && met.looks > 40 && met.sieges > 40 && met.leased_listings > 10 && met.reads_under_sets > 100,
+        "{met}"
+    );
 }
 
 #[test]

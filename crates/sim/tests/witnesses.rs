@@ -8,11 +8,16 @@ use dace::Mutant;
 use sim::schedule::Witness;
 
 /// Rules that no schedule can show, and why.
-const WITHOUT: &[(Mutant, &str)] = &[(
-    Mutant::ReportsAttachedAfterCommit,
-    "a coordinator's report stands behind its own commit in its journal, which is read in order: whoever reads the \
+const WITHOUT: &[(Mutant, &str)] = &[
+    (Mutant::RenewsUnknownSet, "a schedule leases no set of key ranges; `leases.rs` catches it in a group"),
+    (Mutant::RenewsAnySet, "the same"),
+    (Mutant::RenewalHidesLongerTerm, "a schedule has one term; `lease_rules.rs` in `dace` catches it"),
+    (
+        Mutant::ReportsAttachedAfterCommit,
+        "a coordinator's report stands behind its own commit in its journal, which is read in order: whoever reads the \
      report has read the decision; and a decision that others know binds a recovery by rules 2 and 4 as well",
-)];
+    ),
+];
 
 fn witnesses() -> Vec<(String, Witness)> {
     let folder = Path::new("witnesses");

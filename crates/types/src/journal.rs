@@ -178,6 +178,11 @@ pub const BODY_DOMAIN: &[u8] = b"entangle/journal-body/v1\n";
 /// [`body_hash`], or a faster implementation of it.
 pub type BodyHash = fn(&[u8; 32], &[u8]) -> [u8; 32];
 
+/// The first byte of a lease record's body that is a set of key ranges. UTF-8 has no such byte, so no single range begins with it.
+pub const RANGE_SET: u8 = 0xff;
+/// The first byte of a lease record's body that names such a set by its digest.
+pub const RENEWAL: u8 = 0xfe;
+
 /// `SHA-256("entangle/journal-body/v1\n" || salt || body)`: what a header says of its body.
 #[must_use]
 pub fn body_hash(salt: &[u8; 32], body: &[u8]) -> [u8; 32] {

@@ -158,6 +158,8 @@ pub const CHUNKS_AHEAD_MAX: usize = 16;
 pub const ZONE_LEN_MAX: usize = 63 + 1 + 1024;
 /// Zones of which something may be said at once.
 pub const ZONES_MAX: usize = 256;
+/// Bytes of the set of key ranges that one lease covers. It has room for all zones and all of the autopilot's ranges.
+pub const RANGE_SET_LEN_MAX: usize = 320 * 1024;
 /// Zones that a replica wants to hold leases of.
 pub const LEASES_MAX: usize = 1024;
 /// Grants of a replica that run, to all holders; requests beyond are not answered.

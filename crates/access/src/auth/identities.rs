@@ -170,6 +170,10 @@ impl Identities {
         Self(Arc::new(Caches { node, keys, roles, session_policies: RwLock::default() }))
     }
 
+    pub(super) fn node(&self) -> &Node {
+        &self.0.node
+    }
+
     /// Finds the secret with which `verify` succeeds.
     pub(super) async fn authenticate<T>(
         &self,

@@ -81,6 +81,9 @@ impl Authenticator {
         };
         let verify = |credentials| claimed.verify(head, query, credentials);
         let signed = self.identities.authenticate(claimed.access_key, token, verify).await;
+        if signed.is_ok() && claimed.signed_at > now {
+            self.identities.node().note_client_lead(claimed.signed_at.abs_diff(now));
+        }
         signed.map(Some).map_err(|error| naming_key(error, claimed.access_key))
     }
 

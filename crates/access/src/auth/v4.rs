@@ -33,6 +33,8 @@ pub(super) struct Claimed<'a> {
     signature: &'a str,
     /// `YYYYMMDDTHHMMSSZ`.
     date: Cow<'a, str>,
+    /// The same in Unix seconds.
+    pub(super) signed_at: i64,
     payload: &'a [u8],
     location: Location,
 }
@@ -76,7 +78,16 @@ impl<'a> Claimed<'a> {
         let date = sent
             .filter(|date| !date.is_empty() && !date.contains(':'))
             .map_or_else(|| Cow::Owned(dates::format_basic(at)), Cow::Borrowed);
-        Ok(Self { access_key, scope, headers, signature, date, payload: b"", location: Location::Header })
+        Ok(Self {
+            access_key,
+            scope,
+            headers,
+            signature,
+            date,
+            signed_at: at,
+            payload: b"",
+            location: Location::Header,
+        })
     }
 
     /// Reads the parameters of a presigned URL.
@@ -116,7 +127,7 @@ impl<'a> Claimed<'a> {
             return Err(expired(at + lifetime, now).field("X-Amz-Expires", lifetime));
         }
         let (date, payload) = (Cow::Borrowed(date), b"UNSIGNED-PAYLOAD");
-        Ok(Self { access_key, scope, headers, signature, date, payload, location: Location::Query })
+        Ok(Self { access_key, scope, headers, signature, date, signed_at: at, payload, location: Location::Query })
     }
 
     pub(super) fn verify(&self, head: &Parts, query: &Query, credentials: Arc<Credentials>) -> S3Result<Signer> {

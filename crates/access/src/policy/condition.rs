@@ -111,9 +111,9 @@ impl Condition {
         matches!(self.key, Key::Named("versionId", _))
     }
 
-    pub(super) fn reads_object_tags(&self) -> bool {
-        matches!(self.key, Key::ExistingTag(_))
-            || matches!(&self.test, Test::Text(_, templates) if templates.iter().any(Template::reads_object_tags))
+    pub(super) fn uses(&self, is_meant: fn(&Key) -> bool) -> bool {
+        is_meant(&self.key)
+            || matches!(&self.test, Test::Text(_, templates) if templates.iter().any(|template| template.uses(is_meant)))
     }
 }
 

@@ -77,6 +77,10 @@ pub(super) enum Kind {
 }
 
 impl Key {
+    pub(super) fn is_object_tag(&self) -> bool {
+        matches!(self, Self::ExistingTag(_))
+    }
+
     /// Names are case-insensitive, except for the key of a tag.
     pub(super) fn named(name: &str) -> Option<Self> {
         let (name, tag) = name.split_once('/').map_or((name, None), |(name, tag)| (name, Some(tag.to_owned())));

@@ -2,6 +2,7 @@
 
 use super::PolicyQuery;
 use super::document::{Node, Notes, Read};
+use super::key::Key;
 use super::template::{Comparison, Template};
 use crate::action::{Action, Target};
 use crate::pattern::Pattern;
@@ -104,8 +105,8 @@ impl Resources {
         !self.inverted && self.s3.is_empty()
     }
 
-    pub(super) fn reads_object_tags(&self) -> bool {
-        self.s3.iter().any(Template::reads_object_tags)
+    pub(super) fn uses(&self, is_meant: fn(&Key) -> bool) -> bool {
+        self.s3.iter().any(|template| template.uses(is_meant))
     }
 
     /// `bucket` is the bucket that the policy belongs to, if any.

@@ -109,9 +109,9 @@ impl Template {
         Some(Cow::Owned(joined))
     }
 
-    pub(super) fn reads_object_tags(&self) -> bool {
+    pub(super) fn uses(&self, is_meant: fn(&Key) -> bool) -> bool {
         let Self::Varying(parts, _) = self else { return false };
-        parts.iter().any(|part| matches!(part, Part::Variable(Key::ExistingTag(_), _)))
+        parts.iter().any(|part| matches!(part, Part::Variable(key, _) if is_meant(key)))
     }
 }
 

@@ -12,16 +12,16 @@ const DECISIONS_MAX = 50;
 /** @type {Record<string, string>} */
 const MODES = {
   off: "only zones set by hand apply",
-  optimizer: "the optimizer decides",
-  shadow: "the learned policy is only scored",
-  learned: "the learned policy decides",
+  learned: "chooses leases and homes from the load",
+  optimizer: "an older name for learned",
+  shadow: "an older name for learned",
 };
 /** @type {Record<string, string>} */
 const REASONS = {
   load: "It suits the load better",
   idle: "The range became idle",
   unavailable: "A member became unavailable",
-  regrouped: "The range was split or merged",
+  regrouped: "It became part of a larger range",
   manual: "A zone set by hand overlaps it",
   erased: "A key in the range was erased",
 };
@@ -123,12 +123,12 @@ function rangesTable(ranges, zones, names) {
   const automatic = ranges
     .filter(isShown)
     .map(({ prefix, choice, reads, writes }) => [
-      h("strong", "", name(prefix)),
+      h("strong", "", name(prefix || "All buckets")),
       choiceOf(choice, names),
       decimal(reads),
       decimal(writes),
       milliseconds(choice.mean_ms),
-      button("Explain", () => explainRange(prefix), { style: "quiet", about: prefix }),
+      button("Explain", () => explainRange(prefix), { style: "quiet", about: prefix || "all buckets" }),
     ]);
   const manual = zones.map(({ zone, leases, home }) => [
     h("div", "inline", h("strong", "", name(zone || "All buckets")), badge("plain", "Set by hand")),
@@ -171,10 +171,10 @@ function decisionsTable(decisions, names) {
   const scale = Math.max(...decisions.flatMap(({ before_ms, after_ms }) => [before_ms, after_ms]));
   const row = (/** @type {Decision} */ decision) => [
     ago(decision.time_ms),
-    h("strong", "", name(decision.prefix ?? `${decision.bucket}/…`)),
+    h("strong", "", name(decision.bucket ? (decision.prefix ?? `${decision.bucket}/…`) : "All buckets")),
     [
-      choiceOf(decision, names),
-      h("div", "muted small", REASONS[decision.reason] ?? decision.reason, decision.model && " (learned policy)"),
+      decision.reason !== "regrouped" && choiceOf(decision, names),
+      h("div", "muted small", REASONS[decision.reason] ?? decision.reason),
     ],
     milliseconds(decision.before_ms),
     milliseconds(decision.after_ms),
@@ -224,7 +224,7 @@ async function explainRange(prefix) {
   ];
   show(
     "Why this choice",
-    h("p", "", name(range.prefix)),
+    h("p", "", name(range.prefix || "All buckets that are not decided separately")),
     table(
       [
         ["Option", "wide"],
@@ -240,14 +240,18 @@ async function explainRange(prefix) {
 }
 
 /** @param {Learning} learning */
-function learned({ last_change: change, is_barred, period_s, weights }) {
+function learned({ last_change: change, follows_forecast, is_barred, period_s, weights }) {
   const measured =
     change?.measured_saving_ms == null
       ? "Nothing has been measured yet."
       : `The measured saving is ${milliseconds(change.measured_saving_ms)}.`;
   const percent = (/** @type {number} */ weight) => `${Math.round(weight * 100)} %`;
   const main = weights.filter(({ reads, writes }) => Math.max(reads, writes) >= 0.05);
+  const basis = follows_forecast
+    ? "the forecast, which has recently done better than a fixed choice"
+    : "the best fixed choice of the last minutes";
   return [
+    follows_forecast != null && h("p", "", `The range follows ${basis}.`),
     change &&
       h(
         "p",

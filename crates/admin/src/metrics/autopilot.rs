@@ -17,8 +17,8 @@ pub(crate) fn encode(status: &AutopilotStatus, encoder: &mut DescriptorEncoder<'
             .encode_counter::<[(&str, &str); 0], _, u64>(&value, None)?;
     }
     for (name, help, value) in [
-        ("leases_held", "Read leases that this node holds", status.leases_held as f64),
-        ("autopilot_placements", "Key ranges with holders or a home from the autopilot", status.placements as f64),
+        ("leases_held", "Key ranges whose read lease this node holds", status.leases_held as f64),
+        ("autopilot_placements", "Key ranges in the autopilot's plan", status.placements as f64),
         (
             "autopilot_model_loaded",
             "Always 1: the learned policy needs no model file",
@@ -38,7 +38,7 @@ pub(crate) fn encode(status: &AutopilotStatus, encoder: &mut DescriptorEncoder<'
     }
     let mut modes = encoder.encode_descriptor("autopilot_mode", "1 for the current mode", None, Gauge)?;
     modes.encode_family(&[("mode", status.mode)])?.encode_gauge(&1_i64)?;
-    let help = "1 while the optimizer stands in for the learned policy";
+    let help = "1 while the forecasts are suspended";
     let mut reasons = encoder.encode_descriptor("autopilot_fallback", help, None, Gauge)?;
     if let Some(reason) = piloting.fallback {
         reasons.encode_family(&[("reason", reason)])?.encode_gauge(&1_i64)?;

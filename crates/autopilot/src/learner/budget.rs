@@ -3,7 +3,7 @@
 //! A load can always turn against a choice right after it was made. The budget sums the losses and the savings, and
 //! bars every choice while the range is in debt.
 
-use crate::optimizer::DECISION_MS;
+use crate::candidates::DECISION_MS;
 
 /// The share of the cost without autopilot that may be lost in the long run.
 const TOLERANCE: f64 = 0.01;
@@ -30,6 +30,11 @@ pub(super) struct Budget {
 }
 
 impl Budget {
+    /// A new budget that remembers only the earlier bars.
+    pub(super) fn without_debt(self) -> Self {
+        Self { strikes: self.strikes, ..Self::default() }
+    }
+
     /// Adds a round that cost `paid`, and would have cost `off` without leases and home.
     pub(super) fn update(&mut self, paid: f64, off: f64, requests: f64) {
         if paid != off {

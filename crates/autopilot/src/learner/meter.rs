@@ -7,9 +7,7 @@
 use crate::latency::{Choice, Correction, Cost, Load, Network, Position, ratio};
 use crate::observer::Timings;
 
-/// The factors before any measurement. `train calibrate` shows that the formulas overrate contention, and that writes
-/// through a home do not delay each other.
-const PRIOR: f64 = 0.8;
+const PRIOR: f64 = Correction::PRIOR.conflicts;
 const FACTOR_RANGE: (f64, f64) = (0.25, 2.0);
 /// The expected standard deviations of a factor, of the machines' delay, and of one request's latency.
 const FACTOR_SPREAD: f64 = 0.4;
@@ -67,7 +65,7 @@ pub(super) struct Outcome {
 
 impl Meter {
     pub(super) fn correction(&self) -> Correction {
-        Correction { read_waits: self.fits[0].factor(), conflicts: self.fits[1].factor(), home_conflicts: 0.0 }
+        Correction { read_waits: self.fits[0].factor(), conflicts: self.fits[1].factor(), ..Correction::PRIOR }
     }
 
     /// Adds a round.

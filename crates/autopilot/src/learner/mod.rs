@@ -1,16 +1,15 @@
-//! The learned policy: forecasts that are learned online, for each key range, inside a classical controller.
+//! Chooses the lease holders and the home of one key range, from its record and from forecasts that are learned online.
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | `predictor` | forecasts the load, from `level`, `season` and moving averages, weighted by `mixture` |
-//! | `contention`, `delays` | remove the noise from the key sketches and from the round trips |
+//! | `delays` | removes the noise from the round trips |
 //! | `meter` | corrects the latency model, and measures what a change has saved |
-//! | `switching` | chooses, from the forecast and from the regret |
+//! | `switching` | takes the best fixed choice, or the forecast's while that has paid |
 //! | `budget` | bars all choices while they have cost more than none |
 //! | `lesson` | what another pilot needs to continue |
 
 mod budget;
-mod contention;
 mod delays;
 mod lesson;
 mod level;
@@ -24,26 +23,22 @@ use sha2::{Digest as _, Sha256};
 use types::command::DecisionReason;
 
 use self::budget::Budget;
-use self::contention::Contention;
 pub(crate) use self::delays::Delays;
 pub use self::lesson::{LESSONS_MAX, Lesson};
 use self::meter::{Meter, Outcome};
-use self::predictor::{FAR, NAMES, NEAR, Predictor};
-use self::switching::{SAVING_MIN, Situation, Switching};
-use crate::forecast::{EVIDENCE_MIN, Forecast, SLOW, TUNED};
-use crate::latency::{Choice, Correction, LEASE_TERM_S, Load, Network, Position, members_of, ratio};
+use self::predictor::{NAMES, NEAR, Predictor};
+use self::switching::{Situation, Switching};
+use crate::candidates::{Candidates, DECISION_MS, upkeep};
+use crate::contention::Shares;
+use crate::latency::{Choice, Correction, Load, Network, Position, members_of, ratio};
 use crate::observer::Timings;
-use crate::optimizer::{Candidates, DECISION_MS, HOLDERS_MAX, possible, upkeep};
+use crate::record::Record;
 
 /// Identifies the policy in the ledger. It changes whenever the same load could lead to other decisions.
-const NAME: &str = "entangle/autopilot-learner/v1";
-/// Reads that a member needs for a lease, once the range as a whole has enough requests.
-const READS_MIN: f64 = 2.0;
+const NAME: &str = "entangle/autopilot-learner/v2";
 /// A range with this many requests is remembered while it is idle, for longer than the longest period.
 const MEMORABLE_REQUESTS: f64 = 100.0;
 const MEMORY_ROUNDS: u32 = 26 * 3600;
-/// The share of its cost by which a range with a choice is favoured over its parent or its children.
-const INCUMBENT_SHARE: f64 = 0.05;
 
 /// The hash that the decisions of the learned policy carry.
 #[must_use]
@@ -55,12 +50,12 @@ pub fn learner_hash() -> [u8; 32] {
 #[derive(Clone, Debug)]
 pub(crate) struct Learner {
     predictor: Predictor,
-    contention: Contention,
+    shares: Shares,
     meter: Meter,
     budget: Budget,
     switching: Switching,
-    /// The load that came, and the near and the far forecast, with their contention.
-    loads: [Load; 3],
+    /// The near and the far forecast, with their contention.
+    forecasts: [Load; 2],
     quiet_rounds: u32,
     idle_rounds: u32,
     /// All requests so far.
@@ -88,14 +83,15 @@ pub(crate) struct Saving {
 }
 
 impl Learner {
-    pub(crate) fn new(members: usize) -> Self {
+    /// A learner for a range in which `choice` is in effect.
+    pub(crate) fn new(members: usize, choice: Choice) -> Self {
         Self {
             predictor: Predictor::new(members),
-            contention: Contention::default(),
+            shares: Shares::default(),
             meter: Meter::default(),
             budget: Budget::default(),
-            switching: Switching::default(),
-            loads: core::array::from_fn(|_| Load::idle(members)),
+            switching: Switching::new(choice),
+            forecasts: core::array::from_fn(|_| Load::idle(members)),
             quiet_rounds: 0,
             idle_rounds: 0,
             requests: 0.0,
@@ -114,82 +110,78 @@ impl Learner {
         self.quiet_rounds = if has_changed { 0 } else { self.quiet_rounds.saturating_add(1) };
         self.idle_rounds = if load.requests() > 0.0 { 0 } else { self.idle_rounds.saturating_add(1) };
         self.requests += load.requests();
-        self.contention.update(load);
-        let outlook = &self.predictor.outlook;
-        self.loads = [load, &outlook[NEAR], &outlook[FAR]].map(|load| self.contention.apply(load));
-        self.meter.update(network, &self.loads[0], timings, in_effect);
+        self.shares.update(load);
+        self.forecasts = self.predictor.outlook.each_ref().map(|load| self.shares.apply(load));
+        self.meter.update(network, load, timings, in_effect);
+        let [off, predicted] = [Position::default(), in_effect].map(|at| self.round_cost(network, load, at));
+        let paid = match self.meter.excess {
+            Some(excess) => predicted + excess + if choice == previous { 0.0 } else { DECISION_MS },
+            None => switching::charge(network, load, in_effect, self.correction()),
+        };
+        self.budget.update(paid, off, load.requests());
     }
 
-    /// The predicted cost of the observed round, for a policy at `position`.
-    pub(crate) fn round_cost(&self, network: &Network, position: Position) -> f64 {
-        network.corrected_round_cost(&self.loads[0], position, self.correction()).total()
+    /// The range has gained or lost keys. What its choices have cost so far says nothing about the new ones.
+    pub(crate) fn regroup(&mut self, choice: Choice) {
+        (self.switching, self.budget) = (Switching::new(choice), self.budget.without_debt());
     }
 
-    /// Charges the observed round to the budget. Measurements count if `position` was the one in effect.
-    pub(crate) fn charge(&mut self, network: &Network, position: Position, was_in_effect: bool) {
-        let off = self.round_cost(network, Position::default());
-        let (Position { choice, previous, .. }, excess) = (position, self.meter.excess.filter(|_| was_in_effect));
-        let mut price = if choice == previous { 0.0 } else { DECISION_MS };
-        if choice != previous && excess.is_none() {
-            // Writes keep waiting for a dropped holder until its lease ends.
-            let writes = |holders| {
-                network.corrected_cost(&self.loads[0], Choice { holders, ..choice }, self.correction()).writes
-            };
-            price += LEASE_TERM_S * (writes(choice.holders | previous.holders) - writes(choice.holders));
-        }
-        let paid = self.round_cost(network, position) + excess.unwrap_or(0.0) + price;
-        self.budget.update(paid, off, self.loads[0].requests());
+    /// The predicted cost of a round that began at `position`.
+    pub(crate) fn round_cost(&self, network: &Network, load: &Load, position: Position) -> f64 {
+        network.corrected_round_cost(load, position, self.correction()).total()
     }
 
-    /// The choice for the next round, and why the current one cannot be kept, if that is so.
+    /// The choice for the next round, and the reason for leaving the `current` one.
     pub(crate) fn choose(
         &mut self,
-        network: &Network,
-        forecast: &Forecast,
-        position: Position,
-    ) -> (Choice, Option<DecisionReason>) {
-        let (candidates, kept, forced) = self.candidates(network, forecast, position.choice);
-        if self.is_barred() || (candidates.holders == 0 && candidates.homes.len() == 1) {
-            return (Choice::default(), forced);
-        }
-        let position = if forced.is_some() { Position { choice: kept, ..Position::default() } } else { position };
-        let (correction, loads, quiet_rounds) = (self.correction(), self.loads.each_ref(), self.quiet_rounds);
-        (self.switching.choose(Situation { network, correction, candidates, loads, position, quiet_rounds }), forced)
+        delays: &Delays,
+        record: &Record,
+        current: Choice,
+        uses_forecasts: bool,
+    ) -> (Choice, DecisionReason) {
+        let (network, members) = (&delays.network, &delays.network.members);
+        let candidates = self.candidates(network, record, current);
+        let is_available = members_of(current.holders).all(|it| members[it].is_up && members[it].may_hold)
+            && current.home.is_none_or(|home| members[home].is_up);
+        let reason = match (is_available, candidates.restrict(current) == current) {
+            (false, _) => DecisionReason::Unavailable,
+            (true, false) => DecisionReason::Idle,
+            (true, true) => DecisionReason::Load,
+        };
+        let (correction, quiet_rounds) = (self.wary_correction(delays, record), self.quiet_rounds);
+        let forecasts = uses_forecasts.then(|| self.forecasts.each_ref());
+        let situation = Situation { network, correction, candidates, record, forecasts, quiet_rounds };
+        let choice = self.switching.choose(&situation);
+        (if self.is_barred() { Choice::default() } else { choice }, reason)
     }
 
-    /// What one choice for the whole range is worth, for comparison with its parent and its children. It rests on moving
-    /// averages, because the learned forecasts of the children do not add up to that of the parent.
-    pub(crate) fn worth(&self, network: &Network, forecast: &Forecast, current: Choice) -> f64 {
-        let (candidates, ..) = self.candidates(network, forecast, current);
-        let (quick, slow) = (&forecast.views[TUNED], &forecast.views[SLOW]);
-        let blend = |quick: &[f64], slow: &[f64]| quick.iter().zip(slow).map(|(a, b)| 0.3 * a + 0.7 * b).collect();
-        let (reads, writes) = (blend(&quick.reads, &slow.reads), blend(&quick.writes, &slow.writes));
-        let costs = candidates.costs(
-            network,
-            [&self.contention.apply(&Load { reads, writes, ..Load::default() })],
-            self.correction(),
-        );
-        let off = costs[0].1[0].total();
-        let saving = off - costs.iter().map(|(choice, [cost])| cost.total() + upkeep(*choice)).fold(off, f64::min);
-        if current == Choice::default() {
-            // A range that expects requests is selected, so that it can prepare for them.
-            (saving - SAVING_MIN).max(f64::from((0..2 * network.size()).any(|series| self.predictor.expects(series))))
-        } else {
-            saving + SAVING_MIN + INCUMBENT_SHARE * off
-        }
-    }
-
-    /// The cheapest choice for the next seconds, other than the current one.
-    pub(crate) fn runner_up(&self, network: &Network, forecast: &Forecast, current: Choice) -> Option<Choice> {
-        let costs = self.candidates(network, forecast, current).0.costs(network, [self.outlook()], self.correction());
+    /// The cheapest choice other than the current one.
+    pub(crate) fn runner_up(&self, delays: &Delays, record: &Record, current: Choice) -> Option<Choice> {
+        let candidates = self.candidates(&delays.network, record, current);
+        let costs = candidates.costs(&delays.network, [self.basis(record)], self.wary_correction(delays, record));
         let others = costs.iter().filter(|(choice, _)| *choice != current);
         let scores = others.map(|(choice, [cost])| (cost.total() + upkeep(*choice), *choice));
         scores.min_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, choice)| choice)
     }
 
+    /// Whether the forecast decides, and not the record.
+    pub(crate) fn follows_forecast(&self) -> bool {
+        self.switching.is_tracking
+    }
+
+    /// The load for which the choice is made. Only its proportions matter.
+    pub(crate) fn basis<'a>(&'a self, record: &'a Record) -> &'a Load {
+        if self.follows_forecast() && self.outlook().requests() > 0.1 { self.outlook() } else { &record.total }
+    }
+
     /// The load that is expected in the next seconds.
     pub(crate) fn outlook(&self) -> &Load {
-        &self.loads[1]
+        &self.forecasts[NEAR]
+    }
+
+    /// Roughly the requests of the last ten minutes, also those that an earlier pilot has seen.
+    pub(crate) fn total(&self) -> Load {
+        self.predictor.total()
     }
 
     pub(crate) fn correction(&self) -> Correction {
@@ -240,34 +232,18 @@ impl Learner {
         Some(Saving { previous, predicted_ms, requests, measured_ms })
     }
 
-    /// The choices that are possible and have evidence, what remains of the current one, and why that is less.
-    fn candidates(
-        &self,
-        network: &Network,
-        forecast: &Forecast,
-        current: Choice,
-    ) -> (Candidates, Choice, Option<DecisionReason>) {
+    fn wary_correction(&self, delays: &Delays, record: &Record) -> Correction {
+        Correction { detour_ms: if record.is_contended() { 0.0 } else { delays.detour_ms() }, ..self.correction() }
+    }
+
+    /// A holder must read, or be expected to. A new one needs more evidence than one of the `current` choice.
+    fn candidates(&self, network: &Network, record: &Record, current: Choice) -> Candidates {
         let (predictor, members) = (&self.predictor, network.size());
-        let up = || (0..members).filter(|member| network.members[*member].is_up);
-        let is_reader = |member: usize| forecast.is_reading(member) || predictor.expects(member);
-        let readers = up().filter(|member| network.members[*member].may_hold && is_reader(*member));
-        let readers = readers.fold(0, |mask, member| mask | 1 << member);
-        let is_written = forecast.is_written() || (members..2 * members).any(|series| predictor.expects(series));
-        let (kept, forced) = possible(network, current, readers, is_written);
-        let is_busy = forecast.recent_requests() >= EVIDENCE_MIN || kept != Choice::default();
-        let has_evidence = |member: &usize| {
-            kept.holders >> member & 1 == 1
-                || predictor.expects(*member)
-                || (is_busy && predictor.evidence(*member) >= READS_MIN)
+        let is_reader = |member: usize| {
+            let is_kept = current.holders >> member & 1 == 1 && record.is_reading(member);
+            is_kept || record.justifies_lease(member) || predictor.expects(member)
         };
-        let mut holders: Vec<usize> = members_of(readers).filter(has_evidence).collect();
-        holders.sort_by(|a, b| self.loads[2].reads[*b].total_cmp(&self.loads[2].reads[*a]));
-        holders.truncate(HOLDERS_MAX);
-        let holders = holders.iter().fold(0, |mask, member| mask | 1 << member);
-        // Without conflicts, a detour through a home can look shorter only through errors in the measured delays.
-        let is_contended = is_written && forecast.justifies_home() && self.contention.has_conflicts();
-        let homes = [None].into_iter().chain(up().filter(|home| is_contended || kept.home == Some(*home)).map(Some));
-        let forced = forced.or((kept.holders & !holders != 0).then_some(DecisionReason::Load));
-        (Candidates { holders, homes: homes.collect() }, Choice { holders: kept.holders & holders, ..kept }, forced)
+        let is_written = record.is_written() || (members..2 * members).any(|series| predictor.expects(series));
+        Candidates::new(network, &record.total.reads, is_reader, is_written)
     }
 }

@@ -99,9 +99,12 @@ impl Predictor {
         has_changed
     }
 
-    /// Roughly the requests of a series in the last ten minutes.
-    pub(super) fn evidence(&self, series: usize) -> f64 {
-        self.averages[series][LONGEST] * AVERAGE_ROUNDS[LONGEST].min(f64::from(self.rounds))
+    /// Roughly the requests of the last ten minutes.
+    pub(super) fn total(&self) -> Load {
+        let rounds = AVERAGE_ROUNDS[LONGEST].min(f64::from(self.rounds));
+        let mut reads: Vec<f64> = self.averages.iter().map(|averages| averages[LONGEST] * rounds).collect();
+        let writes = reads.split_off(reads.len() / 2);
+        Load { reads, writes, ..Load::default() }
     }
 
     /// Whether a periodic forecast expects requests in a series soon.

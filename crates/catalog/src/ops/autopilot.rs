@@ -13,7 +13,7 @@ pub(crate) fn check(op: &Autopilot) -> Result<(), Refusal> {
     let Autopilot::Record(decisions) = op else { return Ok(()) };
     ensure((1..=Autopilot::DECISIONS_MAX).contains(&decisions.len()), "a command records 1 to 16 decisions")?;
     decisions.iter().try_for_each(|decision| {
-        ensure(is_bucket_name(&decision.bucket), "a decision names no valid bucket")?;
+        ensure(decision.bucket.is_empty() || is_bucket_name(&decision.bucket), "a decision names no valid bucket")?;
         ensure(decision.holders.len() <= MEMBERS_MAX, "at most 32 members hold a lease")?;
         ensure(decision.holders.is_sorted_by(|a, b| a < b), "the holders are not in rising order")
     })

@@ -217,6 +217,12 @@ impl Replica {
         Ok(())
     }
 
+    /// See [`Core::let_lease_expire`]. A later epoch does not request the lease.
+    pub fn let_lease_expire(&mut self, now: Now, zone: &Zone) {
+        self.zones.remove(zone);
+        let _ = self.at_present(now, |core| core.let_lease_expire(zone));
+    }
+
     /// Does not want it any more ([`Core::drop_lease`]).
     pub fn drop_lease(&mut self, now: Now, zone: &Zone) {
         self.zones.remove(zone);
@@ -227,6 +233,11 @@ impl Replica {
     pub fn void_leases(&mut self, now: Now) {
         let epochs: Vec<Epoch> = self.served.keys().copied().collect();
         epochs.into_iter().for_each(|epoch| _ = self.with(now, epoch, |core| core.void_leases(now)));
+    }
+
+    /// See [`Core::set_leases_idle`].
+    pub fn set_leases_idle(&mut self, is_idle: bool) {
+        self.served.values_mut().for_each(|served| served.core.set_leases_idle(is_idle));
     }
 
     /// See [`Core::set_lease_term`]. Cores of later epochs start with the term of their set-up.

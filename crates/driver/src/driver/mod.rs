@@ -24,7 +24,7 @@ use crate::echo::RoundTrips;
 use crate::effect::{Effect, Observation};
 use crate::frame::Frame;
 use crate::journals::Journals;
-use crate::leases::Leases;
+use crate::leases::{Holding, LeaseChanges, Leases};
 use crate::peers::{PeerHealth, Peers};
 use crate::preference::ProposalAge;
 use crate::readiness::Tracker;
@@ -357,15 +357,23 @@ impl<W, R> Driver<W, R> {
         self.zones_changed = true;
     }
 
-    /// The response to [`Effect::LookUpZones`]: all zones, in byte order. The driver requests the leases that this
+    /// The response to [`Effect::LookUpZones`]: all zones, in byte order. The narrowest zone of a key decides. The driver requests the leases that this
     /// replica should hold, and releases the others.
     pub fn handle_zones(&mut self, zones: Vec<PutZone>) {
         let context = &mut self.context;
-        let (added, removed) = self.leases.set_zones(zones, self.may_hold_leases.then_some(context.replica));
-        for zone in removed {
+        let holding = match (self.may_hold_leases, context.membership.logic >= catalog::LOGIC_WITH_RANGE_SETS) {
+            (false, _) => Holding::Nothing,
+            (true, false) => Holding::Separate(context.replica),
+            (true, true) => Holding::Combined(context.replica),
+        };
+        let LeaseChanges { requested, expiring, dropped } = self.leases.set_zones(zones, holding, context.now.mono_ns);
+        for zone in dropped {
             context.consensus.drop_lease(context.now, &zone);
         }
-        for zone in added {
+        for zone in expiring {
+            context.consensus.let_lease_expire(context.now, &zone);
+        }
+        for zone in requested {
             if let Err(error) = context.consensus.want_lease(context.now, &zone, context.entropy.salt()) {
                 context.observe(Observation::LeaseRefused { zone, error });
             }
@@ -392,6 +400,7 @@ impl<W, R> Driver<W, R> {
         if core::mem::replace(&mut self.tuning, limits).is_some() && limits.is_none() {
             self.context.consensus.set_timing(Timing::default());
             self.context.consensus.set_lease_term(LeaseTiming::default().term_ns);
+            self.context.consensus.set_leases_idle(false);
         }
     }
 

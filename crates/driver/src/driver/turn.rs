@@ -103,6 +103,7 @@ impl<W, R> Driver<W, R> {
                     let (timing, term_ns) = limits.tune(peers.slowest_response_ns(context));
                     context.consensus.set_timing(timing);
                     context.consensus.set_lease_term(term_ns);
+                    context.consensus.set_leases_idle(self.leases.is_idle(context.now.mono_ns));
                 }
                 self.update_health();
             }

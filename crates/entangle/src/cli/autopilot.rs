@@ -37,7 +37,7 @@ pub(crate) struct ExplainArgs {
 /// `entangle autopilot mode`
 #[derive(Args, Debug)]
 pub(crate) struct ModeArgs {
-    /// The strategy that decides
+    /// `learned` turns the autopilot on; `optimizer` and `shadow` are older names for it
     #[arg(value_parser = PossibleValuesParser::new(AutopilotMode::ALL.map(AutopilotMode::name)))]
     pub(crate) mode: String,
     #[command(flatten)]

@@ -31,7 +31,7 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
 
     let shown = blocking(|| run(&["autopilot", "status"]).provided(|ended| ended.out.contains("predicted")));
     let mode = format!("mode {}", autopilot::DEFAULT_MODE.name());
-    assert_says(&shown, &[&mode, "this node may hold none", "with the learned policy"]);
+    assert_says(&shown, &[&mode, "this node may hold none", "with it"]);
     assert!(first.log().contains("--autopilot-model is ignored"), "{}", first.log());
     let status = blocking(|| at(first.endpoint(), &["status"]).succeeded());
     assert!(!status.out.contains("clock keeps running") && !status.out.contains("flushes"), "{status:?}");
@@ -48,10 +48,17 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
         }
     });
     let explain = || run(&["autopilot", "explain", "s3://app/private-name/flags"]);
-    let explained = blocking(|| explain().provided(|ended| ended.out.contains("private-name/ is decided as one")));
+    let explained = blocking(|| explain().provided(|ended| ended.out.contains("app/ is decided as one")));
     assert_says(
         &explained,
-        &["reads/s", "choice no lease", "without autopilot", "; forecast", "since the last change"],
+        &[
+            "reads/s",
+            "choice no lease",
+            "without autopilot",
+            "; forecast",
+            "follows the best fixed choice",
+            "since the last change",
+        ],
     );
     blocking(|| run(&["autopilot", "status"]).provided(|ended| ended.out.contains("measured")));
     let recorded = run(&["autopilot", "record", "trace", "--seconds", "3"]);

@@ -49,7 +49,7 @@ pub struct RecordedDecision {
     pub order: String,
     /// Unix milliseconds.
     pub time_ms: u64,
-    /// The bucket of the key range.
+    /// The bucket of the key range; empty for the range of all buckets.
     pub bucket: String,
     /// The ID of the key range, in hex.
     pub id: String,

@@ -114,11 +114,8 @@ impl Node {
     /// What is said of zones, in byte order.
     pub fn zones(&self) -> Result<Vec<ZoneState>, ReadError> {
         let rows = self.group().state.read(|rows| query::zones(rows))?;
-        let (table, now_ns) = (self.group().reads.leased.table(), crate::host::clock::now().mono_ns);
-        let is_held = |zone: &PutZone| {
-            table.leases.iter().any(|lease| lease.zone.0 == zone.zone.as_bytes() && now_ns < lease.expiry_ns())
-        };
-        Ok(rows.into_iter().map(|row| ZoneState { is_held: is_held(&row.zone), zone: row.zone }).collect())
+        let held = self.group().reads.leased.held_zones(self.replica(), crate::host::clock::now().mono_ns);
+        Ok(rows.into_iter().map(|row| ZoneState { is_held: held.contains(&row.zone.zone), zone: row.zone }).collect())
     }
 
     /// Says who is to hold the lease of a zone, and where its writes are at home; durable when it returns. Each holder asks

@@ -170,7 +170,13 @@ impl Node {
         }
     }
 
-    /// The same for what all keys share: buckets, access keys.
+    /// Reports that an authenticated request is dated so many seconds after this node's wall clock, before its reads begin.
+    /// That can be the first sign that the machine was frozen, and that its leases have expired.
+    pub fn note_client_lead(&self, lead_s: u64) {
+        self.group().reads.leased.note_client_lead(lead_s, crate::host::clock::now().mono_ns);
+    }
+
+    /// The same as [`Node::catch_up`] for what all keys share: buckets, access keys.
     pub async fn catch_up_shared(&self) -> Result<(), WriteError> {
         self.group().reads.catch_up_shared().await
     }
@@ -247,6 +253,18 @@ impl Node {
         version: Option<VersionSelector>,
     ) -> Result<Option<Arc<CachedObject>>, ReadError> {
         self.group().reads.object(bucket, key, version)
+    }
+
+    /// A version in the local state whose bytes are not inline. It may be outdated, and serves only to fetch those bytes early.
+    #[must_use]
+    pub fn large_object(&self, bucket: &str, key: &str, version: Option<VersionSelector>) -> Option<Arc<CachedObject>> {
+        self.group().reads.large_object(bucket, key, version)
+    }
+
+    /// Whether the nearest majority is so far away that round trips, and not work, decide how long a read takes.
+    #[must_use]
+    pub fn has_distant_peers(&self) -> bool {
+        self.group().links.distance().is_some()
     }
 
     /// A bucket, if it exists; linearizable.

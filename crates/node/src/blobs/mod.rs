@@ -52,7 +52,7 @@ pub(crate) type Catalog = Box<dyn Fn(&mut dyn FnMut(&dyn StateRead)) + Send + Sy
 pub(crate) struct Blobs {
     pub(crate) host: Arc<Host>,
     pub(crate) vault: Vault,
-    links: Arc<Links>,
+    pub(crate) links: Arc<Links>,
     /// The members that store copies.
     membership: watch::Receiver<Arc<Membership>>,
     /// Permits for bodies that are being received.

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use autopilot::{Access, Follower, Lesson, Observer, Pilot, Plan, Report};
+use catalog::LOGIC_WITH_RANGE_SETS;
 use catalog::autopilot::LOGIC_WITH_LESSONS;
 use driver::leases::Leases;
 use parking_lot::Mutex;
@@ -34,6 +35,7 @@ pub(crate) struct Autopilot {
     pub(crate) clock_jumps: AtomicU64,
     mode: Mutex<AutopilotMode>,
     may_hold: AtomicBool,
+    replica: ReplicaId,
     members: Arc<Members>,
     duty: Arc<Duty>,
     links: Arc<Links>,
@@ -50,9 +52,9 @@ pub struct AutopilotStatus {
     pub pilot: Option<u32>,
     /// Whether this node is allowed to hold leases.
     pub may_hold_leases: bool,
-    /// The leases that it holds now, including those set by hand.
+    /// The key ranges whose lease it holds now, including those set by hand.
     pub leases_held: usize,
-    /// The key ranges to which the autopilot has given lease holders or a home.
+    /// The key ranges in the autopilot's plan, including exceptions.
     pub placements: usize,
     /// The hash that identifies this node's learned policy.
     pub model: Option<String>,
@@ -71,11 +73,11 @@ pub struct AutopilotStatus {
 pub struct Piloting {
     /// Tracked prefixes.
     pub ranges: usize,
-    /// Why the optimizer stands in for the learned policy: `slow` or `worse`.
+    /// `slow` while the forecasts are suspended.
     pub fallback: Option<&'static str>,
     /// The predicted mean latency of the last minutes' requests without the autopilot.
     pub off_ms: f64,
-    /// The same under the optimizer.
+    /// The same as `learned_ms`, because the mode `optimizer` runs the learned policy.
     pub optimizer_ms: f64,
     /// The same under the learned policy.
     pub learned_ms: f64,
@@ -92,6 +94,7 @@ pub struct Piloting {
 impl Autopilot {
     pub(crate) fn new(
         config: &NodeConfig,
+        replica: ReplicaId,
         members: Arc<Members>,
         duty: Arc<Duty>,
         links: Arc<Links>,
@@ -111,6 +114,7 @@ impl Autopilot {
             clock_jumps: AtomicU64::new(0),
             mode: Mutex::default(),
             may_hold: AtomicBool::new(config.hold_leases),
+            replica,
             members,
             duty,
             links,
@@ -130,9 +134,9 @@ impl Autopilot {
     }
 
     /// Takes the mode and the zones from the state, and returns the zones that the driver is to follow.
-    pub(crate) fn zones(&self, mode: AutopilotMode, manual: Vec<PutZone>) -> Vec<PutZone> {
+    pub(crate) fn zones(&self, mode: AutopilotMode, manual: &[PutZone]) -> Vec<PutZone> {
         *self.mode.lock() = mode;
-        if mode == AutopilotMode::Off { manual } else { self.follower.lock().zones(manual) }
+        if mode == AutopilotMode::Off { Follower::default().zones(manual) } else { self.follower.lock().zones(manual) }
     }
 
     /// This node is stopping, and tells the pilot that it holds no more leases.
@@ -164,6 +168,9 @@ impl Autopilot {
         if !self.has_lessons() {
             // Older members measure nothing, and a mean over the others would be skewed.
             counted.prefixes.iter_mut().for_each(|counts| counts.timed = None);
+        }
+        if self.members.current().logic < LOGIC_WITH_RANGE_SETS {
+            counted.prefixes.iter_mut().for_each(|counts| counts.listings = None);
         }
         Some(Report {
             round_trips_us: self.members.current().members.iter().filter_map(round_trip).collect(),
@@ -209,7 +216,7 @@ impl Autopilot {
             mode: self.mode().name(),
             pilot: self.pilot_id().map(|pilot| pilot.0),
             may_hold_leases: self.may_hold.load(Relaxed),
-            leases_held: self.leases.table().leases.iter().filter(|lease| now_ns < lease.expiry_ns()).count(),
+            leases_held: self.leases.held_zones(self.replica, now_ns).len(),
             placements,
             model: Some(hex::encode(autopilot::learner_hash())),
             model_error: None,

@@ -112,8 +112,15 @@ impl Group {
         let ledger =
             Arc::new(Ledger::new(host.clone(), identity.clone(), members.clone(), state.clone(), log, demand)?);
         let duty = Arc::new(Duty::new(replica, members.clone(), readiness.clone()));
-        let autopilot =
-            Autopilot::new(&host.config, members.clone(), duty.clone(), links.clone(), inbox.clone(), leased.clone());
+        let autopilot = Autopilot::new(
+            &host.config,
+            identity.replica,
+            members.clone(),
+            duty.clone(),
+            links.clone(),
+            inbox.clone(),
+            leased.clone(),
+        );
         let observer = autopilot.observer.clone();
         let reads = Reads::new(
             host.clone(),

@@ -216,6 +216,15 @@ impl Memory {
         Box::pin(tokio::time::timeout(WAIT_MAX, reserved)).await.map_err(|_| self.refuse())
     }
 
+    /// Reserves memory for a download to read further ahead, unless half of the downloads' share would then be taken.
+    pub(crate) fn try_reserve_ahead(&self, len: usize) -> Option<Reservation> {
+        if self.downloads.available_permits() < self.plan.share_len() / 2 + len {
+            return None;
+        }
+        let take = |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(len.try_into().ok()?).ok();
+        Some(Reservation { _permits: [take(&self.pool)?, take(&self.large)?, take(&self.downloads)?].map(Some) })
+    }
+
     /// Accounts for a buffer that exists already, so waiting would not help.
     pub fn charge(&self, bytes: Bytes) -> Result<Bytes, WriteError> {
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);

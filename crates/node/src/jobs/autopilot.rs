@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use autopilot::{Change, Fallback, LESSONS_MAX, Lesson, Pilot, Plan, ROUND_MS, Report, Round};
+use autopilot::{Change, LESSONS_MAX, Lesson, Pilot, Plan, ROUND_MS, Report, Round};
 use catalog::query::{ListVersions, list_versions};
 use futures::future::join_all;
 use types::command::{Autopilot as Command, PutZone};
@@ -205,7 +205,7 @@ fn decide(
     }
     let began = clock::now();
     let round = Round {
-        mode: autopilot.mode(),
+        has_exceptions: membership.logic >= catalog::LOGIC_WITH_RANGE_SETS,
         members: &membership.members,
         faults: membership.f,
         reports,
@@ -216,9 +216,9 @@ fn decide(
     let statistics = pilot.statistics();
     let now = Piloting {
         ranges: statistics.ranges,
-        fallback: statistics.fallback.map(Fallback::name),
+        fallback: statistics.is_suspended.then_some("slow"),
         off_ms: statistics.off_ms,
-        optimizer_ms: statistics.optimizer_ms,
+        optimizer_ms: statistics.learned_ms,
         learned_ms: statistics.learned_ms,
         measured_ms: statistics.measured_ms,
         periodic_ranges: statistics.periodic_ranges,
@@ -227,7 +227,10 @@ fn decide(
     };
     let before = autopilot.piloting.lock().replace(now).and_then(|before| before.fallback);
     if let Some(reason) = now.fallback.filter(|_| before != now.fallback) {
-        tracing::warn!(reason, "the autopilot falls back from the learned policy to the optimizer");
+        tracing::warn!(
+            reason,
+            "the autopilot suspends its forecasts for an hour, and keeps each key range at its best fixed choice"
+        );
     }
     changes
 }
@@ -240,7 +243,7 @@ fn drop_missing_buckets(group: &Group, reports: &mut [(ReplicaId, Report)]) -> R
         exists.insert(bucket_of(&counts.prefix), false);
     }
     for (bucket, exists) in &mut exists {
-        *exists = group.state.read(|rows| catalog::query::bucket(rows, bucket))?.is_some();
+        *exists = bucket.is_empty() || group.state.read(|rows| catalog::query::bucket(rows, bucket))?.is_some();
     }
     for (_, report) in reports {
         report.prefixes.retain(|counts| exists.get(&bucket_of(&counts.prefix)) == Some(&true));
@@ -248,9 +251,9 @@ fn drop_missing_buckets(group: &Group, reports: &mut [(ReplicaId, Report)]) -> R
     Ok(())
 }
 
-/// Whether a prefix names a bucket that exists, or a directory with objects.
+/// Whether a prefix is the empty one, or names a bucket that exists or a directory with objects.
 fn exists(state: &StateStore, prefix: &str) -> Result<bool, ReadError> {
-    let (bucket, directory) = prefix.split_once('/').unwrap_or_default();
+    let Some((bucket, directory)) = prefix.split_once('/') else { return Ok(prefix.is_empty()) };
     let has_bucket = state.read(|rows| catalog::query::bucket(rows, bucket))?.is_some();
     Ok(has_bucket && (directory.is_empty() || has_objects(state, bucket, directory)?))
 }

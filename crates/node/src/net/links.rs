@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -11,6 +13,8 @@ use super::Link;
 
 /// A request is given up when its peer has been down or suspected for this long.
 const LOST_AFTER: Duration = Duration::from_secs(2);
+/// From this round trip on, a peer counts as being in another region.
+const DISTANT: Duration = Duration::from_millis(5);
 
 /// What the node thinks of a peer: part of its status (`docs/monitoring.md`).
 #[derive(Clone, PartialEq, Debug, serde::Serialize)]
@@ -33,6 +37,8 @@ pub struct PeerAccount {
 pub(crate) struct Links {
     links: Mutex<BTreeMap<ReplicaId, Arc<dyn Link>>>,
     accounts: Mutex<Vec<PeerAccount>>,
+    /// The round trip to the nearest majority, in microseconds.
+    nearest_us: AtomicU64,
 }
 
 impl Links {
@@ -74,6 +80,21 @@ impl Links {
     /// The links that are up, those to the nearest nodes first, those to suspects last.
     pub(crate) fn nearest_first(&self) -> Vec<Arc<dyn Link>> {
         self.links_where(|_| true)
+    }
+
+    /// The round trip to the nearest majority, if that spans regions. It is that of the last [`Links::measure`].
+    pub(crate) fn distance(&self) -> Option<Duration> {
+        Some(Duration::from_micros(self.nearest_us.load(Relaxed))).filter(|round_trip| *round_trip >= DISTANT)
+    }
+
+    /// Updates [`Links::distance`], which reads ask for too often to look at every link.
+    pub(crate) fn measure(&self) {
+        let links = self.nearest_first();
+        let nearest = links
+            .get(links.len().saturating_sub(1) / 2)
+            .and_then(|link| link.round_trips())
+            .map(|trips| trips.shortest);
+        self.nearest_us.store(nearest.map_or(0, |trip| trip.as_micros().try_into().unwrap_or(u64::MAX)), Relaxed);
     }
 
     /// Those of them that lead to these nodes.

@@ -7,7 +7,7 @@
 use autopilot::{Access, Change, Follower, Observer, Pilot, Placement, Plan, Report, Round};
 use dace::Zone;
 use driver::TuningLimits;
-use types::command::{Autopilot, AutopilotMode, Decision, DecisionReason};
+use types::command::{Autopilot, Decision, DecisionReason};
 use types::{Now, Op, ReplicaId};
 
 use super::check::{Ask, Checked};
@@ -74,7 +74,7 @@ impl World {
         };
         cockpit.observer.count(access, bucket, key);
         let placements = &cockpit.follower.plan().placements;
-        let placed = placements.iter().find(|placed| catalog::zone::holds_key(placed.prefix.as_bytes(), bucket, key));
+        let placed = placements.iter().rfind(|placed| catalog::zone::holds_key(placed.prefix.as_bytes(), bucket, key));
         let home = placed.and_then(|placed| placed.home).filter(|_| access == Access::Write).map(|id| self.index(id));
         let home = home.filter(|home| self.machines[*home].is_awake() && self.hears(at, *home));
         self.coverage.writes_forwarded += u64::from(home.is_some_and(|home| home != at));
@@ -165,8 +165,10 @@ impl World {
             reports.extend(self.poll(at, self.index(*member), plan.as_ref()).map(|report| (*member, report)));
         }
         let Some(pilot) = self.life(at).and_then(|life| life.cockpit.pilot.as_mut()) else { return Ok(()) };
-        let (mode, members, faults) = (AutopilotMode::Learned, &membership.members, membership.f);
-        let changes = pilot.decide(Round { mode, members, faults, reports, manual: &[], time_ms: round * 1000 }, || 0);
+        let (members, faults) = (&membership.members, membership.f);
+        let has_exceptions = membership.logic >= catalog::LOGIC_WITH_RANGE_SETS;
+        let changes =
+            pilot.decide(Round { has_exceptions, members, faults, reports, manual: &[], time_ms: round * 1000 }, || 0);
         if changes.is_empty() {
             return Ok(());
         }
@@ -213,9 +215,14 @@ impl World {
         if plan.is_some() {
             cockpit.follower.follow(plan);
         }
-        let zones = cockpit.follower.zones(Vec::new()).into_iter().filter(|zone| zone.holders.has(own));
-        let wanted: Vec<Zone> = zones.map(|zone| Zone(zone.zone.into())).collect();
+        let (held, others): (Vec<_>, Vec<_>) =
+            cockpit.follower.zones(&[]).into_iter().partition(|it| it.holders.has(own));
+        let wanted: Vec<Zone> = held.into_iter().map(|zone| Zone(zone.zone.into())).collect();
         let before = core::mem::replace(&mut cockpit.wanted, wanted.clone());
+        let excepted: Vec<String> = others.into_iter().map(|zone| zone.zone).collect();
+        if core::mem::replace(&mut self.leases.excepted[at], excepted) != self.leases.excepted[at] {
+            self.tell_zones(at)?;
+        }
         before.iter().filter(|zone| !wanted.contains(zone)).try_for_each(|zone| self.unwant_zone(at, zone))?;
         for zone in wanted.iter().filter(|zone| !before.contains(zone)) {
             self.coverage.autopilot_leases += 1;
@@ -231,13 +238,14 @@ impl World {
         let Flight { random, plans, rounds } = &mut self.flight;
         let current = (*rounds % 2) as usize;
         if *rounds <= 2 || random.one_in(4) {
-            let mut placement = |bucket: &str| Placement {
-                prefix: format!("{bucket}/"),
+            let prefixes = ["", "stable/", "wilderness/"].into_iter().skip(usize::from(random.one_in(2)));
+            let placement = |prefix: &str| Placement {
+                prefix: prefix.to_owned(),
                 range: random.word(),
                 holders: ids.iter().copied().filter(|_| random.one_in(2)).collect(),
                 home: random.one_in(2).then(|| *random.pick(&ids)),
             };
-            plans[current] = Plan { placements: vec![placement(STABLE_BUCKET), placement("wilderness")] };
+            plans[current] = Plan { placements: prefixes.map(placement).collect() };
         }
         let from = random.index(count);
         for to in 0..count {
@@ -257,7 +265,8 @@ impl World {
             after_us: 0,
             model: None,
         };
-        let decisions: Vec<Decision> = self.flight.plans[current].placements.iter().map(decision).collect();
+        let decisions: Vec<Decision> =
+            self.flight.plans[current].placements.iter().filter(|it| !it.prefix.is_empty()).map(decision).collect();
         if self.machines[from].is_awake() && !decisions.is_empty() {
             self.coverage.autopilot_decisions += decisions.len() as u64;
             self.record(from, decisions)?;

@@ -149,6 +149,8 @@ coverage! {
     leases_dropped,
     /// Reads that found no lease held, of those that looked for one.
     leases_not_held,
+    /// Reads that asked a lease of a set of key ranges.
+    reads_under_sets,
     /// Sieges of holders.
     sieges,
     /// Listings answered under a lease.
@@ -243,6 +245,7 @@ const MUST_MEET: &[&str] = &[
     "leases_wanted",
     "leases_dropped",
     "leases_not_held",
+    "reads_under_sets",
     "sieges",
     "leased_listings",
     "leased_contended",

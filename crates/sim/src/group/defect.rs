@@ -41,6 +41,10 @@ pub enum Defect {
     DeadlineLookedAtOnce,
     /// Pending writes are published when they pend no more: too late.
     PublishesLate,
+    /// A key is read under a lease although it lies in one of the lease's exceptions.
+    ReadsExceptions,
+    /// A prefix is listed under a lease although an exception lies inside it.
+    ListsAcrossExceptions,
 }
 
 impl Defect {
@@ -57,9 +61,18 @@ impl Defect {
         Self::PublishesLate,
     ];
 
+    /// Those that only a lease with exceptions shows.
+    pub const OF_EXCEPTIONS: [Self; 2] = [Self::ReadsExceptions, Self::ListsAcrossExceptions];
+
     /// Those of readers beside the loop.
-    pub const OF_READERS: [Self; 4] =
-        [Self::LeaseBeforePending, Self::DeadlineAfterPending, Self::DeadlineLookedAtOnce, Self::PublishesLate];
+    pub const OF_READERS: [Self; 6] = [
+        Self::LeaseBeforePending,
+        Self::DeadlineAfterPending,
+        Self::DeadlineLookedAtOnce,
+        Self::PublishesLate,
+        Self::ReadsExceptions,
+        Self::ListsAcrossExceptions,
+    ];
 
     /// Its name on the command line.
     #[must_use]
@@ -77,6 +90,8 @@ impl Defect {
             Self::DeadlineAfterPending => "deadline_after_pending",
             Self::DeadlineLookedAtOnce => "deadline_looked_at_once",
             Self::PublishesLate => "publishes_late",
+            Self::ReadsExceptions => "reads_exceptions",
+            Self::ListsAcrossExceptions => "lists_across_exceptions",
         }
     }
 
@@ -92,6 +107,9 @@ impl Defect {
             Self::QuotaAcrossSlots => &["outcome", "blocks", "model", "state"],
             Self::UnorderedListing | Self::ListingOfLastCut => &["listing"],
             Self::LeaseBeforePending => &[],
+            Self::ReadsExceptions | Self::ListsAcrossExceptions => {
+                &["serializability", "linearizability", "read", "listing"]
+            }
             Self::DeadlineAfterPending | Self::DeadlineLookedAtOnce | Self::PublishesLate => &["serializability"],
         }
     }
@@ -143,6 +161,8 @@ pub(crate) fn execute(
         | Defect::LeaseBeforePending
         | Defect::DeadlineAfterPending
         | Defect::DeadlineLookedAtOnce
+        | Defect::ReadsExceptions
+        | Defect::ListsAcrossExceptions
         | Defect::PublishesLate => catalog::execute(state, timestamp, id, command),
         Defect::WindowAcrossSlots => {
             let execution = catalog::execute(state, timestamp, id, command)?;

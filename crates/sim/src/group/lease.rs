@@ -1,20 +1,21 @@
 //! Leases in the world: zones that overlap, a policy that moves them at random and against all sense, clocks at the edge
 //! of what leases allow (and, when it is asked for, beyond it), faults that aim at holders, and reads under a lease.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use dace::{Core, LeaseTiming, Zone};
-use driver::leases::CatalogZones;
+use driver::leases::{CatalogZones, Lease};
 use types::Slot;
 use types::command::{Holders, PutZone};
 
 use super::check::{Ask, Checked};
 use super::client::{self, Client};
+use super::defect::Defect;
 use super::event::Event;
-use super::machine::{Asker, Life};
+use super::machine::Asker;
 use super::plan::{Fault, Plan};
 use super::queue::MS;
 use super::siege::Siege;
@@ -24,7 +25,9 @@ use crate::random::Random;
 
 /// Zones that may be wanted: everything, buckets, parts of them, single keys.
 const ZONES: [&str; 8] = ["", "st", "stable/", "stable/k", "stable/k0", "stable/k1", "wilderness/", "wilderness/k"];
-/// The first of them, which hold many keys.
+/// Ranges that may be exceptions from the zones around them.
+const EXCEPTIONS: [&str; 5] = ["stable/", "stable/k0", "stable/k1", "stable/k2", "wilderness/"];
+/// The first zones, which hold many keys.
 const WIDE: usize = 4;
 /// Parts per billion in a part per million.
 const PPB: i64 = 1000;
@@ -63,7 +66,11 @@ pub(crate) struct Leases {
     /// Whose clock runs at half its rate, beyond the bound.
     slow: Option<usize>,
     /// By machine.
-    wanted: Vec<BTreeSet<Zone>>,
+    pub(super) wanted: Vec<BTreeSet<Zone>>,
+    /// By machine: the ranges that it leaves out, unless they are wanted themselves.
+    pub(crate) excepted: Vec<Vec<String>>,
+    /// Draws new exceptions whenever a machine's zones change. `None` in runs without them.
+    pub(super) exceptions: Option<Random>,
 }
 
 impl Leases {
@@ -79,7 +86,11 @@ impl Leases {
         let others = (0..more).map(|_| random.index(ZONES.len()));
         let zones: Vec<usize> = core::iter::once(first).chain(others).collect();
         let zones = zones.into_iter().map(|zone| Zone(Bytes::from_static(ZONES[zone].as_bytes()))).collect();
+        let mut exceptions = Random::new(options.seed, "group lease exceptions");
+        let has_exceptions = exceptions.one_in(2) && options.autopilot.is_none() && !options.is_calm;
         Self {
+            excepted: vec![Vec::new(); nodes],
+            exceptions: has_exceptions.then_some(exceptions),
             is_on,
             timing: LeaseTiming { term_ns, rate_error_ppm },
             zones,
@@ -296,23 +307,30 @@ impl World {
         self.zones_changed(at)
     }
 
-    /// On a node, zones are rows of the state. Here each machine has zones of its own, which change without a command.
     fn zones_changed(&mut self, at: usize) -> Checked {
+        if let Some(random) = &mut self.leases.exceptions {
+            self.leases.excepted[at] = EXCEPTIONS.into_iter().filter(|_| random.one_in(5)).map(str::to_owned).collect();
+        }
+        self.tell_zones(at)
+    }
+
+    /// On a node, zones are rows of the state. Here each machine has zones of its own, which change without a command.
+    pub(super) fn tell_zones(&mut self, at: usize) -> Checked {
         let now = self.queue.now();
         self.trace.mark(&[16, now, at as u64]);
-        self.trace.say(now, || format!("r{at} wants {:?}", self.leases.wanted[at], at = at + 1));
+        self.trace
+            .say(now, || format!("r{} wants {:?} but {:?}", at + 1, self.leases.wanted[at], self.leases.excepted[at]));
         self.life(at).into_iter().for_each(|life| life.driver.handle_zones_changed());
         if self.machines[at].is_awake() { self.end_turn(at) } else { Ok(()) }
     }
 
     /// Tells a driver which leases to hold.
     pub(crate) fn report_zones(&mut self, at: usize) {
-        let row = |zone: &Zone| PutZone {
-            zone: String::from_utf8_lossy(&zone.0).into(),
-            holders: Holders::Everyone,
-            home: None,
-        };
-        let zones = self.leases.wanted[at].iter().map(row).collect();
+        let excepted = self.leases.excepted[at].iter().map(|zone| (zone.clone(), Holders::Nobody));
+        let wanted =
+            self.leases.wanted[at].iter().map(|zone| (String::from_utf8_lossy(&zone.0).into(), Holders::Everyone));
+        let rows: BTreeMap<String, Holders> = excepted.chain(wanted).collect();
+        let zones = rows.into_iter().map(|(zone, holders)| PutZone { zone, holders, home: None }).collect();
         if let Some(life) = self.life(at) {
             life.driver.handle_zones(zones);
         }
@@ -348,8 +366,13 @@ impl World {
     }
 
     pub(crate) fn holds(&self, at: usize, zone: &Zone) -> bool {
-        let life = self.machines[at].life.as_ref();
-        life.and_then(Life::core).is_some_and(|core| core.lease_until(zone).is_some())
+        let Some(life) = &self.machines[at].life else { return false };
+        let is_held = |leased: &Zone| life.core().is_some_and(|core| core.lease_until(leased).is_some());
+        life.leases
+            .table()
+            .leases
+            .iter()
+            .any(|lease| catalog::zone::holds_name(&lease.zone.0, &zone.0) && is_held(&lease.zone))
     }
 
     /// Whom a fault hits: `usual`, or where there are leases half of the time someone who holds one.
@@ -369,19 +392,29 @@ impl World {
     /// Begins a read: under a lease if one is wanted here, and then often without the driver.
     pub(crate) fn begin_read(&mut self, at: usize, reader: Asker) {
         let ask = &self.judge.history.operations[reader.1].ask;
-        let zones: Vec<&Zone> = self.leases.wanted[at].iter().filter(|zone| holds(zone, ask)).collect();
-        if zones.is_empty() {
+        let covers = |lease: &&Arc<Lease>| match (ask, self.options.defect) {
+            (Ask::List { bucket, prefix }, Some(Defect::ListsAcrossExceptions)) => {
+                catalog::zone::holds_key(&lease.zone.0, bucket, prefix)
+            }
+            (Ask::Get { .. }, Some(Defect::ReadsExceptions)) => {
+                self.leases.wanted[at].iter().any(|zone| holds(zone, ask))
+            }
+            _ => holds(&lease.zone, ask),
+        };
+        let table = self.machines[at].life.as_ref().map(|life| life.leases.table()).unwrap_or_default();
+        let leases: Vec<&Arc<Lease>> = table.leases.iter().filter(covers).collect();
+        if leases.is_empty() {
             return self.read_by_driver(at, reader, None);
         }
-        let zone = (*self.leases.random.pick(&zones)).clone();
+        let lease = Arc::clone(self.leases.random.pick::<&Arc<Lease>>(&leases));
+        self.coverage.reads_under_sets += u64::from(lease.zone.0.starts_with(&[types::journal::RANGE_SET]));
         let beside =
             if self.leases.guests.contains(&reader.0) { self.leases.beside.max(6) } else { self.leases.beside };
-        let lease = self.machines[at].life.as_ref().and_then(|life| life.lease(&zone));
-        match (ask, lease) {
-            (Ask::Get { bucket, key }, Some(lease)) if self.leases.random.below(8) < beside => {
+        match ask {
+            Ask::Get { bucket, key } if self.leases.random.below(8) < beside => {
                 self.look(at, reader, lease, Slot::of(bucket, key));
             }
-            _ => self.read_by_driver(at, reader, Some(zone)),
+            _ => self.read_by_driver(at, reader, Some(lease.zone.clone())),
         }
     }
 }
@@ -390,7 +423,7 @@ impl World {
 fn holds(zone: &Zone, ask: &Ask) -> bool {
     match ask {
         Ask::Get { bucket, key } => catalog::zone::holds_key(&zone.0, bucket, key),
-        Ask::List { bucket, prefix } => catalog::zone::holds_key(&zone.0, bucket, prefix),
+        Ask::List { bucket, prefix } => catalog::zone::holds_prefix(&zone.0, bucket, prefix),
         Ask::Write(_) => false,
     }
 }

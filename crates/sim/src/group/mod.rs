@@ -33,6 +33,7 @@ mod queue;
 mod reader;
 mod reconf;
 mod returns;
+mod sets;
 mod siege;
 mod state;
 mod storage;

@@ -50,6 +50,12 @@ pub(crate) enum Plot {
     Fresh,
     /// The writer alone grants the lease, and then hears the holder no more, nor the holder it.
     Single,
+    /// The holder's renewals arrive after its grants have expired.
+    LateRenewal,
+    /// The holder's set of key ranges grows by the besieged zone.
+    Grown,
+    /// The besieged key becomes an exception, and is read alone and in listings.
+    Excepted,
     /// The epoch ends, and the holder is cut off before it hears of that (`turnover.rs`).
     Unaware,
     /// The same, when it has attached the Reconfig; later it hears again.
@@ -79,7 +85,8 @@ impl Plot {
 
     /// Whether nobody else writes meanwhile.
     fn is_hushed(self) -> bool {
-        self.is_turnover() || matches!(self, Self::Slow | Self::Namesake)
+        self.is_turnover()
+            || matches!(self, Self::Slow | Self::Namesake | Self::LateRenewal | Self::Grown | Self::Excepted)
     }
 
     /// The stage in which nothing is left to happen but reads and writes.
@@ -87,7 +94,8 @@ impl Plot {
         match self {
             Self::Links | Self::Fresh => 0,
             Self::End => 1,
-            Self::Slow | Self::Late | Self::Amnesia | Self::Single => 2,
+            Self::Slow | Self::Late | Self::Amnesia | Self::Single | Self::LateRenewal | Self::Excepted => 2,
+            Self::Grown => 3,
             Self::Namesake => 6,
             Self::Revenant | Self::Unaware | Self::Attached | Self::Executed => 4,
         }
@@ -100,7 +108,7 @@ pub(crate) struct Siege {
     pub(super) holder: usize,
     pub(super) zone: Zone,
     /// The read.
-    ask: Ask,
+    pub(super) ask: Ask,
     /// Where the key is written mostly.
     pub(super) writer: usize,
     /// Steps to come.
@@ -162,7 +170,8 @@ impl World {
         let others = self.machines.len() - 1;
         let writer = (at + 1 + self.leases.random.index(others)) % self.machines.len();
         let plots = if self.leases.bound_ppb().is_some() { &Plot::ALL[..] } else { &Plot::BEYOND };
-        let usual = (*self.leases.random.pick(plots), writer);
+        let plot = *self.leases.random.pick(plots);
+        let usual = (self.draw_set_plot().unwrap_or(plot), writer);
         let (plot, writer) = self.draw_turnover(at).unwrap_or(usual);
         if plot == Plot::Namesake && !self.is_term_long() {
             return Ok(());
@@ -188,6 +197,7 @@ impl World {
         let (left, waits) = match plot {
             Plot::Links => (left, waits),
             Plot::End | Plot::Slow | Plot::Amnesia | Plot::Unaware | Plot::Attached | Plot::Executed => (70, 60),
+            Plot::LateRenewal | Plot::Grown | Plot::Excepted => (40, 60),
             Plot::Late | Plot::Revenant | Plot::Namesake | Plot::Fresh | Plot::Single => (70, 0),
         };
         let now = self.queue.now();
@@ -238,6 +248,7 @@ impl World {
         if siege.waits == 0 {
             self.follow(&mut siege)?;
         }
+        let is_answered = self.is_answered(&siege);
         let random = &mut self.leases.random;
         let writer = if random.one_in(4) { random.index(self.machines.len()) } else { siege.writer };
         let writer = if siege.plot.is_hushed() { siege.writer } else { writer };
@@ -246,6 +257,10 @@ impl World {
             Plot::Slow | Plot::Namesake | Plot::Unaware | Plot::Attached | Plot::Executed => {
                 let is_time = siege.stage + 1 >= siege.plot.last();
                 (is_time && random.one_in(4), siege.stage == siege.plot.last() && random.one_in(4), false)
+            }
+            Plot::LateRenewal | Plot::Grown | Plot::Excepted => {
+                let is_time = siege.stage == siege.plot.last();
+                (is_time && siege.wrote.is_none(), is_time && is_answered, false)
             }
             Plot::Links => (random.one_in(2), !random.one_in(4), random.one_in(24)),
             _ => (random.one_in(4), random.one_in(2), siege.plot == Plot::Fresh && random.one_in(8)),
@@ -259,7 +274,13 @@ impl World {
             siege.wrote = self.employ(writer, put)?.or(siege.wrote);
         }
         if reads {
-            self.employ(siege.holder, siege.ask.clone())?;
+            let ask = match &siege.ask {
+                Ask::Get { bucket, .. } if siege.plot == Plot::Excepted && siege.left.is_multiple_of(2) => {
+                    Ask::List { bucket: bucket.clone(), prefix: "k".to_owned() }
+                }
+                ask => ask.clone(),
+            };
+            self.employ(siege.holder, ask)?;
         }
         let pace = match siege.plot {
             Plot::Links => self.leases.term_ns() / 4,
@@ -290,6 +311,9 @@ impl World {
             Plot::Namesake => self.plot_namesake(siege)?,
             Plot::Fresh => self.deafen_to_all_but(siege.holder, siege.writer),
             Plot::Single => self.plot_single(siege)?,
+            Plot::LateRenewal => self.plot_late_renewal(siege),
+            Plot::Grown => self.plot_grown(siege)?,
+            Plot::Excepted => self.plot_excepted(siege)?,
             Plot::Unaware | Plot::Attached | Plot::Executed => self.plot_turnover(siege)?,
         }
         if siege.stage != before {

@@ -38,6 +38,11 @@ pub(super) async fn list(volumes: &Volumes, prefix: u8) -> Result<Listing, Vault
     list_once(volumes, prefix).await
 }
 
+pub(super) async fn has(volumes: &Volumes, name: Name) -> bool {
+    let held = on_each(volumes, |volume| async move { volume.holds(vec![name]).await }).await;
+    held.is_ok_and(|(held, _)| held.iter().any(|(_, names)| !names.is_empty()))
+}
+
 pub(super) async fn find_shards(volumes: &Volumes, names: Vec<PieceName>) -> Vec<PieceName> {
     let wanted: Vec<Name> = names.into_iter().map(Name::Shard).collect();
     let ask = |volume: Arc<Volume>| {

@@ -186,6 +186,11 @@ impl Vault {
         Box::pin(write::shards(&self.volumes, shards, may_share, self.reserve_len)).await
     }
 
+    /// Whether a disk in service holds a chunk. It is only a hint: a chunk that is moving between disks can be missed.
+    pub async fn has_chunk(&self, name: ChunkName) -> bool {
+        Box::pin(listing::has(&self.volumes, Name::Chunk(name))).await
+    }
+
     /// Those of a few shards that a disk in service holds, sorted. Reads no contents.
     pub async fn find_shards(&self, names: Vec<PieceName>) -> Vec<PieceName> {
         Box::pin(listing::find_shards(&self.volumes, names)).await

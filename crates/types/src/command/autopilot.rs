@@ -36,10 +36,10 @@ pub enum AutopilotMode {
     #[default]
     #[n(0)]
     Off,
-    /// The optimizer.
+    /// The same as `Learned`. Up to release 0.3.0, a fixed rule decided.
     #[n(1)]
     Optimizer,
-    /// The optimizer; the learned policy runs beside it without acting.
+    /// The same as `Learned`. Up to release 0.3.0, the learned policy was only compared with that rule.
     #[n(2)]
     Shadow,
     /// The learned policy.
@@ -72,7 +72,7 @@ impl AutopilotMode {
 /// New lease holders and a new home for one key range. It names no prefix, which could be part of an erased key.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Decision {
-    /// The bucket of the range.
+    /// The bucket of the range. Empty for the range of all buckets that are not decided separately.
     #[n(0)]
     pub bucket: String,
     /// The ID of the range. It is not derived from the prefix.

@@ -18,7 +18,7 @@ use crate::settings::Environment;
 
 /// What `cluster init` and the autopilot's commands say about leases. `status` says it only after a clock jump.
 pub(super) const CLOCK_NOTE: &str = "Read leases assume that a node's clock keeps running. A virtual machine that is \
-    frozen or restored from a memory snapshot can serve stale reads until its wall clock is corrected; start such a \
+    frozen or restored from a memory snapshot can serve stale reads for up to two seconds; start such a \
     node with --leases-hold=false.";
 
 pub(super) async fn run(
@@ -88,9 +88,7 @@ fn status(response: &Overview, style: Style) -> String {
     let Overview { local, pilot, names, .. } = response;
     let meaning = match local.mode {
         Mode::Off => "only zones set by hand have leases and homes",
-        Mode::Optimizer => "the optimizer decides",
-        Mode::Shadow => "the optimizer decides, and the learned policy is compared with it",
-        Mode::Learned => "the learned policy decides",
+        Mode::Optimizer | Mode::Shadow | Mode::Learned => "the autopilot chooses leases and homes from the load",
         Mode::Other(_) => "this version does not know the mode",
     };
     let mut rows = vec![("mode", format!("{}: {meaning}", local.mode)), ("leases", leases(local))];
@@ -111,22 +109,21 @@ fn status(response: &Overview, style: Style) -> String {
 }
 
 fn pilot_rows(pilot: &AutopilotStatus, piloting: &Piloting, style: Style) -> Vec<(&'static str, String)> {
-    let mut predicted =
-        format!("{} without autopilot, {} with the optimizer", ms(piloting.off_ms), ms(piloting.optimizer_ms));
-    if pilot.mode != Mode::Optimizer && pilot.model.is_some() {
-        predicted += &format!(", {} with the learned policy", ms(piloting.learned_ms));
-    }
+    // A pilot of an earlier release has two policies.
+    let is_learning = pilot.mode == Mode::Learned && piloting.fallback.is_none();
+    let with = if is_learning { piloting.learned_ms } else { piloting.optimizer_ms };
+    let predicted = format!("{} without autopilot, {} with it", ms(piloting.off_ms), ms(with));
     let mut rows = vec![("predicted", predicted)];
     rows.extend(piloting.measured_ms.map(|measured| ("measured", ms(Some(measured)))));
     rows.extend(pilot.model_error.as_deref().map(|error| ("model", style.bad(&escaped(error)))));
     let fallback = piloting.fallback.as_ref().map(|reason| match reason {
         Fallback::NoModel => "the pilot has no usable model",
         Fallback::OutOfRange => "the model was not trained for this cluster's size or delays",
-        Fallback::Slow => "the learned policy was too slow, and is suspended for an hour",
+        Fallback::Slow => "deciding was too slow, so the forecasts are suspended for an hour",
         Fallback::Worse => "the learned policy did worse than the optimizer, and is suspended for an hour",
         Fallback::Other(reason) => reason,
     });
-    rows.extend(fallback.map(|why| ("fallback", style.bad(&format!("fallback to the optimizer: {}", escaped(why))))));
+    rows.extend(fallback.map(|why| ("fallback", style.bad(&escaped(why)))));
     rows
 }
 
@@ -134,7 +131,7 @@ fn pilot_rows(pilot: &AutopilotStatus, piloting: &Piloting, style: Style) -> Vec
 fn ranges<'a>(ranges: impl Iterator<Item = &'a Range>, names: &Names, style: Style) -> String {
     let row = |range: &Range| {
         let (chosen, mean) = (choice(&range.choice.leases, range.choice.home, names), ms(range.choice.mean_ms));
-        (format!("s3://{}", escaped(&range.prefix)), format!("{}; {chosen}; {mean}", load(range.reads, range.writes)))
+        (range_name(&range.prefix), format!("{}; {chosen}; {mean}", load(range.reads, range.writes)))
     };
     let rows: Vec<_> = ranges.map(row).collect();
     columns(style, &rows) + if rows.is_empty() { "" } else { "\n" }
@@ -143,6 +140,7 @@ fn ranges<'a>(ranges: impl Iterator<Item = &'a Range>, names: &Names, style: Sty
 fn explanation(response: &Explanation, style: Style) -> String {
     let (range, summary, names) = (&response.range, &response.range.summary, &response.names);
     let scope = match summary.scope {
+        Scope::Whole if summary.prefix.is_empty() => "are decided as one key range",
         Scope::Whole => "is decided as one key range",
         Scope::Manual => "overlaps a zone that was set by hand, which takes precedence; see `entangle cluster zones`",
         Scope::Other(_) => "is not decided as a whole",
@@ -169,12 +167,21 @@ fn explanation(response: &Explanation, style: Style) -> String {
     }
     let learned = learning.map(|learning| learning_rows(learning, names, style)).unwrap_or_default();
     rows.extend(learned.into_iter().map(|(label, text)| (label.to_owned(), text)));
-    let head = style.bold(&format!("s3://{}", escaped(&summary.prefix)));
-    format!("{head} {scope}\n\n{}\n{}", columns(style, &rows), ranges(range.parts.iter(), names, style))
+    let head = style.bold(&range_name(&summary.prefix));
+    let exceptions = if range.parts.is_empty() { "" } else { "Decided separately:\n" };
+    format!("{head} {scope}\n\n{}\n{exceptions}{}", columns(style, &rows), ranges(range.parts.iter(), names, style))
 }
 
 fn learning_rows(learning: &Learning, names: &Names, style: Style) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
+    let basis = |follows| {
+        if follows {
+            "the forecast, which has recently done better"
+        } else {
+            "the best fixed choice of the last minutes"
+        }
+    };
+    rows.extend(learning.follows_forecast.map(|follows| ("follows", basis(follows).to_owned())));
     rows.extend(learning.last_change.as_ref().map(|change| last_change(change, names)).into_iter().flatten());
     if learning.is_barred {
         rows.push(("barred", style.bad("leases and homes have cost more than they saved here, and are paused")));
@@ -218,16 +225,23 @@ fn history(response: &History, style: Style) -> String {
     let row = |decision: &Decision| {
         let age = format!("{} ago", duration(now_s.saturating_sub(decision.time_ms / 1000)));
         let range = match &decision.prefix {
-            None => format!("range {} of s3://{}", decision.id, decision.bucket),
-            Some(prefix) => format!("s3://{prefix}"),
+            _ if decision.bucket.is_empty() => range_name(""),
+            None => escaped(&format!("range {} of s3://{}", decision.id, decision.bucket)),
+            Some(prefix) => range_name(prefix),
         };
-        let by = if decision.model.is_some() { "learned policy" } else { "optimizer" };
-        let chosen = choice(&decision.leases, decision.home, &response.names);
+        let chosen = match decision.reason.as_str() {
+            "regrouped" => "no choice of its own".to_owned(),
+            _ => choice(&decision.leases, decision.home, &response.names),
+        };
         let [before, after] = [decision.before_ms, decision.after_ms].map(Some).map(ms);
-        (age, escaped(&format!("{range}: {chosen}; {before} to {after} ({}, {by})", decision.reason)))
+        (age, format!("{range}: {chosen}; {before} to {after} ({})", escaped(decision.reason.as_str())))
     };
     let rows: Vec<_> = response.decisions.iter().map(row).collect();
     if rows.is_empty() { "The autopilot has made no decision.".to_owned() } else { columns(style, &rows) }
+}
+
+fn range_name(prefix: &str) -> String {
+    if prefix.is_empty() { "all buckets".to_owned() } else { format!("s3://{}", escaped(prefix)) }
 }
 
 fn choice(leases: &[u32], home: Option<u32>, names: &Names) -> String {

@@ -65,7 +65,7 @@ pub(super) fn replay(args: &ReplayArgs, console: Console) -> Result<Report, Fail
     if !args.model.is_empty() {
         console.remark("--model is ignored: the learned policy learns from the trace and needs no model file");
     }
-    let policies = [("off", Policy::Off), ("optimizer", Policy::Optimizer), ("learned", Policy::Learned)];
+    let policies = [("off", Policy::Off), ("learned", Policy::Learned)];
     let mut replays = policies.map(|(name, policy)| (name, Replay::new(policy)));
     let name = args.file.display();
     let mut reader = BufReader::new(File::open(&args.file).map_err(|error| unreadable(&args.file, &error))?);
@@ -95,8 +95,10 @@ pub(super) fn replay(args: &ReplayArgs, console: Console) -> Result<Report, Fail
     let (requests_text, rounds_text) = (counted(requests, "request", "requests"), counted(rounds, "round", "rounds"));
     let lines = columns(console.style, &replays.iter().map(line).collect::<Vec<_>>());
     let text = format!("Predicted mean latency of {requests_text} in {rounds_text}:\n\n{lines}");
-    let entry = |(name, replay): &(&str, Replay)| json!({ "policy": name, "mean_ms": replay.mean_ms(), "decisions": replay.decisions });
-    let policies: Vec<Value> = replays.iter().map(entry).collect();
+    let entry = |(name, replay): (&str, &Replay)| json!({ "policy": name, "mean_ms": replay.mean_ms(), "decisions": replay.decisions });
+    let [(_, off), (_, learned)] = &replays;
+    // Earlier releases had a policy `optimizer`, and that mode now runs the learned one.
+    let policies = [("off", off), ("optimizer", learned), ("learned", learned)].map(entry);
     Ok(Report::done(json!({ "rounds": rounds, "requests": requests, "policies": policies }), text))
 }
 

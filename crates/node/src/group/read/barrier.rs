@@ -31,6 +31,7 @@ impl Reads {
         let holds = |zone: &[u8]| key.is_empty() || catalog::zone::holds_key(zone, bucket, key);
         let began_ns = (!key.is_empty() && self.observer.is_counting()).then(|| {
             self.observer.count(Access::Read, bucket, key);
+            self.leased.note_read();
             clock::now().mono_ns
         });
         self.catch_up_slot(Slot::of(bucket, key), holds, || (!key.is_empty()).then(|| prefix(bucket, key))).await?;
@@ -98,8 +99,11 @@ impl Reads {
             self.ask_leader(leader).await?;
             return Ok(self.state.view());
         }
-        let holds = |zone: &[u8]| range.is_none_or(|(bucket, keys)| catalog::zone::holds_key(zone, bucket, keys));
-        range.into_iter().for_each(|(bucket, keys)| self.observer.count_listing(bucket, keys));
+        let holds = |zone: &[u8]| range.is_none_or(|(bucket, keys)| catalog::zone::holds_prefix(zone, bucket, keys));
+        if let Some((bucket, keys)) = range {
+            self.observer.count_listing(bucket, keys);
+            self.leased.note_read();
+        }
         let began_ns = clock::now().mono_ns;
         let lease = (self.leased.held(holds, began_ns), range.map(|(bucket, keys)| prefix(bucket, keys)));
         let view = self.ask(SlotSet::All, lease, true).await?;

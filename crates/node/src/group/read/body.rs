@@ -3,14 +3,18 @@
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use bodies::chunk::{WireChunk, content_digest};
 use bodies::grant::{ChunkGrant, KeyBytes};
 use bodies::keys::BodyKey;
+use bodies::keys::pieces::whole_blocks;
 use bytes::{Bytes, BytesMut};
+use futures::future::OptionFuture;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
-use types::limits::CHUNK_LEN;
+use tokio::sync::Semaphore;
+use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN};
 use types::object::{Placement, SealedKey};
 
 use super::cache::{CachedObject, Piece};
@@ -27,6 +31,13 @@ pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send
 
 /// Chunks that are read ahead of the one being sent.
 const READ_AHEAD: usize = 2;
+/// A download from another region keeps as much in flight as a path with this rate holds: 1 Gbit/s.
+const PATH_BYTES_PER_MS: u128 = 125_000;
+/// The first chunk from another region comes in pieces that end this far from its start, so that the response can begin after
+/// one round trip. Each is at most half a chunk, because more is fetched as a whole one.
+const FIRST_PIECE_ENDS: [usize; 3] = [64 << 10, 512 << 10, 2 << 20];
+/// A shorter rest is not worth a request of its own.
+const REST_LEN_MIN: usize = 192 << 10;
 
 /// One step of a stream: where some bytes are, and which of them are wanted.
 enum Fetch {
@@ -60,8 +71,65 @@ pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>
     let fetches = plan(&object.pieces, &range);
     let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
     let expected = if is_large { Expected::of(&blobs, &object.bucket) } else { Expected::default() };
+    // An external vault bills each request, and may be near.
+    match blobs.links.distance().filter(|_| is_large && expected.stripe.is_none()) {
+        Some(round_trip) => Box::pin(stream::once(stream_from_afar(blobs, expected, fetches, round_trip)).flatten()),
+        None => read(blobs, expected, fetches),
+    }
+}
+
+fn read(blobs: Arc<Blobs>, expected: Expected, fetches: Vec<Fetch>) -> BodyStream {
     let reads = stream::iter(fetches).map(move |fetch| run(blobs.clone(), expected.clone(), fetch));
     Box::pin(reads.buffered(READ_AHEAD).map_ok(|parts| stream::iter(parts).map(Ok::<Bytes, BodyError>)).try_flatten())
+}
+
+/// The stream at a node whose peers are far away. Unless the first chunk is here, it comes in pieces, and the stream reads as far
+/// ahead as the path and the memory allow.
+#[boxed]
+async fn stream_from_afar(
+    blobs: Arc<Blobs>,
+    expected: Expected,
+    mut fetches: Vec<Fetch>,
+    round_trip: Duration,
+) -> BodyStream {
+    let Some(Fetch::Chunk { body, index, wanted }) = fetches.first() else { return read(blobs, expected, fetches) };
+    // A disk that is slow to say so delays the response no longer than a fetch would.
+    if tokio::time::timeout(round_trip / 4, blobs.vault.has_chunk(body.chunk(*index).name())).await == Ok(true) {
+        return read(blobs, expected, fetches);
+    }
+    let in_flight =
+        usize::try_from(round_trip.as_millis() * PATH_BYTES_PER_MS).unwrap_or(usize::MAX).div_ceil(CHUNK_LEN);
+    let further = in_flight.min(BODY_CHUNKS_IN_FLIGHT_MAX - READ_AHEAD).min(fetches.len().saturating_sub(READ_AHEAD));
+    // A range of a coded chunk comes from its data shards, which may be farther away than the nearest shards.
+    let (ends, buffers) =
+        if expected.layout.is_some() { (&FIRST_PIECE_ENDS[..1], 2) } else { (&FIRST_PIECE_ENDS[..], 1) };
+    let memory: Vec<_> = (0..further).map_while(|_| blobs.host.memory.try_reserve_ahead(buffers * CHUNK_LEN)).collect();
+    let piece = |wanted| Fetch::Chunk { body: body.clone(), index: *index, wanted };
+    let pieces: Vec<Fetch> = split(wanted, ends).into_iter().map(piece).collect();
+    // All pieces together take one place in the window: that of the last.
+    let (shared, chunks) = (pieces.len() - 1, READ_AHEAD + memory.len());
+    fetches.splice(..1, pieces);
+    let window = Arc::new(Semaphore::new(chunks));
+    let reads = stream::iter(fetches).enumerate().map(move |(number, fetch)| {
+        let _reserved = &memory;
+        let place = OptionFuture::from((number >= shared).then(|| window.clone().acquire_owned()));
+        let read = run(blobs.clone(), expected.clone(), fetch);
+        async move {
+            let place = place.await;
+            read.await.map(|parts| (parts, place))
+        }
+    });
+    let in_order =
+        reads.buffered(shared + chunks).map_ok(|(parts, _place)| stream::iter(parts).map(Ok::<Bytes, BodyError>));
+    Box::pin(in_order.try_flatten())
+}
+
+/// Cuts a range of a chunk at these distances from the start of its first block.
+fn split(wanted: &Range<usize>, ends: &[usize]) -> Vec<Range<usize>> {
+    let block_start = whole_blocks(wanted, CHUNK_LEN).start;
+    let cuts = ends.iter().map(|end| block_start + end).filter(|cut| cut + REST_LEN_MIN <= wanted.end);
+    let mut start = wanted.start;
+    cuts.chain([wanted.end]).map(|end| core::mem::replace(&mut start, end)..end).collect()
 }
 
 async fn run(blobs: Arc<Blobs>, expected: Expected, fetch: Fetch) -> Result<Vec<Bytes>, BodyError> {
@@ -249,6 +317,19 @@ mod tests {
         assert_eq!(within(10, 10, &(12..15)), Some(2..5));
         assert_eq!(within(10, 10, &(20..30)), None);
         assert_eq!(within(10, 10, &(0..10)), None);
+    }
+
+    #[test]
+    fn the_first_chunk_is_cut_at_blocks_unless_little_is_left() {
+        const KIB: usize = 1024;
+        let ends = |wanted: Range<usize>| {
+            let pieces = split(&wanted, &FIRST_PIECE_ENDS);
+            assert!(pieces[0].start == wanted.start && pieces.windows(2).all(|pair| pair[0].end == pair[1].start));
+            pieces.iter().map(|piece| piece.end / KIB).collect::<Vec<_>>()
+        };
+        assert_eq!(ends(0..CHUNK_LEN), [64, 512, 2048, 4096]);
+        assert_eq!(ends(100 * KIB..600 * KIB), [128, 600]);
+        assert_eq!(ends(0..140 * KIB), [140]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::query::{self, Segment, SegmentAt};
-use catalog::rows::{BODY_KEY_LEN, IndexedPart, ObjectRow};
+use catalog::rows::{BODY_KEY_LEN, BodyAt, IndexedPart, ObjectRow};
 use types::Slot;
 use types::command::VersionSelector;
 use types::state::{ReadError, StateRead};
@@ -60,6 +60,22 @@ impl Reads {
             self.cache.keep(&object);
         }
         Ok(Some(object))
+    }
+
+    /// Looks at a small object without decoding its body, and without counting for the cache.
+    pub(crate) fn large_object(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: Option<VersionSelector>,
+    ) -> Option<Arc<CachedObject>> {
+        let generation = self.state.overlay.generation(Slot::of(bucket, key));
+        let cached = version.is_none().then(|| self.cache.find(bucket, key, generation)).flatten();
+        let stored = || {
+            let row = self.state.read(|rows| query::stored_object(rows, bucket, key, version)).ok()??;
+            (row.body != BodyAt::Inline).then(|| self.object(bucket, key, version).ok())??
+        };
+        cached.or_else(stored).filter(|object| object.inline().is_none())
     }
 }
 

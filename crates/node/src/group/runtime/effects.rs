@@ -108,6 +108,7 @@ impl Loop {
             }
             Effect::MeasureLinks => {
                 self.transport.report(&mut self.driver);
+                self.group.links.measure();
                 self.group.host.metrics.set_queued(self.driver.queued_writes());
             }
             Effect::PeerBatch { seal, headers } => self.waiting.vouched(&Arc::new(PeerBatch::new(seal, headers))),
@@ -189,7 +190,8 @@ impl Loop {
         let mode =
             state.read_now(|rows| catalog::autopilot::mode(rows)).map_err(StopReason::state)?.unwrap_or_default();
         self.driver.set_tuning((mode != AutopilotMode::Off).then_some(TuningLimits::DEFAULT));
-        self.driver.handle_zones(self.group.autopilot.zones(mode, rows.into_iter().map(|row| row.zone).collect()));
+        let manual: Vec<_> = rows.into_iter().map(|row| row.zone).collect();
+        self.driver.handle_zones(self.group.autopilot.zones(mode, &manual));
         Ok(())
     }
 

@@ -10,7 +10,7 @@ const DECAY: f64 = 1.0 - 1.0 / 20.0;
 const SIGNIFICANCE: (f64, f64) = (3.0, 0.5);
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Contention {
+pub(crate) struct Contention {
     /// Between the writes of different members.
     writes: Collisions,
     /// Between reads and writes.
@@ -27,27 +27,37 @@ struct Collisions {
     is_significant: bool,
 }
 
+/// The recent shares of the pairs of writes, and of reads and writes, that had the same key. For loads without noise.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Shares([(f64, f64); 2]);
+
 impl Contention {
-    pub(super) fn update(&mut self, load: &Load) {
-        let [write_pairs, read_pairs] = all_pairs(load);
+    /// Adds a round, and returns its load with only the contention that is significant.
+    pub(crate) fn filter(&mut self, load: Load) -> Load {
+        let [write_pairs, read_pairs] = all_pairs(&load);
         // Pairs of writes are ordered, so each collision in a sketch counts twice.
         self.writes.add(load.write_pairs, write_pairs, 2.0);
         self.reads.add(load.read_pairs, read_pairs, 1.0);
+        Load { write_pairs: write_pairs * self.writes.share(), read_pairs: read_pairs * self.reads.share(), ..load }
     }
+}
 
-    /// Whether different members write the same keys.
-    pub(super) fn has_conflicts(&self) -> bool {
-        self.writes.share() > 0.0
+impl Shares {
+    pub(crate) fn update(&mut self, load: &Load) {
+        for (sums, (same_key, all)) in
+            self.0.iter_mut().zip([load.write_pairs, load.read_pairs].into_iter().zip(all_pairs(load)))
+        {
+            if all > 0.0 {
+                *sums = (sums.0 * DECAY + same_key, sums.1 * DECAY + all);
+            }
+        }
     }
 
     /// The same rates, with the contention that they would have.
-    pub(super) fn apply(&self, load: &Load) -> Load {
-        let [write_pairs, read_pairs] = all_pairs(load);
-        Load {
-            write_pairs: write_pairs * self.writes.share(),
-            read_pairs: read_pairs * self.reads.share(),
-            ..load.clone()
-        }
+    pub(crate) fn apply(&self, load: &Load) -> Load {
+        let ([writes, reads], [write_pairs, read_pairs]) =
+            (self.0.map(|(part, all)| ratio(part, all)), all_pairs(load));
+        Load { write_pairs: write_pairs * writes, read_pairs: read_pairs * reads, ..load.clone() }
     }
 }
 

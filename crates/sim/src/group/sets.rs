@@ -1,0 +1,79 @@
+//! Sieges for leases of sets of key ranges: a renewal must extend only a running grant of its own set, and an exception is not
+//! leased. Each plot ends with a holder that is cut off while it still counts on its lease.
+
+use dace::Zone;
+
+use super::check::{Ask, Checked};
+use super::siege::{Plot, Siege};
+use super::world::World;
+
+impl World {
+    /// In runs with exceptions, every third siege is one of these.
+    pub(super) fn draw_set_plot(&mut self) -> Option<Plot> {
+        let has_sets =
+            self.reconf.newest().logic >= catalog::LOGIC_WITH_RANGE_SETS && self.leases.bound_ppb().is_some();
+        let random = self.leases.exceptions.as_mut().filter(|_| has_sets)?;
+        random.one_in(3).then(|| *random.pick(&[Plot::LateRenewal, Plot::Grown, Plot::Excepted]))
+    }
+
+    /// See [`Plot::LateRenewal`].
+    pub(super) fn plot_late_renewal(&mut self, siege: &mut Siege) {
+        let (now, term) = (self.queue.now(), self.leases.term_ns());
+        if siege.stage == 0 {
+            for peer in self.others(siege.holder) {
+                let slowness = (term * 7 / 10).div_ceil(self.net.delay(siege.holder, peer).max(1));
+                self.net.slow(siege.holder, peer, now + 2 * term, slowness);
+            }
+            siege.stage = 1;
+        } else if siege.stage == 1 && now >= siege.since + term {
+            self.cut_off_while_held(siege);
+        }
+    }
+
+    /// See [`Plot::Grown`].
+    pub(super) fn plot_grown(&mut self, siege: &mut Siege) -> Checked {
+        let (waited, term, at) = (self.queue.now() - siege.since, self.leases.term_ns(), siege.holder);
+        match siege.stage {
+            0 => {
+                // This range sorts first, and has no keys.
+                self.leases.wanted[at] = [Zone("a/".into())].into();
+                self.leases.excepted[at].clear();
+                self.tell_zones(at)?;
+                siege.stage = 1;
+            }
+            1 if waited >= term / 2 => {
+                self.leases.wanted[at].insert(siege.zone.clone());
+                self.tell_zones(at)?;
+                siege.stage = 2;
+            }
+            2 if waited >= term * 3 / 2 => self.cut_off_while_held(siege),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// See [`Plot::Excepted`].
+    pub(super) fn plot_excepted(&mut self, siege: &mut Siege) -> Checked {
+        match (siege.stage, &siege.ask) {
+            (0, Ask::Get { bucket, key }) => {
+                self.leases.excepted[siege.holder] = vec![format!("{bucket}/{key}")];
+                self.tell_zones(siege.holder)?;
+                siege.stage = 1;
+            }
+            (1, _) if self.queue.now() >= siege.since + self.leases.term_ns() * 3 / 2 => self.cut_off_while_held(siege),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Begins the last stage as soon as the lease is held, unless that takes too long.
+    fn cut_off_while_held(&mut self, siege: &mut Siege) {
+        if self.holds(siege.holder, &siege.zone) {
+            self.silence(siege.holder);
+            self.deafen(siege.holder);
+            siege.stage += 1;
+        } else if self.queue.now() > siege.since + 2 * self.leases.term_ns() {
+            siege.left = 0;
+        }
+    }
+}
