@@ -80,6 +80,9 @@ impl S3Api {
                 versions.push(version);
             }
         }
+        if let Some(source) = &call.tags_from {
+            Box::pin(self.authorize_copied_tags(permission, source)).await?;
+        }
         if call.publishes != Publishes::Nothing
             && permission.is_in_bucket()
             && let Some(rules) = self.authorizer.rules(&permission.bucket)?
@@ -87,6 +90,20 @@ impl S3Api {
             may_publish(&rules, call.publishes)?;
         }
         Ok(versions)
+    }
+
+    /// Authorizes taking the source's tags along. Reading them costs a round trip, which is saved if any tags would do. The
+    /// caller already has the versions of both buckets' rules, so the write is refused if those have changed.
+    async fn authorize_copied_tags(&self, write: &Permission, source: &Source) -> S3Result<()> {
+        let any_tags = copied_tag_permissions(write, (source, None), vec![Default::default()]);
+        if any_tags.iter().all(|permission| self.authorizer.grants_for_any_tags(permission).unwrap_or(false)) {
+            return Ok(());
+        }
+        reads::catch_up(&self.node, &source.bucket, &source.key).await?;
+        for permission in copied_tag_permissions(write, (source, None), self.source_tags(source)?) {
+            self.authorize(&permission).await?;
+        }
+        Ok(())
     }
 
     /// Authorizes each item of a DeleteObjects. Returns the versions of the rules, and whether each item is allowed.

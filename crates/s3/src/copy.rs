@@ -19,7 +19,6 @@ use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind, EncryptedBody};
 use types::{Op, OrderKey, Outcome};
 
 use crate::attributes::{self, lock_headers, named_tags};
-use crate::authorization::copied_tag_permissions;
 use crate::call::Call;
 use crate::checksums;
 use crate::convert::{etag, selector_text, timestamp};
@@ -102,10 +101,7 @@ impl S3Api {
         } else {
             let Derived { checksum, expect, anew } =
                 self.derive(&call, &copy.source, &copy.bucket, requested, is_encrypted).await?;
-            if !replaces_tags {
-                let tags = self.source_tags(&copy.source)?;
-                call.others.extend(copied_tag_permissions(call.context.permission()?, (&copy.source, None), tags));
-            }
+            call.tags_from = (!replaces_tags).then(|| Box::new(copy.source.clone()));
             let source = copy.source.clone();
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
             let (outcome, headers) = match self.write(&call, op).await {
@@ -163,6 +159,9 @@ impl S3Api {
         requested: Option<ChecksumAlgorithm>,
         is_encrypted: bool,
     ) -> S3Result<Derived> {
+        if requested.is_none() && self.can_share(source, is_encrypted)? {
+            return Ok(Derived::default());
+        }
         reads::catch_up(&self.node, &source.bucket, &source.key).await?;
         let found =
             self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
@@ -175,6 +174,18 @@ impl S3Api {
         } else {
             self.checksum_stored(&object, requested).await
         }
+    }
+
+    /// Whether the local state has a source whose body a copy can share. That needs no round trip: if the source has changed
+    /// meanwhile, the command copies the new one or refuses it.
+    fn can_share(&self, source: &Source, is_encrypted: bool) -> S3Result<bool> {
+        let found =
+            self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
+        let Some(row) = found.as_ref().map(|object| &object.row) else { return Ok(false) };
+        // Only a bucket that requires encryption shows that a newer source is encrypted too.
+        let stays_encrypted = row.encrypted && self.demands_encryption(&source.bucket)?;
+        let is_plain = !row.marker && row.attributes.customer_key.is_none() && expect_copyable(row.len).is_ok();
+        Ok(is_plain && (stays_encrypted || !is_encrypted))
     }
 
     /// Computes the requested checksum, unless the source already has it.

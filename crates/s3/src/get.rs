@@ -136,11 +136,16 @@ impl S3Api {
     ) -> S3Result<(HeaderMap, Body)> {
         headers::refuse_unsupported(&headers)?;
         let Permission { bucket, point, .. } = context.permission()?;
+        let mut prefetch = None;
         // `rewrite_version` may have found the version already, after the same barrier.
         let object = if let Some(object) = read.version.and_then(|_| context.take_shown()) {
             object
         } else {
-            self.refresh(context, &headers, bucket, read.key).await?;
+            if read.wants_body && point.is_none() && self.node.has_distant_peers() {
+                prefetch = Box::pin(self.refresh_and_prefetch(context, &headers, bucket, &read)).await?;
+            } else {
+                self.refresh(context, &headers, bucket, read.key).await?;
+            }
             match point {
                 None => self.find_local(bucket, read.key, read.version).await?,
                 Some(point) => Box::pin(self.find_at((bucket, point), read.key, read.version)).await?,
@@ -155,6 +160,9 @@ impl S3Api {
         let Opened { object, selection, mut customer_key } = opened;
         if let Some(body) = self.delegate_download(context, &object, &selection.bytes, &mut customer_key) {
             return Ok((headers, body));
+        }
+        if let Some(prefetch) = prefetch.filter(|it| customer_key.is_none() && it.is_of(&object, &selection.bytes)) {
+            return Ok((headers, prefetch.into_body().await?));
         }
         let body = match inline_bytes(&object, &selection.bytes).filter(|_| customer_key.is_none()) {
             Some(bytes) if object.row.len <= UNRESERVED_LEN_MAX => Body::from(bytes),
@@ -316,7 +324,7 @@ impl S3Api {
     }
 
     /// A body that counts against the memory budget.
-    async fn body(
+    pub(crate) async fn body(
         &self,
         object: &Arc<CachedObject>,
         bytes: Bytes<u64>,
@@ -376,6 +384,11 @@ fn open(
     let range = read.range.filter(|_| is_range_wanted(headers, &row.etag(), row.modified_ms() / 1000));
     let selection = select(&object, range, read.part)?;
     Ok(Opened { object, selection, customer_key })
+}
+
+/// The bytes of an object that a read asks for, unless they are out of range.
+pub(crate) fn selected_bytes(object: &CachedObject, read: &Read<'_>) -> Option<Bytes<u64>> {
+    select(object, read.range, read.part).ok().map(|selection| selection.bytes)
 }
 
 /// A range of an object whose bytes are in memory.

@@ -41,6 +41,7 @@ mod multipart;
 mod notifications;
 mod object_headers;
 mod permissions;
+mod prefetch;
 mod put;
 mod quota;
 mod retries;

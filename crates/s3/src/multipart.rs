@@ -370,14 +370,7 @@ impl S3Api {
         key: &str,
         upload: OrderKey,
     ) -> S3Result<Option<UploadSettings>> {
-        // The settings never change, so a row in the local state is current.
-        let find = || self.node.upload(bucket, key, upload).map_err(|error| error::read(&error));
-        let mut found = find()?;
-        if found.is_none() {
-            reads::catch_up(&self.node, bucket, key).await?;
-            found = find()?;
-        }
-        if let Some(row) = found {
+        if let Some(row) = self.find_upload(bucket, key, upload).await? {
             let checksum_kind = row.checksum.map(|(_, kind)| kind);
             return Ok(Some(UploadSettings { attributes: row.attributes, is_encrypted: row.encrypted, checksum_kind }));
         }
@@ -389,11 +382,20 @@ impl S3Api {
         }))
     }
 
+    /// An upload's settings never change, so a row in the local state will do. If the upload has ended meanwhile, the command
+    /// that follows is refused.
+    async fn find_upload(&self, bucket: &str, key: &str, upload: OrderKey) -> S3Result<Option<UploadRow>> {
+        let find = || self.node.upload(bucket, key, upload).map_err(|error| error::read(&error));
+        if let Some(row) = find()? {
+            return Ok(Some(row));
+        }
+        reads::catch_up(&self.node, bucket, key).await?;
+        find()
+    }
+
     /// The upload, which must be in progress. This is checked before a part's body is received.
     async fn expect_upload(&self, bucket: &str, key: &str, upload: OrderKey) -> S3Result<UploadRow> {
-        reads::catch_up(&self.node, bucket, key).await?;
-        let row = self.node.upload(bucket, key, upload).map_err(|error| error::read(&error))?;
-        match row {
+        match self.find_upload(bucket, key, upload).await? {
             Some(row) => Ok(row),
             None => {
                 reads::expect_bucket(&self.node, bucket).await?;

@@ -14,7 +14,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const OTHER_SECRET: &str = "another-secret-of-the-tests";
 
 pub(crate) async fn start() -> (Group, Vec<Server>) {
-    let group = Group::start(3, 1, Duration::from_millis(2)).await;
+    start_with_delay(Duration::from_millis(2)).await
+}
+
+pub(crate) async fn start_with_delay(one_way: Duration) -> (Group, Vec<Server>) {
+    let group = Group::start(3, 1, one_way).await;
     group.node(1).change(Change::Upgrade).await.unwrap();
     let mut servers = Vec::new();
     for replica in 1..=3 {

@@ -48,6 +48,7 @@ mod principals;
 mod proxies;
 mod published_policies;
 mod refusals;
+mod round_trips;
 mod server;
 mod settings;
 mod sign_on;
