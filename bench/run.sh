@@ -20,6 +20,9 @@ capped              wan,etcd        write throughput over links of 100 Mbit/s
 overload            wan             errors, goodput and recovery at three times the capacity of the links
 mesh                wan,etcd        write latency after a link is cut, with and without relaying
 autopilot           wan,etcd,plots  a load that moves between regions, and contended keys
+applications        wan,minio,apps  whole jobs of delta-rs, restic and rclone in three regions, against MinIO in one
+many-leases         wan             local reads of 1,000 buckets and beside a busy prefix; the pause after a holder is killed
+round-trips         wan             copies, parts and remote objects, in round trips to a majority
 listings            wan             listings while all regions write
 residency           wan             a bucket in a one-region group against a global bucket
 transfer            wan             state transfer to a distant new member
@@ -72,6 +75,7 @@ provide() {
         ;;
     etcd) find_etcd && export ENTANGLE_ETCD=$etcd ;;
     minio) find_minio && export ENTANGLE_MINIO=$minio ;;
+    apps) bash "$bench/../tests/clients/install.sh" restic rclone tables ;;
     garage) find_garage && export ENTANGLE_GARAGE=$garage ;;
     plots)
         if [[ -x $tools/plots/bin/python ]] || { python3 -m venv "$tools/plots" && "$tools/plots/bin/pip" install --quiet matplotlib==3.11.2; }; then

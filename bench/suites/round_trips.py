@@ -1,0 +1,99 @@
+"""Measures requests in round trips to the nearest majority, in three emulated regions and without leases.
+
+Each figure is the median of its region's requests; the table shows the worst region. A remote object was just written in another
+region, and is read once, where it has no copy, as soon as a message from the writer could arrive there.
+"At once" does not wait for that. Exits with 3 if a request exceeds its limit, which allows for local work.
+"""
+
+import argparse
+import functools
+import itertools
+import os
+import pathlib
+import re
+import statistics
+import sys
+import time
+from typing import Any
+
+import wan
+from support import networks, suite
+from support.regional import call, connect, timed_ms
+
+# Round trips, without the local work.
+TARGETS = {"CopyObject": 1, "UploadPart, 1 kB": 1, "UploadPart, 200 kB": 2}
+SIZES = {"140 kB": 140_000, "1 MiB": 1 << 20, "16 MiB": 16 << 20, "16 MiB at once": 16 << 20}
+FIRST_BYTE_MAX, SLACK = 2.5, 0.25
+# For each request and region, the times in round trips.
+Times = dict[str, dict[str, list[float]]]
+
+
+def majority_ms(system: Any, region: str) -> float:
+    return float(wan.nearest(lambda a, b: system.wan.matrix[a][b], region, system.wan.regions, 2))
+
+
+def writes(system: Any, region: str, rounds: int) -> dict[str, list[float]]:
+    client = connect(system, region)
+    call(client, "PUT", "/trips/source", b"x")
+    upload = re.findall(r"<UploadId>(.*)</UploadId>", call(client, "POST", "/trips/parts?uploads=").body.decode())[0]
+    part = f"/trips/parts?partNumber=1&uploadId={upload}"
+    requests = [("/trips/copy", b"", {"x-amz-copy-source": "/trips/source"}), (part, bytes(1000), {}), (part, bytes(200_000), {})]
+    return {name: [timed_ms(call, client, "PUT", *request) for _ in range(rounds)] for name, request in zip(TARGETS, requests, strict=True)}
+
+
+def remote_read(system: Any, writer: str, reader: str, target: str, size: int, waits: bool) -> tuple[float, float] | None:
+    """Returns the milliseconds until the first and the last byte, unless the reader has a copy."""
+    body, client = os.urandom(size), connect(system, reader)
+    fetched = system.metrics(reader)["entangle_chunk_fetches_total"]
+    call(connect(system, writer), "PUT", target, body)
+    time.sleep(waits * system.wan.matrix[writer][reader] / 2000)
+    began = time.monotonic()
+    response = client.stream("GET", target)
+    first, first_ms = response.read(1), (time.monotonic() - began) * 1000
+    rest, last_ms = response.read(), (time.monotonic() - began) * 1000
+    if first + rest != body:
+        raise SystemExit(f"GET {target} in {reader} returned other bytes, with status {response.status}")
+    return (first_ms, last_ms) if system.metrics(reader)["entangle_chunk_fetches_total"] > fetched else None
+
+
+def measure(system: Any, options: argparse.Namespace) -> Times:
+    regions, numbers = system.wan.regions, itertools.count()
+    system.ask(regions[0], "autopilot", "mode", "off")
+    call(connect(system, regions[0]), "PUT", "/trips")
+    times: Times = {}
+
+    def note(name: str, region: str, ms: float) -> None:
+        times.setdefault(name, {}).setdefault(region, []).append(ms / majority_ms(system, region))
+
+    for region in regions:
+        for name, found in writes(system, region, options.rounds).items():
+            for ms in found:
+                note(name, region, ms)
+    for (name, size), _, (writer, reader) in itertools.product(SIZES.items(), range(options.rounds), itertools.permutations(regions, 2)):
+        if read := remote_read(system, writer, reader, f"/trips/{next(numbers)}", size, "at once" not in name):
+            note(f"First byte of a remote object, {name}", reader, read[0])
+            note(f"Last byte, {name}", reader, read[1])
+    return times
+
+
+def main() -> None:
+    parser = suite.parser(__doc__, rounds=3)
+    parser.add_argument("--old", type=pathlib.Path, help="another build to measure too")
+    options = parser.parse_args()
+    print(suite.heading(options))
+    kinds: dict[str, Any] = {"This build": networks.Defaults}
+    if options.old:
+        kinds[wan.version(options.old)] = functools.partial(networks.OtherBuild, program=options.old.resolve())
+    worst: dict[str, dict[str, float]] = {}
+    for title, kind in kinds.items():
+        with networks.running(kind, "gcp3", options, ["--offload"]) as system:
+            worst[title] = {name: max(map(statistics.median, found.values())) for name, found in measure(system, options).items()}
+    own = worst["This build"]
+    limits = {name: target + SLACK for name, target in TARGETS.items()} | {name: FIRST_BYTE_MAX for name in own if name.startswith("First")}
+    rows = [[name, *(f"{found[name]:.2f}" for found in worst.values()), limits.get(name, "")] for name in own]
+    wan.table(sys.stdout, ["Round trips", *worst, "Limit"], rows)
+    sys.exit(0 if all(own[name] <= limit for name, limit in limits.items()) else 3)
+
+
+if __name__ == "__main__":
+    main()
