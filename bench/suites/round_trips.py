@@ -1,8 +1,8 @@
 """Measures requests in round trips to the nearest majority, in three emulated regions and without leases.
 
 Each figure is the median of its region's requests; the table shows the worst region. A remote object was just written in another
-region, and is read once, where it has no copy, as soon as a message from the writer could arrive there.
-"At once" does not wait for that. Exits with 3 if a request exceeds its limit, which allows for local work.
+region, and is read once, where it has no copy, as soon as a message from the writer could arrive there, unless
+the row says otherwise. Exits with 3 if a request exceeds its limit, which allows for local work.
 """
 
 import argparse
@@ -22,7 +22,8 @@ from support.regional import call, connect, timed_ms
 
 # Round trips, without the local work.
 TARGETS = {"CopyObject": 1, "UploadPart, 1 kB": 1, "UploadPart, 200 kB": 2}
-SIZES = {"140 kB": 140_000, "1 MiB": 1 << 20, "16 MiB": 16 << 20, "16 MiB at once": 16 << 20}
+# The size, and the seconds between the write and the read; `None` for the one-way delay between their regions.
+READS = {"140 kB": (140_000, None), "16 MiB": (16 << 20, None), "16 MiB, 0.5 s later": (16 << 20, 0.5), "16 MiB, at once": (16 << 20, 0.0)}
 FIRST_BYTE_MAX, SLACK = 2.5, 0.25
 # For each request and region, the times in round trips.
 Times = dict[str, dict[str, list[float]]]
@@ -41,12 +42,12 @@ def writes(system: Any, region: str, rounds: int) -> dict[str, list[float]]:
     return {name: [timed_ms(call, client, "PUT", *request) for _ in range(rounds)] for name, request in zip(TARGETS, requests, strict=True)}
 
 
-def remote_read(system: Any, writer: str, reader: str, target: str, size: int, waits: bool) -> tuple[float, float] | None:
+def remote_read(system: Any, writer: str, reader: str, target: str, size: int, pause_s: float | None) -> tuple[float, float] | None:
     """Returns the milliseconds until the first and the last byte, unless the reader has a copy."""
     body, client = os.urandom(size), connect(system, reader)
     fetched = system.metrics(reader)["entangle_chunk_fetches_total"]
     call(connect(system, writer), "PUT", target, body)
-    time.sleep(waits * system.wan.matrix[writer][reader] / 2000)
+    time.sleep(system.wan.matrix[writer][reader] / 2000 if pause_s is None else pause_s)
     began = time.monotonic()
     response = client.stream("GET", target)
     first, first_ms = response.read(1), (time.monotonic() - began) * 1000
@@ -66,11 +67,11 @@ def measure(system: Any, options: argparse.Namespace) -> Times:
         times.setdefault(name, {}).setdefault(region, []).append(ms / majority_ms(system, region))
 
     for region in regions:
-        for name, found in writes(system, region, options.rounds).items():
+        for name, found in writes(system, region, 3 * options.rounds).items():
             for ms in found:
                 note(name, region, ms)
-    for (name, size), _, (writer, reader) in itertools.product(SIZES.items(), range(options.rounds), itertools.permutations(regions, 2)):
-        if read := remote_read(system, writer, reader, f"/trips/{next(numbers)}", size, "at once" not in name):
+    for (name, how), _, (writer, reader) in itertools.product(READS.items(), range(options.rounds), itertools.permutations(regions, 2)):
+        if read := remote_read(system, writer, reader, f"/trips/{next(numbers)}", *how):
             note(f"First byte of a remote object, {name}", reader, read[0])
             note(f"Last byte, {name}", reader, read[1])
     return times
