@@ -1,7 +1,8 @@
 //! Leases in the world of groups: clocks beyond the bound are noticed, and so is a reader beside the loop that looks in a
 //! wrong order.
 
-use sim::group::{Coverage, Defect, Drift, Options, catch_defect, catch_drift, run};
+use dace::Mutant;
+use sim::group::{Coverage, Defect, Drift, Options, catch, catch_defect, catch_drift, run};
 
 #[test]
 fn leases_hold_and_are_used() {
@@ -40,8 +41,20 @@ fn defects_of_readers_are_caught() {
 }
 
 /// Where to look for each. The first seed of a range shows it; the others are for when a change shifts the random choices.
-const READERS: [(Defect, core::ops::Range<u64>); 2] =
-    [(Defect::PublishesLate, 1008..1100), (Defect::DeadlineLookedAtOnce, 20_353..20_900)];
+const READERS: [(Defect, core::ops::Range<u64>); 4] = [
+    (Defect::PublishesLate, 1008..1100),
+    (Defect::DeadlineLookedAtOnce, 20_353..20_900),
+    (Defect::ReadsExceptions, 1000..1300),
+    (Defect::ListsAcrossExceptions, 1000..1300),
+];
+
+#[test]
+fn a_renewal_that_extends_no_grant_of_its_set_is_caught() {
+    for (mutant, seeds) in [(Mutant::RenewsUnknownSet, 1000..1300), (Mutant::RenewsAnySet, 1000..1300)] {
+        let (options, violation) = catch(mutant, &[(3, 1)], seeds).unwrap_or_else(|| panic!("{mutant} survives"));
+        assert!(Defect::ReadsExceptions.shows_as().contains(&violation.check), "seed {}: {violation:?}", options.seed);
+    }
+}
 
 /// For a read of one key it does not matter on which side of the pending writes the clock is looked at.
 #[test]
