@@ -5,7 +5,16 @@ import sys
 import time
 
 from deltalake import DeltaTable
-from record_jobs import TABLE, Job, append_delta, back_up, publish, rclone, restic, start_repository
+from record_jobs import (
+    TABLE,
+    Job,
+    append_delta,
+    back_up,
+    publish,
+    rclone,
+    restic,
+    start_repository,
+)
 
 
 def prepare(site: int) -> None:

@@ -88,7 +88,8 @@ def logs(kind: Any, options: argparse.Namespace) -> bool:
                 call(client, "GET", objects[(first + number) % len(objects)])
 
         def write(lane: int) -> float:
-            connection, times = connect(system, writer), []
+            connection = connect(system, writer)
+            times: list[float] = []
             while not stop.is_set():
                 times.append(timed_ms(call, connection, "PUT", f"/{wan.BUCKET}/logs/{lane}-{len(times)}", b"line"))
             return sorted(times)[len(times) // 2]
@@ -137,10 +138,10 @@ def longest_write_ms(system: Any, holder: str) -> float:
 
 
 def pause(kind: Any, options: argparse.Namespace) -> bool:
-    rows = []
+    rows: list[tuple[str, int]] = []
     for holder in wan.SETS["gcp3"][1]:
         with networks.running(kind, "gcp3", options) as system:
-            rows.append([holder, round(longest_write_ms(system, holder))])
+            rows.append((holder, round(longest_write_ms(system, holder))))
     wan.table(sys.stdout, ["Killed holder", "Longest write, ms"], rows)
     return all(ms < 1000 for _, ms in rows)
 

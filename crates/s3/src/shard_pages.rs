@@ -6,7 +6,8 @@ use catalog::rows::{BucketRow, ObjectRow, UploadRow};
 use futures::future::try_join_all;
 use http::{HeaderMap, HeaderValue, Method};
 use minicbor::{Decode, Encode};
-use s3s::S3Result;
+use s3s::{S3Result, s3_error};
+use s3wire::error_fields::ErrorFields as _;
 use s3wire::groups::{self, decode_response};
 use s3wire::response::AGE_HEADER;
 use types::command::VersionSelector;
@@ -114,10 +115,11 @@ pub(crate) async fn list(
 }
 
 impl S3Api {
-    /// After the barrier of a listing in this group alone: fails if a sharded bucket has meanwhile taken the name.
+    /// After the barrier of a listing in this group alone: fails if the bucket was deleted, or a sharded one has taken its name.
     pub(crate) fn expect_unsharded(&self, bucket: &str) -> S3Result<()> {
         let row = self.node.bucket(bucket).map_err(|error| s3wire::error::read(&error))?;
-        if row.is_some_and(|row| sharded(&row).is_some()) { Err(groups::wrong_group()) } else { Ok(()) }
+        let row = row.ok_or_else(|| s3_error!(NoSuchBucket).field("BucketName", bucket))?;
+        if sharded(&row).is_some() { Err(groups::wrong_group()) } else { Ok(()) }
     }
 }
 

@@ -50,7 +50,11 @@ impl NativeRoutes {
                 match node.autopilot_explanation(&prefix).await.map_err(|error| refused(&error))? {
                     range @ Value::Object(_) => json!({ "range": range }),
                     _ => {
-                        let message = "The autopilot has seen no recent requests in this bucket.";
+                        let message = if prefix.is_empty() {
+                            "The autopilot decides for each bucket separately at present. Name a bucket."
+                        } else {
+                            "The autopilot has seen no recent requests in this bucket."
+                        };
                         return Err(error::custom("NoSuchRange", StatusCode::NOT_FOUND, message));
                     }
                 }

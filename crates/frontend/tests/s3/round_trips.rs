@@ -67,6 +67,16 @@ async fn copies_and_parts_need_no_read_barrier() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_listing_shows_a_bucket_whose_deletion_was_acknowledged() {
+    let (group, servers, [near, _, far]) = start().await;
+    for listing in ["/gone?list-type=2", "/gone?versions", "/gone?uploads"] {
+        send(far.put("/gone")).await.expect_status(200);
+        ask_late(&group, near.delete("/gone"), far.get(listing)).await.expect_error(404, "NoSuchBucket");
+    }
+    stop(group, servers).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_takes_no_new_tags_along_that_its_key_may_not_write() {
     let (group, servers, [near, _, far]) = start().await;
     let allow = |actions: &[&str]| json!({ "Effect": "Allow", "Action": actions, "Resource": "*" });

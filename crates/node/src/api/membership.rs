@@ -115,7 +115,8 @@ impl Node {
     pub fn zones(&self) -> Result<Vec<ZoneState>, ReadError> {
         let rows = self.group().state.read(|rows| query::zones(rows))?;
         let held = self.group().reads.leased.held_zones(self.replica(), crate::host::clock::now().mono_ns);
-        Ok(rows.into_iter().map(|row| ZoneState { is_held: held.contains(&row.zone.zone), zone: row.zone }).collect())
+        let is_held = |zone: &PutZone| zone.holders.has(self.replica()) && held.contains(&zone.zone);
+        Ok(rows.into_iter().map(|row| ZoneState { is_held: is_held(&row.zone), zone: row.zone }).collect())
     }
 
     /// Says who is to hold the lease of a zone, and where its writes are at home; durable when it returns. Each holder asks

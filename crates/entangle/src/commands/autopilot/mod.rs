@@ -12,7 +12,6 @@ use client::Parsed;
 use super::zones::zone_of;
 use crate::cli::AutopilotCommand;
 use crate::console::{Console, Report, Style, columns, counted, escaped, wrap};
-use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
 
@@ -31,9 +30,6 @@ pub(super) async fn run(
         AutopilotCommand::Status(args) => report(open(args)?.request(|api| api.autopilot()).await?, status, style),
         AutopilotCommand::Explain(args) => {
             let prefix = zone_of(&args.range)?;
-            if prefix.is_empty() {
-                return Err(Failure::usage("name a bucket, as in s3://BUCKET or s3://BUCKET/PREFIX").into());
-            }
             report(open(&args.remote)?.request(|api| api.autopilot_explanation(&prefix)).await?, explanation, style)
         }
         AutopilotCommand::History(args) => {
@@ -81,7 +77,9 @@ fn clock_note(local: &AutopilotStatus, style: Style) -> String {
 
 fn mode(response: &ModeSet, style: Style) -> String {
     let note = if response.mode == Mode::Off { String::new() } else { style.dim(&wrap(CLOCK_NOTE, 104, "")) };
-    format!("The autopilot's mode is {}.\n{note}", response.mode)
+    let is_alias = matches!(response.mode, Mode::Optimizer | Mode::Shadow);
+    let alias = if is_alias { ", an older name for learned: its decisions take effect" } else { "" };
+    format!("The autopilot's mode is {}{alias}.\n{note}", response.mode)
 }
 
 fn status(response: &Overview, style: Style) -> String {
@@ -208,7 +206,7 @@ fn last_change(change: &LastChange, names: &Names) -> [(&'static str, String); 2
     };
     [
         ("last change", format!("{} ago, from {previous}", duration(change.age_s.into()))),
-        ("saving per request", format!("{} predicted, {measured}", ms(change.predicted_saving_ms))),
+        ("its saving per request", format!("{} predicted, {measured}", ms(change.predicted_saving_ms))),
     ]
 }
 
