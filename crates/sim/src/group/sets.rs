@@ -8,12 +8,13 @@ use super::siege::{Plot, Siege};
 use super::world::World;
 
 impl World {
-    /// In runs with exceptions, every third siege is one of these.
+    /// In runs with exceptions and long terms, most sieges are one of these.
     pub(super) fn draw_set_plot(&mut self) -> Option<Plot> {
         let has_sets =
             self.reconf.newest().logic >= catalog::LOGIC_WITH_RANGE_SETS && self.leases.bound_ppb().is_some();
-        let random = self.leases.exceptions.as_mut().filter(|_| has_sets)?;
-        random.one_in(3).then(|| *random.pick(&[Plot::LateRenewal, Plot::Grown, Plot::Excepted]))
+        let is_possible = has_sets && self.is_term_long();
+        let random = self.leases.exceptions.as_mut().filter(|_| is_possible)?;
+        (!random.one_in(4)).then(|| *random.pick(&[Plot::LateRenewal, Plot::Grown, Plot::Excepted]))
     }
 
     /// See [`Plot::LateRenewal`].
@@ -56,6 +57,8 @@ impl World {
     pub(super) fn plot_excepted(&mut self, siege: &mut Siege) -> Checked {
         match (siege.stage, &siege.ask) {
             (0, Ask::Get { bucket, key }) => {
+                siege.zone = Zone(format!("{bucket}/").into());
+                self.leases.wanted[siege.holder] = [siege.zone.clone()].into();
                 self.leases.excepted[siege.holder] = vec![format!("{bucket}/{key}")];
                 self.tell_zones(siege.holder)?;
                 siege.stage = 1;
