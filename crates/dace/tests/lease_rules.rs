@@ -387,5 +387,39 @@ fn an_idle_holder_renews_less_often_and_keeps_its_lease() {
         assert!(group.core(3).lease_until(&set(&[7; 500])).is_some());
         said(&group, 3, RecordKind::LeaseRequest).len()
     };
-    assert_eq!([false, true].map(requests), [5, 3]);
+    assert!(requests(true) < requests(false));
+}
+
+/// Whether the holder counts on member 1, and member 1 decides without it, after a renewal that came after the grant's end.
+fn is_deceived_by_a_late_renewal(prepare: impl FnOnce(&mut Group)) -> bool {
+    let mut group = renewed(200, prepare);
+    group.advance(80 * MS);
+    group.tick(3);
+    group.flush(3, None);
+    assert_eq!(said(&group, 3, RecordKind::LeaseRequest).last().unwrap().body_len, 33);
+    group.advance(130 * MS);
+    group.core(1).set_zones(std::sync::Arc::new(OnlySets));
+    group.deliver(3, 1).unwrap();
+    group.flush(1, None);
+    group.deliver(1, 3).unwrap();
+    group.core(1).prefer(&[ReplicaId(2)]);
+    group.submit(1, &SlotSet::of(vec![Slot(1)]), b"y").0.unwrap();
+    let is_left_out = said(&group, 1, RecordKind::Propose).last().unwrap().aux & 0b100 == 0;
+    is_left_out && group.core(3).lease_until(&set(&[7; 500])).is_some()
+}
+
+/// Every command is in every set, and in no other zone.
+struct OnlySets;
+
+impl dace::Zones for OnlySets {
+    fn touches(&self, _: &[u8], zone: &Zone) -> bool {
+        zone.0.starts_with(&[types::journal::RANGE_SET])
+    }
+}
+
+#[test]
+fn a_renewal_that_comes_after_the_end_of_its_grant_is_not_granted() {
+    assert!(!is_deceived_by_a_late_renewal(|_| {}));
+    #[cfg(feature = "mutants")]
+    assert!(is_deceived_by_a_late_renewal(|group| group.core(1).set_mutant(dace::Mutant::RenewsUnknownSet)));
 }

@@ -42,18 +42,16 @@ fn defects_of_readers_are_caught() {
 
 /// Where to look for each. The first seed of a range shows it; the others are for when a change shifts the random choices.
 const READERS: [(Defect, core::ops::Range<u64>); 4] = [
-    (Defect::PublishesLate, 1008..1100),
+    (Defect::PublishesLate, 1010..1100),
     (Defect::DeadlineLookedAtOnce, 20_353..20_900),
-    (Defect::ReadsExceptions, 1000..1300),
-    (Defect::ListsAcrossExceptions, 1000..1300),
+    (Defect::ReadsExceptions, 1057..1300),
+    (Defect::ListsAcrossExceptions, 1057..1300),
 ];
 
 #[test]
-fn a_renewal_that_extends_no_grant_of_its_set_is_caught() {
-    for (mutant, seeds) in [(Mutant::RenewsUnknownSet, 1000..1300), (Mutant::RenewsAnySet, 1000..1300)] {
-        let (options, violation) = catch(mutant, &[(3, 1)], seeds).unwrap_or_else(|| panic!("{mutant} survives"));
-        assert!(Defect::ReadsExceptions.shows_as().contains(&violation.check), "seed {}: {violation:?}", options.seed);
-    }
+fn a_renewal_that_extends_another_set_is_caught() {
+    let (options, violation) = catch(Mutant::RenewsAnySet, &[(3, 1)], 1037..1300).expect("a stale read");
+    assert_eq!(violation.check, "serializability", "seed {}: {violation:?}", options.seed);
 }
 
 /// For a read of one key it does not matter on which side of the pending writes the clock is looked at.

@@ -9,8 +9,8 @@ use sim::schedule::Witness;
 
 /// Rules that no schedule can show, and why.
 const WITHOUT: &[(Mutant, &str)] = &[
-    (Mutant::RenewsUnknownSet, "a schedule leases no set of key ranges; `leases.rs` catches it in a group"),
-    (Mutant::RenewsAnySet, "the same"),
+    (Mutant::RenewsAnySet, "a schedule leases no set of key ranges; `leases.rs` catches it in a group"),
+    (Mutant::RenewsUnknownSet, "a schedule leases no set of key ranges; `lease_rules.rs` in `dace` catches it"),
     (Mutant::RenewalHidesLongerTerm, "a schedule has one term; `lease_rules.rs` in `dace` catches it"),
     (
         Mutant::ReportsAttachedAfterCommit,

@@ -54,7 +54,7 @@ pub(crate) enum Plot {
     LateRenewal,
     /// The holder's set of key ranges grows by the besieged zone.
     Grown,
-    /// The besieged key becomes an exception, and is read alone and in listings.
+    /// The besieged key becomes an exception, and is read alone or in listings.
     Excepted,
     /// The epoch ends, and the holder is cut off before it hears of that (`turnover.rs`).
     Unaware,
@@ -274,8 +274,9 @@ impl World {
             siege.wrote = self.employ(writer, put)?.or(siege.wrote);
         }
         if reads {
+            // One kind of read for the whole stage, because a read that gets no response keeps its guest busy.
             let ask = match &siege.ask {
-                Ask::Get { bucket, .. } if siege.plot == Plot::Excepted && siege.left.is_multiple_of(2) => {
+                Ask::Get { bucket, .. } if siege.plot == Plot::Excepted && siege.since.is_multiple_of(2) => {
                     Ask::List { bucket: bucket.clone(), prefix: "k".to_owned() }
                 }
                 ask => ask.clone(),
