@@ -43,7 +43,7 @@ fn defects_of_readers_are_caught() {
 /// Where to look for each. The first seed of a range shows it; the others are for when a change shifts the random choices.
 const READERS: [(Defect, core::ops::Range<u64>); 4] = [
     (Defect::PublishesLate, 1010..1100),
-    (Defect::DeadlineLookedAtOnce, 20_353..20_900),
+    (Defect::DeadlineLookedAtOnce, 20_656..21_200),
     (Defect::ReadsExceptions, 1057..1300),
     (Defect::ListsAcrossExceptions, 1057..1300),
 ];

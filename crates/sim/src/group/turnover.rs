@@ -117,7 +117,13 @@ impl World {
         let is_it = |siege: &&Siege| siege.plot == Plot::Attached && siege.stage == 4 && siege.holder == at;
         let Some(siege) = self.leases.siege.as_ref().filter(is_it) else { return false };
         let life = self.machines[at].life.as_ref();
-        life.is_some_and(|life| life.lease(&siege.zone).is_some_and(|lease| lease.expiry_ns() > 0))
+        let covers = |zone: &[u8]| match zone.first() {
+            Some(&types::journal::RANGE_SET) => catalog::zone::holds_name(zone, &siege.zone.0),
+            _ => zone == siege.zone.0,
+        };
+        life.is_some_and(|life| {
+            life.leases.table().leases.iter().any(|lease| covers(&lease.zone.0) && lease.expiry_ns() > 0)
+        })
     }
 
     /// Whether a machine serves the newest epoch, and no older one of which it knows.
