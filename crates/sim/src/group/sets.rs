@@ -8,27 +8,13 @@ use super::siege::{Plot, Siege};
 use super::world::World;
 
 impl World {
-    /// In runs with exceptions and long terms, most sieges are one of these.
+    /// In runs with exceptions and long terms, most sieges are one of these, or delay grants.
     pub(super) fn draw_set_plot(&mut self) -> Option<Plot> {
         let has_sets =
             self.reconf.newest().logic >= catalog::LOGIC_WITH_RANGE_SETS && self.leases.bound_ppb().is_some();
         let is_possible = has_sets && self.is_term_long();
         let random = self.leases.exceptions.as_mut().filter(|_| is_possible)?;
-        (!random.one_in(4)).then(|| *random.pick(&[Plot::LateRenewal, Plot::Grown, Plot::Excepted]))
-    }
-
-    /// See [`Plot::LateRenewal`].
-    pub(super) fn plot_late_renewal(&mut self, siege: &mut Siege) {
-        let (now, term) = (self.queue.now(), self.leases.term_ns());
-        if siege.stage == 0 {
-            for peer in self.others(siege.holder) {
-                let slowness = (term * 7 / 10).div_ceil(self.net.delay(siege.holder, peer).max(1));
-                self.net.slow(siege.holder, peer, now + 2 * term, slowness);
-            }
-            siege.stage = 1;
-        } else if siege.stage == 1 && now >= siege.since + term {
-            self.cut_off_while_held(siege);
-        }
+        (!random.one_in(4)).then(|| *random.pick(&[Plot::Late, Plot::Grown, Plot::Excepted]))
     }
 
     /// See [`Plot::Grown`].

@@ -50,8 +50,6 @@ pub(crate) enum Plot {
     Fresh,
     /// The writer alone grants the lease, and then hears the holder no more, nor the holder it.
     Single,
-    /// The holder's renewals arrive after its grants have expired.
-    LateRenewal,
     /// The holder's set of key ranges grows by the besieged zone.
     Grown,
     /// The besieged key becomes an exception, and is read alone or in listings.
@@ -85,8 +83,7 @@ impl Plot {
 
     /// Whether nobody else writes meanwhile.
     fn is_hushed(self) -> bool {
-        self.is_turnover()
-            || matches!(self, Self::Slow | Self::Namesake | Self::LateRenewal | Self::Grown | Self::Excepted)
+        self.is_turnover() || matches!(self, Self::Slow | Self::Namesake | Self::Grown | Self::Excepted)
     }
 
     /// The stage in which nothing is left to happen but reads and writes.
@@ -94,7 +91,7 @@ impl Plot {
         match self {
             Self::Links | Self::Fresh => 0,
             Self::End => 1,
-            Self::Slow | Self::Late | Self::Amnesia | Self::Single | Self::LateRenewal | Self::Excepted => 2,
+            Self::Slow | Self::Late | Self::Amnesia | Self::Single | Self::Excepted => 2,
             Self::Grown => 3,
             Self::Namesake => 6,
             Self::Revenant | Self::Unaware | Self::Attached | Self::Executed => 4,
@@ -197,7 +194,7 @@ impl World {
         let (left, waits) = match plot {
             Plot::Links => (left, waits),
             Plot::End | Plot::Slow | Plot::Amnesia | Plot::Unaware | Plot::Attached | Plot::Executed => (70, 60),
-            Plot::LateRenewal | Plot::Grown | Plot::Excepted => (40, 60),
+            Plot::Grown | Plot::Excepted => (40, 60),
             Plot::Late | Plot::Revenant | Plot::Namesake | Plot::Fresh | Plot::Single => (70, 0),
         };
         let now = self.queue.now();
@@ -258,7 +255,7 @@ impl World {
                 let is_time = siege.stage + 1 >= siege.plot.last();
                 (is_time && random.one_in(4), siege.stage == siege.plot.last() && random.one_in(4), false)
             }
-            Plot::LateRenewal | Plot::Grown | Plot::Excepted => {
+            Plot::Grown | Plot::Excepted => {
                 let is_time = siege.stage == siege.plot.last();
                 (is_time && siege.wrote.is_none(), is_time && is_answered, false)
             }
@@ -312,7 +309,6 @@ impl World {
             Plot::Namesake => self.plot_namesake(siege)?,
             Plot::Fresh => self.deafen_to_all_but(siege.holder, siege.writer),
             Plot::Single => self.plot_single(siege)?,
-            Plot::LateRenewal => self.plot_late_renewal(siege),
             Plot::Grown => self.plot_grown(siege)?,
             Plot::Excepted => self.plot_excepted(siege)?,
             Plot::Unaware | Plot::Attached | Plot::Executed => self.plot_turnover(siege)?,
