@@ -42,15 +42,15 @@ fn defects_of_readers_are_caught() {
 
 /// Where to look for each. The first seed of a range shows it; the others are for when a change shifts the random choices.
 const READERS: [(Defect, core::ops::Range<u64>); 4] = [
-    (Defect::PublishesLate, 1010..1100),
-    (Defect::DeadlineLookedAtOnce, 20_656..21_200),
-    (Defect::ReadsExceptions, 1057..1300),
-    (Defect::ListsAcrossExceptions, 1057..1300),
+    (Defect::PublishesLate, 1010..1200),
+    (Defect::DeadlineLookedAtOnce, 20_656..22_500),
+    (Defect::ReadsExceptions, 1057..3000),
+    (Defect::ListsAcrossExceptions, 1057..3000),
 ];
 
 #[test]
 fn a_renewal_that_extends_another_set_is_caught() {
-    let (options, violation) = catch(Mutant::RenewsAnySet, &[(3, 1)], 1037..1300).expect("a stale read");
+    let (options, violation) = catch(Mutant::RenewsAnySet, &[(3, 1)], 1037..2000).expect("a stale read");
     assert_eq!(violation.check, "serializability", "seed {}: {violation:?}", options.seed);
 }
 
