@@ -387,7 +387,7 @@ fn an_idle_holder_renews_less_often_and_keeps_its_lease() {
         assert!(group.core(3).lease_until(&set(&[7; 500])).is_some());
         said(&group, 3, RecordKind::LeaseRequest).len()
     };
-    assert!(requests(true) < requests(false));
+    assert_eq!([false, true].map(requests), [5, 4]);
 }
 
 /// Whether the holder counts on member 1, and member 1 decides without it, after a renewal that came after the grant's end.
