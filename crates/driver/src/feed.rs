@@ -134,13 +134,18 @@ mod tests {
     }
 
     fn heartbeat(appended: u64, durable: u64, when_durable: u64) -> Heartbeat {
-        let base = PeerBase { position: 3, cut: T0, incarnation: Incarnation(0), opened: 0, opened_at: T0 };
+        let base = PeerBase { position: 0, cut: T0, incarnation: Incarnation(0), opened: 0, opened_at: T0 };
         let beat = Beat { appended, durable, promise: T0, reading: T0, stored: T0 };
         Heartbeat { beat, base, is_quiet: false, readers: vec![READER], when_durable }
     }
 
     fn publish(tail: &mut Tail, appended: u64, durable: u64) {
         assert_eq!(tail.publish(heartbeat(appended, durable, 0)), [READER]);
+    }
+
+    fn publish_trimmed(tail: &mut Tail, appended: u64, durable: u64, position: u64) {
+        let heartbeat = heartbeat(appended, durable, 0);
+        assert_eq!(tail.publish(Heartbeat { base: PeerBase { position, ..heartbeat.base }, ..heartbeat }), [READER]);
     }
 
     /// The positions in each piece until the feed waits, and whether the piece has a heartbeat.
@@ -204,13 +209,24 @@ mod tests {
     }
 
     #[test]
+    fn a_reader_that_starts_over_gets_no_trimmed_record() {
+        let mut tail = Tail::new(usize::MAX);
+        (1..=5).for_each(|position| tail.push(record(position, 10)));
+        publish_trimmed(&mut tail, 5, 5, 3);
+        let mut feed = Feed::new(READER, 1, 0);
+        assert_eq!(feed.next(&tail), FeedStep::Read { after: 0, until: 3 });
+        assert!(feed.handle_read(&tail, Vec::new()).is_ok_and(|piece| piece.base.is_some()));
+        assert_eq!(pieces(&mut feed, &tail), [(vec![4, 5], true)]);
+    }
+
+    #[test]
     fn only_durable_records_leave_the_tail_and_are_then_read_from_disk() {
         let mut tail = Tail::new(1000);
         (1..=6).for_each(|position| tail.push(record(position, 300)));
         publish(&mut tail, 6, 4);
         assert_eq!(pieces(&mut Feed::new(READER, 1, 0), &tail), [(vec![1, 2, 3, 4, 5, 6], true)]);
         tail.push(record(7, 300));
-        publish(&mut tail, 7, 4);
+        publish_trimmed(&mut tail, 7, 4, 3);
         let mut feed = Feed::new(READER, 1, 0);
         assert_eq!(feed.next(&tail), FeedStep::Read { after: 0, until: 4 });
         assert!(feed.handle_read(&tail, Vec::new()).is_ok_and(|piece| piece.base.is_some()));

@@ -68,12 +68,15 @@ impl Tail {
         self.len += len_of(&record);
         self.records.push_back(record);
         let durable = self.beat.map_or(0, |beat| beat.durable);
-        while self.len > self.len_max
-            && let Some(oldest) = self.records.pop_front_if(|oldest| oldest.header.position <= durable)
-        {
-            self.len -= len_of(&oldest);
-            self.holders.remove(&oldest.header.position);
-        }
+        while self.len > self.len_max && self.drop_oldest(durable) {}
+    }
+
+    /// Drops the oldest record if it is at or below a position, and returns whether it was.
+    fn drop_oldest(&mut self, position: u64) -> bool {
+        let Some(oldest) = self.records.pop_front_if(|oldest| oldest.header.position <= position) else { return false };
+        self.len -= len_of(&oldest);
+        self.holders.remove(&oldest.header.position);
+        true
     }
 
     /// Notes the readers that already have the body of the record at `position`, which was just pushed.
@@ -93,6 +96,8 @@ impl Tail {
     #[must_use]
     pub fn publish(&mut self, heartbeat: Heartbeat) -> Vec<ReplicaId> {
         let Heartbeat { beat, base, is_quiet, readers, when_durable } = heartbeat;
+        // Trimmed records can name erased keys. A reader that restarts would get them again, and copy a lease's into its grant.
+        while self.drop_oldest(base.position) {}
         self.durable = self.durable.max(beat.durable);
         (self.beat, self.base, self.is_quiet) = (Some(Beat { durable: self.durable, ..beat }), Some(base), is_quiet);
         self.version += 1;

@@ -89,8 +89,8 @@ struct Work {
     has_waited: bool,
     /// The journals, and from which segment on they tell nothing of it.
     renewed: Option<Vec<(Weak<Writer>, u64)>>,
-    /// The journals need a second renewal, because the autopilot may have leased a directory of the key.
-    renews_again: bool,
+    /// The journals were renewed and trimmed once, and `renewed` is the second renewal.
+    is_renewed_twice: bool,
     /// The number of the state's folder that was written anew.
     rewritten: Option<u32>,
 }
@@ -120,19 +120,18 @@ async fn step(
     if begun.renewed.is_none() {
         // A lease of the autopilot on one of the key's directories would put that name into the new segments.
         // A member that missed the plan does not know of such a lease, so all wait while there is a pilot.
-        begun.renews_again = group.autopilot.pilot_id().is_some() || group.autopilot.follower.lock().is_draining();
-        if begun.renews_again {
+        if group.autopilot.pilot_id().is_some() || group.autopilot.follower.lock().is_draining() {
             tokio::time::sleep(LEASE_DRAIN).await;
         }
         soon(|| !group.autopilot.follower.lock().is_draining(), EraseError::JournalsNotTrimmed).await?;
         begun.renewed = Some(renew_journals(group).await?);
     }
     trim_journals(group, begun.renewed.as_deref().unwrap_or_default()).await?;
-    if begun.renews_again {
-        // A segment's header repeats the newest base, with the grants that ran when that base was made. Only the trim
-        // above has made a base without them.
+    if !begun.is_renewed_twice {
+        // Until the trim above, the core still knew the erased commands and their leases. A recovery of such a command
+        // writes its body into the new segment, and that segment's header repeats the grants of the old base.
         let renewed = begun.renewed.insert(renew_journals(group).await?);
-        begun.renews_again = false;
+        begun.is_renewed_twice = true;
         trim_journals(group, renewed).await?;
     }
     let current = group.state.folder().number();
@@ -188,7 +187,7 @@ async fn begin(
             outcomes_until: Timestamp::ZERO,
             has_waited: false,
             renewed: None,
-            renews_again: false,
+            is_renewed_twice: false,
             rewritten: None,
         };
         visit(&state, done, |row| {
