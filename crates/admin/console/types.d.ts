@@ -39,6 +39,7 @@ interface Scrub extends RepairReport {
   error: string | null;
   problems: string[];
   objects: { bucket: string; key: string; condition: string }[];
+  metadata?: { members: number; bytes: number; damaged: number; repaired: number } | null;
 }
 
 interface Vault {
@@ -87,6 +88,9 @@ interface Health {
   scrub?: { period_seconds: number; needed_seconds: number | null; overdue_seconds: number; behind: boolean };
   disks?: Disk[];
   vaults: Vault[];
+  garbage_bytes?: number;
+  archive?: { entries: number; bytes: number; local_entries: number; retention_seconds: number | null } | null;
+  restore?: { repository: string; bytes: number | null; pending_bytes: number | null; waits_for: string | null } | null;
 }
 
 interface MeshLink {

@@ -100,7 +100,16 @@ pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
             removed_copies,
             uncoded_chunks: Some(uncoded_chunks),
             decoded_chunks: Some(decoded_chunks),
+            repaired_metadata: Some(repaired_metadata),
+            restored_bytes: Some(restored_bytes),
         }),
+        garbage_bytes: Some(garbage_bytes),
+        archive: archive.map(|of| convert!(of, node::ArchiveStatus => storage::Archive {
+            entries, bytes, local_entries, retention_seconds, expired_entries,
+        })),
+        restore: restore.map(|of| convert!(of, node::RestoreStatus => storage::Restore {
+            repository, members, bytes, pending_bytes, waits_for,
+        })),
     })
 }
 
@@ -140,6 +149,9 @@ pub(crate) fn scrub(scrub: node::ScrubStatus, health: node::ClusterHealth) -> st
         objects: findings.objects.into_iter().map(affected_object).collect(),
         problems: findings.problems.into_iter().collect(),
         health: Some(cluster_health(health)),
+        metadata: findings.metadata.map(
+            |of| convert!(of, node::MetadataTotals => storage::MetadataCheck { members, bytes, damaged, repaired }),
+        ),
     }
 }
 
@@ -218,6 +230,8 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         vault_loads: _,
         census: _,
         shard_bytes,
+        restoring,
+        restoring_bytes,
     } = report;
     let member_bytes = member_bytes.into_iter().map(|(replica, bytes)| (replica.to_string(), bytes)).collect();
     storage::RepairReport {
@@ -235,6 +249,8 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         vault_bytes,
         member_bytes,
         shard_bytes: Some(shard_bytes.unwrap_or(0)),
+        restoring: Some(restoring.unwrap_or(0)),
+        restoring_bytes: Some(restoring_bytes.unwrap_or(0)),
         running_percent,
     }
 }
@@ -283,6 +299,7 @@ fn affected_object(object: node::Affected) -> storage::AffectedObject {
             node::Condition::Healthy => storage::Condition::Healthy,
             node::Condition::Moving => storage::Condition::Moving,
             node::Condition::UnderReplicated => storage::Condition::UnderReplicated,
+            node::Condition::Restoring => storage::Condition::Restoring,
             node::Condition::Unavailable => storage::Condition::Unavailable,
             node::Condition::Lost => storage::Condition::Lost,
         },

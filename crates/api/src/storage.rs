@@ -42,6 +42,17 @@ pub enum StorageChange {
     Adopt(VaultName),
     /// Sets or resets a placement.
     Placement(PlacementChange),
+    /// Sets or removes the retention of the group's ledger. Since 0.4.0.
+    Retention(RetentionChange),
+}
+
+/// For how long the ledger keeps the details of writes whose versions are gone.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RetentionChange {
+    /// At least 3,600; `null` keeps them for ever.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub seconds: Option<u64>,
 }
 
 /// A vault to add.
@@ -119,6 +130,42 @@ pub struct Health {
     pub cache_bytes: u64,
     /// Counters since the node's start.
     pub counters: StorageCounters,
+    /// Bytes of deleted and replaced bodies that are still on the node's disks. Since 0.4.0.
+    pub garbage_bytes: Option<u64>,
+    /// The archive of the group's ledger. Since 0.4.0.
+    pub archive: Option<Archive>,
+    /// Present while the group fetches bodies from a backup repository. Since 0.4.0.
+    pub restore: Option<Restore>,
+}
+
+/// How much of a ledger is archived.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Archive {
+    /// Archived entries.
+    pub entries: u64,
+    /// Their compressed bytes, counted once.
+    pub bytes: u64,
+    /// Entries in the node's own files.
+    pub local_entries: u64,
+    /// For how long the details of writes are kept; `null` for ever.
+    pub retention_seconds: Option<u64>,
+    /// The entries to which the retention was applied.
+    pub expired_entries: u64,
+}
+
+/// A restore whose large bodies are not all in the cluster yet.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Restore {
+    /// The URL of the repository.
+    pub repository: String,
+    /// The bodies are fetched once the group has this many members.
+    pub members: u32,
+    /// Bytes of all large bodies; `null` before the first repair pass.
+    pub bytes: Option<u64>,
+    /// Those that are not fetched yet.
+    pub pending_bytes: Option<u64>,
+    /// What the restore waits for, if anything.
+    pub waits_for: Option<String>,
 }
 
 /// Whether the background scrub reads every copy within its period.
@@ -182,6 +229,10 @@ pub struct RepairReport {
     pub shard_bytes: Option<u64>,
     /// The progress of a pass that is running.
     pub running_percent: Option<u8>,
+    /// Objects that are still read from the repository of a restore. Since 0.4.0.
+    pub restoring: Option<u64>,
+    /// The part of `bytes` that is theirs. Since 0.4.0.
+    pub restoring_bytes: Option<u64>,
 }
 
 /// A vault, and a node's traffic with it since the node's start.
@@ -256,6 +307,10 @@ pub struct StorageCounters {
     pub uncoded_chunks: Option<u64>,
     /// Chunks read from members with the help of parity shards. From release 0.3.0 on.
     pub decoded_chunks: Option<u64>,
+    /// Damaged state files, inline bodies and ledger tiles that the node has repaired. Since 0.4.0.
+    pub repaired_metadata: Option<u64>,
+    /// Bytes read from the repository of a restore. Since 0.4.0.
+    pub restored_bytes: Option<u64>,
 }
 
 /// The body of `POST scrub`. Without a body, everything is scrubbed.
@@ -290,14 +345,29 @@ pub struct Scrub {
     pub problems: Vec<String>,
     /// The present health of all groups. Since 0.4.0.
     pub health: Option<crate::health::ClusterHealth>,
+    /// The check of the members' states and ledgers, once it has ended. Since 0.4.0.
+    pub metadata: Option<MetadataCheck>,
 }
 
-/// An object version that a scrub reports.
+/// What the members have found in their states, inline bodies and ledgers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MetadataCheck {
+    /// Members that have checked theirs.
+    pub members: u32,
+    /// Bytes that they read.
+    pub bytes: u64,
+    /// Damaged files, inline bodies and ledger tiles.
+    pub damaged: u64,
+    /// Those that were repaired.
+    pub repaired: u64,
+}
+
+/// An object version that a scrub reports, or other damaged data.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AffectedObject {
-    /// Its bucket.
+    /// Its bucket; empty if it is no object.
     pub bucket: String,
-    /// Its key.
+    /// Its key, or a description.
     pub key: String,
     /// Its version ID, or the upload ID.
     pub version: String,
@@ -316,6 +386,8 @@ open_enum! {
         Moving = "moving",
         /// It is readable, with too little redundancy.
         UnderReplicated = "under_replicated",
+        /// It is read from the repository of a restore.
+        Restoring = "restoring",
         /// No good copy is on the members and vaults that could be reached.
         Unavailable = "unavailable",
         /// No good copy is anywhere.

@@ -81,6 +81,9 @@ const LOGIC_WITH_INLINE_LIMITS: u32 = 6;
 const LOGIC_WITH_LEADING_SLASHES: u32 = 7;
 /// The version in which a role can trust the claims of an OIDC token.
 const LOGIC_WITH_CLAIMS: u32 = 7;
+/// The version that archives the ledger, repairs state and ledger from peers, collects replaced bodies early, and restores
+/// bodies from a repository while it serves.
+pub const LOGIC_WITH_ARCHIVE: u32 = 7;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -176,6 +179,9 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::ConfigureStorage(ConfigureStorage::SetRule { rule: Some(rule), .. }) if rule.member_code().is_some() => {
             return LOGIC_WITH_MEMBER_CODES;
         }
+        Op::ConfigureStorage(
+            ConfigureStorage::Archive { .. } | ConfigureStorage::SetRetention(_) | ConfigureStorage::SetBackupSource(_),
+        ) => return LOGIC_WITH_ARCHIVE,
         Op::ConfigureStorage(_) => return LOGIC_WITH_VAULTS,
         Op::ConfigureBucket(ConfigureBucket { change: BucketChange::InlineLimit(_), .. }) => {
             return LOGIC_WITH_INLINE_LIMITS;

@@ -1,6 +1,7 @@
 //! What each operation does. All of them decide first and change rows afterwards: whoever is refused has
 //! changed nothing.
 
+mod archive;
 mod attributes;
 pub(crate) mod autopilot;
 pub(crate) mod bucket;

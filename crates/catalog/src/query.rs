@@ -1,6 +1,7 @@
 //! Reading the state: what the gateway answers with, and what collection and verification ask. Everything
 //! here takes a consistent view and changes nothing.
 
+mod archive;
 mod body;
 mod buckets;
 pub(crate) mod cursor;
@@ -15,6 +16,7 @@ pub(crate) mod view;
 mod walk;
 
 pub use crate::retry::Recollection;
+pub use archive::{Forgotten, archive, each_segment, forgotten, is_write_kept, segment_of};
 pub use body::{Segment, SegmentAt, inline_body, layout, part_rows, parts};
 pub use buckets::{bucket, buckets, document, lifecycle, lifecycles, retained_quota, retained_quotas};
 pub(crate) use list::visit_stored_objects;
@@ -26,7 +28,9 @@ pub use objects::{has_version_before, object, stored_object, visit_versions};
 pub(crate) use past::{first_after, inherited, is_marked, row_at};
 pub(crate) use rewrite::{Rewrite, is_same};
 pub(crate) use scan::{row, visit_prefix, visit_range};
-pub use storage::{BodyOwner, body_of_reference, each_body, newest_reference, rule, rules, storage};
+pub use storage::{
+    BodyOwner, InlineBody, body_of_reference, each_body, each_inline_body, newest_reference, rule, rules, storage,
+};
 pub(crate) use versions::list_stored_versions;
 pub use versions::{ListVersions, VersionEntry, VersionMarker, VersionsPage, list_settled_versions, list_versions};
 pub use walk::{ObjectPlace, body_referenced, each_object, each_part, each_placement, each_retry_row};

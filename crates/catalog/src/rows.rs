@@ -34,7 +34,7 @@ pub use identity::{AccessKeyRow, RoleRow, RotationRow};
 pub use key::{BODY_KEY_LEN, body_key};
 pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
-pub use storage::{RuleRow, StorageRow, VaultRow};
+pub use storage::{ArchiveRow, RuleRow, SegmentRow, StorageRow, VaultRow};
 
 use minicbor::{Decode, Encode};
 use types::command::{Genesis, PutNode, PutZone, QkdPolicy, QkdScope, Told};
@@ -55,6 +55,8 @@ row!(NodeRow, "node");
 row!(EpochRow, "epoch");
 row!(ZoneRow, "zone");
 row!(StorageRow, "storage");
+row!(ArchiveRow, "ledger archive");
+row!(SegmentRow, "ledger segment");
 row!(RuleRow, "placement rule");
 row!(TokenRow, "join token");
 row!(QkdRow, "QKD policies");

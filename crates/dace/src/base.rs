@@ -319,6 +319,11 @@ pub struct Predecessor {
 }
 
 impl Base {
+    /// The cut of an encoded base: the oldest state with which its journal can be restored.
+    pub fn cut_of(bytes: &[u8]) -> Result<Timestamp, BaseError> {
+        BaseState::from_bytes(bytes).map(|base| base.cut)
+    }
+
     /// The base that stands for a whole journal: with it, an empty journal behind the predecessor's last
     /// position restores to a core that attaches, names and appends above everything the predecessor said.
     pub fn succeeding(config: &Config, predecessor: &Predecessor) -> Result<Self, BaseError> {

@@ -49,7 +49,7 @@ pub(crate) use identity::{
 };
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs, MeshStatusArgs};
 pub(crate) use serve::ServeArgs;
-pub(crate) use storage::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
+pub(crate) use storage::{LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
 pub(crate) use targets::{TargetAddArgs, TargetCommand};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
@@ -297,6 +297,8 @@ pub(crate) enum LedgerCommand {
     Prove(LedgerProveArgs),
     /// Search signed files for a node that contradicted itself, and assemble the evidence
     Evidence(LedgerEvidenceArgs),
+    /// Show the ledger's archive, or set for how long it keeps the details of old writes
+    Retention(LedgerRetentionArgs),
 }
 
 /// `entangle ledger verify`

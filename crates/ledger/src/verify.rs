@@ -117,6 +117,8 @@ pub struct Walker {
     epoch: Epoch,
     last: Option<OrderKey>,
     open: Open,
+    /// The walk began in the middle of the log, and has not reached the end of a block yet.
+    is_partial: bool,
     summary: Summary,
 }
 
@@ -140,6 +142,7 @@ impl Walker {
             epoch: Epoch(0),
             last: None,
             open: Open::default(),
+            is_partial: false,
             summary: Summary {
                 entries: 0,
                 blocks: 0,
@@ -151,6 +154,12 @@ impl Walker {
                 root: crate::tree::empty_root(),
             },
         }
+    }
+
+    /// Starts after the entries of `frontier`, which are not at hand. Heads below it are not checked.
+    #[must_use]
+    pub fn after(frontier: Frontier, heads: Vec<(u64, Hash)>) -> Self {
+        Self { is_partial: frontier.size() > 0, frontier, ..Self::new(heads) }
     }
 
     /// Takes the next entry and its side record (`None` if it is not at hand), and tells `stored` of every hash that
@@ -179,7 +188,7 @@ impl Walker {
 
     fn check(&mut self, bytes: &[u8; Entry::LEN], side: Option<&[u8]>) -> Result<(), DefectKind> {
         let entry = Entry::from_bytes(bytes)?;
-        let first = self.last.is_none();
+        let first = self.frontier.size() == 0;
         if self.last.is_some_and(|last| entry.order <= last) {
             return Err(DefectKind::Order);
         }
@@ -211,7 +220,8 @@ impl Walker {
     }
 
     fn close(&mut self, entry: &Entry, side: Option<&[u8]>) -> Result<(), DefectKind> {
-        if self.open.entries == 0 || block_digest(self.open.entries, self.open.commands) != entry.side {
+        let is_counted = self.open.entries > 0 && block_digest(self.open.entries, self.open.commands) == entry.side;
+        if !core::mem::take(&mut self.is_partial) && !is_counted {
             return Err(DefectKind::Block);
         }
         if side.is_some_and(|side| !side.is_empty()) {

@@ -92,6 +92,8 @@ pub struct StorageConfig {
     pub cache_len: u64,
     /// A disk is taken out of service when a system call on it has not returned for this long.
     pub disk_timeout: Duration,
+    /// Entries in a segment of the ledger's archive, a multiple of 256.
+    pub segment_entries: u64,
 }
 
 impl Default for StorageConfig {
@@ -104,6 +106,7 @@ impl Default for StorageConfig {
             rate: 32 << 20,
             cache_len: 1 << 30,
             disk_timeout: store::vault::DISK_TIMEOUT,
+            segment_entries: 32_768,
         }
     }
 }
@@ -198,6 +201,11 @@ impl NodeConfig {
             engine: Engine::Dace,
             storage: StorageConfig::default(),
         }
+    }
+
+    /// The directory of the vaults' credentials files.
+    pub(crate) fn vault_credentials(&self) -> PathBuf {
+        self.vault_credentials.clone().unwrap_or_else(|| self.keys.join("vaults"))
     }
 }
 

@@ -75,8 +75,11 @@ pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
 pub use api::history::{Author, Comparing, RestoreScope, RestoredPage, Restoring, RollbackSettings, RolledBack};
 pub use api::operate::OperateError;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
+pub use api::{
+    ArchiveStatus, HealthStatus, Node, NodeStatus, Rebuild, RestoreStatus, ScrubStatus, StorageError, VaultStatus,
+    ZoneState,
+};
 pub use api::{AutopilotError, RecordedDecision};
-pub use api::{HealthStatus, Node, NodeStatus, ScrubStatus, StorageError, VaultStatus, ZoneState};
 pub use api::{JournalStatus, LedgerStatus, SpaceStatus};
 pub use api::{LogPage, LogQuery};
 pub use blobs::health::StorageCounters;
@@ -90,7 +93,7 @@ pub use group::identity::name_of;
 pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};
 pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Position, ReadView};
 pub use group::reconfig::Change;
-pub use group::repair::{Affected, Condition, Findings};
+pub use group::repair::{Affected, Condition, Findings, MetadataTotals};
 pub use group::watch;
 pub use group::write::accept::{Wait, WriteRequest};
 pub use group::write::ack::Written;

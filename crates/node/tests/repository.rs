@@ -85,6 +85,7 @@ pub(crate) fn wanted(root: &Path, name: &str) -> Restore {
         mesh: "new:9700".to_owned(),
         without_bodies: false,
         replica_above: 0,
+        members: None,
     }
 }
 

@@ -253,7 +253,7 @@ fn refused(reason: &WatchError) -> S3Error {
         WatchError::TooMany => s3_error!(SlowDown, "{sentence}"),
         WatchError::NoLedger => s3_error!(NotImplemented, "{sentence}"),
         WatchError::Node(reason) => error::write(reason),
-        WatchError::Position(_) | WatchError::OtherHistory | WatchError::Read(_) => {
+        WatchError::Position(_) | WatchError::OtherHistory | WatchError::Expired | WatchError::Read(_) => {
             tracing::error!(%reason, "cannot listen for events");
             s3_error!(InternalError)
         }

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use async_recursion::async_recursion as boxed;
 use frontend::{LinksReport, Ports};
-use node::{Node, NodeConfig, StopReason};
+use node::error::StartError;
+use node::{Node, NodeConfig, Rebuild, StopReason};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -51,14 +52,19 @@ impl Server {
                 tracing::warn!("the mesh address is ignored, because this node belongs to no cluster");
             }
         }
-        let node_config = NodeConfig { group: links.as_ref().map(Links::group), ..config.node.clone() };
-        let started = tokio::task::spawn_blocking(move || Node::start(node_config)).await;
         let (data, in_cluster) = (config.node.data.clone(), links.is_some());
-        let node = started.map_err(|_| ServerError::NodePanicked)?.map_err(|source| ServerError::Node {
-            source,
-            data,
-            in_cluster,
-        })?;
+        let refused = |source| ServerError::Node { source, data: data.clone(), in_cluster };
+        let node_config = NodeConfig { group: links.as_ref().map(Links::group), ..config.node.clone() };
+        let mut started = blocking(Node::start, &node_config).await?;
+        if let (Err(StartError::Damaged(reason)), Some(mut old)) = (&started, links.take_if(|_| started.is_err())) {
+            tracing::warn!(reason, "fetching the state and the ledger from another member");
+            let rebuild = blocking(Rebuild::new, &node_config).await?.map_err(refused)?;
+            old.carry_to(rebuild.peers());
+            rebuild.run().await.map_err(refused)?;
+            links = old.reopen(&config).await?;
+            started = blocking(Node::start, &node_config).await?;
+        }
+        let node = started.map_err(refused)?;
         match Self::open(config, &node, links.as_mut()).await {
             Ok((server, root_key)) => Ok((Self { links, ..server }, root_key)),
             Err(error) => {
@@ -190,6 +196,11 @@ impl Server {
         }
         drained.map_err(|_| ServerError::PortsPanicked)
     }
+}
+
+async fn blocking<T: Send + 'static>(open: fn(NodeConfig) -> T, config: &NodeConfig) -> Result<T, ServerError> {
+    let config = config.clone();
+    tokio::task::spawn_blocking(move || open(config)).await.map_err(|_| ServerError::NodePanicked)
 }
 
 /// A policy file shows that these keys have served data. With an empty data directory, such as a missing mount, a

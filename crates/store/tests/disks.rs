@@ -139,7 +139,9 @@ async fn an_unmounted_disk_takes_only_itself_out_and_its_duplicates_go_when_it_r
     assert_eq!(fs::read_dir(node.disk(1)).unwrap().count(), 0, "nothing is written under the mount point");
     let erased = node.vault.remove_bodies(&[PlacementId([200; 16])].into()).await;
     assert!(matches!(erased, Err(VaultError::Offline(_))));
-    assert!(node.vault.sweep(Timestamp(0), |_| Ok(true)).await.unwrap().is_partial);
+    let mut swept = store::vault::Swept::default();
+    node.vault.list_bodies(0, &mut swept).await.unwrap();
+    assert!(swept.is_partial);
     node.mount(1);
     node.await_condition(1, DiskCondition::Online).await;
     node.vault.move_files(u64::MAX, FailureDomain::Member).await.unwrap();

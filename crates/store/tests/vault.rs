@@ -128,21 +128,18 @@ fn only_old_bodies_that_nothing_refers_to_are_collectable() {
 }
 
 #[tokio::test]
-async fn a_sweep_removes_what_is_collectable() {
+async fn bodies_are_listed_and_removed_with_all_their_chunks() {
     let folder = tempfile::tempdir().unwrap();
     let vault = Vault::local(folder.path().join("vault")).unwrap();
-    let watermark = Timestamp(10 * HOUR_NS);
-    let old = Timestamp(7 * HOUR_NS);
-    place(&vault, 1, old, &[b"dead", b"and buried"]).await;
-    let kept = place(&vault, 2, old, &[b"alive"]).await;
-    place(&vault, 3, watermark.minus_ns(HOUR_NS), &[b"just placed"]).await;
-    let swept = vault.sweep(watermark, |placement| Ok(placement == kept.id)).await.unwrap();
-    assert_eq!((swept.kept, swept.waiting, swept.removed, swept.chunks_removed), (1, 1, 1, 2));
+    place(&vault, 1, Timestamp(HOUR_NS), &[b"dead", b"and buried"]).await;
+    place(&vault, 2, Timestamp(HOUR_NS), &[b"alive"]).await;
+    let mut swept = store::vault::Swept::default();
+    let body = vault.list_bodies(1, &mut swept).await.unwrap().pop().unwrap();
+    assert_eq!((body.placed_at, body.len), (Timestamp(HOUR_NS), 14));
+    vault.remove_body(body, &mut swept).await.unwrap();
+    assert_eq!((swept.removed, swept.chunks_removed, swept.is_partial), (1, 2, false));
     let left: Vec<_> = vault.list().await.unwrap().iter().map(|name| name.placement.0[0]).collect();
-    assert_eq!(left, [2, 3]);
-    let failed = vault.sweep(watermark, |_| Err("the state is gone".to_owned())).await;
-    assert!(matches!(failed, Err(VaultError::Reference(_))));
-    assert_eq!(vault.list().await.unwrap().len(), 2);
+    assert_eq!(left, [2]);
 }
 
 #[tokio::test]

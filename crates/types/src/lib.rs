@@ -4,6 +4,7 @@
 //! This crate does no IO, reads no clock and draws no random number. What is encoded here is described,
 //! byte for byte, in `docs/formats.md`.
 
+pub mod archive;
 pub mod arena;
 pub mod attributes;
 pub mod command;

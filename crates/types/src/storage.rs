@@ -6,7 +6,9 @@
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
-use crate::object::cbor_bytes;
+use crate::Timestamp;
+use crate::archive::LedgerSegment;
+use crate::object::{PlacementId, cbor_bytes};
 
 /// External vaults of a cluster.
 pub const VAULTS_MAX: usize = 64;
@@ -140,6 +142,39 @@ pub enum ConfigureStorage {
     /// continues in folders of its own.
     #[n(4)]
     Detach,
+    /// Appends a segment to the ledger's archive, or replaces one. From cluster version 7 on.
+    #[n(5)]
+    Archive {
+        /// The segment.
+        #[n(0)]
+        segment: Box<LedgerSegment>,
+        /// The body of the segment that it replaces.
+        #[n(1)]
+        replaces: Option<PlacementId>,
+    },
+    /// Sets for how many seconds the ledger keeps the details of writes; `None`: for ever. From cluster version 7 on.
+    #[n(6)]
+    SetRetention(#[n(0)] Option<u64>),
+    /// Names the repository that a restored cluster reads until it has all bodies, or forgets it. From cluster version 7 on.
+    #[n(7)]
+    SetBackupSource(#[n(0)] Option<Box<BackupSource>>),
+}
+
+/// The repository of a backup whose large bodies a restored cluster still has to fetch.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct BackupSource {
+    /// Where it is. The name selects the file of credentials.
+    #[n(0)]
+    pub repository: VaultSpec,
+    /// The repository's key, sealed under the cluster key.
+    #[cbor(n(1), with = "cbor_bytes")]
+    pub sealed_key: Bytes,
+    /// The bodies are fetched once the group has this many members.
+    #[n(2)]
+    pub members: u32,
+    /// The time of the restore. Bodies that were placed later are not in the repository.
+    #[n(3)]
+    pub restored_at: Timestamp,
 }
 
 /// Whether a vault may have this name.

@@ -30,7 +30,9 @@ export function storagePage({ session, signal }) {
         stat("Unavailable", count(repair?.unavailable), "no reachable copy"),
         stat("Lost", count(repair?.lost), "no good copy anywhere"),
       ),
+      restoreCard(health),
       disksCard(health.disks ?? [], session),
+      spaceCard(health, session),
       card(
         {
           title: "Vaults",
@@ -83,6 +85,59 @@ export function storagePage({ session, signal }) {
         live(signal, 2000, () => scrub(signal)),
       ),
   ];
+}
+
+/** @param {Health} health */
+function restoreCard({ restore }) {
+  if (!restore) return undefined;
+  const [all, pending] = [restore.bytes ?? 0, restore.pending_bytes ?? 0];
+  const progress = h("progress", { value: all - pending, max: Math.max(all, 1), "aria-label": "Restore" });
+  return card(
+    { title: "Restore", note: "Objects that are not fetched yet are read from the repository" },
+    facts([
+      ["Repository", name(restore.repository)],
+      ["Fetched", h("div", "quota", progress, all ? `${bytes(all - pending)} of ${bytes(all)}` : "Not counted yet")],
+      !!restore.waits_for && ["Waiting for", restore.waits_for],
+    ]),
+  );
+}
+
+/**
+ * @param {Health} health
+ * @param {Session} session
+ */
+function spaceCard({ archive, garbage_bytes }, session) {
+  if (!archive) return undefined;
+  const seconds = archive.retention_seconds;
+  return card(
+    {
+      title: "Archive and garbage",
+      note: "Old ledger entries are stored like large objects",
+      actions: session.admin && button("Set retention", () => editRetention(seconds)),
+    },
+    facts([
+      ["Archived", `${counted(archive.entries, "entry", "entries")} (${bytes(archive.bytes)})`],
+      ["Details of old writes", seconds ? `Kept for ${duration(seconds)}` : "Kept for ever"],
+      ["Garbage on this node", `${bytes(garbage_bytes)} of deleted and replaced objects`],
+    ]),
+  );
+}
+
+/** @param {number | null} seconds */
+function editRetention(seconds) {
+  const fields = [
+    h("p", "", "This group's ledger forgets who wrote which key, once the version is gone. That cannot be undone."),
+    field(
+      "Days",
+      { name: "days", type: "number", min: 1, value: seconds ? Math.ceil(seconds / 86400) : "" },
+      "Leave it empty to keep everything.",
+    ),
+  ];
+  ask({ title: "Retention of the ledger", action: "Save" }, fields, (value) =>
+    native("POST", "storage", { retention: { seconds: value("days") ? Number(value("days")) * 86400 : null } }).then(
+      reload,
+    ),
+  );
 }
 
 /**
@@ -175,7 +230,7 @@ async function scrub(signal) {
   const affected = last.objects
     .slice(0, AFFECTED_MAX)
     .map(({ bucket, key, condition }) => [
-      h("a", { class: "entry", href: objectHref(bucket, key) }, name(`${bucket}/${key}`)),
+      bucket ? h("a", { class: "entry", href: objectHref(bucket, key) }, name(`${bucket}/${key}`)) : key,
       badge("bad", words(condition)),
     ]);
   return [
@@ -184,6 +239,10 @@ async function scrub(signal) {
       ["Last manual scrub", h("div", "inline", last.done ? ended : running, `started ${ago(last.began_ms)}`)],
       ["Checked", `${counted(last.bodies, "body", "bodies")} (${bytes(last.bytes)})`],
       ["Copies", `${count(last.damaged)} damaged, ${count(last.repaired)} written`],
+      !!last.metadata && [
+        "State and ledger",
+        `${bytes(last.metadata.bytes)} read, ${count(last.metadata.damaged)} damaged, ${count(last.metadata.repaired)} repaired`,
+      ],
       last.problems.length > 0 && ["Problems", last.problems.map((problem) => h("div", "", problem))],
       last.objects.length > AFFECTED_MAX && [
         "More",

@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
 type Row<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<u64>);
 
-const OF_NODE: [Row<HealthStatus>; 25] = [
+const OF_NODE: [Row<HealthStatus>; 32] = [
     ("members_reachable", Gauge, "Members that this node reaches", |health| Some(health.reachable as u64)),
     ("objects_under_replicated", Gauge, "Objects that lack copies", |health| {
         Some(health.repair.as_ref()?.under_replicated)
@@ -61,6 +61,23 @@ const OF_NODE: [Row<HealthStatus>; 25] = [
     ("chunk_read_failures", Counter, "Reads that found no good copy", |health| Some(health.counters.read_failures)),
     ("chunk_cache_hits", Counter, "Reads served by the disk cache", |health| Some(health.counters.cache_hits)),
     ("chunk_cache_bytes", Gauge, "Bytes in the disk cache", |health| Some(health.cache_bytes)),
+    ("garbage_bytes", Gauge, "Bytes of deleted and replaced bodies on this node", |health| Some(health.garbage_bytes)),
+    ("metadata_repaired", Counter, "State files, inline bodies and ledger tiles repaired", |health| {
+        Some(health.counters.repaired_metadata)
+    }),
+    ("ledger_archived_entries", Gauge, "Entries in the ledger's archive", |health| Some(health.archive?.entries)),
+    ("ledger_archived_bytes", Gauge, "Bytes of the ledger's archive, counted once", |health| {
+        Some(health.archive?.bytes)
+    }),
+    ("ledger_local_entries", Gauge, "Ledger entries in this node's files", |health| {
+        Some(health.archive?.local_entries)
+    }),
+    ("restore_pending_bytes", Gauge, "Bytes that are only in the repository of a restore", |health| {
+        health.restore.as_ref().map_or(Some(0), |restore| restore.pending_bytes)
+    }),
+    ("restore_read_bytes", Counter, "Bytes read from the repository of a restore", |health| {
+        Some(health.counters.restored_bytes)
+    }),
 ];
 
 const OF_VAULT: [Row<VaultStatus>; 9] = [

@@ -90,6 +90,7 @@ impl NativeRoutes {
                 Box::pin(node.remove_vault(principal, &name, force == Some(true))).await
             }
             StorageChange::Adopt(VaultName { name }) => Box::pin(node.adopt_vault(&name)).await,
+            StorageChange::Retention(change) => node.set_retention(principal, change.seconds).await,
             StorageChange::Placement(PlacementChange { bucket, vaults, data, parity, force }) => {
                 let rule = vaults.map(|vaults| {
                     let data = data.unwrap_or(1);

@@ -29,6 +29,8 @@ pub struct Candidate {
     /// When its oldest piece was placed, once a sweep has listed one. Erasures wait for such bodies, so the listings of
     /// repair passes, which may be older than a deletion, do not set it.
     pub placed_at: Option<Timestamp>,
+    /// It has lost its last reference, so no command names it again, however young it is.
+    pub is_released: bool,
 }
 
 impl Garbage {
@@ -37,7 +39,11 @@ impl Garbage {
         if self.candidates.len() >= CANDIDATES_MAX && !self.candidates.contains_key(&body) {
             return self.note_prefix(body.0[0], placed_at);
         }
-        let known = self.candidates.entry(body).or_insert_with(|| Candidate { since: Instant::now(), placed_at });
+        let known = self.candidates.entry(body).or_insert_with(|| Candidate {
+            since: Instant::now(),
+            placed_at,
+            is_released: false,
+        });
         known.placed_at = known.placed_at.into_iter().chain(placed_at).min();
     }
 

@@ -288,8 +288,18 @@ fn describe(fact: &mut Fact, command: &Command) {
         }
         Op::ConfigureStorage(op) => {
             let mut told = command.clone();
-            if let Op::ConfigureStorage(ConfigureStorage::AddVault { sealed_key, .. }) = &mut told.op {
-                sealed_key.clear();
+            match &mut told.op {
+                Op::ConfigureStorage(ConfigureStorage::AddVault { sealed_key, .. }) => sealed_key.clear(),
+                Op::ConfigureStorage(ConfigureStorage::SetBackupSource(source)) => {
+                    source.iter_mut().for_each(|source| source.sealed_key.clear());
+                    *key = "backup-source".to_owned();
+                }
+                Op::ConfigureStorage(ConfigureStorage::SetRetention(_)) => *key = "ledger/retention".to_owned(),
+                Op::ConfigureStorage(ConfigureStorage::Archive { segment, .. }) => {
+                    *key = format!("ledger/archive/{}-{}", segment.first, segment.entries().end);
+                    segment.tiles.clear();
+                }
+                _ => {}
             }
             if let ConfigureStorage::SetRule { bucket: Some(name), .. } = op {
                 *bucket = clip(name, BUCKET_NAME_LEN_MAX);

@@ -1,5 +1,6 @@
 //! `*` External vaults and placement rules.
 
+use types::archive::RETENTION_SECONDS_MIN;
 use types::limits::{SEALED_LEN_MAX, TEXT_LEN_MAX};
 use types::state::Table;
 use types::storage::{
@@ -7,7 +8,7 @@ use types::storage::{
 };
 use types::{Outcome, Refusal};
 
-use super::standing;
+use super::{archive, standing};
 use crate::check::{ensure, is_bucket_name};
 use crate::context::{Run, Stop, bucket_row};
 use crate::logic::LOGIC_WITH_MEMBER_CODES;
@@ -45,7 +46,17 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
             }
             ensure(rule.width() <= rule.vaults.len(), "each copy or shard needs a vault of its own")
         }
-        ConfigureStorage::Detach => Ok(()),
+        ConfigureStorage::Archive { segment, .. } => archive::check(segment),
+        ConfigureStorage::SetRetention(Some(seconds)) => {
+            ensure(*seconds >= RETENTION_SECONDS_MIN, "the ledger keeps details for at least an hour")
+        }
+        ConfigureStorage::SetBackupSource(Some(source)) => {
+            let mut urls = source.repository.endpoint.iter().chain([&source.repository.url]);
+            ensure(urls.all(|url| (1..=VAULT_URL_LEN_MAX).contains(&url.len())), "a URL has 1 to 1024 bytes")
+        }
+        ConfigureStorage::Detach | ConfigureStorage::SetRetention(None) | ConfigureStorage::SetBackupSource(None) => {
+            Ok(())
+        }
     }
 }
 
@@ -93,6 +104,10 @@ pub(crate) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
             }
         }
         ConfigureStorage::Detach => detach(&mut storage, run)?,
+        // No rule changes, so the generation stays.
+        ConfigureStorage::Archive { segment, replaces } => return archive::put(run, segment, *replaces),
+        ConfigureStorage::SetRetention(seconds) => storage.retention_seconds = *seconds,
+        ConfigureStorage::SetBackupSource(source) => storage.backup = source.as_deref().cloned(),
     }
     storage.generation += 1;
     run.draft.put_row(key::storage(), &storage);

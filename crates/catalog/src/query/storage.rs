@@ -7,9 +7,9 @@ use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead};
 use types::storage::Rule;
 
-use super::scan;
 use super::walk::{self, ObjectPlace};
-use crate::rows::{BodyAt, PartRow, Row, RuleRow, StorageRow, key};
+use super::{archive, scan};
+use crate::rows::{BODY_KEY_LEN, BodyAt, PartRow, Row, RuleRow, SegmentRow, StorageRow, body_key, key};
 
 /// The external vaults and the default rule; empty if none was ever configured.
 pub fn storage(state: &dyn StateRead) -> Result<StorageRow, ReadError> {
@@ -42,10 +42,10 @@ pub fn body_of_reference(place: &[u8]) -> Option<PlacementId> {
     place.strip_prefix(&key::all_references())?.first_chunk().copied().map(PlacementId)
 }
 
-/// An object version, or a multipart upload in progress, that refers to a body.
+/// An object version, a multipart upload in progress, or a segment of the ledger's archive, that refers to a body.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BodyOwner {
-    /// The bucket.
+    /// The bucket; empty for the archive, whose bodies follow the default rule.
     pub bucket: String,
     /// The key.
     pub key: String,
@@ -59,43 +59,97 @@ pub struct BodyOwner {
     pub is_history: bool,
 }
 
+impl BodyOwner {
+    /// The version ID, or the upload ID.
+    #[must_use]
+    pub fn version(&self) -> String {
+        if self.is_null { "null".to_owned() } else { self.order.to_hex() }
+    }
+}
+
 /// Visits every reference to a large body, with its owner. A body that copies share is visited once for each.
 pub fn each_body(
     state: &dyn StateRead,
     mut visit: impl FnMut(&BodyOwner, Placement) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
+    let flow = each_stored(state, &mut |owner, _, body| match body {
+        BodyAt::Placed(placement) => visit(owner, placement),
+        _ => ControlFlow::Continue(()),
+    })?;
+    if flow.is_break() {
+        return Ok(());
+    }
+    archive::each_segment(state, 0, |SegmentRow { order, segment }| {
+        let (bucket, key) = (String::new(), segment.name());
+        visit(&BodyOwner { bucket, key, order, is_null: false, is_upload: false, is_history: false }, segment.placement)
+    })
+}
+
+/// The row of [`types::state::Table::Bodies`] that an object or a part refers to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct InlineBody {
+    /// Its key.
+    pub key: [u8; BODY_KEY_LEN],
+    /// The digest of its value.
+    pub digest: [u8; 32],
+    /// The length of its value.
+    pub len: u64,
+}
+
+/// Visits every inline body that the catalog refers to, with its owner. Reads no body.
+pub fn each_inline_body(
+    state: &dyn StateRead,
+    mut visit: impl FnMut(&BodyOwner, InlineBody) -> ControlFlow<()>,
+) -> Result<(), ReadError> {
+    let flow = each_stored(state, &mut |owner, inline, body| match body {
+        BodyAt::Inline => visit(owner, inline),
+        _ => ControlFlow::Continue(()),
+    });
+    flow.map(drop)
+}
+
+/// Receives the body of a version or a part, and the row that it has if it is inline.
+type VisitStored<'a> = dyn FnMut(&BodyOwner, InlineBody, BodyAt) -> ControlFlow<()> + 'a;
+
+fn each_stored(state: &dyn StateRead, visit: &mut VisitStored<'_>) -> Result<ControlFlow<()>, ReadError> {
     let mut flow = Ok(ControlFlow::Continue(()));
     walk::each_object(state, |place, row| {
         let ObjectPlace { bucket, key, is_history, .. } = place;
         let owner = BodyOwner { bucket, key, order: row.order, is_null: row.null, is_upload: false, is_history };
         flow = match row.body {
-            BodyAt::Placed(placement) => Ok(visit(&owner, placement)),
-            BodyAt::Parts(holder) => parts(state, holder, &owner, &mut visit),
-            BodyAt::Nothing | BodyAt::Inline => Ok(ControlFlow::Continue(())),
+            BodyAt::Parts(holder) => parts(state, holder, &owner, visit),
+            body => {
+                Ok(visit(&owner, InlineBody { key: body_key(row.order, 0), digest: row.digest, len: row.len }, body))
+            }
         };
         *flow.as_ref().unwrap_or(&ControlFlow::Break(()))
     })?;
-    if flow?.is_break() {
-        return Ok(());
+    let mut flow = flow?;
+    if flow.is_continue() {
+        scan::visit_prefix(state, &key::all_uploads(), |place, _| {
+            let (bucket, key, order) = key::read_upload(place)?;
+            let owner = BodyOwner { bucket, key, order, is_null: false, is_upload: true, is_history: false };
+            flow = parts(state, order, &owner, visit)?;
+            Ok(flow)
+        })?;
     }
-    scan::visit_prefix(state, &key::all_uploads(), |place, _| {
-        let (bucket, key, order) = key::read_upload(place)?;
-        let owner = BodyOwner { bucket, key, order, is_null: false, is_upload: true, is_history: false };
-        parts(state, order, &owner, &mut visit)
-    })
+    Ok(flow)
 }
 
 fn parts(
     state: &dyn StateRead,
     holder: OrderKey,
     owner: &BodyOwner,
-    visit: &mut impl FnMut(&BodyOwner, Placement) -> ControlFlow<()>,
+    visit: &mut VisitStored<'_>,
 ) -> Result<ControlFlow<()>, ReadError> {
     let mut flow = ControlFlow::Continue(());
-    scan::visit_prefix(state, &key::parts(holder), |_, value| {
-        if let BodyAt::Placed(placement) = PartRow::from_value(value)?.body {
-            flow = visit(owner, placement);
-        }
+    scan::visit_prefix(state, &key::parts(holder), |place, value| {
+        let row = PartRow::from_value(value)?;
+        flow = visit(
+            owner,
+            InlineBody { key: body_key(row.order, key::read_part(place)?.1), digest: row.digest, len: row.len },
+            row.body,
+        );
         Ok(flow)
     })?;
     Ok(flow)

@@ -96,6 +96,15 @@ pub(crate) fn storage() -> Vec<u8> {
     vec![STORAGE]
 }
 
+/// The totals of the ledger's archive.
+pub(crate) const ARCHIVE: &[u8] = b"Le";
+pub(crate) const ALL_SEGMENTS: &[u8] = b"Ls";
+
+/// A segment of the ledger's archive, by the index after its last entry.
+pub(crate) fn segment(end: u64) -> Vec<u8> {
+    [ALL_SEGMENTS, &end.to_be_bytes()].concat()
+}
+
 /// The placement rule of a bucket.
 pub(crate) fn rule(bucket: &str) -> Vec<u8> {
     named(RULE, bucket)

@@ -1,10 +1,11 @@
-//! The rows of external vaults and placement rules.
+//! The rows of external vaults, placement rules and the ledger's archive.
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use types::OrderKey;
+use types::archive::LedgerSegment;
 use types::object::cbor_bytes;
-use types::storage::{Rule, VaultSpec, VaultState};
+use types::storage::{BackupSource, Rule, VaultSpec, VaultState};
 
 /// The external vaults and the default placement rule (`V`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -31,6 +32,12 @@ pub struct StorageRow {
     /// In a restored copy that is not released, the command that began its quarantine. The folders are still those of its source.
     #[n(6)]
     pub quarantine: Option<OrderKey>,
+    /// For how many seconds the ledger keeps the details of writes; `None`: for ever.
+    #[n(7)]
+    pub retention_seconds: Option<u64>,
+    /// In a restored cluster that does not have all bodies yet, the repository that has them.
+    #[n(8)]
+    pub backup: Option<BackupSource>,
 }
 
 impl StorageRow {
@@ -67,4 +74,29 @@ pub struct RuleRow {
     /// The rule.
     #[n(0)]
     pub rule: Rule,
+}
+
+/// The totals of the ledger's archive (`Le`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct ArchiveRow {
+    /// The entries below this index are archived.
+    #[n(0)]
+    pub end: u64,
+    /// Bytes of all segments, counted once.
+    #[n(1)]
+    pub bytes: u64,
+    /// Entries below this index may have lost their details to the retention.
+    #[n(2)]
+    pub expired: u64,
+}
+
+/// A segment of the ledger's archive (`Ls`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct SegmentRow {
+    /// The command that wrote it.
+    #[n(0)]
+    pub order: OrderKey,
+    /// The segment.
+    #[n(1)]
+    pub segment: LedgerSegment,
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use types::limits::MEMBERS_MAX;
 
 use super::RemoteArgs;
 use crate::exit::Failure;
@@ -145,7 +146,10 @@ pub(crate) struct RestoreArgs {
     /// Address at which other nodes reach it
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700", requires = "key_file")]
     pub(crate) mesh: String,
-    /// Continue even if the bodies of some large objects are damaged; they are listed
+    /// Restore only the metadata here. The cluster reads large objects from the repository, and fetches them once it has N members
+    #[arg(long, value_name = "N", requires = "key_file", conflicts_with = "list", value_parser = clap::value_parser!(u32).range(1..=MEMBERS_MAX as i64))]
+    pub(crate) members: Option<u32>,
+    /// Continue even if the bodies of some objects are missing or damaged; they are listed
     #[arg(long, requires = "key_file")]
     pub(crate) without_bodies: bool,
 }

@@ -202,6 +202,9 @@ pub(crate) struct ServeArgs {
     /// Number of witnesses that must cosign [default: a majority]
     #[arg(long, value_name = "COUNT", help_heading = LEDGER)]
     witness_quorum: Option<String>,
+    /// Entries in a segment of the ledger's archive: a multiple of 256, up to 65536 [default: 32768]
+    #[arg(long, value_name = "COUNT", help_heading = LEDGER)]
+    ledger_segment: Option<String>,
 
     /// Directory for large objects, on a disk of its own; may be repeated [default: the data directory]
     #[arg(long, value_name = "DIR", help_heading = STORAGE)]
@@ -323,6 +326,7 @@ impl ServeArgs {
             ("ledger.receipts", &self.ledger_receipts),
             ("ledger.witnesses", &witnesses),
             ("ledger.witness_quorum", &self.witness_quorum),
+            ("ledger.segment", &self.ledger_segment),
             ("write.timeout", &self.write_timeout),
             ("root.max_age", &self.root_max_age),
             ("disk.reserve", &self.disk_reserve),

@@ -1,16 +1,45 @@
-//! The flags of `entangle scrub`, `vault` and `bucket`.
+//! The flags of `entangle scrub`, `vault`, `bucket placement` and `ledger retention`.
+
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use types::archive::RETENTION_SECONDS_MIN;
 
-use super::{ClusterNodesArgs, RemoteArgs};
+use super::{ClusterNodesArgs, GroupRepositoryArgs, RemoteArgs, RepositoryArgs};
 
 /// `entangle scrub`
 #[derive(Args, Debug)]
 pub(crate) struct ScrubArgs {
     /// What to check: s3://BUCKET or s3://BUCKET/PREFIX [default: everything]
     pub(crate) objects: Option<String>,
+    /// Backup repository from which to repair what has no good copy in the cluster
+    #[arg(long, value_name = "URL", requires = "key_file")]
+    pub(crate) from: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) repository: RepositoryArgs,
+    #[command(flatten)]
+    pub(crate) groups: GroupRepositoryArgs,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle ledger retention`
+#[derive(Args, Debug)]
+pub(crate) struct LedgerRetentionArgs {
+    /// Forget the key, author and other details of older writes whose versions are gone, such as 400d. This cannot be undone
+    #[arg(long, value_name = "TIME", value_parser = retention)]
+    pub(crate) keep: Option<Duration>,
+    /// Keep all details from now on, as by default
+    #[arg(long, conflicts_with = "keep")]
+    pub(crate) off: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+fn retention(text: &str) -> Result<Duration, &'static str> {
+    let time = humantime::parse_duration(text).ok().filter(|time| time.as_secs() >= RETENTION_SECONDS_MIN);
+    time.ok_or("give a duration of at least one hour, such as 400d or 7y")
 }
 
 /// `entangle vault …`

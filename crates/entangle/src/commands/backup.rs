@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use bytes::Bytes;
 use client::Request;
 use recovery::repository::{BackupKey, GroupBackup, RESPONSE_LEN_MAX, Repository, Source, SourceError, Summary};
@@ -124,6 +125,11 @@ pub(super) fn describe(backup: &Summary) -> Vec<(&'static str, String)> {
         ("ledger", format!("{} entries, root {}", count(backup.tree_size), backup.root)),
         ("size", bytes(backup.bytes)),
     ]
+}
+
+/// The file in which the segments of one backup are cached.
+pub(super) fn spool() -> anyhow::Result<std::fs::File> {
+    tempfile::tempfile().context("cannot create a temporary file; set TMPDIR to a writable directory")
 }
 
 impl Source for Remote {

@@ -37,9 +37,11 @@ mod release;
 mod rescue;
 mod restore;
 mod restore_bucket;
+mod retention;
 mod rights;
 mod roles;
 mod salvage;
+mod scrub;
 mod serve;
 mod snapshot;
 mod status;
@@ -79,7 +81,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Group(command) => Box::pin(groups::run(&command, console, environment)).await,
         Command::Location(command) => Box::pin(locations::run(&command, console, environment)).await,
         Command::Status(args) => status::run(&args, console, environment).await,
-        Command::Scrub(args) => storage::run_scrub(&args, console, environment).await,
+        Command::Scrub(args) => scrub::run(&args, console, environment).await,
         Command::Disk(command) => disks::run(&command, console, environment).await,
         Command::Vault(command) => storage::run_vault(&command, console, environment).await,
         Command::Mesh(MeshCommand::Status(args)) => mesh::run_status(&args, console, environment).await,
@@ -103,6 +105,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Roles(command) => Box::pin(roles::run(&command, console, environment)).await,
         Command::Bucket(command) => Box::pin(bucket::run(&command, console, environment)).await,
         Command::Snapshot(command) => Box::pin(snapshot::run(&command, console, environment)).await,
+        Command::Ledger(LedgerCommand::Retention(args)) => Box::pin(retention::run(&args, console, environment)).await,
         Command::Ledger(LedgerCommand::Log(args)) => audit::run(&args, environment).await,
         Command::Cluster(ClusterCommand::RotateKeys(args)) => {
             keys::run_rotate_cluster(&args, console, environment).await

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
 use mesh::links::identity::{JoinError, Role, Token};
 use recovery::backup::BackupError;
-use recovery::repository::{Repository, RepositoryError, Restore, Restored, Summary};
+use recovery::repository::{Repository, RepositoryError, Restore, Restored, SOURCE_NAME, Summary};
 use serde_json::json;
 use server::cluster::ClusterError;
 use types::GroupId;
@@ -61,6 +62,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
         mesh,
         without_bodies: args.without_bodies,
         replica_above: 0,
+        members: args.members,
     };
     let (runtime, mut progress, asked) = (tokio::runtime::Handle::current(), Progress::new(&console), wanted.clone());
     let restore = move || {
@@ -69,6 +71,12 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
         restored.map_err(|error| failure(&error, &asked.data, token.as_ref().zip(join.as_ref())))
     };
     let restored = blocking(restore).await??;
+    if let Some(file) = args.repository.store_credentials.as_deref().filter(|_| args.members.is_some()) {
+        let target = source_credentials(&wanted);
+        let copy = || write_private(&target, &files::read_text(file)?);
+        copy()
+            .with_context(|| format!("the backup is restored, but copy {} to {}", file.display(), target.display()))?;
+    }
     let json = json!({
         "backup": url.display().to_string(),
         "data": wanted.data.display().to_string(),
@@ -76,7 +84,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
         "name": wanted.name,
         "report": restored,
     });
-    Ok(Report::done(json, restored_text(&restored, &wanted, &console)))
+    Ok(Report::done(json, restored_text(&restored, &wanted, &url, &console)))
 }
 
 /// The URL and the repository to read, and the backup in it. With `--group`, the root's backups say where those are.
@@ -149,7 +157,19 @@ fn nothing_opens(unreadable: &[String]) -> RepositoryError {
     unreadable.last().cloned().map_or(RepositoryError::Empty, RepositoryError::WrongKey)
 }
 
-fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> String {
+/// Where a member looks for the credentials of the repository.
+fn source_credentials(wanted: &Restore) -> PathBuf {
+    wanted.keys.join("vaults").join(format!("{SOURCE_NAME}.env"))
+}
+
+fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
+    use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+    path.parent().map_or(Ok(()), |parent| std::fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
+    let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    std::io::Write::write_all(&mut file, text.as_bytes()).and_then(|()| file.sync_all())
+}
+
+fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Console) -> String {
     let (style, mut rows) = (console.style, describe(&restored.backup));
     if restored.resumed {
         rows.push(("resumed", format!("this run downloaded {}", bytes(restored.downloaded_bytes))));
@@ -160,7 +180,12 @@ fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> St
         rows.push(("group", restored.group.to_string()));
     }
     rows.push(("node", format!("{}, replica {replica}, the only member of epoch {epoch}", wanted.name)));
-    let head = if missing.is_empty() {
+    let head = if missing.is_empty() && wanted.members.is_some() {
+        style.good(&format!(
+            "The metadata is restored, and {} of large objects wait in the repository.",
+            bytes(restored.pending_bytes)
+        ))
+    } else if missing.is_empty() {
         style.good("The backup is restored, and the ledger proves that nothing is missing.")
     } else {
         style.bad(&format!("The backup is restored without {}.", counted(missing.len() as u64, "body", "bodies")))
@@ -179,6 +204,18 @@ fn restored_text(restored: &Restored, wanted: &Restore, console: &Console) -> St
     }
     let [data, keys] = [&wanted.data, &wanted.keys].map(|path| quoted(&path.display().to_string()));
     text.push_str(&format!("\n  entangle serve --data {data} --keys {keys}\n"));
+    if let Some(members) = wanted.members {
+        let access = if url.to_string_lossy().contains("://") {
+            format!("the repository's credentials, in KEYS/vaults/{SOURCE_NAME}.env or in its environment")
+        } else {
+            format!("the repository at {}", absolute(url).display())
+        };
+        let members = counted(members.into(), "member", "members");
+        text.push_str(&format!(
+            "\nThe cluster serves reads at once, and fetches the large objects once it has {members}; `entangle status` \
+             shows the progress. Each member needs {access}.\n"
+        ));
+    }
     if restored.quarantined {
         text.push_str(&format!("\n{QUARANTINED}\n"));
     }

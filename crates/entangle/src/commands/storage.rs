@@ -1,82 +1,21 @@
-//! `entangle scrub`, `vault` and `bucket placement`, and the health lines that other commands share.
+//! `entangle vault` and `bucket placement`, and the health lines that other commands share.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::storage::{Health, NewVault, Placement, PlacementChange, RepairReport, Scrub, ScrubScope, Storage};
-use api::storage::{ScrubPace, StorageChange, VaultChange, VaultName, VaultUpkeep};
+use api::storage::{Archive, Health, NewVault, Placement, PlacementChange, RepairReport, Storage};
+use api::storage::{Restore, ScrubPace, StorageChange, VaultChange, VaultName, VaultUpkeep};
 use client::Parsed;
 
 use super::every_group;
 use crate::bucket_path;
-use crate::cli::{PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
-use crate::console::{Console, Report, Style, bytes, columns, counted, escaped};
-use crate::exit::{Exit, Failure};
-use crate::progress::Progress;
+use crate::cli::{PlacementArgs, VaultChangeArgs, VaultCommand};
+use crate::console::{Console, Report, Style, bytes, columns, count, counted, escaped};
+use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
 
-const POLL_EVERY: Duration = Duration::from_millis(300);
 /// Removing a vault moves its contents first.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-
-pub(super) async fn run_scrub(args: &ScrubArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let scope = args.objects.as_deref().map(bucket_path::split).transpose()?.filter(|scope| *scope != ("", ""));
-    let scope = scope.map(|(bucket, prefix)| ScrubScope { bucket: bucket.to_owned(), prefix: prefix.to_owned() });
-    let remote = Remote::open(&args.remote, environment)?;
-    let groups = match &scope {
-        Some(scope) => remote.groups_of(&scope.bucket).await?,
-        None => remote.groups().await?,
-    };
-    Ok(every_group::run(&remote, groups, console, async |remote| scrub(remote, scope.as_ref(), console).await).await?)
-}
-
-async fn scrub(remote: &Remote, scope: Option<&ScrubScope>, console: Console) -> Result<Report, Failure> {
-    // Only the member that runs the scrub knows its progress.
-    let remote = remote.at_one_member().await;
-    let mut scrub = remote.request(|api| api.start_scrub(scope)).await?;
-    let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
-    while !scrub.done {
-        let (percent, len) = (scrub.report.running_percent.unwrap_or(0), bytes(scrub.report.bytes));
-        progress.say(format!("scrubbing: {percent} %, {len} checked, {} repaired", scrub.report.repaired));
-        tokio::time::sleep(POLL_EVERY).await;
-        scrub = remote.request(|api| api.scrub()).await?;
-        if scrub.began_ms != began_ms {
-            return Err(Failure::new(Exit::Unavailable, "another scrub replaced the result; run this one again"));
-        }
-    }
-    drop(progress);
-    if let Some(error) = &scrub.error {
-        return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
-    }
-    let exit = match (scrub.report.lost, scrub.report.unavailable) {
-        (0, 0) => Exit::Done,
-        (0, _) => Exit::Unavailable,
-        _ => Exit::Unverified,
-    };
-    let text = describe_scrub(&scrub, console.style);
-    Ok(Report { exit, json: scrub.into_json(), text })
-}
-
-fn describe_scrub(scrub: &Scrub, style: Style) -> String {
-    let report = &scrub.report;
-    let mut lines = vec![format!(
-        "Checked {} ({}): {} damaged, {} written.",
-        counted(report.bodies, "large body", "large bodies"),
-        bytes(report.bytes),
-        counted(report.damaged, "copy", "copies"),
-        report.repaired
-    )];
-    lines.extend(scrub.problems.iter().map(|problem| format!("  {}", escaped(problem))));
-    for object in &scrub.objects {
-        let kind = if object.upload { "upload" } else { "version" };
-        let name = escaped(&format!("s3://{}/{} ({kind} {})", object.bucket, object.key, object.version));
-        lines.push(format!("  {} {name}", style.bad(&object.condition.to_string())));
-    }
-    lines.push(format!("Objects: {}.", objects(report, style)));
-    lines
-        .extend(scrub.health.iter().map(|health| format!("\n{}", columns(style, &super::health::rows(health, style)))));
-    lines.join("\n")
-}
 
 pub(super) async fn run_vault(
     command: &VaultCommand,
@@ -172,7 +111,7 @@ fn placement_report(args: &PlacementArgs, bucket: &str, storage: Parsed<Storage>
     Report::done(storage.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note)))
 }
 
-async fn ask(remote: &Remote, change: Option<StorageChange>) -> Result<Parsed<Storage>, Failure> {
+pub(super) async fn ask(remote: &Remote, change: Option<StorageChange>) -> Result<Parsed<Storage>, Failure> {
     match &change {
         Some(change) => remote.request(|api| api.change_storage(change)).await,
         None => remote.request(|api| api.storage()).await,
@@ -193,11 +132,12 @@ fn rule(placement: &Placement) -> String {
     }
 }
 
-fn objects(report: &RepairReport, style: Style) -> String {
+pub(super) fn objects(report: &RepairReport, style: Style) -> String {
     let kinds = [
         (report.lost, "lost"),
         (report.unavailable, "unavailable"),
         (report.under_replicated, "under-replicated"),
+        (report.restoring.unwrap_or(0), "restoring"),
         (report.moving, "moving"),
     ];
     let found = kinds.iter().filter(|(number, _)| *number > 0);
@@ -234,6 +174,20 @@ fn upkeep(monthly: &VaultUpkeep) -> String {
     let (requests, listings) =
         (counted(monthly.requests, "request", "requests"), counted(monthly.listings, "listing", "listings"));
     format!("about {requests} ({listings}) and {} of egress a month", bytes(monthly.egress_bytes))
+}
+
+pub(super) fn archive(archive: &Archive) -> String {
+    let kept = archive.retention_seconds.map_or("for ever".to_owned(), |seconds| format!("for {}", span(seconds)));
+    format!("{} ledger entries in {}; details are kept {kept}", count(archive.entries), bytes(archive.bytes))
+}
+
+fn restore_progress(restore: &Restore, style: Style) -> String {
+    let amount = match restore.bytes.zip(restore.pending_bytes) {
+        Some((all, pending)) => format!("{} of {} fetched", bytes(all.saturating_sub(pending)), bytes(all)),
+        None => "fetching".to_owned(),
+    };
+    let waiting = restore.waits_for.as_deref().map(|what| style.bad(&format!("; waiting for {}", escaped(what))));
+    format!("{amount} from {}{}", escaped(&restore.repository), waiting.unwrap_or_default())
 }
 
 /// Members, objects, scrub and vaults.
@@ -274,6 +228,13 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     {
         let copies = report.member_bytes.values().sum::<u64>().saturating_sub(shards);
         rows.push(("stored".to_owned(), format!("{} in shards, {} in full copies", bytes(shards), bytes(copies))));
+    }
+    rows.extend(health.restore.iter().map(|restore| ("restore".to_owned(), restore_progress(restore, style))));
+    rows.extend(
+        health.archive.iter().filter(|archive| archive.entries > 0).map(|of| ("archive".to_owned(), archive(of))),
+    );
+    if let Some(len) = health.garbage_bytes.filter(|len| *len > 0) {
+        rows.push(("garbage".to_owned(), format!("{} of deleted and replaced bodies will be freed here", bytes(len))));
     }
     for vault in &health.vaults {
         let stored = vault.stored_bytes.map(|len| format!(", {}", bytes(len))).unwrap_or_default();

@@ -92,6 +92,17 @@ pub(super) fn duration(found: &Sourced) -> Result<Duration, Failure> {
         .ok_or_else(|| refuse(found, "not a duration; write it as 30s, 500ms or 1h30m"))
 }
 
+/// The entries in a segment of the ledger's archive.
+pub(super) fn segment_entries(found: &Sourced) -> Result<u64, Failure> {
+    let entries = found
+        .text
+        .trim()
+        .parse()
+        .ok()
+        .filter(|count: &u64| (256..=65_536).contains(count) && count.is_multiple_of(256));
+    entries.ok_or_else(|| refuse(found, "not a multiple of 256 from 256 to 65536"))
+}
+
 /// The maximum age of a group's copy of the root's rows. A shorter one would expire between two contacts.
 pub(super) fn root_age(found: &Sourced) -> Result<Duration, Failure> {
     let age = duration(found)?;

@@ -56,9 +56,18 @@ impl Frontier {
     ///
     /// A tree holds at most `2^64 - 1` leaves; at one million a second that lasts for half a million years.
     pub fn append_with(&mut self, leaf: Hash, mut stored: impl FnMut(StoredHash)) {
-        let mut hash = leaf;
-        let mut height = 0;
-        stored(StoredHash { level: 0, index: self.size, hash });
+        stored(StoredHash { level: 0, index: self.size, hash: leaf });
+        self.append_subtree(0, leaf, stored);
+    }
+
+    /// Appends the leaves of a full tile, given their root. Panics unless the tree consists of full tiles.
+    pub fn append_tile(&mut self, root: Hash) {
+        assert!(self.size.trailing_zeros() >= TILE_HEIGHT, "a tile begins at a multiple of its width");
+        self.append_subtree(TILE_HEIGHT, root, |_| {});
+    }
+
+    fn append_subtree(&mut self, mut height: u32, mut hash: Hash, mut stored: impl FnMut(StoredHash)) {
+        let leaves = 1 << height;
         while self.size >> height & 1 == 1 {
             hash = node_hash(&self.peaks[height as usize], &hash);
             height += 1;
@@ -68,7 +77,7 @@ impl Frontier {
             }
         }
         self.peaks[height as usize] = hash;
-        self.size += 1;
+        self.size += leaves;
     }
 
     /// The root of the tree.

@@ -13,6 +13,7 @@ use types::fact::FactKind;
 use super::Node;
 use crate::error::ProofError;
 use crate::group::ledger::lookup::{entry_at, first_at, unreadable};
+use crate::replica::log::Files;
 use crate::replica::usage::Usage;
 
 /// Entries that one page searches, whether they match or not.
@@ -81,7 +82,7 @@ impl Node {
         let start = query.since_ms.map_or(Ok(0), |ms| first_at(log, 0..size, ms))?.max(query.from).min(size);
         let end = query.until_ms.map_or(Ok(size), |ms| first_at(log, start..size, ms))?;
         let (mut entries, mut failed, mut stop) = (Vec::new(), None, end.min(start + SEARCHED_MAX));
-        let visited = log.visit_sides(start..stop, &mut |index, side| {
+        let visited = Files(log).visit_sides(start..stop, &mut |index, side| {
             match matching(log, query, index, side) {
                 Ok(found) => entries.extend(found),
                 Err(error) => failed = Some(error),

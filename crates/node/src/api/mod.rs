@@ -1,6 +1,7 @@
 //! [`Node`], the handle of a running node. Its methods delegate to the parts of the group.
 
 mod activity;
+mod archive;
 mod audit;
 mod autopilot;
 mod directory;
@@ -15,6 +16,7 @@ mod membership;
 mod notify;
 pub(crate) mod operate;
 mod peers;
+mod rebuild;
 mod requests;
 mod restored;
 mod status;
@@ -59,10 +61,12 @@ use peers::RaftEngine;
 
 pub use self::autopilot::{AutopilotError, RecordedDecision};
 pub use activity::MemberHealth;
+pub use archive::{ArchiveStatus, RestoreStatus};
 pub use audit::{LogPage, LogQuery};
 pub use identity::KeyUses;
 pub use membership::ZoneState;
 pub use peers::Peers;
+pub use rebuild::Rebuild;
 pub use status::{JournalStatus, LedgerStatus, NodeStatus, SpaceStatus};
 pub use storage::{HealthStatus, ScrubStatus, StorageError, VaultStatus};
 
@@ -137,7 +141,9 @@ impl Node {
     /// Serves one request of `entangle backup`. The caller must have the right to administer.
     #[boxed]
     pub async fn export(&self, principal: &str, request: &[u8]) -> Result<Bytes, ExportError> {
-        Box::pin(self.0.peers.exports.serve(self.group(), principal, request)).await
+        let lost_chunks =
+            || self.0.scrub.lock().iter().flat_map(|scrub| scrub.findings.lock().lost_chunks.clone()).collect();
+        Box::pin(self.0.peers.exports.serve(self.group(), principal, request, &lost_chunks)).await
     }
 
     /// Waits until the node stops by itself, and returns why. Never returns otherwise.

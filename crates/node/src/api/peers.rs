@@ -69,6 +69,14 @@ impl Peers {
         }
     }
 
+    /// Only keeps the table of links: frames are dropped, and requests are refused.
+    pub(super) fn without_node(links: Arc<Links>) -> Self {
+        let inbox = Inbox::new(0);
+        drop(inbox.close());
+        let (permits, erasure, exports) = Default::default();
+        Self { inbox, links, permits, group: Weak::new(), erasure, exports, raft: RaftEngine::default() }
+    }
+
     pub(super) fn raft(&self) -> &RaftEngine {
         &self.raft
     }

@@ -78,6 +78,8 @@ pub(super) async fn serve(
         | Request::Publish(_)
         | Request::Scrubbed(_)
         | Request::PauseCollection(..)
+        | Request::CheckMetadata(_)
+        | Request::InUse(_)
         | Request::Vaults(_)
         | Request::TestVault(..)) => Box::pin(peers::serve(group, request)).await?,
         Request::Backup(request) => Box::pin(exports.serve_peer(group, &request)).await?,
@@ -93,6 +95,8 @@ pub(super) async fn serve(
             snapshots.compare(number, table, after.map(Vec::from), spans).await?
         }
         Request::Entries(number, from, until) => snapshots.entries(number, from, until).await?,
+        Request::InlineBody(key) => snapshots.inline_body(key.into()).await?,
+        Request::LedgerRows(from, until) => snapshots.ledger_rows(from, until).await?,
         Request::Release(number) => {
             snapshots.release(number);
             Bytes::new()

@@ -15,6 +15,7 @@ use types::storage::{ConfigureStorage, PIECES_MAX, Rule, VaultSpec, VaultState, 
 use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
+use super::archive::{ArchiveStatus, RestoreStatus};
 use super::disks::DiskStatus;
 use super::upkeep::{ScrubPace, VaultUpkeep};
 use crate::blobs::health::StorageCounters;
@@ -56,6 +57,12 @@ pub struct HealthStatus {
     pub vaults: Vec<VaultStatus>,
     /// Bytes in the disk cache of remote chunks.
     pub cache_bytes: u64,
+    /// Bytes of unreferenced bodies on this node's disks, which garbage collection will remove.
+    pub garbage_bytes: u64,
+    /// The ledger's archive; absent while the state cannot be read.
+    pub archive: Option<ArchiveStatus>,
+    /// Present while bodies are fetched from a backup repository.
+    pub restore: Option<RestoreStatus>,
     /// Counters since the start.
     pub counters: StorageCounters,
 }
@@ -107,7 +114,7 @@ pub struct ScrubStatus {
 pub(super) struct Scrub {
     began_ms: u64,
     scope: Option<(String, String)>,
-    findings: Mutex<Findings>,
+    pub(super) findings: Mutex<Findings>,
     ended: Mutex<Option<Result<(), String>>>,
 }
 
@@ -191,6 +198,9 @@ impl Node {
         });
         let cluster = groups::of_cluster(group);
         HealthStatus {
+            garbage_bytes: group.blobs.released.waiting_len(),
+            archive: ArchiveStatus::of(group).ok(),
+            restore: RestoreStatus::of(group, &vaults, repair.as_ref()),
             reachable: membership.members.len() - unreachable.len(),
             failures_tolerated: cluster.tolerance_of(group.identity.group.0).map_or(0, |tolerance| tolerance.members),
             cluster,
@@ -233,7 +243,7 @@ impl Node {
         let scrub = Arc::new(Scrub { began_ms, scope, findings: Mutex::default(), ended: Mutex::default() });
         *current = Some(scrub.clone());
         tokio::spawn(async move {
-            let ended = repair::run(&group, &Purpose::Scrub(scrub.scope.clone()), &scrub.findings).await;
+            let mut ended = repair::run(&group, &Purpose::Scrub(scrub.scope.clone()), &scrub.findings).await;
             if ended.is_ok() && scrub.scope.is_none() {
                 let (report, membership) = (scrub.findings.lock().report.clone(), group.members.current());
                 let vaults = group.blobs.vaults().map_or(0, |vaults| vaults.handles.len());
@@ -241,6 +251,10 @@ impl Node {
                     repair::tell(&group, &membership, &Request::Scrubbed(began_ms)).await;
                 }
                 repair::publish(&group, report).await;
+            }
+            if ended.is_ok() {
+                let check = Box::pin(repair::metadata::check(&group, scrub.scope.as_ref(), &scrub.findings));
+                ended = repair::while_running(&group.host, check).await.map_err(PassError::from);
             }
             // The health in the result must not count the suspects that this scrub has cleared on other members.
             Box::pin(repair::pulse::refresh(&group)).await;
@@ -438,7 +452,11 @@ impl Node {
         Ok((query::storage(&view)?.default.unwrap_or(Rule::MEMBERS), query::rules(&view)?))
     }
 
-    async fn configure_storage(&self, principal: &str, change: ConfigureStorage) -> Result<(), StorageError> {
+    pub(super) async fn configure_storage(
+        &self,
+        principal: &str,
+        change: ConfigureStorage,
+    ) -> Result<(), StorageError> {
         match Box::pin(self.group().writes.execute(principal, Op::ConfigureStorage(change))).await? {
             Outcome::Refused(Refusal::NoSuchBucket) => Err(StorageError::NoSuchBucket),
             Outcome::Refused(Refusal::Invalid(reason)) => Err(StorageError::Invalid(reason)),

@@ -1,5 +1,5 @@
 //! Reads a chunk from wherever it is: the local vault, the cache, the bucket's vaults, copies or shards on the members,
-//! or any vault that lists it. Every byte is verified, and a slow source is hedged with the next one.
+//! any vault that lists it, or the repository of an unfinished restore. Every byte is verified, and a slow source is hedged with the next one.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -226,6 +226,16 @@ impl Blobs {
             return Ok(Some(bytes));
         }
         let vaults = self.vaults()?;
+        if let Some(backup) = &vaults.backup {
+            match Box::pin(backup.read(chunk)).await {
+                Ok(Some(bytes)) => {
+                    self.health.count(|counters| counters.restored_bytes += bytes.len() as u64);
+                    return Ok(Some(bytes.slice(blocks.clone().unwrap_or(0..bytes.len()))));
+                }
+                Ok(None) => {}
+                Err(error) => failures.outages.lock().push(format!("the backup repository: {error}")),
+            }
+        }
         // Vaults that are down would delay every read of a body that was written without them.
         for is_down in [false, true] {
             let asked = vaults.handles.iter().filter(|vault| is_down || vault.trouble().is_none());

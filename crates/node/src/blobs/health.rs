@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use types::ReplicaId;
 use types::object::PlacementId;
 
+use super::metadata::MetadataHealth;
 use super::observed::Observed;
 use crate::net::repair::Report;
 
@@ -39,6 +40,10 @@ pub struct StorageCounters {
     pub uncoded_chunks: u64,
     /// Chunks that were read from members with the help of parity shards.
     pub decoded_chunks: u64,
+    /// Damaged files of the state, inline bodies and ledger tiles that this node has repaired.
+    pub repaired_metadata: u64,
+    /// Bytes read from the repository from which the cluster was restored.
+    pub restored_bytes: u64,
 }
 
 pub(crate) struct Health {
@@ -57,6 +62,7 @@ pub(crate) struct Health {
     pub(crate) sweeping: tokio::sync::Mutex<()>,
     pub(crate) survey: Mutex<Survey>,
     pub(crate) observed: Observed,
+    pub(crate) metadata: Mutex<MetadataHealth>,
     /// The generation of the placement rules, and when this node first saw it.
     generation: Mutex<(u64, Instant)>,
 }
@@ -74,6 +80,7 @@ impl Default for Health {
             sweeping: tokio::sync::Mutex::default(),
             survey: Mutex::default(),
             observed: Observed::default(),
+            metadata: Mutex::default(),
             generation: Mutex::new((0, Instant::now())),
         }
     }

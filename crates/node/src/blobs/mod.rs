@@ -2,12 +2,16 @@
 //! the external vaults of its bucket, before a command refers to it.
 
 mod admission;
+pub(crate) mod backup;
 mod chunks;
 mod erased;
 pub(crate) mod fetch;
 mod grant;
 pub(crate) mod health;
+pub(crate) mod metadata;
 pub(crate) mod observed;
+pub(crate) mod pins;
+pub(crate) mod released;
 pub(crate) mod renew;
 pub(crate) mod shards;
 pub(crate) mod store;
@@ -72,6 +76,8 @@ pub(crate) struct Blobs {
     /// Whether the node had several disks when a roster was last read, and since when.
     several_disks: Mutex<(bool, Timestamp)>,
     pub(crate) pauses: Pauses,
+    pub(crate) pins: Arc<pins::Pins>,
+    pub(crate) released: released::Released,
     /// Read-locked while a chunk is written again (`erased.rs`).
     rewrites: RwLock<()>,
 }
@@ -97,6 +103,8 @@ impl Blobs {
             fence: Fence::new(host.config.storage.grace),
             slow_members: shards::SlowMembers::default(),
             pauses: Pauses::default(),
+            pins: Arc::default(),
+            released: released::Released::default(),
             rewrites: RwLock::default(),
             host,
             vault,

@@ -13,7 +13,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Body, Placement, PlacementId};
-use types::storage::VaultState;
+use types::storage::{ConfigureStorage, VaultState};
 use types::transaction::Operation;
 use types::{Epoch, Op};
 
@@ -151,6 +151,9 @@ impl<'a> Named<'a> {
         };
         let bodies: Vec<(String, Placement)> = match op {
             Op::PutObject(put) => placed(&put.bucket, &put.body).into_iter().collect(),
+            Op::ConfigureStorage(ConfigureStorage::Archive { segment, .. }) => {
+                vec![(String::new(), segment.placement.clone())]
+            }
             Op::UploadPart(part) => placed(&part.bucket, &part.body).into_iter().collect(),
             Op::CopyObject(copy) => copied(copy).into_iter().collect(),
             Op::Transact(transact) => transact.operations.iter().filter_map(of_operation).collect(),

@@ -21,6 +21,7 @@ use types::state::{ReadError, StateRead};
 use types::storage::VaultState;
 
 use super::admission::{Gate, VaultLimit};
+use super::backup::Backup;
 use super::topology::Stripe;
 use crate::host::Host;
 use crate::host::folder::{MARKED, RESTORED, write_durably};
@@ -66,6 +67,8 @@ pub(crate) struct Vaults {
     pub(crate) handles: Vec<Arc<Handle>>,
     /// This data directory was restored or rescued, and has not yet left the folders of its source.
     pub(crate) is_restored: bool,
+    /// The repository that has the bodies which a restore has not fetched yet.
+    pub(crate) backup: Option<Arc<Backup>>,
     /// The upload window of each list of vaults that a rule names.
     windows: Mutex<BTreeMap<Vec<String>, Arc<Gate<VaultLimit>>>>,
 }
@@ -87,7 +90,11 @@ impl Vaults {
             }
             handles.push(Arc::new(handle));
         }
-        Ok(Self { row, handles, is_restored, windows: Mutex::default() })
+        let backup = match (&row.backup, &before.backup) {
+            (Some(source), Some(known)) if known.source == *source => Some(known.clone()),
+            (source, _) => source.as_ref().map(|source| Backup::new(host, source).map(Arc::new)).transpose()?,
+        };
+        Ok(Self { row, handles, is_restored, backup, windows: Mutex::default() })
     }
 
     /// The vaults for a bucket's bodies; `None`: the disks of the members.
@@ -147,7 +154,7 @@ struct Seen {
 
 impl Handle {
     pub(crate) fn new(host: &Host, row: VaultRow, key: Arc<StorageKey>) -> Self {
-        let directory = host.config.vault_credentials.clone().unwrap_or_else(|| host.config.keys.join("vaults"));
+        let directory = host.config.vault_credentials();
         let connection = Connection::new(VaultAddress::new(&row.spec, &row.folder), Some(&directory));
         let place = format!("{}\n{}\n{}", row.spec.url, row.spec.endpoint.as_deref().unwrap_or_default(), row.folder);
         let marked_file = host.config.data.join(MARKED).join(blake3::hash(place.as_bytes()).to_hex().as_str());

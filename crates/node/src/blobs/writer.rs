@@ -60,6 +60,8 @@ pub struct BodyWriter {
     principal: String,
     /// A gateway cuts and encrypts the chunks.
     is_delegated: bool,
+    /// The placement was begun before its first chunk, and the body is never inline.
+    is_internal: bool,
     /// For each announced chunk that a gateway may store, the task that watches its vaults.
     watches: VecDeque<Option<JoinHandle<()>>>,
 }
@@ -90,8 +92,16 @@ impl BodyWriter {
             stripe: None,
             principal: String::new(),
             is_delegated: false,
+            is_internal: false,
             watches: VecDeque::new(),
         })
+    }
+
+    /// A writer for a segment of the ledger's archive. Its time of placement is now, however late its bytes come.
+    pub(crate) fn internal(blobs: Arc<Blobs>) -> Result<Self, WriteError> {
+        let mut writer = Self::new(blobs, false)?;
+        writer.is_internal = true;
+        writer.begin().map(|()| writer)
     }
 
     /// Stores the body as the placement rule and the inline limit of this bucket say, instead of the default. Call it before the first byte.
@@ -133,7 +143,7 @@ impl BodyWriter {
     /// All bytes were given: returns once all chunks are durable.
     #[boxed]
     pub async fn finish(mut self) -> Result<PlacedBody, WriteError> {
-        let is_short = self.launched == 0 && self.filling.len() <= INLINE_BODY_LEN_MAX;
+        let is_short = self.launched == 0 && !self.is_internal && self.filling.len() <= INLINE_BODY_LEN_MAX;
         if is_short && self.filling.len() <= self.blobs.inline_len_max(&self.bucket)? {
             let bytes = Bytes::from(core::mem::take(&mut self.filling));
             return Ok(match &self.key {
@@ -276,7 +286,7 @@ impl BodyWriter {
         let admitted = Box::pin(self.admit()).await?;
         self.blobs.host.has_space()?;
         let index = self.launched;
-        if index == 0 && !self.is_delegated {
+        if index == 0 && !self.is_delegated && !self.is_internal {
             self.begin()?;
         }
         let slot = match self.stripe.as_ref().map(|stripe| stripe.window.clone()) {
@@ -366,7 +376,7 @@ impl Drop for BodyWriter {
             // The window may have refused the first chunk, or a gateway may have stored it without saying so.
             if self.stripe.is_some() && self.is_delegated {
                 self.blobs.abandon(self.id);
-            } else if self.stripe.is_some() {
+            } else if self.stripe.is_some() || self.is_internal {
                 self.blobs.placed.forget(self.id);
             }
             return;

@@ -131,6 +131,9 @@ pub enum StartError {
     /// The ledger was refused.
     #[error("the ledger cannot be used: {0}")]
     Ledger(String),
+    /// The state or the ledger of a member is damaged, and [`crate::Rebuild`] can fetch both from the other members.
+    #[error("{0}")]
+    Damaged(String),
     /// The vault was refused.
     #[error("the vault cannot be used: {0}")]
     Vault(String),
@@ -158,9 +161,7 @@ pub enum ProofError {
 
 impl ProofError {
     pub(crate) fn damaged(what: &str) -> Self {
-        Self::Read(format!(
-            "{what}: its files were changed or are damaged; check this node's directory with `entangle ledger verify`"
-        ))
+        Self::Read(format!("{what}: its files were changed or are damaged; try again, or run `entangle scrub`"))
     }
 }
 

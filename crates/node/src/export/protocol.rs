@@ -8,8 +8,8 @@ use minicbor::{Decode, Encode};
 use types::ReplicaId;
 use zeroize::Zeroizing;
 
-use super::cipher::Cipher;
 use super::snapshot::{ClusterKeys, Kind, Snapshot};
+use crate::host::cipher::Cipher;
 
 const VERSION: u8 = 1;
 /// Bytes of the largest response: a chunk, or a segment that ends with the largest row.
@@ -24,6 +24,51 @@ pub enum Request {
     /// Use the snapshot of a session.
     #[n(1)]
     Continue(#[n(0)] SessionId, #[n(1)] Step),
+    /// What the node's last scrub could not repair ([`Needs`]). From release 0.4.0 on, like the next.
+    #[n(2)]
+    Needs,
+    /// Copies from a backup for the next scrub. The response is empty.
+    #[n(3)]
+    Supply(#[n(0)] Vec<Spare>),
+}
+
+/// What a node has no good copy of.
+#[derive(Debug, Default, Encode, Decode)]
+pub struct Needs {
+    /// The keys of inline bodies.
+    #[n(0)]
+    pub bodies: Vec<ByteVec>,
+    /// The indexes of ledger entries.
+    #[n(1)]
+    pub entries: Vec<u64>,
+    /// Chunks of large bodies.
+    #[n(2)]
+    pub chunks: Vec<WireChunk>,
+}
+
+/// A copy from a backup. The node verifies it.
+#[derive(Debug, Encode, Decode)]
+pub enum Spare {
+    /// The key and the bytes of an inline body.
+    #[n(0)]
+    Body(#[n(0)] ByteVec, #[n(1)] ByteVec),
+    /// The index, the bytes and the side record of a ledger entry.
+    #[n(1)]
+    Entry(#[n(0)] u64, #[n(1)] ByteVec, #[n(2)] ByteVec),
+    /// A piece of a chunk, at this offset. The pieces of a chunk come in order.
+    #[n(2)]
+    Chunk(#[n(0)] WireChunk, #[n(1)] u32, #[n(2)] ByteVec),
+}
+
+/// What a snapshot lacks because the member has no good copy.
+#[derive(Debug, Default, Encode, Decode)]
+pub struct Losses {
+    /// The objects and ledger entries.
+    #[n(0)]
+    pub names: Vec<String>,
+    /// The sum of the fingerprints of the inline bodies among them.
+    #[n(1)]
+    pub inline: u64,
 }
 
 /// A request within a session.
@@ -44,6 +89,9 @@ pub enum Step {
     /// Releases the snapshot.
     #[n(4)]
     End,
+    /// The side records that were left out so far and, with `true`, the inline bodies ([`Losses`]). From release 0.4.0 on.
+    #[n(5)]
+    Losses(#[n(0)] bool),
 }
 
 /// Names a session at any member.

@@ -1,17 +1,22 @@
 //! Cuts the sections of a snapshot into segments. A boundary depends only on the row before it, so a change elsewhere does not move it.
 
-use std::ops::ControlFlow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use catalog::query::{self, InlineBody};
 use ledger::Entry;
-use ledger::tree::leaf_hash;
-use store::log::{LogError, LogFiles};
-use types::state::Table;
+use parking_lot::Mutex;
+use store::log::{LogError, LogFiles, LogRow};
+use types::state::{ReadError, Table};
 
-use super::protocol::Segment;
+use super::protocol::{Losses, Segment};
 use super::sessions::ExportError;
 use super::snapshot::{Kind, Reference};
-use crate::replica::log::check_side;
+use crate::group::handle::Group;
+use crate::net::spares::Spares;
+use crate::replica::check::{damaged_bodies, inline_body};
+use crate::replica::log::{Files, check_row, tiles};
 
 const SEGMENT_LEN_MEAN: u64 = 256 << 10;
 /// A segment ends with the row that reaches this length.
@@ -20,20 +25,44 @@ const SEGMENT_LEN_MAX: usize = 2 << 20;
 const PAGE_SEGMENTS: usize = 32;
 /// The lengths of key and value.
 const ROW_HEADER_LEN: usize = 8;
-/// Ledger entries that are read at once.
-const ENTRIES_AT_ONCE: u64 = 1024;
+/// Inline bodies after a damaged one that are read by their keys, before the table is scanned again.
+const LOOKUPS_MAX: usize = 50_000;
 
-/// The rows and the ledger at one cut.
+/// The rows and the ledger at one cut. What is damaged here comes from another member, or is left out.
 pub(super) struct Sections {
-    pub(super) state: store::state::Snapshot,
-    pub(super) log: Arc<LogFiles>,
-    pub(super) size: u64,
+    state: store::state::Snapshot,
+    log: Arc<LogFiles>,
+    spares: Spares,
+    /// The entries that are not archived. The others are in large bodies.
+    entries: Range<u64>,
+    /// The entries whose side records were left out.
+    lost: Mutex<BTreeSet<u64>>,
 }
 
 /// Receives the key and the encoding of a row or ledger entry.
 type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 impl Sections {
+    pub(super) fn new(group: &Group, state: store::state::Snapshot, size: u64) -> Result<Self, ReadError> {
+        let (entries, log) = (query::archive(state.as_ref())?.end..size, group.ledger.log.clone());
+        Ok(Self { state, log, spares: group.state.spares.clone(), entries, lost: Mutex::default() })
+    }
+
+    /// What was left out. With `has_bodies`, reads all inline bodies to name those too. Blocks.
+    pub(super) fn losses(&self, has_bodies: bool) -> Result<Losses, ExportError> {
+        let names = self.lost.lock().iter().map(|index| format!("the details of ledger entry {index}")).collect();
+        let mut losses = Losses { names, inline: 0 };
+        let damaged = if has_bodies { damaged_bodies(self.state.as_ref(), &mut |_| true)? } else { Vec::new() };
+        for damaged in
+            damaged.into_iter().filter(|damaged| damaged.is_missing || self.spares.inline_body(damaged.body).is_none())
+        {
+            let (owner, body) = (damaged.owner, damaged.body);
+            losses.names.push(format!("{}/{} (version {})", owner.bucket, owner.key, owner.version()));
+            losses.inline = losses.inline.wrapping_add(fingerprint(&body.key, &body.digest));
+        }
+        Ok(losses)
+    }
+
     /// Describes the next segments after a key. Blocks.
     pub(super) fn segments(&self, kind: Kind, after: Option<&[u8]>) -> Result<Vec<Segment>, ExportError> {
         let (mut page, mut rows, mut last) = (Vec::new(), Vec::new(), Vec::new());
@@ -62,25 +91,16 @@ impl Sections {
 
     /// The bytes of a segment. Blocks.
     pub(super) fn rows(&self, kind: Kind, after: Option<&[u8]>, last: &[u8]) -> Result<Vec<u8>, ExportError> {
-        let (mut rows, mut damage) = (Vec::new(), None);
+        let mut rows = Vec::new();
         self.scan(kind, after, &mut |key, row| {
-            if kind == Kind::Ledger {
-                damage = self.check_entry(key, row).err();
-            }
             rows.extend_from_slice(row);
-            let is_done = damage.is_some() || key >= last || rows.len() >= SEGMENT_LEN_MAX;
-            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if key >= last || rows.len() >= SEGMENT_LEN_MAX {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         })?;
-        damage.map_or(Ok(rows), Err)
-    }
-
-    /// Damage to the member's ledger files must fail the backup, and not its restore.
-    fn check_entry(&self, key: &[u8], row: &[u8]) -> Result<(), ExportError> {
-        let index = index_of(key)?;
-        let damaged = || ExportError::Damaged(format!("entry {index} of this member's ledger is damaged"));
-        let (entry, rest) = row.split_first_chunk::<{ Entry::LEN }>().ok_or_else(damaged)?;
-        let is_stored = self.log.hashes(0, index..index + 1).map_err(unreadable)? == leaf_hash(entry);
-        if is_stored && check_side(entry, &rest[4..]).is_ok() { Ok(()) } else { Err(damaged()) }
+        Ok(rows)
     }
 
     fn scan(&self, kind: Kind, after: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), ExportError> {
@@ -91,31 +111,73 @@ impl Sections {
             Kind::Ledger => return self.scan_ledger(after, visit),
             Kind::Chunk | Kind::Index => return Err(ExportError::Malformed),
         };
-        let (start, mut row) = (after.map_or(Vec::new(), |key| [key, &[0]].concat()), Vec::new());
-        Ok(self.state.scan(table, &start, b"", &mut |key, value| {
+        let (mut start, mut row) = (after.map_or(Vec::new(), |key| [key, &[0]].concat()), Vec::new());
+        let mut visit = |next: &mut Vec<u8>, key: &[u8], value: &[u8]| {
+            next.splice(.., key.iter().copied().chain([0]));
             row.clear();
             put_row(&mut row, key, value);
             visit(key, &row)
-        })?)
+        };
+        loop {
+            match self.state.scan(table, &start.clone(), b"", &mut |key, value| visit(&mut start, key, value)) {
+                Err(_) if table == Table::Bodies => {}
+                scanned => return Ok(scanned?),
+            }
+            let bodies = self.bodies_from(&start)?;
+            for body in &bodies {
+                let own = inline_body(self.state.as_ref(), *body);
+                if let Some(bytes) = own.unwrap_or_else(|_| self.spares.inline_body(*body))
+                    && visit(&mut start, &body.key, &bytes).is_break()
+                {
+                    return Ok(());
+                }
+            }
+            let Some(last) = bodies.last().filter(|_| bodies.len() == LOOKUPS_MAX) else { return Ok(()) };
+            start = [&last.key[..], &[0]].concat();
+        }
+    }
+
+    /// The next inline bodies that the catalog names, because a scan of their table cannot pass damage.
+    fn bodies_from(&self, start: &[u8]) -> Result<Vec<InlineBody>, ReadError> {
+        let mut next = BTreeMap::new();
+        query::each_inline_body(self.state.as_ref(), |_, body| {
+            if body.key[..] >= *start && next.insert(body.key, body).is_none() && next.len() > LOOKUPS_MAX {
+                next.pop_last();
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(next.into_values().collect())
     }
 
     fn scan_ledger(&self, after: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), ExportError> {
-        let mut first = after.map(index_of).transpose()?.map_or(0, |index| index.saturating_add(1));
-        let (mut flow, mut row) = (ControlFlow::Continue(()), Vec::new());
-        while first < self.size && flow.is_continue() {
-            let end = self.size.min(first + ENTRIES_AT_ONCE);
-            let entries = self.log.entries(first..end).map_err(unreadable)?;
-            let entries = entries.as_chunks::<{ Entry::LEN }>().0;
-            let visited = self.log.visit_sides(first..end, &mut |index, side| {
-                row.clear();
-                put_entry(&mut row, &entries[(index - first) as usize], side);
-                flow = visit(&index.to_be_bytes(), &row);
-                flow
-            });
-            visited.map_err(unreadable)?;
-            first = end;
+        let first = after.map(index_of).transpose()?.map_or(0, |index| index.saturating_add(1));
+        let mut bytes = Vec::new();
+        for range in tiles(first.max(self.entries.start)..self.entries.end) {
+            let rows =
+                Files(&self.log).rows(range.clone()).or_else(|_| self.salvage(range.clone())).map_err(unreadable)?;
+            for (index, row) in range.zip(rows) {
+                bytes.clear();
+                put_entry(&mut bytes, &row.entry, &row.side);
+                if visit(&index.to_be_bytes(), &bytes).is_break() {
+                    return Ok(());
+                }
+            }
         }
         Ok(())
+    }
+
+    /// The rows of a range with a damaged side record. A damaged entry fails the backup, which could not be verified without it.
+    fn salvage(&self, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
+        let spares = self.spares.ledger_rows(range.clone()).next().unwrap_or_default();
+        let row = |(at, index): (usize, u64)| {
+            let entry = self.log.entries(index..index + 1)?.try_into().expect("one entry was read");
+            let mut sides = self.log.side(index).ok().into_iter().chain(spares.get(at).map(|row| row.side.clone()));
+            let side = sides.find(|side| check_row(index, &entry, side).is_ok());
+            let is_block = Entry::from_bytes(&entry).is_ok_and(|entry| entry.is_block());
+            self.lost.lock().extend((side.is_none() && !is_block).then_some(index));
+            Ok(LogRow { entry, leaf: ledger::tree::leaf_hash(&entry), side: side.unwrap_or_default() })
+        };
+        range.enumerate().map(row).collect()
     }
 }
 
@@ -158,5 +220,5 @@ fn index_of(key: &[u8]) -> Result<u64, ExportError> {
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 fn unreadable(error: LogError) -> ExportError {
-    ExportError::Damaged(error.to_string())
+    ExportError::Damaged(format!("{error}; run `entangle scrub`"))
 }

@@ -78,6 +78,7 @@ impl From<Stopping> for ExportError {
 pub(crate) struct Exports {
     sessions: Mutex<Vec<Session>>,
     reads: Semaphore,
+    supplier: super::repair::Supplier,
 }
 
 struct Session {
@@ -91,7 +92,11 @@ struct Session {
 
 impl Default for Exports {
     fn default() -> Self {
-        Self { sessions: Mutex::default(), reads: Semaphore::new(READS_MAX) }
+        Self {
+            sessions: Mutex::default(),
+            reads: Semaphore::new(READS_MAX),
+            supplier: super::repair::Supplier::default(),
+        }
     }
 }
 
@@ -102,11 +107,14 @@ impl Exports {
         group: &Arc<Group>,
         principal: &str,
         request: &[u8],
+        lost_chunks: &(dyn Fn() -> Vec<WireChunk> + Sync),
     ) -> Result<Bytes, ExportError> {
         match decode(request).ok_or(ExportError::Malformed)? {
             Request::Begin(recipient) => self.begin(group, principal, &recipient).await,
             Request::Continue(id, step) if id.replica == group.identity.replica => self.step(group, id, step).await,
             Request::Continue(id, _) => forward(group, id, request).await,
+            Request::Needs => Ok(encode(&super::repair::needs(group, lost_chunks()))),
+            Request::Supply(spares) => self.supplier.take(group, spares).await.map(|()| Bytes::new()),
         }
     }
 
@@ -165,7 +173,7 @@ impl Exports {
         }
         let keys = ClusterKeys { first: *first, rotated: rotated.to_text().to_string() };
         let (ciphertext, keys) = Recipient::wrap(public, &keys).ok_or(ExportError::Malformed)?;
-        let sections = Arc::new(Sections { state, log: group.ledger.log.clone(), size: snapshot.size });
+        let sections = Arc::new(Sections::new(group, state, snapshot.size)?);
         let mut sessions = self.sessions.lock();
         sessions.iter_mut().find(|session| session.id == id).ok_or(ExportError::Expired)?.sections = Some(sections);
         tracing::info!(entries = snapshot.size, "a backup has begun");
@@ -192,6 +200,7 @@ impl Exports {
                 let _permit = self.reads.acquire().await;
                 read_chunk(group, chunk, &bucket).await
             }
+            Step::Losses(has_bodies) => Ok(encode(&blocking(move || sections.losses(has_bodies)).await??)),
             Step::Renew => Ok(Bytes::new()),
             Step::End => {
                 self.end(group, id).await;

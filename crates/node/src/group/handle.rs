@@ -30,9 +30,10 @@ use crate::group::transfer::Transfer;
 use crate::group::watch::Watchers;
 use crate::group::write::Writes;
 use crate::host::Host;
-use crate::host::folder::DataFolder;
+use crate::host::folder::{DataFolder, SUSPECT};
 use crate::host::keys::Keys;
 use crate::net::Links;
+use crate::net::spares::Spares;
 use crate::replica::overlay::Overlay;
 use crate::replica::seal::Head;
 use driver::SignedHead;
@@ -88,13 +89,15 @@ impl Group {
         opened: Opened,
     ) -> Result<(Arc<Self>, ReadinessInputs), StartError> {
         let Opened { state, log, overlay, leased, replica, genesis, first, membership, is_alone, incarnation } = opened;
-        let state = Arc::new(StateStore::new(state, folder.state_folder().clone(), overlay.clone()));
+        let links = Arc::new(Links::default());
+        let spares = Spares::new(links.clone());
+        let state = Arc::new(StateStore::new(state, folder.state_folder().clone(), overlay.clone(), spares));
         let stored_genesis = state.read(|rows| catalog::query::genesis(rows));
         let founded = stored_genesis.map_err(|error| StartError::State(error.to_string()))?.is_some();
         let inputs = ReadinessInputs::new(is_alone, founded);
 
         let host = Arc::new(Host::new(config, keys, folder));
-        let (links, inbox) = (Arc::new(Links::default()), Inbox::new(SUBMIT_QUEUE_MAX));
+        let inbox = Inbox::new(SUBMIT_QUEUE_MAX);
         let identity = Arc::new(Identity { group: GroupId::of(replica), replica, genesis, first });
         let readiness = Arc::new(PublishedReadiness::new(host.clone(), inputs.readiness(replica, &membership)));
         let members = Arc::new(Members::new(identity.clone(), state.clone(), membership));
@@ -106,6 +109,7 @@ impl Group {
             }
         });
         let blobs = Arc::new(Blobs::new(host.clone(), vault, links.clone(), members.subscribe(), (replica, catalog)));
+        crate::group::ledger::archive::connect(&log, &state, &blobs);
         let transfer = Transfer::new(&host, &state, &log, &links);
         let told = inbox.clone();
         let demand = Demand::new(move || told.tell(Event::LedgerAwaited));
@@ -224,6 +228,13 @@ impl Group {
 
     /// Records why the node stopped, and ends the watches. Only the first reason is kept.
     pub(crate) fn fail(&self, reason: StopReason) {
+        use StopReason::{Ledger, Panicked, State};
+        if matches!(reason, State(_) | Ledger(_) | Panicked)
+            && self.members.current().members != [self.identity.replica]
+        {
+            // Without the marker, the node meets the damage again, and has another chance to write it.
+            let _ = std::fs::write(self.host.config.data.join(SUSPECT), b"");
+        }
         if self.host.lifetime.fail(reason) {
             self.watchers.close();
         }

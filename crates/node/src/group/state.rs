@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
+use bytes::Bytes;
+use catalog::query::InlineBody;
 use dace::Membership;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use store::state::{FjallState, State as _};
@@ -10,6 +12,8 @@ use tokio::sync::oneshot;
 use types::state::{ReadError, StateRead};
 
 use crate::host::folder::StateFolder;
+use crate::net::spares::Spares;
+use crate::replica::check::inline_body;
 use crate::replica::overlay::{Layered, Overlay, View};
 
 /// The catalog of one group: the stored state with the overlay of unsealed changes on top.
@@ -19,11 +23,26 @@ pub(crate) struct StateStore {
     folder: Mutex<StateFolder>,
     /// Write-locked while the stored state is replaced.
     replacing: RwLock<()>,
+    /// Held while a copy of the state is made, and while old ones are removed.
+    pub(crate) rewriting: tokio::sync::Mutex<()>,
+    pub(crate) spares: Spares,
 }
 
 impl StateStore {
-    pub(crate) fn new(stored: Arc<FjallState>, folder: StateFolder, overlay: Arc<Overlay>) -> Self {
-        Self { overlay, stored: ArcSwap::new(stored), folder: Mutex::new(folder), replacing: RwLock::new(()) }
+    pub(crate) fn new(stored: Arc<FjallState>, folder: StateFolder, overlay: Arc<Overlay>, spares: Spares) -> Self {
+        let (stored, folder) = (ArcSwap::new(stored), Mutex::new(folder));
+        Self { overlay, stored, folder, replacing: RwLock::new(()), rewriting: tokio::sync::Mutex::default(), spares }
+    }
+
+    /// An inline body that a consistent view refers to. If the local copy is damaged, this blocks while another member sends its own.
+    pub(crate) fn inline_body(&self, view: &dyn StateRead, body: InlineBody) -> Result<Bytes, ReadError> {
+        let reason = match inline_body(view, body) {
+            Ok(Some(bytes)) => return Ok(bytes),
+            Ok(None) => "an inline body is missing".to_owned(),
+            Err(error) => error.0,
+        };
+        self.stored().suspect();
+        self.spares.inline_body(body).ok_or_else(|| ReadError(format!("{reason}; run `entangle scrub`")))
     }
 
     /// Reads the newest rows.

@@ -44,6 +44,10 @@ pub(crate) const SCRUB: &str = "scrub";
 pub(crate) const ERASED: &str = "erased";
 /// The folder with an empty file for each vault whose marker this member has seen.
 pub(crate) const MARKED: &str = "marked";
+/// The file with the bodies that have lost their last reference, and are not removed yet. Without it they stay longer.
+pub(crate) const RELEASED: &str = "released";
+/// Marks a member that has failed, so that its next start checks the files of its state and ledger.
+pub(crate) const SUSPECT: &str = "suspect";
 /// The folder of the chunk cache.
 pub(crate) const CACHE: &str = "cache";
 
@@ -53,7 +57,7 @@ const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];
 /// Whether a node creates an entry of this name in its data directory, be it only while it replaces a file.
 pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
-    const MARKERS: [&str; 5] = [ALLOW_ADMIN, ISOLATED, QUARANTINE, REJOIN, RESTORED];
+    const MARKERS: [&str; 7] = [ALLOW_ADMIN, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESTORED, SUSPECT];
     const OTHERS: [&str; 10] =
         [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, MAP, MARKED, SCRUB];
     let name = name.strip_suffix(".new").unwrap_or(name);

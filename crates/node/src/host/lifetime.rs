@@ -105,3 +105,17 @@ pub(crate) fn blocking_here<T>(work: impl FnOnce() -> T) -> T {
         _ => work(),
     }
 }
+
+/// Runs `work` on a runtime and blocks until it has ended; `None` after `timeout`. For synchronous readers whose local copy
+/// is damaged or archived.
+pub(crate) fn block_on<T: Send + 'static>(
+    runtime: &Handle,
+    timeout: Duration,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+    let task = runtime.spawn(async move { sender.send(work.await).is_ok() });
+    let done = blocking_here(|| receiver.recv_timeout(timeout).ok());
+    task.abort();
+    done
+}

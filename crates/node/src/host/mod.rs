@@ -1,5 +1,6 @@
 //! Per-process state and resources: settings, keys, the data directory, free space, clocks, metrics and shutdown.
 
+pub mod cipher;
 pub mod clock;
 pub(crate) mod cluster_clock;
 pub(crate) mod departure;

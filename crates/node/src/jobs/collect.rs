@@ -1,28 +1,36 @@
 //! Garbage collection of the vault.
 //!
 //! A command can refer to a body only within an hour of its upload (`PLACEMENT_AGE_NS_MAX`). A body that is
-//! unreferenced two hours after its upload, in executed time, is therefore garbage, and earlier reads of it have
-//! ended.
+//! unreferenced two hours after its upload, in executed time, is therefore garbage. So is one that is known to have lost its last
+//! reference (`blobs/released.rs`), after a short delay. Either stays while a download or a backup at any member may read it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use catalog::query;
 use parking_lot::Mutex;
-use store::vault::{Swept, VaultError};
+use store::vault::{Swept, VaultError, collectable};
 use types::limits::COLLECT_AFTER_NS;
+use types::object::PlacementId;
 use types::{Op, Timestamp};
 
 use super::collect_vaults::{self, Left, SweepError};
 use super::erase::Progress;
 use crate::group::handle::Group;
-use crate::group::repair::while_running;
+use crate::group::repair::{peers, while_running};
 use crate::group::write::accept::{Wait, WriteRequest};
 
 /// How long the log may take to go on.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bodies that a background sweep looks up in a second.
 const BODIES_PER_SECOND: u64 = 5_000;
+
+/// A released body stays this long, or for `repair.grace`, so that a request which has just found it can pin it.
+const RELEASE_DELAY: Duration = Duration::from_secs(60);
+/// The same while a disk is full, and while an erasure waits.
+const RELEASE_DELAY_FULL: Duration = Duration::from_secs(5);
+const RELEASE_DELAY_URGENT: Duration = Duration::from_secs(1);
 
 /// How fast a sweep goes through this node's disks.
 #[derive(Clone, Copy)]
@@ -47,6 +55,12 @@ impl Pace {
 pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: Pace) -> bool {
     let oldest = erasure.lock().unused_since;
     advance_time(group, oldest).await;
+    if matches!(pace, Pace::Urgent) {
+        // From now on, a body that waits for its delay was released after the erasure, and is not the erased object's.
+        note_released(group);
+        let youngest = group.blobs.released.expire().unwrap_or(RELEASE_DELAY_URGENT);
+        tokio::time::sleep(RELEASE_DELAY_URGENT.saturating_sub(youngest)).await;
+    }
     let began = Instant::now();
     let swept = sweep_disks(group, pace).await;
     let vaults = sweep_vaults(&group.blobs.health.sweeping, erasure, |known| collect_vaults::sweep(group, known));
@@ -97,7 +111,7 @@ pub(super) async fn sweep_disks(group: &Arc<Group>, pace: Pace) -> Result<Swept,
 async fn sweep_prefixes(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
     let (mut swept, began) = (Swept::default(), Instant::now());
     for prefix in 0..=u8::MAX {
-        sweep_prefix(group, prefix, &mut swept).await?;
+        sweep_prefix(group, prefix, Scope::All, &mut swept).await?;
         let pause = pace.pause(swept.kept + swept.waiting + swept.removed, began.elapsed());
         if !pause.is_zero() {
             let paused = while_running(&group.host, tokio::time::sleep(pause)).await;
@@ -111,28 +125,85 @@ async fn sweep_prefixes(group: &Group, pace: Pace) -> Result<Swept, VaultError> 
     Ok(swept)
 }
 
-/// A backup that begins meanwhile repeats only this prefix. Otherwise a sweep that takes longer than the time between two
-/// backups would never end.
-async fn sweep_prefix(group: &Group, prefix: u8, swept: &mut Swept) -> Result<(), VaultError> {
-    loop {
-        // During a backup the sweep removes nothing, and only finds the oldest unreferenced body.
-        let is_paused = group.blobs.pauses.is_paused();
-        let watermark = if is_paused { Timestamp::ZERO } else { group.ledger.head().cut };
-        let mut has_backup_begun = false;
-        let mut is_referenced = |placement| {
-            group.host.running().map_err(|error| error.to_string())?;
-            let is_referenced = group.state.read(|rows| query::body_referenced(rows, placement));
-            has_backup_begun = !is_paused && group.blobs.pauses.is_paused();
-            if has_backup_begun {
-                return Err("a backup has begun".to_owned());
-            }
-            is_referenced.map_err(|error| error.to_string())
-        };
-        let outcome = group.blobs.vault.sweep_prefix(prefix, watermark, &mut is_referenced, swept).await;
-        if !has_backup_begun {
-            return outcome;
+/// Removes the released bodies that are due, and looks at no others.
+pub(super) async fn sweep_released(group: &Group) -> Result<(), VaultError> {
+    let mut swept = Swept::default();
+    for prefix in group.blobs.released.prefixes() {
+        sweep_prefix(group, prefix, Scope::Released, &mut swept).await?;
+    }
+    group.host.metrics.collected(swept.removed);
+    Ok(())
+}
+
+/// Whether writes are refused, or stored without their code.
+pub(super) fn is_full(group: &Group) -> bool {
+    let vault = &group.blobs.vault;
+    group.host.has_space().is_err() || vault.disks_with_space() < vault.healthy_disks()
+}
+
+/// Takes over the bodies whose last reference a command has removed since the last call.
+pub(super) fn note_released(group: &Group) {
+    for body in group.state.overlay.references().take_released().bodies {
+        // A consistent read is not needed: a copy gets its reference before the source can lose its own.
+        if group.state.read(|rows| query::body_referenced(rows, body)).is_ok_and(|is_referenced| !is_referenced) {
+            group.blobs.released.insert(body, Some(Instant::now()));
         }
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    All,
+    Released,
+}
+
+async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept) -> Result<(), VaultError> {
+    let (blobs, failed) = (&group.blobs, |error: &dyn core::fmt::Display| VaultError::Reference(error.to_string()));
+    let delay = if is_full(group) { RELEASE_DELAY_FULL } else { RELEASE_DELAY }.min(group.host.config.storage.grace);
+    // Both before the references are read: a body that is old enough or released, and unreferenced then, stays unreferenced.
+    let (watermark, listed) = (group.ledger.head().cut, blobs.released.with_prefix(prefix, delay));
+    let (mut unreferenced, mut listing) = (Vec::new(), Swept::default());
+    for body in blobs.vault.list_bodies(prefix, &mut listing).await? {
+        group.host.running().map_err(|error| failed(&error))?;
+        if scope == Scope::All || listed.contains_key(&body.placement) {
+            match group
+                .state
+                .read(|rows| query::body_referenced(rows, body.placement))
+                .map_err(|error| failed(&error))?
+            {
+                true => swept.kept += 1,
+                false => unreferenced.push(body),
+            }
+        }
+    }
+    swept.is_partial |= listing.is_partial;
+    note_released(group);
+    let released = blobs.released.with_prefix(prefix, delay);
+    let is_due = |id: &PlacementId, placed_at| {
+        released.get(id).copied().unwrap_or_else(|| collectable(placed_at, watermark, false))
+    };
+    let due: Vec<_> =
+        unreferenced.iter().filter(|body| is_due(&body.placement, body.placed_at)).map(|body| body.placement).collect();
+    // After the references were read: a backup that begins later needs none of these bodies.
+    let in_use =
+        while_running(&group.host, Box::pin(peers::in_use(group, &due))).await.map_err(|error| failed(&error))?;
+    let mut done: BTreeMap<_, _> = listed.into_iter().filter(|(_, is_due)| *is_due && !listing.is_partial).collect();
+    let (mut released_len, mut others_len) = (0, 0);
+    for body in unreferenced {
+        if is_due(&body.placement, body.placed_at) && !in_use.contains(&body.placement) && !blobs.pauses.is_paused() {
+            blobs.vault.remove_body(body, swept).await?;
+            continue;
+        }
+        done.remove(&body.placement);
+        *if released.contains_key(&body.placement) { &mut released_len } else { &mut others_len } += body.len;
+        // No erasure waits for a body within its delay (see `sweep`). Some always would, and it would never be final.
+        if released.get(&body.placement) != Some(&false) {
+            swept.wait_for(&body);
+        }
+    }
+    done.into_keys().for_each(|body| blobs.released.remove(body));
+    blobs.released.note_waiting(prefix, released_len, (scope == Scope::All).then_some(others_len));
+    Ok(())
 }
 
 /// Records the oldest unreferenced body, unless a sweep that began later has already done so. A slow sweep may have passed

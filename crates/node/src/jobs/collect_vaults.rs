@@ -19,12 +19,12 @@ use types::{OrderKey, Timestamp};
 use super::background::Background;
 use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
-use crate::group::repair::while_running;
+use crate::group::repair::{peers, while_running};
 use crate::host::lifetime::blocking_here;
 
 /// Pieces that one sweep deletes in one vault. The rest waits.
 const DELETIONS_MAX: usize = 200_000;
-/// How long a body must have been unreferenced, in grace periods.
+/// How long a body must have been unreferenced, in grace periods. One is enough for a body that is known to be released.
 const GRACE_PERIODS: u32 = 6;
 
 #[derive(Debug, thiserror::Error)]
@@ -126,7 +126,8 @@ async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<()
     // Checked after the view: a backup that begins later needs no body that is unreferenced in the view.
     let is_paused = group.blobs.pauses.is_paused();
     let mut bodies = blocking_here(|| due(group, &view, removed.unwrap_or_default(), watermark))?;
-    bodies.retain(|_| !is_paused);
+    let in_use = peers::in_use(group, &bodies.iter().copied().collect::<Vec<_>>()).await;
+    bodies.retain(|body| !is_paused && !in_use.contains(body));
     let works = vaults.own().all(|vault| vault.trouble().is_none());
     let overflow = {
         let mut garbage = garbage.lock();
@@ -161,7 +162,9 @@ fn due(
     removed: BodySet,
     watermark: Timestamp,
 ) -> Result<BTreeSet<PlacementId>, ReadError> {
-    let (health, delay) = (&group.blobs.health, group.host.config.storage.grace * GRACE_PERIODS);
+    let (health, grace) = (&group.blobs.health, group.host.config.storage.grace);
+    // Older builds do not say what they are reading.
+    let knows_readers = group.cluster.logic() >= catalog::LOGIC_WITH_ARCHIVE;
     removed.prefixes.into_iter().for_each(|prefix| health.garbage.lock().note_prefix(prefix, None));
     for body in removed.bodies {
         if query::body_referenced(view, body)? {
@@ -172,14 +175,18 @@ fn due(
         let mut garbage = health.garbage.lock();
         garbage.note(body, None);
         // A listing may have made it a candidate while it was being uploaded.
-        garbage.candidates.entry(body).and_modify(|candidate| candidate.since = Instant::now());
+        garbage
+            .candidates
+            .entry(body)
+            .and_modify(|candidate| (candidate.since, candidate.is_released) = (Instant::now(), knows_readers));
     }
     let (candidates, mut due) = (health.garbage.lock().candidates.clone(), BTreeSet::new());
     for (body, candidate) in candidates {
         if query::body_referenced(view, body)? {
             health.garbage.lock().candidates.remove(&body);
-        } else if candidate.since.elapsed() >= delay
-            && candidate.placed_at.is_none_or(|placed_at| collectable(placed_at, watermark, false))
+        } else if candidate.since.elapsed() >= if candidate.is_released { grace } else { grace * GRACE_PERIODS }
+            && (candidate.is_released
+                || candidate.placed_at.is_none_or(|placed_at| collectable(placed_at, watermark, false)))
         {
             due.insert(body);
         }
@@ -206,11 +213,13 @@ async fn sweep_vault(
             Ok(false) => {}
             Err(error) => return failed = Some(error),
         }
-        group.blobs.health.garbage.lock().note(name.placement, Some(name.placed_at));
+        let mut garbage = group.blobs.health.garbage.lock();
+        garbage.note(name.placement, Some(name.placed_at));
+        let is_released = garbage.candidates.get(&name.placement).is_some_and(|candidate| candidate.is_released);
         if !due.contains(&name.placement) {
             return;
         }
-        if collectable(name.placed_at, watermark, false) && doomed.len() < DELETIONS_MAX {
+        if (is_released || collectable(name.placed_at, watermark, false)) && doomed.len() < DELETIONS_MAX {
             doomed.push(name);
         } else {
             kept.insert(name.placement);

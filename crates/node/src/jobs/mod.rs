@@ -1,5 +1,6 @@
 //! Background work of a running node.
 
+mod archive;
 mod autopilot;
 pub(crate) mod background;
 mod collect;
@@ -9,7 +10,9 @@ mod disks;
 pub(crate) mod duty;
 pub(crate) mod erase;
 pub(crate) mod exchange;
+mod fill;
 mod handovers;
+mod heal;
 pub(crate) mod health;
 mod history;
 mod housekeeping;
@@ -19,6 +22,7 @@ mod markers;
 mod reclaim;
 mod repair;
 pub(crate) mod restored;
+mod rewrite;
 pub(crate) mod rotation;
 pub(crate) mod scrub;
 pub(crate) mod seal;
@@ -52,12 +56,15 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(seal::run(Background::of(group)));
     tokio::spawn(exchange::run(Background::of(group)));
     tokio::spawn(restored::run(Background::of(group)));
+    fill::spawn(group);
     handovers::spawn(group);
     history::spawn(group);
     lifecycle::spawn(group);
     reclaim::spawn(group);
     if group.host.config.engine == Engine::Dace {
         erase::spawn(group, &erasure);
+        archive::spawn(group);
+        tokio::spawn(heal::run(Background::of(group)));
         autopilot::spawn(group);
     }
     erasure

@@ -170,6 +170,8 @@ async fn run_passes(background: Background) -> Option<()> {
         let pause = match pass(&group).await {
             // A write that timed out may still execute, with its body on members of the old epoch.
             true if has_new_epoch => config.storage.repair_every.min(config.write_timeout),
+            // The passes are what shows the progress of a restore.
+            true if group.blobs.vaults().is_ok_and(|vaults| vaults.backup.is_some()) => DETACH_EVERY,
             true => config.storage.repair_every,
             false => config.storage.repair_every.min(RETRY_AFTER),
         };

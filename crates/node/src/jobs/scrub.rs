@@ -1,6 +1,6 @@
 //! The background scrub reads every copy once per period. The period has 256 slots, one for each first byte of a
 //! placement ID. Each member reads its own disk, and the member on duty has each external vault read by the member
-//! nearest to it.
+//! nearest to it. The first slot includes the member's state and ledger.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use store::vault::VaultError;
 use types::object::{Chunk, PlacementId};
 
 use super::background::Background;
+use crate::config::Engine;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Pacer, Purpose, while_running};
 use crate::host::clock;
@@ -130,6 +131,12 @@ async fn scrub(group: &Group, prefix: u8) -> bool {
     if let Err(error) = scrub_shards(group, prefix, &pacer).await {
         tracing::warn!(%error, "the scrub cannot list the shards");
         return false;
+    }
+    if prefix == 0 && group.host.config.engine == Engine::Dace {
+        let ticket = blobs.health.metadata.lock().check(None, false).ticket;
+        while blobs.health.metadata.lock().done < ticket {
+            tokio::time::sleep(TICK / 5).await;
+        }
     }
     if !group.duty.is_mine() || blobs.vaults().is_ok_and(|vaults| vaults.handles.is_empty()) {
         return true;

@@ -21,6 +21,7 @@ pub(crate) mod repair;
 pub(crate) mod requests;
 pub(crate) mod round_trip;
 pub(crate) mod seals;
+pub(crate) mod spares;
 
 use std::time::Duration;
 

@@ -86,6 +86,41 @@ pub struct Report {
     #[n(16)]
     #[serde(skip)]
     pub census: Option<super::health::Census>,
+    /// Objects that are still only in the repository from which the cluster was restored; absent if there are none.
+    #[n(17)]
+    pub restoring: Option<u64>,
+    /// The part of `bytes` that is theirs.
+    #[n(18)]
+    pub restoring_bytes: Option<u64>,
+}
+
+/// The result of a member's check of its state, inline bodies and ledger.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct MetadataReport {
+    /// Bytes that it read.
+    #[n(0)]
+    pub(crate) bytes: u64,
+    /// Files, inline bodies and ledger tiles that were damaged, and those of them that were repaired.
+    #[n(1)]
+    pub(crate) damaged: u64,
+    #[n(2)]
+    pub(crate) repaired: u64,
+    /// What is still damaged: bucket, key, version, and whether it is an upload. Without a bucket, the key is a description.
+    #[n(3)]
+    pub(crate) unrepaired: Vec<(String, String, String, bool)>,
+    /// Why the check or a repair failed.
+    #[n(4)]
+    pub(crate) problems: Vec<String>,
+}
+
+/// The response to `Request::CheckMetadata`.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct Checking {
+    #[n(0)]
+    pub(crate) ticket: u64,
+    /// Present once a check has ended that began after the ticket was issued.
+    #[n(1)]
+    pub(crate) report: Option<MetadataReport>,
 }
 
 impl Report {

@@ -157,6 +157,18 @@ pub(crate) enum Request {
     /// The members of the root group, if the recipient has been in contact with them lately.
     #[n(80)]
     Root,
+    /// The inline body under this key; empty if the peer has none. From cluster version 7 on, like the next three.
+    #[n(110)]
+    InlineBody(#[n(0)] ByteVec),
+    /// Up to a tile of ledger entries, from the first index and below the second, each with its side record.
+    #[n(111)]
+    LedgerRows(#[n(0)] u64, #[n(1)] u64),
+    /// Check and repair the state and the ledger, or report on the check with this ticket (`Checking`).
+    #[n(112)]
+    CheckMetadata(#[n(0)] Option<u64>),
+    /// Which of these bodies the peer may still read.
+    #[n(113)]
+    InUse(#[n(0)] Vec<PlacementId>),
 }
 
 /// Asks for the secret of a key rotation.

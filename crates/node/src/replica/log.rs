@@ -1,11 +1,17 @@
 //! Reads entries, hashes and side records from the log's files.
 
-use ledger::entry::Entry;
-use ledger::side::{SideRecord, opens};
-use ledger::tree::{Hash, HashReadError, HashReader};
-use store::log::LogFiles;
-use types::OrderKey;
+use core::ops::Range;
 
+use catalog::query;
+use ledger::entry::Entry;
+use ledger::side::{SideRecord, names, opens};
+use ledger::tree::{Hash, HashReadError, HashReader, consistency_proof, root_at, verify_consistency};
+use store::log::{LogError, LogFiles, LogRow, VisitSide};
+use types::OrderKey;
+use types::archive::TILE_ENTRIES;
+use types::state::{ReadError, StateRead};
+
+use super::seal::Head;
 use crate::error::ProofError;
 
 /// The hashes of the log's files, for proofs.
@@ -26,18 +32,78 @@ impl Files<'_> {
     /// The index of the first entry at or above an order key, or `size`; and the entry, if it stands there. Entries stand in rising order key: a
     /// binary search.
     pub(crate) fn seek(&self, order: OrderKey, size: u64) -> Result<(u64, Option<[u8; Entry::LEN]>), ProofError> {
-        let (mut low, mut high) = (0, size);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            let bytes = self.entry_at(middle)?;
-            let entry = Entry::from_bytes(&bytes).map_err(|error| ProofError::Read(error.to_string()))?;
-            match entry.order.cmp(&order) {
-                core::cmp::Ordering::Equal => return Ok((middle, Some(bytes))),
-                core::cmp::Ordering::Less => low = middle + 1,
-                core::cmp::Ordering::Greater => high = middle,
+        let index = self.partition_point(0..size, |entry| entry.order < order)?;
+        let entry = (index < size).then(|| self.entry_at(index)).transpose()?;
+        Ok((index, entry.filter(|bytes| Entry::from_bytes(bytes).is_ok_and(|entry| entry.order == order))))
+    }
+
+    /// The first index of a range whose entry does not satisfy `is_before`, which must hold for a prefix of the log. Reads
+    /// only the segment of the archive in which that index lies.
+    pub(crate) fn partition_point(
+        &self,
+        mut range: Range<u64>,
+        is_before: impl Fn(&Entry) -> bool,
+    ) -> Result<u64, ProofError> {
+        let (floor, unreadable) = (self.0.floor(), |error: LogError| ProofError::Read(error.to_string()));
+        let holds = |bytes: &[u8; Entry::LEN]| {
+            Entry::from_bytes(bytes).map(|entry| is_before(&entry)).map_err(|error| ProofError::Read(error.to_string()))
+        };
+        let segment = |index| self.0.archive().and_then(|archive| archive.segment(index)).map_err(unreadable);
+        while !range.is_empty() {
+            let (middle, is_inside) = (range.start.midpoint(range.end), |index: u64| range.contains(&index));
+            let (probe, entry) = if middle >= floor {
+                (middle, self.entry_at(middle)?)
+            } else if is_inside(floor) {
+                (floor, self.entry_at(floor)?)
+            } else {
+                match segment(middle)? {
+                    (entries, first) if is_inside(entries.start) => (entries.start, first),
+                    (entries, _) if is_inside(entries.end) => (entries.end, segment(entries.end)?.1),
+                    _ => (middle, self.entry_at(middle)?),
+                }
+            };
+            range = if holds(&entry)? { probe + 1..range.end } else { range.start..probe };
+        }
+        Ok(range.start)
+    }
+
+    /// The rows of a range, each side record compared with its entry.
+    pub(crate) fn rows(&self, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
+        let rows = self.0.rows(range.clone())?;
+        range
+            .zip(&rows)
+            .try_for_each(|(index, row)| check_row(index, &row.entry, &row.side))
+            .inspect_err(|_| self.0.suspect())?;
+        Ok(rows)
+    }
+
+    /// Like [`LogFiles::visit_sides`], but a damaged record is an error. A search by name would otherwise pass over it.
+    pub(crate) fn visit_sides(&self, range: Range<u64>, visit: &mut VisitSide<'_>) -> Result<(), LogError> {
+        for piece in tiles(range) {
+            if piece.clone().zip(self.rows(piece)?).any(|(index, row)| visit(index, &row.side).is_break()) {
+                break;
             }
         }
-        Ok((low, None))
+        Ok(())
+    }
+
+    /// The root over the first `size` entries, checked against a later head that does not come from the files.
+    pub(crate) fn checked_root(&self, size: u64, head: &Head) -> Result<Hash, ProofError> {
+        let unreadable = |error: &dyn core::fmt::Display| ProofError::Read(error.to_string());
+        let root = root_at(self, size).map_err(|error| unreadable(&error))?;
+        if size == 0 || size > head.size {
+            return Ok(root);
+        }
+        let proof = consistency_proof(self, size, head.size).map_err(|error| unreadable(&error))?;
+        verify_consistency(size, head.size, &proof, &root, &head.root).map(|()| root).map_err(|_| {
+            self.damaged(&format!("the hashes of the first {size} entries do not lead to the signed root"))
+        })
+    }
+
+    /// The error for damage that a reader has found. The files are then checked and repaired.
+    pub(crate) fn damaged(&self, what: &str) -> ProofError {
+        self.0.suspect();
+        ProofError::damaged(what)
     }
 
     /// The entry at an index.
@@ -66,4 +132,53 @@ pub(crate) fn check_side(entry: &[u8; Entry::LEN], side: &[u8]) -> Result<(), Si
     }
     let side = SideRecord::from_bytes(side).map_err(|error| SideMismatch::Side(error.to_string()))?;
     opens(&entry, &side).map(drop).map_err(|error| SideMismatch::Side(error.to_string()))
+}
+
+/// Like [`check_side`], but accepts the empty record that stands for one which was lost to damage.
+pub(crate) fn check_row(index: u64, entry: &[u8; Entry::LEN], side: &[u8]) -> Result<(), LogError> {
+    let damaged = |error| LogError::Damaged { file: format!("ledger entry {index}"), reason: format!("{error}") };
+    if side.is_empty() { Ok(()) } else { check_side(entry, side).map_err(damaged) }
+}
+
+/// Cuts a range of entries at the ends of tiles.
+pub(crate) fn tiles(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let piece = move |tile: u64| range.start.max(tile * TILE_ENTRIES)..range.end.min((tile + 1) * TILE_ENTRIES);
+    (range.start / TILE_ENTRIES..range.end.div_ceil(TILE_ENTRIES)).map(piece).filter(|piece| !piece.is_empty())
+}
+
+/// The side record of a row without its readable part; `None` if it has none.
+pub(crate) fn without_readable(row: &LogRow) -> Option<bytes::Bytes> {
+    let record = SideRecord::from_bytes(&row.side).ok().filter(|record| record.readable().is_some())?;
+    Some(record.without_readable().to_bytes().into())
+}
+
+/// Whether an erasure can be that of this entry's object: nothing that was written before it is left of that. Whoever
+/// orders something else lies, or has a defect.
+pub(crate) fn may_be_forgotten(state: &dyn StateRead, row: &LogRow, erasure: OrderKey) -> Result<bool, ReadError> {
+    let malformed = |error: &dyn core::fmt::Display| ReadError(error.to_string());
+    if Entry::from_bytes(&row.entry).map_err(|error| malformed(&error))?.order
+        > (OrderKey { item: u32::MAX, ..erasure })
+    {
+        return Ok(false);
+    }
+    let Some((bucket, key)) = names(&row.side).map_err(|error| malformed(&error))? else { return Ok(true) };
+    query::has_version_before(state, bucket, key, erasure).map(|has| !has)
+}
+
+/// Applies erasures to consecutive rows, which begin at the index `first`.
+pub(crate) fn forget(
+    state: &dyn StateRead,
+    erased: &query::Forgotten,
+    first: u64,
+    rows: &mut [LogRow],
+) -> Result<(), ReadError> {
+    for (index, erasure) in erased.entries.range(first..first + rows.len() as u64) {
+        let row = &mut rows[(index - first) as usize];
+        if let Some(side) = without_readable(row)
+            && may_be_forgotten(state, row, *erasure)?
+        {
+            row.side = side;
+        }
+    }
+    Ok(())
 }

@@ -5,7 +5,9 @@
 //! takes it apart, and gives the core to a [`driver::Driver`].
 
 pub(crate) mod apply;
+pub(crate) mod archive;
 pub(crate) mod backlog;
+pub(crate) mod check;
 pub(crate) mod command;
 pub(crate) mod executor;
 pub(crate) mod forwards;

@@ -10,6 +10,8 @@ use types::state::{Table, Write};
 pub(crate) struct ReferenceChanges {
     added: Mutex<BodySet>,
     removed: Mutex<BodySet>,
+    /// The same as `removed`, for the garbage collection of this node's disks.
+    released: Mutex<BodySet>,
 }
 
 impl ReferenceChanges {
@@ -19,6 +21,9 @@ impl ReferenceChanges {
             if let Some(body) = catalog::query::body_of_reference(&write.key) {
                 let changed = if write.value.is_some() { &self.added } else { &self.removed };
                 changed.lock().insert(body);
+                if write.value.is_none() {
+                    self.released.lock().insert(body);
+                }
             }
         }
     }
@@ -32,6 +37,10 @@ impl ReferenceChanges {
 
     pub(crate) fn take_added(&self) -> BodySet {
         std::mem::take(&mut self.added.lock())
+    }
+
+    pub(crate) fn take_released(&self) -> BodySet {
+        std::mem::take(&mut self.released.lock())
     }
 
     pub(crate) fn take_removed(&self) -> BodySet {

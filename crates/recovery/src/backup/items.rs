@@ -155,7 +155,7 @@ pub(crate) fn rows(payload: Vec<u8>) -> impl Iterator<Item = Option<(Bytes, Byte
 }
 
 /// Entries of a payload with their side records; `None` stands for what is none.
-pub(super) fn entries(payload: Vec<u8>) -> impl Iterator<Item = Option<([u8; Entry::LEN], Bytes)>> {
+pub(crate) fn entries(payload: Vec<u8>) -> impl Iterator<Item = Option<([u8; Entry::LEN], Bytes)>> {
     let mut rest = Bytes::from(payload);
     let next = move || {
         let entry: [u8; Entry::LEN] = split(&mut rest, Entry::LEN)?.as_ref().try_into().ok()?;

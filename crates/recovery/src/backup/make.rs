@@ -248,8 +248,10 @@ impl Out<'_> {
 
     fn entries(&mut self, source: &Source, manifest: &Manifest, report: Report<'_>) -> Result<(), BackupError> {
         let log = &source.recovered.log;
-        let mut phase = Phase::new(report, "ledger", log.len(), Unit::Items);
-        let walked = log.verify(&mut |_, entry, side| {
+        let archive = query::archive(source.recovered.state.as_ref());
+        let first = archive.map_err(|error| BackupError::Unsound(error.to_string()))?.end;
+        let mut phase = Phase::new(report, "ledger", log.len() - first, Unit::Items);
+        let walked = log.verify_range(first..log.len(), &mut |_, entry, side| {
             phase.add(1);
             put_entry(&mut self.payload, entry, side);
             self.close(Kind::Entries, false).map_err(Stop::Backup)
@@ -259,7 +261,7 @@ impl Out<'_> {
             Stop::Backup(error) => error,
         })?;
         self.close(Kind::Entries, true)?;
-        self.counts.entries = verified.len;
+        self.counts.entries = verified.len - first;
         if (verified.len, verified.root) != (manifest.size, manifest.root) {
             return Err(BackupError::Unsound("its entries do not match the root that was sealed".to_owned()));
         }
@@ -283,6 +285,7 @@ impl Out<'_> {
         let state = Arc::clone(&source.recovered.state);
         query::each_object(state.as_ref(), |_, row| visit(&row.body))
             .and_then(|()| query::each_part(state.as_ref(), |_, _, row| visit(&row.body)))
+            .and_then(|()| query::each_segment(state.as_ref(), 0, |row| visit(&BodyAt::Placed(row.segment.placement))))
             .map_err(|error| BackupError::Unsound(error.to_string()))?;
         written
     }

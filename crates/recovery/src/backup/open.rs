@@ -91,7 +91,10 @@ fn check(file: impl Read, phase: &mut Phase<'_>) -> Result<Whole, FormatError> {
     let (Some(manifest), Some(end)) = (manifest, end) else { return Err(FormatError::Foreign) };
     let damaged = |reason: &str| FormatError::Damaged { offset: end.offset, reason: reason.to_owned() };
     let (stated, signature) = split_end(&end.payload).ok_or_else(|| damaged("malformed end"))?;
-    if stated != counts.to_bytes() || counts.entries != manifest.size || counts.entries == 0 {
+    // The archived entries are among the chunks. The restore compares all with the root.
+    let has_entries = counts.entries == manifest.size
+        || (manifest.logic >= catalog::LOGIC_WITH_ARCHIVE && counts.entries < manifest.size);
+    if stated != counts.to_bytes() || !has_entries || counts.entries == 0 {
         return Err(damaged("it holds less data than it declares"));
     }
     let message = signed_message(manifest.cluster, &end.previous, &stated);

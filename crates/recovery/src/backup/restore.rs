@@ -1,23 +1,25 @@
 //! Restores a backup into a new data directory.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::digest::StateDigest;
+use catalog::query;
 use dace::{Base, Config, Predecessor};
 use ledger::tree::{Frontier, leaf_hash};
 use node::FirstStart;
 use node::keys::Keys;
 use node::replica::{Head, SealMarker};
-use node::stopped::{DataFolder, EPOCH, GROUP, REPLICA, write_durably};
+use node::stopped::{DataFolder, EPOCH, GROUP, REPLICA, tile_roots, write_durably};
 use store::disk::{Disk, RealDisk};
 use store::journal::{Beginning, Journal, JournalOptions, Kept, KeptKind};
-use store::log::{LogFiles, LogRow};
+use store::log::{LogError, LogFiles, LogRow};
 use store::state::{FjallOptions, FjallState, State as _, StateBatch};
 use store::vault::Vault;
 use types::Incarnation;
-use types::state::{Table, Write};
+use types::state::{ReadError, StateRead as _, Table, Write};
 
 use super::format::{Block, Kind};
 use super::items::{self, ChunkItem, Manifest};
@@ -25,6 +27,7 @@ use super::open::Backup;
 use super::unfinished::Unfinished;
 use super::{BackupError, BackupReport, io_at};
 use crate::progress::{Phase, Report, Unit};
+use crate::rescue::Missing;
 use crate::verify::{CACHE_LEN, Chunks, VerifyReport, hex, verify_folder};
 
 /// Incarnations that a restored node skips: those that the lost folder may have opened after its backup.
@@ -143,6 +146,9 @@ impl Target {
     }
 
     pub(crate) fn entries(&mut self, payload: Vec<u8>) -> Result<(), BackupError> {
+        if self.frontier.size() == 0 {
+            self.begin_after_archive().map_err(|error| BackupError::Unverified(error.to_string()))?;
+        }
         let first = self.frontier.size();
         let mut rows = Vec::new();
         for (entry, side) in items::entries(payload).flatten() {
@@ -151,6 +157,33 @@ impl Target {
             rows.push(LogRow { entry, leaf, side });
         }
         self.log.append(first, &rows).map_err(|error| self.failed(&error))
+    }
+
+    /// The catalog comes before the entries, and has the roots of the archived ones.
+    fn begin_after_archive(&mut self) -> Result<(), LogError> {
+        let end = query::archive(&self.state).map_err(|error| LogError::Archive(error.to_string()))?.end;
+        if end > 0 {
+            self.log.begin_at(end, &mut |tile| tile_roots(&self.state, tile))?;
+            self.frontier = self.log.frontier_at(end)?;
+        }
+        Ok(())
+    }
+
+    /// The objects whose inline bodies were not written.
+    pub(crate) fn without_inline_body(&self) -> Result<Vec<Missing>, ReadError> {
+        let mut missing = Vec::new();
+        query::each_inline_body(&self.state, |owner, body| {
+            if !matches!(self.state.get(Table::Bodies, &body.key), Ok(Some(_))) {
+                missing.push(Missing {
+                    bucket: owner.bucket.clone(),
+                    key: owner.key.clone(),
+                    version: owner.version(),
+                    len: body.len,
+                });
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(missing)
     }
 
     fn chunk(&mut self, payload: Vec<u8>) -> Result<(), BackupError> {

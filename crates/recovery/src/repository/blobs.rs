@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use bodies::task::blocking;
 use bytes::Bytes;
+pub(super) use node::export::cipher::blob_path as path_of;
 use node::export::cipher::{self, OVERHEAD_LEN};
 use node::export::protocol::RESPONSE_LEN_MAX;
 use node::export::snapshot::Reference;
@@ -31,6 +32,8 @@ const KEY_PROBES: usize = 3;
 pub struct Repository {
     pub(super) store: Store,
     pub(super) key: BackupKey,
+    /// The absolute URL, and the endpoint.
+    pub(super) address: (String, Option<String>),
     downloaded_bytes: Arc<AtomicU64>,
 }
 
@@ -63,6 +66,7 @@ impl Repository {
         Ok(Self {
             store: Store::new(store.map_err(RepositoryError::Location)?, url.starts_with('/')),
             key,
+            address: (url, endpoint.map(str::to_owned)),
             downloaded_bytes: Arc::default(),
         })
     }
@@ -215,10 +219,6 @@ impl Repository {
     pub(super) async fn index(&self, index: Reference) -> Result<Vec<Reference>, RepositoryError> {
         Ok(Reference::parse_all(&self.get(index).await?)?)
     }
-}
-
-pub(super) fn path_of(name: u128) -> String {
-    format!("blobs/{:02x}/{name:032x}", name >> 120)
 }
 
 pub(super) fn manifest_path(id: &str) -> String {

@@ -96,6 +96,10 @@ impl BodyFinder {
             }
             ControlFlow::Continue(())
         })?;
+        query::each_segment(rows, 0, |row| {
+            bodies.push(Body { owner: Missing::of_segment(&row), placement: row.segment.placement });
+            ControlFlow::Continue(())
+        })?;
         Ok(bodies)
     }
 }

@@ -4,7 +4,7 @@
 //! compared with their digests before they are reused, so no record of progress is needed.
 
 use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
@@ -20,9 +20,10 @@ use store::vault::{ChunkName, Vault};
 use tokio::runtime::Handle;
 use types::state::Table;
 
-use super::blobs::Repository;
+use super::blobs::{Repository, path_of};
 use super::bodies::{Body, BodyFinder, Rows};
 use super::manifest::Manifest;
+use super::space::{Sizes, Space};
 use super::take::BLOBS_AT_ONCE;
 use super::{RepositoryError, unverified};
 use crate::backup::restore::Target;
@@ -35,17 +36,43 @@ pub(super) struct Download<'a> {
     directory: &'a Unfinished,
     segments: PathBuf,
     vault: Vault,
+    /// The lengths of the repository's blobs, if the large bodies are only looked for, and stay there.
+    listed: Option<HashMap<u128, u32>>,
     /// Bytes that this run has downloaded and stored.
     pub(super) bytes: Cell<u64>,
 }
 
 impl<'a> Download<'a> {
-    pub(super) fn new(repository: &'a Repository, directory: &'a Unfinished) -> Result<Self, RepositoryError> {
+    pub(super) fn new(
+        repository: &'a Repository,
+        directory: &'a Unfinished,
+        listed: Option<HashMap<u128, u32>>,
+    ) -> Result<Self, RepositoryError> {
         let segments = directory.downloads();
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&segments);
         created.map_err(|error| RepositoryError::Io(segments.clone(), error))?;
         let vault = Vault::existing(directory.folder.vault()).map_err(|error| StartError::Vault(error.to_string()))?;
-        Ok(Self { repository, directory, segments, vault, bytes: Cell::new(0) })
+        Ok(Self { repository, directory, segments, vault, listed, bytes: Cell::new(0) })
+    }
+
+    /// Reads the indexes. A chunk counts once however many bodies have it, so a restore needs at least this.
+    pub(super) async fn measure(&self, manifest: &Manifest) -> Result<Sizes, RepositoryError> {
+        let (mut sizes, mut chunks) = (Sizes::default(), HashSet::new());
+        for index in Reference::parse_all(&manifest.indexes)? {
+            for blob in Reference::parse_all(&self.segment(index).await?)? {
+                if blob.kind != Kind::Chunk {
+                    sizes.metadata += u64::from(blob.len);
+                } else if chunks.insert(self.repository.name_of(blob)) {
+                    sizes.bodies += u64::from(blob.len);
+                }
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// The space of this restore, with what an earlier run has stored.
+    pub(super) async fn space(&self) -> Result<Space, RepositoryError> {
+        Space::measure(self.directory.folder.root(), &self.segments, &self.vault).await
     }
 
     /// Writes rows, ledger and bodies, and compares them with the snapshot. Returns the objects whose bodies are damaged.
@@ -78,6 +105,9 @@ impl<'a> Download<'a> {
                     }
                 }
             }
+        }
+        if manifest.losses.is_some() {
+            missing.extend(target.without_inline_body()?);
         }
         let snapshot = &manifest.snapshot;
         let head = Head { cut: snapshot.cut, size: snapshot.size, root: snapshot.root };
@@ -121,6 +151,14 @@ impl<'a> Download<'a> {
     }
 
     async fn chunk(&self, chunk: WireChunk, blob: Reference) -> Result<(), RepositoryError> {
+        if let Some(listed) = &self.listed {
+            let name = self.repository.name_of(blob);
+            return if listed.get(&name) == Some(&blob.len) {
+                Ok(())
+            } else {
+                Err(RepositoryError::Damaged(path_of(name)))
+            };
+        }
         let WireChunk { placement, placed_at, index, .. } = chunk;
         let name = ChunkName { placement, placed_at, index, digest: blob.digest };
         if self.vault.get_named(name, blob.len).await.is_ok() {

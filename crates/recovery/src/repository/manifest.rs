@@ -29,6 +29,9 @@ pub(super) struct Manifest {
     /// Whether it was taken from a restored copy in quarantine.
     #[n(7)]
     pub(super) quarantined: Option<bool>,
+    /// How many inline bodies and side records it lacks, because the member had no good copy.
+    #[n(8)]
+    pub(super) losses: Option<u64>,
 }
 
 /// What the command that took a backup was asked to back up.

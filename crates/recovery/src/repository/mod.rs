@@ -14,6 +14,8 @@ mod manifest;
 mod prune;
 mod restore;
 mod retries;
+mod space;
+mod spares;
 mod successor;
 mod table;
 mod take;
@@ -38,8 +40,9 @@ pub use manifest::{GroupBackup, Scope, Summary};
 pub use node::export::ExportError;
 pub use node::export::protocol::RESPONSE_LEN_MAX;
 pub use prune::{Pruned, prune, without_pruning};
-pub use restore::{Prepared, Restore, Restored, prepare_restore, restore};
+pub use restore::{Prepared, Restore, Restored, SOURCE_NAME, prepare_restore, restore};
 pub use retries::RetryNotice;
+pub use spares::supply_spares;
 pub use take::{Source, SourceError, TakeOptions, Taken, take, take_with_groups};
 pub use verify::{DamagedBackup, Verified, verify};
 
@@ -119,6 +122,16 @@ pub enum RepositoryError {
     /// Signatures, ledger, rows and bodies do not agree.
     #[error("the backup does not verify: {0}")]
     Unverified(String),
+    /// The target of a restore is too small.
+    #[error("the restore needs at least {} MiB, and {} MiB are free, for {what}", needed.div_ceil(1 << 20), free >> 20)]
+    Space {
+        /// What does not fit, with advice.
+        what: &'static str,
+        /// Its bytes.
+        needed: u64,
+        /// The bytes that it can use.
+        free: u64,
+    },
     /// The target of a restore holds something.
     #[error("{0} is not empty; name a new directory")]
     NotEmpty(PathBuf),

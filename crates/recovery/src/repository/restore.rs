@@ -6,7 +6,7 @@ use bodies::keys::Secret;
 use catalog::query;
 use ledger::policy::Policy;
 use node::FirstStart;
-use node::export::snapshot::ClusterKeys;
+use node::export::snapshot::{ClusterKeys, Kind, Reference};
 use node::keys::{Keys, RotatedKeys, open_node_key, write_cluster_key};
 use node::stopped::{Stagger, open_disk, open_stored, write_durably};
 use serde::Serialize;
@@ -14,7 +14,8 @@ use tokio::runtime::Handle;
 use types::command::{Member, PutNode};
 use types::sign::Signer as _;
 use types::state::StateRead;
-use types::{GroupId, ReplicaId};
+use types::storage::{BackupSource, VaultSpec};
+use types::{GroupId, ReplicaId, Timestamp};
 
 use super::blobs::Repository;
 use super::download::Download;
@@ -49,7 +50,12 @@ pub struct Restore {
     pub without_bodies: bool,
     /// The highest number of a node of this group that the running groups know, which may have joined after the backup; or 0.
     pub replica_above: u32,
+    /// Leaves the large bodies in the repository, from which the cluster fetches them once it has this many members.
+    pub members: Option<u32>,
 }
+
+/// The members of a restored cluster read the repository's credentials like those of a vault of this name, which no vault can have.
+pub const SOURCE_NAME: &str = "restore_source";
 
 /// A restored and verified backup.
 #[derive(Debug, Serialize)]
@@ -70,6 +76,8 @@ pub struct Restored {
     pub resumed: bool,
     /// Bytes that this run downloaded.
     pub downloaded_bytes: u64,
+    /// Bytes of the large bodies that the members have yet to fetch from the repository.
+    pub pending_bytes: u64,
     /// Objects whose bodies were not restored.
     pub missing: Vec<Missing>,
     /// The external vaults, whose credentials are not in a backup.
@@ -142,10 +150,19 @@ pub fn prepare_restore(
     let mut run = || {
         directory.reset_keys(&wanted.keys)?;
         node::stopped::prepare_disks(&directory.folder, &wanted.disks)?;
-        let download = Download::new(repository, &directory)?;
+        let listed = wanted.members.map(|_| runtime.block_on(repository.blobs())).transpose()?;
+        let download = Download::new(repository, &directory, listed)?;
+        let (space, sizes) = (runtime.block_on(download.space())?, runtime.block_on(download.measure(&manifest))?);
+        space.check(sizes, if wanted.members.is_some() { 0 } else { sizes.bodies })?;
         let missing = download.run(&manifest, runtime, report);
         downloaded_bytes = download.bytes.get();
-        assemble(&manifest, wanted, &directory, missing?, report)
+        let restored = assemble((repository, runtime), &manifest, (wanted, &directory), missing?, report)?;
+        let Some(members) = wanted.members else { return Ok(restored) };
+        // Only the catalog says whether the bodies go to the members at all.
+        if restored.vaults.is_empty() {
+            space.check(sizes, sizes.bodies / u64::from(members.max(1)))?;
+        }
+        Ok(Restored { pending_bytes: sizes.bodies, ..restored })
     };
     match run() {
         Ok(restored) => {
@@ -165,9 +182,9 @@ pub fn prepare_restore(
 
 /// Makes the downloaded state that of the new node, and verifies it.
 fn assemble(
+    (repository, runtime): (&Repository, &Handle),
     manifest: &Manifest,
-    wanted: &Restore,
-    directory: &Unfinished,
+    (wanted, directory): (&Restore, &Unfinished),
     missing: Vec<Missing>,
     report: Report<'_>,
 ) -> Result<Restored, RepositoryError> {
@@ -183,13 +200,25 @@ fn assemble(
 
     let (group, options) = (snapshot.group(), Stagger::default().state_options(CACHE_LEN));
     let mut stored = open_stored(group, open_disk(folder.ledger())?, &folder.state(), options, true)?;
+    let (reader, handle) = (repository.clone(), runtime.clone());
+    crate::archive::connect(&stored.log, &stored.state, move |chunk| {
+        let blob = Reference { kind: Kind::Chunk, len: chunk.chunk.len, digest: chunk.chunk.digest };
+        handle.block_on(reader.get(blob)).map(Into::into).map_err(|error| error.to_string())
+    });
     successor::keep_handovers(folder, &stored, &snapshot.handovers)?;
-    let epoch = successor::take_over(folder, &mut stored, ReplicaId(wanted.replica_above), |replica| PutNode {
-        member: Member { replica, name: Member::name_of(snapshot.cluster, replica), key: keys.node.public_key() },
-        region: wanted.region.clone(),
-        mesh: wanted.mesh.clone(),
-        label: wanted.name.clone(),
-    })?;
+    let source = wanted.members.map(|members| {
+        let ((url, endpoint), name) = (repository.address.clone(), SOURCE_NAME.to_owned());
+        let repository_key = repository.key.cipher.to_sealed(&keys.cluster);
+        let repository = VaultSpec { name, url, region: String::new(), endpoint };
+        BackupSource { repository, sealed_key: repository_key.into(), members, restored_at: Timestamp::ZERO }
+    });
+    let epoch =
+        successor::take_over(folder, &mut stored, (ReplicaId(wanted.replica_above), source), |replica| PutNode {
+            member: Member { replica, name: Member::name_of(snapshot.cluster, replica), key: keys.node.public_key() },
+            region: wanted.region.clone(),
+            mesh: wanted.mesh.clone(),
+            label: wanted.name.clone(),
+        })?;
     let rows = stored.state.as_ref();
     let restored = Restored {
         backup: manifest.summary(),
@@ -199,6 +228,7 @@ fn assemble(
         objects: 0,
         resumed: directory.is_resumed,
         downloaded_bytes: 0,
+        pending_bytes: 0,
         missing,
         vaults: query::storage(rows)?.vaults.into_iter().map(|vault| vault.spec.name).collect(),
         quarantined: query::storage(rows)?.quarantine.is_some(),

@@ -18,20 +18,23 @@ use node::stopped::{
 use types::command::{Genesis, PutNode};
 use types::groups::GroupOp;
 use types::state::StateRead;
+use types::storage::{BackupSource, ConfigureStorage};
 use types::{Command, CommandId, Epoch, Incarnation, Op, Outcome, Refusal, ReplicaId, Timestamp};
 
 use super::{RepositoryError, unverified};
 use crate::rescue::successor;
 
-/// Seals the block, and returns the new epoch. The new node's number is above `highest`.
+/// Seals the block, and returns the new epoch. The new node's number is above `highest`. The group reads its large bodies from
+/// `source`, which needs the newest cluster version.
 pub(super) fn take_over(
     folder: &DataFolder,
     stored: &mut Stored,
-    highest: ReplicaId,
+    (highest, source): (ReplicaId, Option<BackupSource>),
     node: impl FnOnce(ReplicaId) -> PutNode,
 ) -> Result<Membership, RepositoryError> {
     let rows = stored.state.as_ref();
     let (epoch, logic) = stored_membership(rows)?.map_or((FIRST, FIRST_LOGIC), |last| (last.epoch, last.logic));
+    let logic = if source.is_some() { catalog::LOGIC_VERSION } else { logic };
     let replica = successor::next_replica(rows, &genesis(rows)?, highest)?;
     let node = node(replica.ok_or_else(|| unverified("the replica numbers are used up"))?);
     let restored = successor::has_groups(rows)?.then(|| Op::from(GroupOp::Restored { founder: node.member.replica }));
@@ -46,11 +49,15 @@ pub(super) fn take_over(
     let known = query::nodes(rows)?.into_iter().map(|row| row.node);
     let waiting = known.filter(|node| !node.mesh.is_empty() && !was_member(node.member.replica));
     let puts = waiting.map(|node| PutNode { mesh: String::new(), ..node }).chain([node]);
-    let ops: Vec<Op> = puts.map(Op::PutNode).chain(restored).collect();
+    let mut at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
+    // The backup may be of a cluster that was itself still restoring.
+    let source = source.map(|source| Box::new(BackupSource { restored_at: at, ..source }));
+    let is_changed = source.is_some() || query::storage(rows)?.backup.is_some();
+    let source = is_changed.then_some(Op::ConfigureStorage(ConfigureStorage::SetBackupSource(source)));
+    let ops: Vec<Op> = puts.map(Op::PutNode).chain(restored).chain(source).collect();
 
     // No node is replica 0, and the epoch tells the commands of several restores apart.
     let mut id = CommandId { replica: ReplicaId(0), incarnation: Incarnation(epoch.0), counter: 1 };
-    let mut at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
     let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
     for op in ops {
         let (principal, judged) = (String::new(), Vec::new());

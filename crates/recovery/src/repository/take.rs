@@ -10,8 +10,8 @@ use catalog::digest::StateDigest;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use minicbor::bytes::ByteVec;
-use node::export::protocol::{Begun, Recipient, Request, Segment, SessionId, Step, decode, encode};
-use node::export::snapshot::{Kind, Reference};
+use node::export::protocol::{Begun, Losses, Recipient, Request, Segment, SessionId, Step, decode, encode};
+use node::export::snapshot::{Kind, Reference, Snapshot};
 use parking_lot::Mutex;
 use serde::Serialize;
 use types::{ClusterId, GroupId};
@@ -63,7 +63,7 @@ pub struct Taken {
     pub written_bytes: u64,
     /// Damaged blobs of earlier backups that were replaced.
     pub repaired: u64,
-    /// Objects whose bodies could not be read.
+    /// Objects whose bodies could not be read, and ledger entries whose details could not.
     pub missing: BTreeSet<String>,
     #[serde(skip)]
     pub(super) checked: Checked,
@@ -115,7 +115,7 @@ async fn take_locked(
         }
         begun.snapshot.check(None)?;
         let keys = recipient.keys_of(&begun).ok_or_else(malformed)?;
-        Ok((keys, copier.copy(&begun.snapshot.state, report).await?))
+        Ok((keys, copier.copy(&begun.snapshot, report).await?))
     };
     let copied = tokio::select! {
         copied = Box::pin(copy) => copied,
@@ -123,7 +123,7 @@ async fn take_locked(
     };
     // A session that stays behind expires.
     let _ = tokio::time::timeout(END_TIMEOUT, copier.call(Step::End)).await;
-    let (keys, Index { indexes, bytes, .. }) = copied?;
+    let (keys, Index { indexes, bytes, losses, .. }) = copied?;
     let sequence_ms = begun.snapshot.created_ms.max(previous_ms + 1);
     let groups = Some(groups).filter(|groups| !groups.is_empty());
     let manifest = Manifest {
@@ -135,6 +135,7 @@ async fn take_locked(
         groups,
         scope: Some(options.scope),
         quarantined: Some(options.is_quarantined),
+        losses: Some(losses).filter(|losses| *losses > 0),
     };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
@@ -186,6 +187,7 @@ struct Index {
     /// The references of the indexes.
     indexes: Vec<u8>,
     bytes: u64,
+    losses: u64,
 }
 
 struct Copier<'a> {
@@ -198,7 +200,7 @@ struct Copier<'a> {
 
 impl Copier<'_> {
     /// Copies all sections and bodies, and compares the catalog with the snapshot's state digest.
-    async fn copy(&self, state: &[u8; 32], report: Report<'_>) -> Result<Index, RepositoryError> {
+    async fn copy(&self, snapshot: &Snapshot, report: Report<'_>) -> Result<Index, RepositoryError> {
         let mut phase = Phase::new(report, "backing up", 0, Unit::Bytes);
         let (mut index, mut digest, mut finder) = (Index::default(), StateDigest::new(), BodyFinder::default());
         let mut inline = 0_u64;
@@ -224,7 +226,15 @@ impl Copier<'_> {
                 }
             }
         }
-        if digest.sha256() != *state || inline != finder.inline {
+        let losses: Losses = match self.call(Step::Losses(inline != finder.inline)).await {
+            Ok(losses) => decode(&losses).ok_or_else(malformed)?,
+            // A node of an earlier release does not know the request, and leaves nothing out.
+            Err(_) if snapshot.logic < catalog::LOGIC_WITH_ARCHIVE => Losses::default(),
+            Err(error) => return Err(RepositoryError::Source(error)),
+        };
+        index.losses = losses.names.len() as u64;
+        self.stored.lock().missing.extend(losses.names);
+        if digest.sha256() != snapshot.state || inline.wrapping_add(losses.inline) != finder.inline {
             return Err(unverified(
                 "the member's rows or small bodies do not match its ledger; back up from another member",
             ));
@@ -335,6 +345,6 @@ impl Copier<'_> {
     }
 }
 
-fn malformed() -> RepositoryError {
+pub(super) fn malformed() -> RepositoryError {
     unverified("the node's response is malformed; use the same release of entangle as the node")
 }

@@ -107,7 +107,7 @@ impl Verifier<'_> {
 
     async fn backup(&mut self, manifest: &Manifest, phase: &mut Phase<'_>) -> Result<Damage, RepositoryError> {
         manifest.snapshot.check(None)?;
-        let mut total = Damage::default();
+        let mut total = Damage { metadata: 0, chunks: manifest.losses.unwrap_or(0) };
         for index in Reference::parse_all(&manifest.indexes)? {
             let damage = match self.indexes.get(&index.digest) {
                 Some(damage) => *damage,

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use bodies::chunk::WireChunk;
 use catalog::query;
-use catalog::rows::BodyAt;
+use catalog::rows::{BodyAt, SegmentRow};
 use node::stopped::DataFolder;
 use serde::Serialize;
 use store::state::FjallState;
@@ -22,7 +22,7 @@ use crate::verify::Chunks;
 /// An object, or a part of an upload, whose bytes are in none of the vaults.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Missing {
-    /// Its bucket; empty for a part.
+    /// Its bucket; empty for a part, and for a segment of the ledger's archive.
     pub bucket: String,
     /// Its key; of a part, which upload it is of.
     pub key: String,
@@ -32,9 +32,16 @@ pub struct Missing {
     pub len: u64,
 }
 
+impl Missing {
+    pub(crate) fn of_segment(SegmentRow { order, segment }: &SegmentRow) -> Self {
+        Self { bucket: String::new(), key: segment.name(), version: order.to_hex(), len: segment.placement.len() }
+    }
+}
+
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{} (version {}, {} bytes)", self.bucket, self.key, self.version, self.len)
+        let slash = if self.bucket.is_empty() { "" } else { "/" };
+        write!(f, "{}{slash}{} (version {}, {} bytes)", self.bucket, self.key, self.version, self.len)
     }
 }
 
@@ -133,6 +140,9 @@ fn wanted(state: &FjallState) -> Result<Vec<Wanted>, ReadError> {
             len: row.len,
         };
         want(&row.body, &name)
+    })?;
+    query::each_segment(state, 0, |row| {
+        want(&BodyAt::Placed(row.segment.placement.clone()), &|| Missing::of_segment(&row))
     })?;
     Ok(wanted)
 }

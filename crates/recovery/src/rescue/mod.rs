@@ -205,7 +205,7 @@ fn fill(
         label: rescue.label.clone(),
     };
     let Replay { recovered, begun, members_before, signed } =
-        replay((source, keys), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
+        replay((source, keys, &rescue.also), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
     let Begun { replica, epoch, taken_up } = begun;
     let regions = successor::regions(recovered.state.as_ref()).unwrap_or_default();
     // The catalog has then refused the node, and the new epoch has a member without a key.
@@ -263,7 +263,7 @@ pub(super) struct Replay {
 /// Copies the state and the ledger into `target`, executes the journals there, and ends with an epoch of `node` alone,
 /// whose number is above `floor`.
 pub(super) fn replay(
-    (source, keys): (&DataFolder, &Keys),
+    (source, keys, also): (&DataFolder, &Keys, &[PathBuf]),
     group: &GroupConfig,
     target: &DataFolder,
     floor: ReplicaId,
@@ -288,6 +288,8 @@ pub(super) fn replay(
     if recovered.has_started {
         return Err(RescueError::Alone(from.to_owned()));
     }
+    let vaults = also.iter().map(|data| data.join("vault"));
+    crate::archive::connect_vaults(&recovered.log, &recovered.state, [source.vault()].into_iter().chain(vaults));
     let own = recovered.group.replica;
     if !recovered.membership.has(own) {
         return Err(RescueError::NoMember(from.to_owned()));
@@ -400,10 +402,10 @@ impl Left {
         floor: ReplicaId,
         node: impl FnOnce(ReplicaId) -> PutNode,
     ) -> Result<Begun, Stuck> {
-        let mut decisions = self.decisions()?;
+        let (mut decisions, unknown) = self.decisions()?;
         decisions.extend(sealed);
         self.start()?;
-        self.take_up(&decisions)?;
+        self.take_up(&decisions, &unknown)?;
         let own = self.recovered.group.replica;
         let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
         let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
@@ -446,7 +448,9 @@ impl Left {
     /// Where the commands of the journals were ordered, as far as the journals or the ledger tell. A member does not write
     /// down each decision that it hears of, and one that attached a command late attached it above its place. Taking that
     /// attach for the decision would execute a command of the stored state again, over later writes.
-    fn decisions(&self) -> Result<Decisions, Stuck> {
+    ///
+    /// Also returns the proposals that only archived entries could decide, if those cannot be read.
+    fn decisions(&self) -> Result<(Decisions, Decisions), Stuck> {
         let (mut decisions, mut proposed) = (Decisions::new(), Decisions::new());
         for (_, journal) in self.recovered.journals.values() {
             for replayed in journal.reader().replay(self.recovered.group.group()) {
@@ -465,10 +469,18 @@ impl Left {
             }
         }
         // No command is ordered below its proposal.
-        if let Some(oldest) = proposed.values().min() {
-            decisions.extend(sealed_from(&self.recovered.log, 0, *oldest, |id| proposed.contains_key(id))?);
+        let (log, oldest) = (&self.recovered.log, proposed.values().min().copied().unwrap_or(Timestamp(u64::MAX)));
+        let sealed = |first| sealed_from(log, first, oldest, |id| proposed.contains_key(id));
+        if let Ok(sealed) = sealed(0) {
+            decisions.extend(sealed);
+            return Ok((decisions, Decisions::new()));
         }
-        Ok(decisions)
+        decisions.extend(sealed(log.floor())?);
+        let archived = query::segment_of(self.recovered.state.as_ref(), log.floor().saturating_sub(1))?;
+        proposed.retain(|id, at| {
+            !decisions.contains_key(id) && archived.as_ref().is_none_or(|row| *at <= row.segment.last)
+        });
+        Ok((decisions, proposed))
     }
 
     /// Opens a last incarnation, which the stand-ins vouch for.
@@ -488,7 +500,7 @@ impl Left {
     }
 
     /// Has everything decided that this member has attached, the smallest first, so that it is executed.
-    fn take_up(&mut self, decisions: &Decisions) -> Result<(), Stuck> {
+    fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions) -> Result<(), Stuck> {
         let own = self.recovered.group.replica;
         // The commands of the ledger from this timestamp on.
         let mut sealed: Option<(Timestamp, Decisions)> = None;
@@ -501,6 +513,9 @@ impl Left {
                 first.map(|(at, id)| (epoch, id, at))
             });
             let Some((epoch, id, attached)) = first else { return Ok(()) };
+            if unknown.contains_key(&id) && !decisions.contains_key(&id) {
+                return Err(Stuck::Other("it needs archived ledger entries, which --also may find at other members"));
+            }
             let mut at = decisions.get(&id).copied().unwrap_or(attached);
             if at <= cut {
                 if sealed.as_ref().is_none_or(|(from, _)| at < *from) {

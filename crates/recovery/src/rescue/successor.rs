@@ -17,7 +17,7 @@ pub(crate) fn has_groups(rows: &dyn StateRead) -> Result<bool, ReadError> {
 /// The cluster version of a command that hands a group over. The new node is the only member, so a root may begin a generation
 /// whatever the version of its source.
 pub(crate) fn logic_of(op: &Op) -> u32 {
-    if matches!(op, Op::Group(_)) { catalog::LOGIC_VERSION } else { 0 }
+    if matches!(op, Op::Group(_) | Op::ConfigureStorage(_)) { catalog::LOGIC_VERSION } else { 0 }
 }
 
 /// The regions that the group is held to; none for any.

@@ -11,6 +11,7 @@ mod save;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bodies::keys::random;
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use ledger::tile::TilePath;
 use node::config::GroupConfig;
 use node::error::StartError;
 use node::keys::Keys;
+use node::stopped::Whereabouts;
 use node::stopped::{ChunkReader, DataFolder, Recovered};
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -178,11 +180,14 @@ pub fn salvage(
         mesh: String::new(),
         label: name,
     };
-    let member = replay((&source, &keys), group, &target, ReplicaId(0), successor)?.recovered;
-    let missing = compare::missing_writes(&member.log, cluster)?;
+    let member = replay((&source, &keys, &wanted.also), group, &target, ReplicaId(0), successor)?.recovered;
     let sources =
         ChunkReader::new((&wanted.from, &wanted.from_keys, &wanted.also), &member, keys, target, runtime.clone())?;
     sources.skip_marker_checks().map_err(damaged)?;
+    let sources = Arc::new(sources);
+    let reader = sources.clone();
+    crate::archive::connect(&member.log, &member.state, move |chunk| reader.read(chunk, &Whereabouts::default()));
+    let missing = compare::missing_writes(&member.log, cluster)?;
     let saver = wanted.to.as_deref().map(|to| Saver::new(to, sources)).transpose()?;
     let mut writes = Vec::new();
     for (index, entry) in missing {

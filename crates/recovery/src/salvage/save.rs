@@ -4,6 +4,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
@@ -20,7 +21,7 @@ const HINT_LEN_MAX: usize = 100;
 
 pub(super) struct Saver<'a> {
     to: &'a Path,
-    sources: ChunkReader,
+    sources: Arc<ChunkReader>,
 }
 
 /// Why a body was not saved.
@@ -50,7 +51,7 @@ pub(super) fn file_name(number: usize, key: &str) -> String {
 }
 
 impl<'a> Saver<'a> {
-    pub(super) fn new(to: &'a Path, sources: ChunkReader) -> Result<Self, SalvageError> {
+    pub(super) fn new(to: &'a Path, sources: Arc<ChunkReader>) -> Result<Self, SalvageError> {
         DirBuilder::new().recursive(true).mode(0o700).create(to).map_err(io_at(to))?;
         Ok(Self { to, sources })
     }

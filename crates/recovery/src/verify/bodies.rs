@@ -7,7 +7,7 @@ use bodies::chunk::content_digest;
 use bodies::keys::{BodyKey, BodyKeyError, ClusterKey};
 use bytes::Bytes;
 use catalog::query;
-use catalog::rows::{BodyAt, ObjectRow, PartRow, body_key};
+use catalog::rows::{BodyAt, ObjectRow, PartRow, SegmentRow, body_key};
 use md5::{Digest as _, Md5};
 use store::state::FjallState;
 use store::vault::VaultError;
@@ -23,17 +23,20 @@ use crate::progress::{Phase, Report, Unit};
 pub(super) fn check(
     state: &FjallState,
     cluster: &ClusterKey,
-    (chunks, is_shared): (&Chunks, bool),
+    (chunks, is_shared, may_lack): (&Chunks, bool, bool),
     found: &mut Found,
     progress: Report<'_>,
 ) {
     let phase = Phase::new(progress, "bodies", 0, Unit::Bytes);
-    let is_shared = is_shared || query::storage(state).is_ok_and(|storage| !storage.vaults.is_empty());
+    let is_elsewhere =
+        query::storage(state).is_ok_and(|storage| !storage.vaults.is_empty() || storage.backup.is_some());
+    let is_shared = is_shared || may_lack || is_elsewhere;
     let mut bodies = Bodies {
         state,
         cluster,
         chunks,
         is_shared,
+        may_lack,
         found,
         phase,
         seen: HashSet::new(),
@@ -101,6 +104,8 @@ struct Bodies<'a> {
     cluster: &'a ClusterKey,
     chunks: &'a Chunks,
     is_shared: bool,
+    /// It is known that some bodies are missing, inline ones included.
+    may_lack: bool,
     found: &'a mut Found,
     phase: Phase<'a>,
     /// Placements that were read.
@@ -123,6 +128,12 @@ impl Bodies<'_> {
         })?;
         query::each_part(state, |holder, number, row| {
             self.part(holder, number, &row);
+            ControlFlow::Continue(())
+        })?;
+        query::each_segment(state, 0, |SegmentRow { order, segment }| {
+            let (len, digest) = (segment.placement.len(), content_digest(&segment.placement.chunks));
+            let (name, at) = (segment.name(), &BodyAt::Placed(segment.placement));
+            self.body(&name, &Described { order, number: 0, len, digest, md5: [0; 16], at, sealed_key: None }, false);
             ControlFlow::Continue(())
         })
     }
@@ -180,6 +191,9 @@ impl Bodies<'_> {
 
     fn inline(&mut self, name: &str, body: &Described<'_>, has_md5: bool) {
         let key = body_key(body.order, body.number);
+        if self.may_lack && matches!(self.state.get(Table::Bodies, &key), Ok(None)) {
+            return;
+        }
         self.inline.add(&key);
         match query::inline_body(self.state, &key) {
             Err(error) => self.found.finding(name, error),

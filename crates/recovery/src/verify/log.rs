@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use ledger::Handover;
 use ledger::tree::Frontier;
 use ledger::verify::{Defect, Walker};
+use ledger::{Entry, Handover};
 use node::stopped::{HANDOVERS, handover_files, handover_holds};
 use store::log::{LogError, LogFiles};
 
@@ -23,35 +23,63 @@ impl From<LogError> for Stop {
     }
 }
 
-/// `state_digest`: SHA-256 of the digest of all rows, if they could be read.
-pub(super) fn check(sources: &Sources, state_digest: Option<[u8; 32]>, found: &mut Found, progress: Report<'_>) {
-    let Some(log) = &sources.log else { return };
+/// `state_digest`: SHA-256 of the digest of all rows, if they could be read. Returns whether the archive was read too.
+pub(super) fn check(
+    sources: &Sources,
+    state_digest: Option<[u8; 32]>,
+    found: &mut Found,
+    progress: Report<'_>,
+) -> bool {
+    let Some(log) = &sources.log else { return false };
     match &sources.marker {
         Some(marker) => check_marker(log, &marker.frontier, marker.commands, found),
-        None if log.is_empty() => return,
+        None if log.is_empty() => return true,
         None => found.finding("state", "it has no seal marker, and there are ledger entries"),
     }
-    let heads = sources.heads.iter().map(|head| (head.size, head.root)).collect();
-    let mut walker = Walker::new(heads);
-    let mut phase = Phase::new(progress, "ledger", log.len(), Unit::Items);
-    let walked = log.verify(&mut |_, entry, side| {
-        phase.add(1);
-        walker.push(entry, Some(side), |_| {}).map_err(Stop::Defect)
-    });
-    drop(phase);
+    let (mut walked, mut has_archive) = (walk(sources, log, 0, progress), true);
+    // A segment that should be here and is not is a finding of the check of the bodies.
+    if let Err(Stop::Log(LogError::Archive(reason))) = &walked {
+        let what = format!("the first {} entries are archived, and were not checked here: {reason}", log.floor());
+        found.note("ledger", what);
+        (walked, has_archive) = (walk(sources, log, log.floor(), progress), false);
+    }
     match walked {
-        Err(Stop::Log(error)) => return found.finding("ledger", error),
-        Err(Stop::Defect(defect)) => {
-            return found.finding(format!("ledger/entries, entry {}", defect.index), defect.kind);
-        }
-        Ok(_) => {}
+        Ok((walker, lost)) => conclude(sources, log, (walker, lost), state_digest, found),
+        Err(Stop::Log(error)) => found.finding("ledger", error),
+        Err(Stop::Defect(defect)) => found.finding(format!("ledger/entries, entry {}", defect.index), defect.kind),
+    }
+    has_archive
+}
+
+/// Also returns how many entries have no side record, because a backup had to leave it out.
+fn walk(sources: &Sources, log: &LogFiles, first: u64, progress: Report<'_>) -> Result<(Walker, u64), Stop> {
+    let heads = sources.heads.iter().map(|head| (head.size, head.root)).collect();
+    let (mut walker, mut lost) = (Walker::after(log.frontier_at(first)?, heads), 0);
+    let mut phase = Phase::new(progress, "ledger", log.len() - first, Unit::Items);
+    log.verify_range(first..log.len(), &mut |_, entry, side| {
+        phase.add(1);
+        lost += u64::from(side.is_empty() && !Entry::from_bytes(entry).is_ok_and(|entry| entry.is_block()));
+        walker.push(entry, Some(side).filter(|side| !side.is_empty()), |_| {}).map_err(Stop::Defect)
+    })?;
+    Ok((walker, lost))
+}
+
+fn conclude(
+    sources: &Sources,
+    log: &LogFiles,
+    (walker, lost): (Walker, u64),
+    state_digest: Option<[u8; 32]>,
+    found: &mut Found,
+) {
+    if lost > 0 {
+        found.note("ledger", format!("the details of {lost} entries are lost; the entries themselves are intact"));
     }
     // Only entries that reach the marker's size can commit to the rows.
     let at_marker = sources.marker.as_ref().is_some_and(|marker| size_of(&marker.frontier) == Some(log.len()));
     match walker.finish(state_digest.as_ref().filter(|_| at_marker)) {
         Ok(summary) => {
             let report = &mut found.report;
-            report.tree_size = summary.entries;
+            report.tree_size = log.len();
             report.entries = summary.entries;
             report.root = hex(&summary.root);
             report.blocks = summary.blocks;
@@ -90,7 +118,7 @@ fn check_marker(log: &LogFiles, frontier: &[u8], commands: u64, found: &mut Foun
 }
 
 /// Whether the handovers of a data folder hold, and are of its log.
-pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found) {
+pub(super) fn check_handovers(data: &Path, sources: &Sources, has_archive: bool, found: &mut Found) {
     // By a damaged log or state a good one would seem bad.
     let Some(log) = sources.log.as_ref().filter(|_| found.report.findings.is_empty()) else { return };
     for (epoch, path) in handover_files(data) {
@@ -100,6 +128,10 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, found: &mut Found)
         if head.is_some_and(|head| head.checkpoint().size > log.len()) {
             found.note(place, "it is for a longer ledger than is stored here, as after a crash; it was not checked");
         } else if !handover.is_some_and(|it| handover_holds(&it, epoch, sources.state.as_ref(), log)) {
+            if !has_archive {
+                found.note(place, "it needs archived entries that are not here; it was not checked");
+                continue;
+            }
             found.finding(
                 place,
                 "is invalid; move it away, and the node fetches it from another member at its next start",

@@ -180,9 +180,12 @@ fn verify_parts(
                     the other slot was used for all checks";
         found.note("ledger/mark", what);
     }
+    if let Some(log) = &sources.log {
+        guarded(found, "state", |_| crate::archive::connect_vaults(log, &sources.state, [folder.vault()]));
+    }
     let digest = guarded(found, "state", |found| rows::check(&sources, found, progress)).flatten();
-    guarded(found, "ledger", |found| log::check(&sources, digest, found, progress));
-    guarded(found, HANDOVERS, |found| log::check_handovers(folder.root(), &sources, found));
+    let has_archive = guarded(found, "ledger", |found| log::check(&sources, digest, found, progress)) == Some(true);
+    guarded(found, HANDOVERS, |found| log::check_handovers(folder.root(), &sources, has_archive, found));
     guarded(found, "state", |found| rows::check_access_keys(&sources.state, keys, found));
     match Vault::existing(folder.vault()) {
         Ok(vault) => {
@@ -190,7 +193,7 @@ fn verify_parts(
             let chunks = Chunks::new(vault).map_err(|source| VerifyError::Io { path: folder.vault(), source })?;
             // A state that cannot be read is a finding of the other checks.
             let chunks = chunks.with_codes(catalog::query::storage(sources.state.as_ref()).unwrap_or_default().codes());
-            let bodies = (&chunks, is_shared || may_lack_bodies);
+            let bodies = (&chunks, is_shared, may_lack_bodies);
             let check = |found: &mut _| bodies::check(&sources.state, &keys.cluster, bodies, found, progress);
             guarded(found, "state", check);
         }

@@ -105,7 +105,10 @@ enum LedgerRowError {
 /// stand in it until then.
 fn check_ledger_row(log: &LogFiles, key: &[u8], value: &[u8]) -> Result<(), LedgerRowError> {
     let (first, items) = node::stopped::decode_ledger_row(key, value).ok_or(LedgerRowError::Malformed)?;
-    (first..=u64::MAX).zip(&items).try_for_each(|(index, item)| check_ledger_entry(log, index, item))
+    (first..=u64::MAX)
+        .zip(&items)
+        .filter(|(index, _)| *index >= log.floor())
+        .try_for_each(|(index, item)| check_ledger_entry(log, index, item))
 }
 
 fn check_ledger_entry(log: &LogFiles, index: u64, LogRow { entry, leaf, side }: &LogRow) -> Result<(), LedgerRowError> {

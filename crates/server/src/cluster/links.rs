@@ -27,6 +27,8 @@ use super::{ClusterError, now_s, qkd_policies, rotation, topology};
 use crate::config::ServerConfig;
 use crate::gateways::{ACCEPT_QUEUE_MAX, Acceptor, Connected, GroupPools};
 
+const REBIND_TRIES: u32 = 100;
+
 /// What a node of a cluster has beside its data: an endpoint that is bound, and what is known of the others.
 pub(crate) struct Links {
     endpoint: Arc<Endpoint>,
@@ -157,6 +159,25 @@ impl Links {
             self.tasks.spawn(directory.follow(self.heard.clone()));
         }
         Ok(())
+    }
+
+    /// Gives the links to something other than the node, which then needs [`Links::reopen`].
+    pub(crate) fn carry_to(&mut self, peers: node::peer::Peers) {
+        if let Some(events) = self.events.take() {
+            self.tasks.spawn_on(node::peer::links::carry(events, peers), self.threads.handle());
+        }
+    }
+
+    /// Closes the endpoint and binds a new one. The threads of the old one release its port a moment later.
+    pub(crate) async fn reopen(self, server: &ServerConfig) -> Result<Option<Self>, ClusterError> {
+        self.close().await;
+        for _ in 0..REBIND_TRIES {
+            if let Ok(links) = Self::open(server) {
+                return Ok(links);
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+        Self::open(server)
     }
 
     /// The connections over which requests are forwarded to other groups.

@@ -4,8 +4,9 @@ use super::{LogError, Named};
 use crate::disk::{Disk, SECTOR_LEN};
 
 const MAGIC: [u8; 8] = *b"ENTLGMRK";
-const VERSION: u32 = 1;
-const CONTENT_LEN: usize = 40;
+/// The version of a mark, and the bytes before its checksum. Version 2 adds the floor, and is written only once that is
+/// above 0, so that older builds refuse just the files that they would misread.
+const VERSIONS: [(u32, usize); 2] = [(1, 40), (2, 48)];
 /// The name of the file.
 pub(super) const NAME: &str = "mark";
 
@@ -15,6 +16,8 @@ pub(super) struct Mark {
     pub(super) generation: u64,
     pub(super) len: u64,
     pub(super) side_len: u64,
+    /// The first entry in the files. Those below are archived.
+    pub(super) floor: u64,
 }
 
 /// The file that holds two of them.
@@ -28,14 +31,15 @@ pub(super) struct MarkFile {
 
 impl Mark {
     fn to_slot(self) -> [u8; SECTOR_LEN] {
-        let mut slot = [0; SECTOR_LEN];
+        let (mut slot, (version, len)) = ([0; SECTOR_LEN], VERSIONS[usize::from(self.floor > 0)]);
         slot[..8].copy_from_slice(&MAGIC);
-        slot[8..12].copy_from_slice(&VERSION.to_be_bytes());
+        slot[8..12].copy_from_slice(&version.to_be_bytes());
         slot[16..24].copy_from_slice(&self.generation.to_be_bytes());
         slot[24..32].copy_from_slice(&self.len.to_be_bytes());
         slot[32..40].copy_from_slice(&self.side_len.to_be_bytes());
-        let crc = crc_fast::crc32_iscsi(&slot[..CONTENT_LEN]);
-        slot[CONTENT_LEN..CONTENT_LEN + 4].copy_from_slice(&crc.to_be_bytes());
+        slot[40..48].copy_from_slice(&self.floor.to_be_bytes());
+        let crc = crc_fast::crc32_iscsi(&slot[..len]);
+        slot[len..len + 4].copy_from_slice(&crc.to_be_bytes());
         slot
     }
 
@@ -46,16 +50,17 @@ impl Mark {
             word.copy_from_slice(&slot[at..at + 8]);
             u64::from_be_bytes(word)
         };
-        let crc = crc_fast::crc32_iscsi(&slot[..CONTENT_LEN]).to_be_bytes();
-        let is_filled = slot[CONTENT_LEN + 4..].iter().all(|&byte| byte == 0);
-        if slot[..8] != MAGIC || slot[CONTENT_LEN..CONTENT_LEN + 4] != crc || !is_filled {
-            return Ok(None);
-        }
+        let checks = |len: usize| {
+            let crc = crc_fast::crc32_iscsi(&slot[..len]).to_be_bytes();
+            slot[..8] == MAGIC && slot[len..len + 4] == crc && slot[len + 4..].iter().all(|&byte| byte == 0)
+        };
+        let Some((expected, _)) = VERSIONS.into_iter().find(|(_, len)| checks(*len)) else { return Ok(None) };
         let version = u32::try_from(word(8) >> 32).unwrap_or(u32::MAX);
-        if version != VERSION {
+        if version != expected {
             return Err(version);
         }
-        Ok(Some(Self { generation: word(16), len: word(24), side_len: word(32) }))
+        let floor = if version == 1 { 0 } else { word(40) };
+        Ok(Some(Self { generation: word(16), len: word(24), side_len: word(32), floor }))
     }
 }
 
@@ -86,12 +91,26 @@ impl MarkFile {
                 Ok(file)
             }
             None if is_new => {
-                file.write(Mark { generation: 1, len: 0, side_len: 0 })?;
+                file.write(Mark { generation: 1, ..Mark::default() })?;
                 disk.sync_dir().map_err(|source| super::failed(&disk.locate(""), source))?;
                 Ok(file)
             }
             None => Err(file.named.damaged("both of its slots fail their checksums")),
         }
+    }
+
+    /// Creates a file whose only slot holds `mark`.
+    pub(super) fn create(named: Named, mark: Mark) -> Result<Self, LogError> {
+        let mut file = Self { named, current: mark, is_torn: false };
+        file.named.write(&[0; 2 * SECTOR_LEN], 0)?;
+        file.write(mark).map(|()| file)
+    }
+
+    /// Whether a file holds a valid mark.
+    pub(super) fn is_valid(named: &Named) -> Result<bool, LogError> {
+        let mut slots = [0; 2 * SECTOR_LEN];
+        named.file.read_at(&mut slots, 0).map_err(|source| super::failed(&named.name, source))?;
+        Ok(slots.chunks_exact(SECTOR_LEN).any(|slot| matches!(Mark::from_slot(slot), Ok(Some(_)))))
     }
 
     /// Makes `mark` durable as the current one.

@@ -1,4 +1,5 @@
-//! The ledger at rest: flat, append-only files that tiles, bundles and proofs are slices of.
+//! The ledger at rest: flat, append-only files that tiles, bundles and proofs are slices of. They hold the entries from a
+//! *floor* on, and the hashes above level 0 of all entries. Reads below the floor go to an [`Archive`].
 //!
 //! What is appended is durable after [`LogFiles::sync`] only; until then the caller keeps the rows elsewhere and
 //! appends them again after a crash. Layout: `docs/formats/log.md`.
@@ -6,26 +7,33 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use ledger::tree::{Hash, HashReadError, HashReader, StoredHash, TILE_WIDTH, leaf_hash, root_of_hashes};
+use ledger::tree::{Hash, HashReadError, HashReader, StoredHash, TILE_WIDTH, root_of_hashes};
 use parking_lot::{Mutex, RwLock};
 
+mod archive;
 mod mark;
 mod open;
+mod rewrite;
+mod rows;
 mod side;
 mod verify;
 
+pub use archive::{Archive, decode_tile, encode_tile};
+pub use rewrite::{ReadRows, TileRoots};
 pub use side::VisitSide;
 pub use verify::{VerifiedLog, VisitRow};
 
 use crate::disk::{Disk, DiskFile, is_full};
 use mark::{Mark, MarkFile};
+use rows::RowFiles;
 
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 128;
 const HASH_LEN: usize = 32;
+const TILE: u64 = TILE_WIDTH as u64;
 
 /// An entry to be appended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,7 +64,7 @@ pub enum LogError {
         file: String,
     },
     /// Written in another version of the format.
-    #[error("{file} has format {found} and this build reads format 1: start the version that wrote it")]
+    #[error("{file} has format {found} and this build reads formats 1 and 2: start the version that wrote it")]
     Version {
         /// The file.
         file: String,
@@ -93,6 +101,12 @@ pub enum LogError {
     /// A side record longer than the one that it replaces.
     #[error("the side record of entry {0} cannot be replaced by a longer one")]
     TooLong(u64),
+    /// Archived entries cannot be read.
+    #[error("the ledger's archive cannot be read: {0}")]
+    Archive(String),
+    /// The files cannot be rewritten now.
+    #[error("the ledger's files are not ready to be rewritten")]
+    NotReady,
     /// A flush failed: nothing is known of what it left. The node must start again.
     #[error("an earlier flush of the ledger's files failed: the node must be restarted")]
     Poisoned,
@@ -101,13 +115,16 @@ pub enum LogError {
 /// The files of one log. Reads take no lock that a writer holds for long.
 pub struct LogFiles {
     disk: Arc<dyn Disk>,
-    entries: Named,
-    side: Named,
-    side_index: Named,
-    /// `hash-0` and on.
+    /// Replaced by a rewrite. A reader loads `len` first, so that the files it gets have that many entries.
+    rows: RwLock<Arc<RowFiles>>,
+    /// `hash-1` and on.
     levels: RwLock<Vec<Named>>,
     len: AtomicU64,
     writer: Mutex<WriterState>,
+    /// Held by a rewrite and by a replacement of side records, which the rewrite would otherwise undo. Taken before `writer`.
+    maintenance: Mutex<()>,
+    archive: RwLock<Option<Arc<dyn Archive>>>,
+    is_suspect: AtomicBool,
 }
 
 /// A file and its name.
@@ -138,6 +155,12 @@ impl LogFiles {
         self.len() == 0
     }
 
+    /// The first entry that the files hold, a multiple of 256. Those below are read from the archive.
+    #[must_use]
+    pub fn floor(&self) -> u64 {
+        self.rows.read().floor
+    }
+
     /// Number of entries that are there and durable.
     #[must_use]
     pub fn synced_len(&self) -> u64 {
@@ -158,6 +181,16 @@ impl LogFiles {
         self.writer.lock().mark.is_torn
     }
 
+    /// Records that something read from the files was wrong.
+    pub fn suspect(&self) {
+        self.is_suspect.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a read has found damage since the last call.
+    pub fn take_suspicion(&self) -> bool {
+        self.is_suspect.swap(false, Ordering::Relaxed)
+    }
+
     /// Appends entries from index `first` on. Those already there, or durable, are compared and passed over.
     pub fn append(&self, first: u64, rows: &[LogRow]) -> Result<(), LogError> {
         self.append_with_roots(first, rows, &[])
@@ -167,7 +200,7 @@ impl LogFiles {
     /// computed from the files.
     pub fn append_with_roots(&self, first: u64, rows: &[LogRow], roots: &[StoredHash]) -> Result<(), LogError> {
         let mut writer = self.writer()?;
-        let len = self.len();
+        let (len, files) = (self.len(), self.row_files());
         if first > len {
             return Err(LogError::Gap { first, len });
         }
@@ -175,7 +208,7 @@ impl LogFiles {
         let known = usize::try_from(stored - first).map_or(rows.len(), |known| known.min(rows.len()));
         let (known, rows) = rows.split_at(known);
         let end = first + known.len() as u64;
-        let there = self.entries.read_range(first..end, ENTRY_LEN)?;
+        let there = files.entries(first..end)?;
         for ((index, row), entry) in (first..).zip(known).zip(there.as_chunks::<ENTRY_LEN>().0) {
             if row.entry != *entry {
                 return Err(LogError::Conflict(index));
@@ -186,77 +219,73 @@ impl LogFiles {
         if rows.is_empty() {
             return Ok(());
         }
-        let mut buffers = Buffers::with_room_for(rows);
-        let mut side_len = writer.side_len;
-        for row in rows {
-            side_len += buffers.put(row, side_len);
-        }
-        self.entries.write(&buffers.entries, len * ENTRY_LEN as u64)?;
-        self.side.write(&buffers.side, writer.side_len)?;
-        self.side_index.write(&buffers.index, len * 8)?;
-        let end = len + rows.len() as u64;
-        self.append_hashes(&mut writer, len, end, &buffers.leaves, roots)?;
+        let (side_len, end) = (files.append(len, writer.side_len, rows)?, len + rows.len() as u64);
+        let root = |tile| match roots.iter().find(|root| root.level == 1 && root.index == tile) {
+            Some(known) => Ok(known.hash),
+            None => files.tile_root(tile),
+        };
+        let tiles = (len / TILE..end / TILE).map(root).collect::<Result<Vec<_>, _>>()?;
+        self.write_tile_roots(&mut writer, len / TILE, tiles, roots)?;
         writer.side_len = side_len;
         self.len.store(end, Ordering::Release);
         Ok(())
     }
 
-    /// Writes leaf hashes and the roots of what they complete.
-    fn append_hashes(
+    /// Writes hashes of level 1 from index `first` on, and the roots of what they complete.
+    fn write_tile_roots(
         &self,
         writer: &mut WriterState,
-        len: u64,
-        end: u64,
-        leaves: &[u8],
+        mut first: u64,
+        mut hashes: Vec<Hash>,
         known: &[StoredHash],
     ) -> Result<(), LogError> {
-        self.level(0)?.write(leaves, len * HASH_LEN as u64)?;
-        let (mut len, mut end, mut level) = (len, end, 0);
-        loop {
-            let below = self.level(level)?;
-            level += 1;
-            (len, end) = (len / TILE_WIDTH as u64, end / TILE_WIDTH as u64);
-            if len == end {
-                return Ok(());
+        for level in 1.. {
+            if hashes.is_empty() {
+                break;
             }
-            let mut roots = Vec::new();
-            for index in len..end {
-                if let Some(root) = known.iter().find(|root| usize::from(root.level) == level && root.index == index) {
-                    roots.extend_from_slice(&root.hash);
-                    continue;
-                }
-                let tile = below.read(index * (TILE_WIDTH * HASH_LEN) as u64, TILE_WIDTH * HASH_LEN)?;
-                roots.extend_from_slice(&root_of_hashes(tile.as_chunks::<HASH_LEN>().0.iter().copied()));
-            }
-            if self.levels.read().len() == level {
+            if self.levels.read().len() < level {
                 let named = Named::create_or_open(self.disk.as_ref(), &level_name(level))?;
                 self.levels.write().push(named);
                 writer.has_new_names = true;
             }
-            self.level(level)?.write(&roots, len * HASH_LEN as u64)?;
+            let file = self.level(level)?;
+            file.write(hashes.as_flattened(), first * HASH_LEN as u64)?;
+            let completed = first / TILE..(first + hashes.len() as u64) / TILE;
+            let root = |index: u64| match known
+                .iter()
+                .find(|root| usize::from(root.level) == level + 1 && root.index == index)
+            {
+                Some(known) => Ok(known.hash),
+                None => file.read_range(index * TILE..(index + 1) * TILE, HASH_LEN).map(|tile| root_of(&tile)),
+            };
+            (first, hashes) = (completed.start, completed.map(root).collect::<Result<_, _>>()?);
         }
+        Ok(())
     }
 
     /// The entries of a range, one behind the other. Each is compared with its leaf hash: what was changed on the disk is not given to
     /// anybody.
     pub fn entries(&self, range: Range<u64>) -> Result<Vec<u8>, LogError> {
-        let (entries, leaves) = (self.stored_entries(range.clone())?, self.hashes(0, range.clone())?);
-        let pairs = entries.as_chunks::<ENTRY_LEN>().0.iter().zip(leaves.as_chunks::<HASH_LEN>().0);
-        match range.zip(pairs).find(|(_, (entry, leaf))| leaf_hash(*entry) != **leaf) {
-            Some((index, _)) => Err(self.other_leaf(index)),
-            None => Ok(entries),
-        }
+        let (files, archived, local) = self.split(range)?;
+        let mut entries = Vec::new();
+        self.each_archived(archived, |row| entries.extend_from_slice(&row.entry))?;
+        let read = self.watch(files.checked_entries(local))?;
+        Ok(if entries.is_empty() { read } else { [entries, read].concat() })
     }
 
-    /// The same, as they stand there.
-    fn stored_entries(&self, range: Range<u64>) -> Result<Vec<u8>, LogError> {
+    /// The rows of a range. Entries are compared with their leaf hashes; side records are not checked.
+    pub fn rows(&self, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
+        let (files, archived, local) = self.split(range)?;
+        let mut rows = Vec::new();
+        self.each_archived(archived, |row| rows.push(row.clone()))?;
+        rows.extend(self.watch(files.rows(local))?);
+        Ok(rows)
+    }
+
+    /// The entries of a range above the floor as they are stored, without any check. For a repair.
+    pub fn stored_entries(&self, range: Range<u64>) -> Result<Vec<u8>, LogError> {
         self.check(range.end, self.len())?;
-        self.entries.read_range(range, ENTRY_LEN)
-    }
-
-    fn other_leaf(&self, index: u64) -> LogError {
-        let reason = format!("entry {index} has a different leaf hash");
-        self.level(0).map_or_else(|error| error, |hashes| hashes.damaged(&reason))
+        self.row_files().entries(range)
     }
 
     /// The hashes of a range of a level, one behind the other: a tile is 256 of them.
@@ -266,7 +295,14 @@ impl LogFiles {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        self.level(usize::from(level))?.read_range(range, HASH_LEN)
+        if level > 0 {
+            return self.watch(self.level(usize::from(level))?.read_range(range, HASH_LEN));
+        }
+        let (files, archived, local) = self.split(range)?;
+        let mut leaves = Vec::new();
+        self.each_archived(archived, |row| leaves.extend_from_slice(&row.leaf))?;
+        leaves.extend(self.watch(files.leaves(local))?);
+        Ok(leaves)
     }
 
     /// Drops all entries from `len` on. Durable ones stay in the files, out of sight, until they are appended again:
@@ -274,9 +310,10 @@ impl LogFiles {
     pub fn truncate(&self, len: u64) -> Result<(), LogError> {
         let mut writer = self.writer()?;
         self.check(len, self.len())?;
-        let durable = writer.mark.current;
+        let (durable, files) = (writer.mark.current, self.row_files());
+        files.local(len..len)?;
         let (kept, side_len) =
-            if len < durable.len { (durable.len, durable.side_len) } else { (len, self.side_end(len)?) };
+            if len < durable.len { (durable.len, durable.side_len) } else { (len, files.side_end(len)?) };
         self.len.store(len, Ordering::Release);
         writer.side_len = side_len;
         self.cut(kept, side_len)
@@ -302,17 +339,20 @@ impl LogFiles {
     }
 
     fn sync_files(&self, writer: &mut WriterState, len: u64, side_len: u64) -> Result<(), LogError> {
-        for named in [&self.entries, &self.side, &self.side_index] {
-            named.sync()?;
-        }
+        self.row_files().sync()?;
+        self.sync_levels(writer)?;
+        let current = writer.mark.current;
+        writer.mark.write(Mark { generation: current.generation + 1, len, side_len, ..current })
+    }
+
+    fn sync_levels(&self, writer: &mut WriterState) -> Result<(), LogError> {
         let levels = self.levels.read().clone();
         levels.iter().try_for_each(Named::sync)?;
         if writer.has_new_names {
-            self.disk.sync_dir().map_err(|source| LogError::Io { file: self.disk.locate(""), source })?;
+            sync_names(self.disk.as_ref())?;
             writer.has_new_names = false;
         }
-        let generation = writer.mark.current.generation + 1;
-        writer.mark.write(Mark { generation, len, side_len })
+        Ok(())
     }
 
     fn writer(&self) -> Result<parking_lot::MutexGuard<'_, WriterState>, LogError> {
@@ -320,8 +360,29 @@ impl LogFiles {
         if writer.poisoned { Err(LogError::Poisoned) } else { Ok(writer) }
     }
 
+    fn row_files(&self) -> Arc<RowFiles> {
+        self.rows.read().clone()
+    }
+
+    /// The files, and the parts of a range below and above their floor.
+    fn split(&self, range: Range<u64>) -> Result<(Arc<RowFiles>, Range<u64>, Range<u64>), LogError> {
+        self.check(range.end, self.len())?;
+        let files = self.row_files();
+        let (floor, Range { start, end }) = (files.floor, range);
+        Ok((files, start.min(floor)..end.min(floor), start.max(floor)..end.max(floor)))
+    }
+
+    /// Notes damage that a read has found.
+    fn watch<T>(&self, read: Result<T, LogError>) -> Result<T, LogError> {
+        if matches!(read, Err(LogError::Damaged { .. } | LogError::Io { .. })) {
+            self.suspect();
+        }
+        read
+    }
+
+    /// The file of a level above 0.
     fn level(&self, level: usize) -> Result<Named, LogError> {
-        self.levels.read().get(level).cloned().ok_or(LogError::Range { end: 1, len: 0 })
+        self.levels.read().get(level - 1).cloned().ok_or(LogError::Range { end: 1, len: 0 })
     }
 
     fn check(&self, end: u64, len: u64) -> Result<(), LogError> {
@@ -343,35 +404,13 @@ fn level_name(level: usize) -> String {
     format!("hash-{level}")
 }
 
-/// Rows as they go to the files.
-struct Buffers {
-    entries: Vec<u8>,
-    leaves: Vec<u8>,
-    side: Vec<u8>,
-    index: Vec<u8>,
+/// The root over concatenated hashes.
+fn root_of(hashes: &[u8]) -> Hash {
+    root_of_hashes(hashes.as_chunks::<HASH_LEN>().0.iter().copied())
 }
 
-impl Buffers {
-    fn with_room_for(rows: &[LogRow]) -> Self {
-        Self {
-            entries: Vec::with_capacity(rows.len() * ENTRY_LEN),
-            leaves: Vec::with_capacity(rows.len() * HASH_LEN),
-            side: Vec::with_capacity(rows.iter().map(|row| 4 + row.side.len()).sum()),
-            index: Vec::with_capacity(rows.len() * 8),
-        }
-    }
-
-    /// Adds a row whose side record starts at `side_start`; returns its length in `side`.
-    fn put(&mut self, row: &LogRow, side_start: u64) -> u64 {
-        self.entries.extend_from_slice(&row.entry);
-        self.leaves.extend_from_slice(&row.leaf);
-        let len = u32::try_from(row.side.len()).expect("side records are bounded by SIDE_LEN_MAX");
-        self.side.extend_from_slice(&len.to_be_bytes());
-        self.side.extend_from_slice(&row.side);
-        let len = 4 + u64::from(len);
-        self.index.extend_from_slice(&(side_start + len).to_be_bytes());
-        len
-    }
+fn sync_names(disk: &dyn Disk) -> Result<(), LogError> {
+    disk.sync_dir().map_err(|source| failed(&disk.locate(""), source))
 }
 
 impl Named {
@@ -385,6 +424,13 @@ impl Named {
             Ok(file) => Ok(Self { file, name: place }),
             Err(source) => Err(failed(&place, source)),
         }
+    }
+
+    /// An empty file, in place of any that has the name.
+    fn create(disk: &dyn Disk, name: &str) -> Result<Self, LogError> {
+        let named = Self::create_or_open(disk, name)?;
+        named.file.set_len(0).map_err(|source| failed(&named.name, source))?;
+        Ok(named)
     }
 
     fn write(&self, bytes: &[u8], offset: u64) -> Result<(), LogError> {

@@ -1,39 +1,40 @@
 //! Opening: everything is cut to what the mark says is durable.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use ledger::tree::TILE_WIDTH;
 use parking_lot::{Mutex, RwLock};
 
-use super::mark::MarkFile;
-use super::{ENTRY_LEN, HASH_LEN, LogError, LogFiles, Named, WriterState, failed, level_name};
+use super::mark::{Mark, MarkFile};
+use super::rows::RowFiles;
+use super::{HASH_LEN, LogError, LogFiles, Named, TILE, WriterState, failed, level_name, rewrite};
 use crate::disk::Disk;
 
 impl LogFiles {
     /// Opens the files in a folder, or makes them. What was not durable when the node stopped is cut off.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, LogError> {
+        rewrite::recover(disk.as_ref())?;
         let open = |name: &str| Named::create_or_open(disk.as_ref(), name);
-        let (entries, side, side_index) = (open("entries")?, open("side")?, open("side-index")?);
-        let mut levels = vec![open(&level_name(0))?];
-        let entries_len = entries.file.len().map_err(|source| failed(&entries.name, source))?;
-        let mark = MarkFile::open(disk.as_ref(), entries_len == 0)?;
-        let (len, side_len) = (mark.current.len, mark.current.side_len);
-        let mut width = TILE_WIDTH as u64;
+        let mut rows = RowFiles::open(0, open)?;
+        let mark = MarkFile::open(disk.as_ref(), open("entries")?.len()? == 0)?;
+        let Mark { len, side_len, floor, .. } = mark.current;
+        rows.floor = floor;
+        let (mut levels, mut width) = (Vec::new(), TILE);
         while len >= width {
-            levels.push(open(&level_name(levels.len()))?);
-            width = width.saturating_mul(TILE_WIDTH as u64);
+            levels.push(open(&level_name(levels.len() + 1))?);
+            width = width.saturating_mul(TILE);
         }
         // A crash may have lost names that a first opening made: the first sync makes all of them durable.
         let writer = WriterState { mark, side_len, has_new_names: true, poisoned: false };
         let log = Self {
             disk,
-            entries,
-            side,
-            side_index,
+            rows: RwLock::new(Arc::new(rows)),
             levels: RwLock::new(levels),
             len: AtomicU64::new(len),
             writer: Mutex::new(writer),
+            maintenance: Mutex::new(()),
+            archive: RwLock::new(None),
+            is_suspect: AtomicBool::new(false),
         };
         log.redo()?;
         if log.has_torn_mark() {
@@ -65,23 +66,15 @@ impl LogFiles {
                 return Err(named.damaged(&format!("it has {found} bytes and {len} were durable")));
             }
         }
-        if self.side_end(len)? == side_len {
-            return Ok(());
-        }
-        Err(self.side_index.damaged("it does not end where the side records do"))
+        self.row_files().check_side_len(len, side_len)
     }
 
     /// Every file, and its length after `len` entries.
     fn lens(&self, len: u64, side_len: u64) -> Vec<(Named, u64)> {
-        let mut lens = vec![
-            (self.entries.clone(), len * ENTRY_LEN as u64),
-            (self.side_index.clone(), len * 8),
-            (self.side.clone(), side_len),
-        ];
-        let mut count = len;
+        let (mut lens, mut count) = (self.row_files().lens(len, side_len), len);
         for level in self.levels.read().iter() {
+            count /= TILE;
             lens.push((level.clone(), count * HASH_LEN as u64));
-            count /= TILE_WIDTH as u64;
         }
         lens
     }
@@ -92,7 +85,7 @@ impl LogFiles {
         let fail = |source| failed(&self.disk.locate(""), source);
         for name in self.disk.list().map_err(fail)? {
             let level = name.strip_prefix("hash-").and_then(|level| level.parse::<usize>().ok());
-            if level.is_some_and(|level| level >= known) {
+            if level.is_some_and(|level| level > known) {
                 self.disk.remove(&name).map_err(fail)?;
             }
         }

@@ -1,8 +1,8 @@
-//! Verification of the files against each other, for `ledger verify`.
+//! Verification of the files against each other, for `ledger verify` and the scrub.
 
-use ledger::tree::{Hash, TILE_WIDTH, leaf_hash, root_of_hashes};
+use ledger::tree::{Frontier, Hash};
 
-use super::{ENTRY_LEN, HASH_LEN, LogError, LogFiles};
+use super::{ENTRY_LEN, HASH_LEN, LogError, LogFiles, TILE, root_of};
 
 /// What files that verify hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,47 +17,52 @@ pub struct VerifiedLog {
 pub type VisitRow<'a, E> = dyn FnMut(u64, &[u8; ENTRY_LEN], &[u8]) -> Result<(), E> + 'a;
 
 impl LogFiles {
-    /// Recomputes every hash from the entries and compares it with what is stored, and checks that every side
-    /// record lies where its entry says. `visit` is given each entry and its side record, in order; what it
-    /// returns as an error stops the walk.
+    /// [`LogFiles::verify_range`] from the floor to the end.
     pub fn verify<E: From<LogError>>(&self, visit: &mut VisitRow<'_, E>) -> Result<VerifiedLog, E> {
-        let len = self.len();
-        let mut frontier = ledger::tree::Frontier::new();
-        let mut first = 0;
-        while first < len {
-            let end = len.min(first + TILE_WIDTH as u64);
-            let entries = self.stored_entries(first..end)?;
-            let leaves = self.hashes(0, first..end)?;
-            for ((index, entry), stored) in
-                (first..).zip(entries.as_chunks::<ENTRY_LEN>().0).zip(leaves.as_chunks::<HASH_LEN>().0)
-            {
-                let leaf = leaf_hash(entry);
-                if leaf != *stored {
-                    return Err(self.other_leaf(index).into());
-                }
-                frontier.append(leaf);
-                visit(index, entry, &self.side(index)?)?;
-            }
-            first = end;
-        }
-        self.verify_levels(len)?;
-        Ok(VerifiedLog { len, root: frontier.root() })
+        self.verify_range(self.floor()..self.len(), visit)
     }
 
-    /// Each level from the one below.
-    fn verify_levels(&self, len: u64) -> Result<(), LogError> {
-        let (mut level, mut count) = (1u8, len / TILE_WIDTH as u64);
+    /// Recomputes every hash of a range, which begins with a tile, and compares it with what is stored, and checks that
+    /// every side record lies where its entry says. `visit` is given each entry and its side record, in order; what it
+    /// returns as an error stops the walk. The root relies on the stored roots of the tiles before the range.
+    pub fn verify_range<E: From<LogError>>(
+        &self,
+        range: core::ops::Range<u64>,
+        visit: &mut VisitRow<'_, E>,
+    ) -> Result<VerifiedLog, E> {
+        let mut frontier = self.frontier_at(range.start)?;
+        while frontier.size() < range.end {
+            let first = frontier.size();
+            for (index, row) in (first..).zip(self.rows(first..range.end.min(first + TILE))?) {
+                frontier.append(row.leaf);
+                visit(index, &row.entry, &row.side)?;
+            }
+        }
+        self.verify_levels(range.start / TILE, range.end)?;
+        Ok(VerifiedLog { len: range.end, root: frontier.root() })
+    }
+
+    /// The edge of the tree over the full tiles below `len`, from their stored roots.
+    pub fn frontier_at(&self, len: u64) -> Result<Frontier, LogError> {
+        let (mut frontier, tiles) = (Frontier::new(), len / TILE);
+        for first in (0..tiles).step_by(TILE as usize) {
+            let roots = self.hashes(1, first..tiles.min(first + TILE))?;
+            roots.as_chunks::<HASH_LEN>().0.iter().for_each(|root| frontier.append_tile(*root));
+        }
+        Ok(frontier)
+    }
+
+    /// Each level from the one below; level 1 from the hash `first` on.
+    fn verify_levels(&self, mut first: u64, len: u64) -> Result<(), LogError> {
+        let (mut level, mut count) = (1u8, len / TILE);
         while count > 0 {
-            for index in 0..count {
-                let tile = index * TILE_WIDTH as u64..(index + 1) * TILE_WIDTH as u64;
-                let below = self.hashes(level - 1, tile)?;
-                let root = root_of_hashes(below.as_chunks::<HASH_LEN>().0.iter().copied());
+            for index in first..count {
+                let root = root_of(&self.hashes(level - 1, index * TILE..(index + 1) * TILE)?);
                 if self.hashes(level, index..index + 1)? != root {
                     return Err(self.level(usize::from(level))?.damaged(&format!("hash {index} does not match")));
                 }
             }
-            level += 1;
-            count /= TILE_WIDTH as u64;
+            (level, first, count) = (level + 1, 0, count / TILE);
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::ops::{Bound, ControlFlow};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ::fjall::{
@@ -16,7 +17,7 @@ use types::arena::Arena;
 use types::state::{ReadError, StateRead, Table, Visit};
 
 use super::garbage::{Deleted, Garbage, compaction_len};
-use super::{Snapshot, State, StateBatch, StateError, wal};
+use super::{Snapshot, State, StateBatch, StateError, checksums, wal};
 
 const FORMAT: &[u8] = b"1";
 const FORMAT_KEY: &[u8] = b"format";
@@ -81,6 +82,8 @@ struct Shared {
     /// For the rows of each table. A memtable keeps the buffers that it is given but counts only their lengths, and a row
     /// may be a slice of a far larger buffer. So rows are copied, into chunks that are freed with their memtable.
     arenas: Mutex<[Arena; 4]>,
+    /// A read has failed, or returned wrong bytes.
+    is_suspect: AtomicBool,
 }
 
 impl FjallState {
@@ -115,7 +118,13 @@ impl FjallState {
         let meta = database.keyspace("meta", meta_options).map_err(fail)?;
         let deleted = [Deleted::of(&tables[1]), Deleted::of(&tables[0])];
         let published = Mutex::new(database.snapshot());
-        let shared = Arc::new(Shared { writing: Mutex::new(()), published, deleted, arenas: Mutex::default() });
+        let shared = Arc::new(Shared {
+            writing: Mutex::new(()),
+            published,
+            deleted,
+            arenas: Mutex::default(),
+            is_suspect: AtomicBool::new(false),
+        });
         Ok(Self { database, tables, meta, folder: Arc::clone(folder), shared })
     }
 
@@ -128,6 +137,28 @@ impl FjallState {
             return Err(StateError::Damaged { folder: self.folder.to_string(), reason });
         }
         Ok(())
+    }
+
+    /// Records that something read from the state was wrong.
+    pub fn suspect(&self) {
+        self.shared.is_suspect.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a read has failed since the last call.
+    pub fn take_suspicion(&self) -> bool {
+        self.shared.is_suspect.swap(false, Ordering::Relaxed)
+    }
+
+    /// Reads all files from the disk and compares them with their checksums. Reads of rows would miss damage to deleted rows
+    /// and to blocks that are cached, which fails a later compaction or start. `progress` gets the bytes read since its last
+    /// call, and ends the check by returning false.
+    pub fn check_files(&self, progress: &mut dyn FnMut(u64) -> bool) -> Result<(), StateError> {
+        let folder = Path::new(&*self.folder);
+        self.tables.iter().chain([&self.meta]).try_for_each(|keyspace| checksums::check(keyspace, progress))?;
+        wal::check(folder).map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
+        // A flush or a compaction may replace a manifest while it is read.
+        let check = || super::check_manifests(folder);
+        check().or_else(|_| check()).or_else(|_| check())
     }
 
     /// The space that deleted objects still occupy.
@@ -273,6 +304,22 @@ impl FjallState {
     fn failed(&self, error: fjall::Error) -> StateError {
         failed(&self.folder, error)
     }
+
+    fn unreadable(&self, error: &fjall::Error) -> ReadError {
+        self.suspect();
+        ReadError(error.to_string())
+    }
+
+    /// Calls `visit` for the rows that `iter` gives.
+    fn visit_all(&self, iter: fjall::Iter, visit: &mut Visit<'_>) -> Result<(), ReadError> {
+        for row in iter {
+            let (key, value) = row.into_inner().map_err(|error| self.unreadable(&error))?;
+            if visit(&key, &value) == ControlFlow::Break(()) {
+                break;
+            }
+        }
+        Ok(())
+    }
 }
 
 fn index(table: Table) -> usize {
@@ -319,21 +366,6 @@ fn failed(folder: &str, error: fjall::Error) -> StateError {
     }
 }
 
-fn unreadable(error: &fjall::Error) -> ReadError {
-    ReadError(error.to_string())
-}
-
-/// Calls `visit` for the rows that `iter` gives.
-fn visit_all(iter: fjall::Iter, visit: &mut Visit<'_>) -> Result<(), ReadError> {
-    for row in iter {
-        let (key, value) = row.into_inner().map_err(|error| unreadable(&error))?;
-        if visit(&key, &value) == ControlFlow::Break(()) {
-            break;
-        }
-    }
-    Ok(())
-}
-
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// The range of a scan; `None` when it is empty.
@@ -347,12 +379,12 @@ fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> Option<Bounds<'a>> {
 
 impl StateRead for FjallState {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        Ok(self.table(table).get(key).map_err(|error| unreadable(&error))?.map(Bytes::from))
+        Ok(self.table(table).get(key).map_err(|error| self.unreadable(&error))?.map(Bytes::from))
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {
         let Some(bounds) = bounds(start, end) else { return Ok(()) };
-        visit_all(self.table(table).range::<&[u8], _>(bounds), visit)
+        self.visit_all(self.table(table).range::<&[u8], _>(bounds), visit)
     }
 }
 
@@ -412,12 +444,12 @@ struct FjallSnapshot {
 
 impl StateRead for FjallSnapshot {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        let found = self.snapshot.get(self.state.table(table), key).map_err(|error| unreadable(&error))?;
+        let found = self.snapshot.get(self.state.table(table), key).map_err(|error| self.state.unreadable(&error))?;
         Ok(found.map(Bytes::from))
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {
         let Some(bounds) = bounds(start, end) else { return Ok(()) };
-        visit_all(self.snapshot.range::<&[u8], _>(self.state.table(table), bounds), visit)
+        self.state.visit_all(self.snapshot.range::<&[u8], _>(self.state.table(table), bounds), visit)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use types::state::{StateRead, Write};
 
+mod checksums;
 mod fjall;
 mod garbage;
 mod manifest;

@@ -62,10 +62,20 @@ fn undo_creation(directory: &Path) -> io::Result<()> {
     })
 }
 
-fn truncate_torn_tail(directory: &Path) -> io::Result<()> {
+/// Checks the part of the newest log that was synced. The state may be open.
+pub(super) fn check(directory: &Path) -> io::Result<()> {
+    let synced = read_synced(directory);
     let Some(path) = active_log(directory)? else { return Ok(()) };
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let mut reader = BufReader::with_capacity(256 * 1024, &file);
+    match File::open(path) {
+        // fjall has begun another log and removed this one.
+        Err(missing) if missing.kind() == ErrorKind::NotFound => Ok(()),
+        file => valid_len(&file?, synced).map(drop),
+    }
+}
+
+/// The length of the valid batches at the start of a log. Fails if they end before the batch `synced`.
+fn valid_len(file: &File, synced: Option<u64>) -> io::Result<u64> {
+    let mut reader = BufReader::with_capacity(256 * 1024, file);
     let (mut valid_len, mut last) = (0, None);
     loop {
         match read_batch(&mut reader) {
@@ -74,10 +84,17 @@ fn truncate_torn_tail(directory: &Path) -> io::Result<()> {
             _ => break,
         }
     }
-    if last.zip(read_synced(directory)).is_some_and(|(last, synced)| last < synced) {
+    if last.zip(synced).is_some_and(|(last, synced)| last < synced) {
         let reason = format!("its write-ahead log is invalid at byte {valid_len}, in a part that was synced");
         return Err(io::Error::new(ErrorKind::InvalidData, reason));
     }
+    Ok(valid_len)
+}
+
+fn truncate_torn_tail(directory: &Path) -> io::Result<()> {
+    let Some(path) = active_log(directory)? else { return Ok(()) };
+    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let valid_len = valid_len(&file, read_synced(directory))?;
     if file.metadata()?.len() > valid_len {
         file.set_len(valid_len)?;
         File::sync_all(&file)?;

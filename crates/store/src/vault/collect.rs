@@ -33,6 +33,25 @@ pub struct Swept {
     pub is_partial: bool,
 }
 
+/// The files of one body.
+pub struct StoredBody {
+    /// Its ID.
+    pub placement: PlacementId,
+    /// When it was placed.
+    pub placed_at: Timestamp,
+    /// Bytes of its chunks and shards here.
+    pub len: u64,
+    names: Vec<Name>,
+}
+
+impl Swept {
+    /// Counts an unreferenced body that stays for now.
+    pub fn wait_for(&mut self, body: &StoredBody) {
+        self.waiting += 1;
+        self.oldest_waiting = Some(self.oldest_waiting.map_or(body.placed_at, |oldest| oldest.min(body.placed_at)));
+    }
+}
+
 impl Vault {
     /// Removes these bodies, however young: nothing refers to them, and nothing will. What is not there is no error.
     /// Fails while a disk is out of service.
@@ -50,48 +69,26 @@ impl Vault {
         Ok(())
     }
 
-    /// Removes every body that is [`collectable`]. `is_referenced` is asked once per body that is old enough,
-    /// after the listing; what it cannot answer ends the sweep. One 256th of the names is in memory at a time.
-    pub async fn sweep(
-        &self,
-        watermark: Timestamp,
-        mut is_referenced: impl FnMut(PlacementId) -> Result<bool, String> + Send,
-    ) -> Result<Swept, VaultError> {
-        let mut swept = Swept::default();
-        for prefix in 0..=u8::MAX {
-            self.sweep_prefix(prefix, watermark, &mut is_referenced, &mut swept).await?;
-        }
-        Ok(swept)
-    }
-
-    /// [`Vault::sweep`] for the bodies whose ID begins with this byte. Adds what it did to `swept`.
-    pub async fn sweep_prefix(
-        &self,
-        prefix: u8,
-        watermark: Timestamp,
-        is_referenced: &mut (impl FnMut(PlacementId) -> Result<bool, String> + Send),
-        swept: &mut Swept,
-    ) -> Result<(), VaultError> {
-        let mut bodies: BTreeMap<(PlacementId, Timestamp), Vec<Name>> = BTreeMap::new();
+    /// The bodies whose ID begins with this byte. Notes in `swept` if a disk could not be listed.
+    pub async fn list_bodies(&self, prefix: u8, swept: &mut Swept) -> Result<Vec<StoredBody>, VaultError> {
+        let mut bodies: BTreeMap<(PlacementId, Timestamp), StoredBody> = BTreeMap::new();
         let listing = self.list_names(prefix).await?;
         swept.is_partial |= !listing.is_complete;
-        for name in listing.files.into_keys() {
+        for (name, file) in listing.files {
             let (placement, placed_at, _) = name.chunk();
-            bodies.entry((placement, placed_at)).or_default().push(name);
+            let new = || StoredBody { placement, placed_at, len: 0, names: Vec::new() };
+            let body = bodies.entry((placement, placed_at)).or_insert_with(new);
+            body.len += file.len;
+            body.names.push(name);
         }
-        for ((placement, placed_at), chunks) in bodies {
-            let is_referenced = is_referenced(placement).map_err(VaultError::Reference)?;
-            if collectable(placed_at, watermark, is_referenced) {
-                swept.removed += 1;
-                swept.chunks_removed += chunks.len() as u64;
-                swept.is_partial |= !self.remove_names(chunks).await?;
-            } else if is_referenced {
-                swept.kept += 1;
-            } else {
-                swept.waiting += 1;
-                swept.oldest_waiting = Some(swept.oldest_waiting.map_or(placed_at, |oldest| oldest.min(placed_at)));
-            }
-        }
+        Ok(bodies.into_values().collect())
+    }
+
+    /// Removes a listed body, and counts that in `swept`.
+    pub async fn remove_body(&self, body: StoredBody, swept: &mut Swept) -> Result<(), VaultError> {
+        swept.removed += 1;
+        swept.chunks_removed += body.names.len() as u64;
+        swept.is_partial |= !self.remove_names(body.names).await?;
         Ok(())
     }
 }

@@ -39,7 +39,7 @@ mod volumes;
 mod write;
 
 pub use buffers::Buffers;
-pub use collect::{Swept, collectable};
+pub use collect::{StoredBody, Swept, collectable};
 pub use contents::Contents;
 pub use encode::encode_shards;
 pub use locate::LocatedFile;

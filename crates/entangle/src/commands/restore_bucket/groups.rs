@@ -1,8 +1,5 @@
 //! Finds the backups of the groups that hold a bucket's objects.
 
-use std::fs::File;
-
-use anyhow::Context as _;
 use recovery::repository::{BackupBucket, GroupBackup, Repository, RepositoryError};
 use types::GroupId;
 
@@ -47,7 +44,8 @@ pub(super) async fn add_all(
             continue;
         }
         let (_, repository) = open_group(&args.from, record, (&args.repository, &args.groups), false, console)?;
-        let added = source.add_group(group, &repository, record.backup.as_deref(), spool()?).await?;
+        let added =
+            source.add_group(group, &repository, record.backup.as_deref(), crate::commands::backup::spool()?).await?;
         match added {
             None => {
                 others.lacks_shards = true;
@@ -62,9 +60,4 @@ pub(super) async fn add_all(
         others.repositories.push(repository);
     }
     Ok(others)
-}
-
-/// The file in which the segments of one backup are cached.
-pub(super) fn spool() -> anyhow::Result<File> {
-    tempfile::tempfile().context("cannot create a temporary file; set TMPDIR to a writable directory")
 }

@@ -15,6 +15,7 @@ use super::Ledger;
 use super::lookup::{first_at, unreadable};
 use crate::error::{ProofError, WriteError};
 use crate::host::lifetime::blocking;
+use crate::replica::log::Files;
 
 /// With more names than this, every name counts as one of them.
 const NAMES_MAX: usize = 100_000;
@@ -54,7 +55,7 @@ impl Ledger {
 fn search(ledger: &Ledger, until: Timestamp) -> Result<HashSet<String>, ProofError> {
     let end = first_at(&ledger.log, 0..ledger.head().size, until.unix_ms() + 1)?;
     let (mut buckets, mut failure) = (HashSet::<String>::new(), None);
-    let visited = ledger.log.visit_sides(0..end, &mut |_, side| {
+    let visited = Files(&ledger.log).visit_sides(0..end, &mut |_, side| {
         match ledger.host.running().map_err(unreadable).and_then(|()| names(side).map_err(unreadable)) {
             Ok(Some((bucket, key))) if !key.is_empty() && !buckets.contains(bucket) => {
                 buckets.insert(bucket.to_owned());

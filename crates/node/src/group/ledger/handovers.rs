@@ -84,12 +84,7 @@ fn beginning(epoch: Epoch, genesis: &Genesis, log: &LogFiles) -> Option<(u64, Ve
     if epoch == Epoch(1) {
         return Some((0, genesis.members.iter().map(|member| member.replica).collect()));
     }
-    let (mut low, mut high) = (0, log.len());
-    while low < high {
-        let middle = low.midpoint(high);
-        if entry_at(log, middle)?.epoch < epoch { low = middle + 1 } else { high = middle }
-    }
-    let index = low.checked_sub(2)?;
+    let index = Files(log).partition_point(0..log.len(), |entry| entry.epoch < epoch).ok()?.checked_sub(2)?;
     let (begun, members) = epoch_begun(&entry_at(log, index)?, &side_at(log, index)?)?;
     (begun == epoch).then_some((index, members))
 }
@@ -123,8 +118,7 @@ impl Ledger {
 
     /// Writes a handover down, if it holds.
     pub(crate) fn keep_handover(&self, epoch: Epoch, handover: &Handover) -> Option<()> {
-        let text =
-            handover.to_text().ok().filter(|_| self.state.read(|rows| holds(handover, epoch, rows, &self.log)))?;
+        let text = handover.to_text().ok().filter(|_| holds(handover, epoch, &self.state.view(), &self.log))?;
         let folder = self.host.config.data.join(HANDOVERS);
         // One that forms and one that fetches may meet here.
         let _writing = self.writing_handover.lock();

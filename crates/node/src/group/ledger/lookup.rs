@@ -6,18 +6,11 @@ use ledger::Entry;
 use store::log::LogFiles;
 
 use crate::error::ProofError;
+use crate::replica::log::Files;
 
 /// The first index of a range whose entry is not older than `ms`. Entries are in the order of their timestamps.
-pub(crate) fn first_at(log: &LogFiles, mut range: Range<u64>, ms: u64) -> Result<u64, ProofError> {
-    while !range.is_empty() {
-        let middle = range.start.midpoint(range.end);
-        if entry_at(log, middle)?.order.timestamp.unix_ms() < ms {
-            range.start = middle + 1;
-        } else {
-            range.end = middle;
-        }
-    }
-    Ok(range.start)
+pub(crate) fn first_at(log: &LogFiles, range: Range<u64>, ms: u64) -> Result<u64, ProofError> {
+    Files(log).partition_point(range, |entry| entry.order.timestamp.unix_ms() < ms)
 }
 
 pub(crate) fn entry_at(log: &LogFiles, index: u64) -> Result<Entry, ProofError> {

@@ -3,6 +3,7 @@
 //! Each member signs the head after each batch that it seals, once that head is durable, and sends the signature with its
 //! notices. A head that a quorum of the epoch has signed is *certified*: it proves the log below it to anyone.
 
+pub(crate) mod archive;
 mod certified;
 pub(crate) mod demand;
 mod early_buckets;
@@ -180,8 +181,18 @@ impl Ledger {
 
     fn compare_with_majority(&self, from: ReplicaId, newest: &SignedHead, quorum: &Quorum<'_>) -> Result<(), Diverged> {
         let Some(head) = self.heads.lock().majority_head(from, newest, quorum) else { return Ok(()) };
-        let own = blocking_here(|| ledger::tree::root_at(&crate::replica::log::Files(&self.log), head.size));
+        // The archive may be behind the mesh, whose thread this is. A later head will show a difference too.
+        if head.size < self.log.floor() {
+            return Ok(());
+        }
+        // Damaged files give an error, and not another root.
+        let own = blocking_here(|| self.root_at(head.size));
         if own.is_ok_and(|own| own != head.root) { self.heads.lock().contradict(&head, quorum) } else { Ok(()) }
+    }
+
+    /// The index below which the retention may have removed details.
+    pub(crate) fn expired(&self) -> Result<u64, types::state::ReadError> {
+        self.state.read(|rows| catalog::query::archive(rows)).map(|archive| archive.expired)
     }
 
     /// The key that verifies what a member signs.

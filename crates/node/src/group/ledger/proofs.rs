@@ -4,8 +4,8 @@ use bytes::Bytes;
 use ledger::PlaceFile;
 use ledger::entry::Entry;
 use ledger::proof::TlogProof;
-use ledger::tile::{TileKind, TilePath, bundle, level_width};
-use ledger::tree::{Hash, TILE_WIDTH, inclusion_proof, leaf_hash, root_from_inclusion, root_of_hashes};
+use ledger::tile::{TileKind, TilePath, bundle};
+use ledger::tree::{TILE_WIDTH, inclusion_proof, leaf_hash, root_from_inclusion};
 use types::OrderKey;
 
 use super::Ledger;
@@ -31,7 +31,7 @@ impl Ledger {
         let entry = found.ok_or(ProofError::NotFound)?;
         let proof = self.prove(index, &entry, &self.better(certified, index))?;
         let side = self.log.side(index).map_err(|error| ProofError::Read(error.to_string()))?;
-        check_side(&entry, &side).map_err(|error| ProofError::damaged(&format!("entry {index}: {error}")))?;
+        check_side(&entry, &side).map_err(|error| Files(&self.log).damaged(&format!("entry {index}: {error}")))?;
         Ok(Inclusion { proof, entry, side })
     }
 
@@ -77,7 +77,7 @@ impl Ledger {
             }
             TileKind::Hashes { .. } => {
                 let hashes = self.log.hashes(tile.level(), tile.range()).map_err(read)?;
-                self.check_tile(&tile, &hashes)?;
+                self.check_tile(&tile)?;
                 Ok(hashes.into())
             }
         }
@@ -101,26 +101,18 @@ impl Ledger {
         // What was changed on the disk proves nothing, and is not shown.
         let leads_to = root_from_inclusion(index, under.head.size, &leaf_hash(entry), &hashes);
         if leads_to.ok() != Some(under.head.root) {
-            return Err(ProofError::damaged(&format!("the hashes above entry {index} do not lead to the signed root")));
+            return Err(
+                Files(&self.log).damaged(&format!("the hashes above entry {index} do not lead to the signed root"))
+            );
         }
         let checkpoint = String::from_utf8_lossy(&self.checkpoint_of(under)).into_owned();
         Ok(TlogProof::of_entry(entry, index, hashes, checkpoint))
     }
 
-    /// Whether a full tile has the root that stands above it. One at the edge of the tree is compared with the head when the node starts.
-    fn check_tile(&self, tile: &TilePath, hashes: &[u8]) -> Result<(), ProofError> {
-        let (above, index) = (tile.level() + 1, tile.index());
-        if hashes.len() < TILE_WIDTH * size_of::<Hash>() || level_width(above, self.log.len()) <= index {
-            return Ok(());
-        }
-        let root = root_of_hashes(hashes.as_chunks::<{ size_of::<Hash>() }>().0.iter().copied());
-        match self.log.hashes(above, index..index + 1) {
-            Ok(above) if above == root => Ok(()),
-            Ok(_) => Err(ProofError::damaged(&format!(
-                "the root of a tile at level {} does not match the level above",
-                above - 1
-            ))),
-            Err(error) => Err(ProofError::Read(error.to_string())),
-        }
+    /// Checks that the hashes of a tile lead to the signed root. A root covers a tile's hashes one by one only while the tile is
+    /// partial, so this checks the root at which a full tile lacked its last hash, and the proof from there covers that one.
+    fn check_tile(&self, tile: &TilePath) -> Result<(), ProofError> {
+        let hashes = tile.range().end - u64::from(tile.range().end.is_multiple_of(TILE_WIDTH as u64));
+        Files(&self.log).checked_root(hashes << (8 * u32::from(tile.level())), &self.head()).map(drop)
     }
 }

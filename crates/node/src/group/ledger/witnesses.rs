@@ -10,7 +10,7 @@ use std::sync::Arc;
 use dace::Membership;
 use ledger::checkpoint::SignedCheckpoint;
 use ledger::note::{NOTE_LEN_MAX, NoteSignature};
-use ledger::tree::{Hash, consistency_proof, root_at};
+use ledger::tree::{Hash, consistency_proof, verify_consistency};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
@@ -133,12 +133,17 @@ impl Ledger {
         if older == 0 {
             return Ok(Vec::new());
         }
-        consistency_proof(&Files(&self.log), older, newer).map_err(|error| ProofError::Read(error.to_string()))
+        let files = Files(&self.log);
+        let proof = consistency_proof(&files, older, newer).map_err(|error| ProofError::Read(error.to_string()))?;
+        // A witness would take the proof of damaged files for a fork.
+        verify_consistency(older, newer, &proof, &self.root_at(older)?, &self.root_at(newer)?)
+            .map(|()| proof)
+            .map_err(|_| files.damaged(&format!("the hashes between entries {older} and {newer} are inconsistent")))
     }
 
     /// The root over the first entries of the log.
     pub(crate) fn root_at(&self, size: u64) -> Result<Hash, ProofError> {
-        root_at(&Files(&self.log), size).map_err(|error| ProofError::Read(error.to_string()))
+        Files(&self.log).checked_root(size, &self.head())
     }
 
     /// A witness, by its number, has cosigned a head; the signature holds.

@@ -20,6 +20,7 @@ use types::object::{Placement, SealedKey};
 use super::cache::{CachedObject, Piece};
 use crate::blobs::Blobs;
 use crate::blobs::fetch::Whereabouts;
+use crate::blobs::pins::{Pin as BodyPin, Pins};
 use crate::blobs::shards::layout::Layout;
 use crate::blobs::topology::Stripe;
 use crate::error::{BodyError, WriteError};
@@ -52,6 +53,7 @@ struct Placed {
     /// Opened when the first chunk is there.
     key: OnceLock<Result<BodyKey, BodyKeyError>>,
     whereabouts: OnceLock<Whereabouts>,
+    _pin: BodyPin,
 }
 
 /// Where the bucket's rule puts bodies. That only says where to look first, so a read does without it if the catalog fails.
@@ -68,7 +70,7 @@ impl Expected {
 }
 
 pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>) -> BodyStream {
-    let fetches = plan(&object.pieces, &range);
+    let fetches = plan(&blobs.pins, &object.pieces, &range);
     let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
     let expected = if is_large { Expected::of(&blobs, &object.bucket) } else { Expected::default() };
     // An external vault bills each request, and may be near.
@@ -176,7 +178,7 @@ impl Segments {
             };
             (start..end, fetch)
         };
-        let fetches = plan(&object.pieces, range).into_iter().map(locate).collect();
+        let fetches = plan(&blobs.pins, &object.pieces, range).into_iter().map(locate).collect();
         Self { expected: Expected::of(&blobs, &object.bucket), blobs, fetches }
     }
 
@@ -270,7 +272,7 @@ impl Placed {
     }
 }
 
-fn plan(pieces: &[Piece], range: &Range<u64>) -> Vec<Fetch> {
+fn plan(pins: &Arc<Pins>, pieces: &[Piece], range: &Range<u64>) -> Vec<Fetch> {
     let mut fetches = Vec::new();
     let mut offset = 0;
     for piece in pieces {
@@ -284,8 +286,8 @@ fn plan(pieces: &[Piece], range: &Range<u64>) -> Vec<Fetch> {
             Piece::Placed(placement, sealed_key) => {
                 let mut at = offset;
                 let (placement, sealed_key) = (placement.clone(), sealed_key.clone());
-                let body =
-                    Arc::new(Placed { placement, sealed_key, key: OnceLock::new(), whereabouts: OnceLock::new() });
+                let (key, whereabouts, _pin) = (OnceLock::new(), OnceLock::new(), pins.pin(placement.id));
+                let body = Arc::new(Placed { placement, sealed_key, key, whereabouts, _pin });
                 for (index, chunk) in (0..).zip(&body.placement.chunks) {
                     if let Some(wanted) = within(at, chunk.len as usize, range) {
                         fetches.push(Fetch::Chunk { body: body.clone(), index, wanted });
@@ -338,7 +340,7 @@ mod tests {
         let pieces: Vec<Piece> = bytes.chunks(7).map(|piece| Piece::Inline(Bytes::copy_from_slice(piece))).collect();
         for start in 0..100u64 {
             for end in start + 1..=100 {
-                let got: Vec<u8> = plan(&pieces, &(start..end))
+                let got: Vec<u8> = plan(&Arc::default(), &pieces, &(start..end))
                     .into_iter()
                     .flat_map(|fetch| match fetch {
                         Fetch::Inline(bytes) => bytes.to_vec(),

@@ -11,7 +11,6 @@ use types::state::{ReadError, StateRead};
 
 use super::Reads;
 use super::cache::CachedObject;
-use super::local::layout;
 use crate::error::HistoryError;
 use crate::replica::gate::Generation;
 
@@ -76,7 +75,7 @@ impl Reads {
         row: catalog::rows::ObjectRow,
         generation: Generation,
     ) -> Result<Arc<CachedObject>, ReadError> {
-        let (pieces, parts) = layout(state, &self.host.keys.cluster, &row)?;
+        let (pieces, parts) = self.layout(state, &row)?;
         Ok(Arc::new(CachedObject { bucket: bucket.to_owned(), key: key.to_owned(), row, parts, pieces, generation }))
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::query::{self, Segment, SegmentAt};
-use catalog::rows::{BODY_KEY_LEN, BodyAt, IndexedPart, ObjectRow};
+use catalog::query::{self, InlineBody, Segment, SegmentAt};
+use catalog::rows::{BodyAt, IndexedPart, ObjectRow};
 use types::Slot;
 use types::command::VersionSelector;
 use types::state::{ReadError, StateRead};
@@ -12,6 +12,7 @@ use types::state::{ReadError, StateRead};
 use super::Reads;
 use super::cache::{CachedObject, Piece};
 use crate::host::keys::ClusterKey;
+use crate::replica::check::inline_body;
 
 impl Reads {
     /// A version of an object. Rows that are read one after the other may belong to two instants; when that shows,
@@ -44,7 +45,7 @@ impl Reads {
                     let view = self.state.view();
                     match query::stored_object(&view, bucket, key, version)? {
                         Some(row) => {
-                            let layout = layout(&view, cluster, &row)?;
+                            let layout = self.layout(&view, &row)?;
                             Some((row, layout))
                         }
                         None => None,
@@ -60,6 +61,11 @@ impl Reads {
             self.cache.keep(&object);
         }
         Ok(Some(object))
+    }
+
+    /// The layout of an object in a consistent view. A damaged inline body comes from another member.
+    pub(super) fn layout(&self, view: &dyn StateRead, row: &ObjectRow) -> Result<Layout, ReadError> {
+        layout(view, &self.host.keys.cluster, row, &|body| self.state.inline_body(view, body))
     }
 
     /// Looks at a small object without decoding its body, and without counting for the cache.
@@ -98,41 +104,35 @@ fn quick(
     version: Option<VersionSelector>,
 ) -> Result<Quick, ReadError> {
     let Some(row) = query::stored_object(state, bucket, key, version)? else { return Ok(Quick::Absent) };
-    Ok(match layout(state, cluster, &row) {
+    let read = |body| inline_body(state, body)?.ok_or_else(|| ReadError(String::new()));
+    Ok(match layout(state, cluster, &row, &read) {
         Ok(layout) => Quick::Whole(Box::new(row), layout),
         Err(_) => Quick::Torn,
     })
 }
 
-pub(super) fn layout(state: &dyn StateRead, cluster: &ClusterKey, row: &ObjectRow) -> Result<Layout, ReadError> {
-    let parts = query::parts(state, row)?.map(|index| index.parts).unwrap_or_default();
-    Ok((pieces(state, cluster, row)?, parts))
-}
+/// Returns an inline body that matches its digest.
+type ReadInline<'a> = dyn Fn(InlineBody) -> Result<Bytes, ReadError> + 'a;
 
-/// Where the bytes of an object are, in a view of one instant. Short ones are here, and decrypted: so they are once for all
-/// reads that find them in the cache.
-fn pieces(view: &dyn StateRead, cluster: &ClusterKey, row: &ObjectRow) -> Result<Vec<Piece>, ReadError> {
-    let piece = |segment: Segment| match (segment.at, segment.sealed_key) {
-        (SegmentAt::Placed(placement), sealed_key) => Ok(Piece::Placed(placement, sealed_key)),
-        (SegmentAt::Inline(key), None) => inline(view, &key, &segment.digest).map(Piece::Inline),
-        (SegmentAt::Inline(key), Some(sealed_key)) => {
-            let plain = cluster.decrypt(&sealed_key, inline(view, &key, &segment.digest)?);
-            plain
+/// Where the bytes of an object are. Short ones are here, and decrypted: so they are once for all reads that find them in the cache.
+fn layout(
+    view: &dyn StateRead,
+    cluster: &ClusterKey,
+    row: &ObjectRow,
+    read: &ReadInline<'_>,
+) -> Result<Layout, ReadError> {
+    let parts = query::parts(view, row)?.map(|index| index.parts).unwrap_or_default();
+    let piece = |Segment { at, digest, sealed_key, len, .. }| {
+        // The stored value may be a slice of a whole proposal or of a memtable's chunk, which the cache must not keep.
+        let inline = |key| read(InlineBody { key, digest, len }).map(|bytes| Bytes::copy_from_slice(&bytes));
+        match (at, sealed_key) {
+            (SegmentAt::Placed(placement), sealed_key) => Ok(Piece::Placed(placement, sealed_key)),
+            (SegmentAt::Inline(key), None) => inline(key).map(Piece::Inline),
+            (SegmentAt::Inline(key), Some(sealed_key)) => cluster
+                .decrypt(&sealed_key, inline(key)?)
                 .map(Piece::Inline)
-                .map_err(|error| ReadError(format!("an encrypted body cannot be decrypted: {error}")))
+                .map_err(|error| ReadError(format!("an encrypted body cannot be decrypted: {error}"))),
         }
     };
-    query::layout(view, row, 0..row.len)?.into_iter().map(piece).collect()
-}
-
-/// Short bytes, which stand in the state, compared with their digest.
-fn inline(view: &dyn StateRead, key: &[u8; BODY_KEY_LEN], digest: &[u8; 32]) -> Result<Bytes, ReadError> {
-    let bytes = query::inline_body(view, key)?;
-    if blake3::hash(&bytes).as_bytes() == digest {
-        // The stored value may be a slice of a whole proposal or of a memtable's chunk, which the cache must not keep.
-        return Ok(Bytes::copy_from_slice(&bytes));
-    }
-    let what = "the stored bytes of an object differ from those that were written: check this node's data directory \
-                with `entangle ledger verify`";
-    Err(ReadError(what.to_owned()))
+    Ok((query::layout(view, row, 0..row.len)?.into_iter().map(piece).collect::<Result<_, _>>()?, parts))
 }

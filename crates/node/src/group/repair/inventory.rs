@@ -19,6 +19,7 @@ use types::{ReplicaId, Timestamp};
 use super::pieces::Search;
 use super::spool::{BUFFERED_LEN_MAX, Spool};
 use super::{Findings, PassError, Purpose, peers};
+use crate::blobs::backup::Backup;
 use crate::blobs::shards::Shard;
 use crate::blobs::shards::layout::{Layout, Roster, are_enough};
 use crate::blobs::topology::{Piece, Stripe, has, tolerance};
@@ -42,6 +43,8 @@ pub(super) struct Tracked {
     pub(super) layouts: Vec<Arc<Layout>>,
     /// Whether the members store full copies.
     pub(super) is_for_members: bool,
+    /// It belongs in vaults, which a restored copy may not write before its release. Until then it stays in the repository.
+    pub(super) awaits_release: bool,
     /// One for each chunk.
     pub(super) found: Vec<Found>,
 }
@@ -73,6 +76,11 @@ impl Found {
 }
 
 impl Tracked {
+    /// Whether it was placed before the restore.
+    fn is_before(&self, backup: &Backup) -> bool {
+        self.placement.placed_at < backup.source.restored_at
+    }
+
     /// The shards that each chunk should have on the members.
     pub(super) fn wanted_shards(&self) -> Vec<Shard> {
         self.layouts.iter().flat_map(|layout| layout.assign(self.placement.id)).collect()
@@ -240,6 +248,7 @@ enum Target {
     Copies,
     Shards(Arc<Layout>),
     Vaults(Arc<Stripe>),
+    AwaitsRelease,
 }
 
 impl Targets {
@@ -248,6 +257,9 @@ impl Targets {
             return Ok(Target::Vaults(stripe));
         }
         let rule = query::rule(view, bucket)?.or_else(|| self.vaults.row.default.clone());
+        if self.vaults.backup.is_some() && rule.as_ref().is_some_and(|rule| !rule.vaults.is_empty()) {
+            return Ok(Target::AwaitsRelease);
+        }
         let Some(layout) = rule.and_then(|rule| self.roster.layout(&rule)) else { return Ok(Target::Copies) };
         Ok(Target::Shards(Arc::new(if self.is_change { layout.for_change() } else { layout })))
     }
@@ -284,11 +296,17 @@ fn load(spool: &Spool, view: &dyn StateRead, targets: &Targets, first: u8) -> Re
                     stripes: Vec::new(),
                     layouts: Vec::new(),
                     is_for_members: false,
+                    awaits_release: false,
                     found,
                 }
             });
             match &of_buckets[&owner.bucket] {
-                Target::Copies => body.is_for_members = true,
+                Target::AwaitsRelease
+                    if targets.vaults.backup.as_ref().is_some_and(|backup| body.is_before(backup)) =>
+                {
+                    body.awaits_release = true;
+                }
+                Target::Copies | Target::AwaitsRelease => body.is_for_members = true,
                 Target::Shards(layout) if !body.layouts.contains(layout) => body.layouts.push(layout.clone()),
                 Target::Vaults(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
                     body.stripes.push(stripe.clone());

@@ -107,6 +107,9 @@ impl<'a> Mender<'a> {
                 && holders().any(|member| !self.members.contains(member));
             let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
             let wanted = body.wanted();
+            if let Some(condition) = Box::pin(self.left_in_backup(body, chunk, &found, is_suspect)).await {
+                return condition;
+            }
             if *self.purpose == Purpose::Assess {
                 let condition = self.condition(body, chunk, &wanted, &found, is_sure);
                 self.outcomes.lock().push((chunk, found));
@@ -137,6 +140,35 @@ impl<'a> Mender<'a> {
             condition
         }
         .boxed()
+    }
+
+    /// The condition of a chunk that this pass leaves to the repository of a restore, or that a fill leaves to repair.
+    async fn left_in_backup(
+        &self,
+        body: &Tracked,
+        chunk: WireChunk,
+        found: &Found,
+        is_suspect: bool,
+    ) -> Option<Condition> {
+        let (backup, fills) = (self.inventory.vaults.backup.as_ref()?, matches!(self.purpose, Purpose::Fill(..)));
+        let has_own_copy = found.is_readable_on_members()
+            || tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own())).is_some();
+        if has_own_copy && !body.awaits_release {
+            return fills.then_some(Condition::Healthy);
+        }
+        if is_suspect || !backup.has(chunk) {
+            // Only the outcome matters, which the repository remembers.
+            let _ = backup.read(chunk).await;
+        }
+        if !backup.has(chunk) {
+            return (body.awaits_release && !found.is_readable()).then_some(Condition::Lost);
+        }
+        match self.purpose {
+            Purpose::Fill(..) if !body.awaits_release => None,
+            // A change of members or vaults takes nothing from it.
+            Purpose::Members(..) | Purpose::Without(_) => Some(Condition::Healthy),
+            _ => Some(Condition::Restoring),
+        }
     }
 
     /// Whether later passes may take the chunk to be as its placement says, in the vaults that this pass could see.
@@ -218,7 +250,7 @@ impl<'a> Mender<'a> {
         found: &mut Found,
         is_sure: bool,
     ) -> Condition {
-        let is_readable = found.is_readable();
+        let is_readable = found.is_readable() || matches!(self.purpose, Purpose::Fill(..));
         let is_change = matches!(self.purpose, Purpose::Members(..));
         if is_readable && !is_change {
             self.write_pieces(body, chunk, wanted, found).await;

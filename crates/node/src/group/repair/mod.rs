@@ -7,6 +7,7 @@
 pub(crate) mod census;
 mod inventory;
 mod mend;
+pub(crate) mod metadata;
 pub(crate) mod peers;
 mod pieces;
 pub(crate) mod pulse;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bodies::chunk::WireChunk;
 use catalog::query::BodyOwner;
 use dace::Membership;
 use futures::stream::{self, StreamExt as _};
@@ -36,6 +38,7 @@ use crate::net::requests::Request;
 use census::Tally;
 use inventory::{Inventory, Tracked};
 use mend::Mender;
+pub use metadata::MetadataTotals;
 use reports::Reports;
 
 /// Chunks that are checked or copied at once.
@@ -63,6 +66,8 @@ pub(crate) enum Purpose {
     Without(String),
     /// Lists the members, to learn which of them are needed to read all objects. Writes and removes nothing.
     Assess,
+    /// Fetches from the repository of a restore the bodies whose IDs begin with these bytes, at full speed. Removes nothing.
+    Fill(u8, u8),
 }
 
 /// How an object stands, from best to worst.
@@ -75,6 +80,8 @@ pub enum Condition {
     Moving,
     /// It is readable, with too little redundancy.
     UnderReplicated,
+    /// It is read from the repository from which the cluster was restored.
+    Restoring,
     /// No good copy is on the members and vaults that could be reached.
     Unavailable,
     /// No good copy is anywhere.
@@ -106,6 +113,11 @@ pub struct Findings {
     pub objects: Vec<Affected>,
     /// Why members or vaults could not be listed or written; at most 20.
     pub problems: BTreeSet<String>,
+    /// What a scrub has found in the members' states and ledgers, once it has come to them.
+    pub metadata: Option<MetadataTotals>,
+    /// The chunks without a good copy, which a backup may have; at most 10,000.
+    #[serde(skip)]
+    pub(crate) lost_chunks: Vec<WireChunk>,
     #[serde(skip)]
     counted: HashSet<(OrderKey, Condition)>,
 }
@@ -121,6 +133,9 @@ impl Findings {
                 Condition::Unavailable => "no good copy can be reached",
                 _ => "could not be copied",
             };
+            if object.bucket.is_empty() {
+                return format!("{} ({condition})", object.key);
+            }
             format!("s3://{}/{} (version {}, {condition})", object.bucket, object.key.escape_debug(), object.version)
         };
         let mut parts: Vec<String> = self.objects.iter().take(10).map(name).collect();
@@ -146,12 +161,12 @@ impl Findings {
         *match condition {
             Condition::Healthy | Condition::Moving => &mut self.report.moving,
             Condition::UnderReplicated => &mut self.report.under_replicated,
+            Condition::Restoring => self.report.restoring.get_or_insert_default(),
             Condition::Unavailable => &mut self.report.unavailable,
             Condition::Lost => &mut self.report.lost,
         } += 1;
         if (names_all || condition >= Condition::Unavailable) && self.objects.len() < NAMED_MAX {
-            let version = if owner.is_null { "null".to_owned() } else { owner.order.to_hex() };
-            let (bucket, key) = (owner.bucket.clone(), owner.key.clone());
+            let (bucket, key, version) = (owner.bucket.clone(), owner.key.clone(), owner.version());
             self.objects.push(Affected { bucket, key, version, upload: owner.is_upload, condition });
         }
     }
@@ -221,13 +236,17 @@ pub(crate) fn run<'a>(
 async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> Result<(), PassError> {
     let pacer = matches!(purpose, Purpose::Repair | Purpose::VerifyVaults(_))
         .then(|| Pacer::new(group.host.config.storage.rate));
-    let (mut first, last) = if let Purpose::VerifyVaults(prefix) = purpose { (*prefix, *prefix) } else { (0, u8::MAX) };
+    let (mut first, last) = match *purpose {
+        Purpose::VerifyVaults(prefix) => (prefix, prefix),
+        Purpose::Fill(first, last) => (first, last),
+        _ => (0, u8::MAX),
+    };
     findings.lock().report.running_percent = Some(0);
     let reports = match purpose {
         _ if group.blobs.vaults()?.handles.is_empty() => Reports::default(),
         Purpose::Repair => Reports::update_survey(group).await?,
         Purpose::VerifyVaults(_) | Purpose::Scrub(_) => Reports::gather(group, true).await,
-        Purpose::Members(..) | Purpose::Without(_) | Purpose::Assess => Reports::default(),
+        Purpose::Members(..) | Purpose::Without(_) | Purpose::Assess | Purpose::Fill(..) => Reports::default(),
     };
     let mut tally = match purpose {
         Purpose::Repair | Purpose::Scrub(None) | Purpose::Assess => Some(Tally::begin(group).await),
@@ -265,7 +284,8 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
                 unsettled.bodies.iter().map(|body| body.0[0]).chain(unsettled.prefixes).collect();
             reports::relist(group, prefixes.into_iter().collect()).await;
         }
-        let cleared = if *purpose == Purpose::Assess { Vec::new() } else { mender.cleared() };
+        let cleared =
+            if matches!(purpose, Purpose::Assess | Purpose::Fill(..)) { Vec::new() } else { mender.cleared() };
         for batch in cleared.chunks(1000) {
             tell(group, &inventory.membership, &Request::Clear(batch.to_vec())).await;
         }
@@ -287,7 +307,16 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
 
 fn record(findings: &mut Findings, purpose: &Purpose, batch: &[(&Tracked, u32)], conditions: &[Condition]) {
     let mut worst: BTreeMap<PlacementId, (&Tracked, Condition)> = BTreeMap::new();
-    for ((body, _), condition) in batch.iter().zip(conditions) {
+    for ((body, index), condition) in batch.iter().zip(conditions) {
+        match body.chunk(*index) {
+            Some(chunk) if *condition == Condition::Lost && findings.lost_chunks.len() < NAMED_MAX => {
+                findings.lost_chunks.push(chunk);
+            }
+            Some(chunk) if *condition == Condition::Restoring => {
+                *findings.report.restoring_bytes.get_or_insert_default() += u64::from(chunk.chunk.len);
+            }
+            _ => {}
+        }
         let known = worst.entry(body.placement.id).or_insert((body, *condition));
         known.1 = known.1.max(*condition);
     }

@@ -1,12 +1,13 @@
 //! Sends and serves the requests of repair passes. A member asks itself the same way as any other.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bodies::keys::pieces::StorageKey;
 use bytes::Bytes;
 use catalog::rows::VaultRow;
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, join_all};
 use minicbor::Decode;
 use types::object::PlacementId;
 use types::storage::{VaultSpec, VaultState};
@@ -24,6 +25,8 @@ use crate::net::requests::{AskError, Request, ask_peer, decode, encode};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 /// A page ends with the first byte at which it reaches this many chunks and shards.
 const PAGE_CHUNKS: usize = 20_000;
+/// Bodies in one `Request::InUse`.
+const IN_USE_BODIES_MAX: usize = 2000;
 const RESPONSE_LEN_MAX: usize = 64 << 20;
 
 /// Why a request of a repair pass was not served.
@@ -67,6 +70,13 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         Request::TestVault(spec, token) => return Ok(encode(&test_vault(group, spec, token).await)),
         Request::Vaults(request) => return Box::pin(super::reports::serve(group, request)).await,
         Request::Shards(request) => return Ok(Box::pin(blobs.serve_shards(request)).await?),
+        Request::CheckMetadata(ticket) => return Ok(encode(&health.metadata.lock().check(ticket, true))),
+        Request::InUse(mut bodies) => {
+            // A member that lags may still find the body in its state. A backup may read any body of its snapshot.
+            let is_paused = blobs.pauses.is_paused();
+            bodies.retain(|body| is_paused || super::inventory::is_referenced(group, *body) || blobs.pins.has(*body));
+            return Ok(encode(&bodies));
+        }
         Request::Confirm(chunk, epoch) => blobs.confirm(chunk, epoch).await,
         Request::Fetch(chunk) => blobs.acquire(chunk).await?,
         Request::ReleaseChunk(chunk) => blobs.release(chunk).await?,
@@ -101,6 +111,26 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         _ => return Err(ServeError::Unexpected),
     };
     Ok(encode(&done))
+}
+
+/// Those of some unreferenced bodies that a member may still read. A member that is down reads none.
+pub(crate) async fn in_use(group: &Group, bodies: &[PlacementId]) -> HashSet<PlacementId> {
+    let (membership, own, mut used) = (group.members.current(), group.identity.replica, HashSet::new());
+    let is_asked = |member: &&ReplicaId| {
+        **member == own || (membership.logic >= catalog::LOGIC_WITH_ARCHIVE && group.links.is_up(**member))
+    };
+    for some in bodies.chunks(IN_USE_BODIES_MAX) {
+        let request = Request::InUse(some.to_vec());
+        let asked: Vec<_> =
+            membership.members.iter().filter(is_asked).map(|member| ask(group, *member, &request)).collect();
+        used.extend(
+            join_all(asked)
+                .await
+                .into_iter()
+                .flat_map(|told: Result<Vec<_>, _>| told.unwrap_or_else(|_| some.to_vec())),
+        );
+    }
+    used
 }
 
 async fn list(group: &Group, first: u8, last: u8) -> Result<ChunkPage, ChunkError> {

@@ -34,7 +34,8 @@ pub(crate) fn own(group: &Group) -> Pulse {
     let (host, blobs) = (&group.host, &group.blobs);
     let disks = blobs.vault.disks();
     let impaired = disks.iter().filter(|disk| disk.condition != DiskCondition::Online).take(DISKS_NAMED_MAX);
-    let suspect_chunks = blobs.health.suspects.lock().len() as u32;
+    let suspect_chunks =
+        (blobs.health.suspects.lock().len() + blobs.health.metadata.lock().report.unrepaired.len()) as u32;
     Pulse {
         started_ms: host.started_ms,
         reason: group.ready().err().map(|error| error.to_string()),

@@ -7,6 +7,7 @@
 //! The Raft engine replaces only the loop: it shares the inbox, the sealer and most of the start-up code.
 
 mod batch;
+pub(crate) mod damage;
 mod effects;
 mod following;
 mod install;

@@ -103,6 +103,7 @@ pub fn open_stored(
     options: FjallOptions,
     ledger: bool,
 ) -> Result<Stored, StartError> {
+    store::state::check_manifests(state)?;
     let state = Arc::new(FjallState::open(state, options)?);
     let log = LogFiles::open(log)?;
     let log = Arc::new(log);

@@ -1,6 +1,7 @@
 //! Starts a group: opens the data directory, recovers (`recover.rs`) and spawns the threads.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
@@ -13,6 +14,7 @@ use types::sign::Signer as _;
 use types::{Epoch, GroupId, Incarnation};
 
 use super::batch::Batcher;
+use super::damage;
 use super::following::Followers;
 use super::journals::{Journals, Opener};
 use super::recover::{Places, Recovered, agree, recover};
@@ -35,6 +37,18 @@ use crate::replica::seal::{Head, Sealer};
 
 /// Opens the data directory, recovers, and starts the loop and the sealer.
 pub(crate) fn start(config: NodeConfig) -> Result<Arc<Group>, StartError> {
+    damage::check_if_suspect(&config)?;
+    // Damaged files make fjall's parsers panic in places.
+    match catch_unwind(AssertUnwindSafe(|| open(config.clone()))) {
+        Ok(Err(error @ (StartError::State(_) | StartError::Ledger(_) | StartError::Core(_)))) => {
+            Err(damage::find(&config, true).map_or(error, StartError::Damaged))
+        }
+        Ok(started) => started,
+        Err(panic) => Err(damage::find(&config, true).map_or_else(|| resume_unwind(panic), StartError::Damaged)),
+    }
+}
+
+fn open(config: NodeConfig) -> Result<Arc<Group>, StartError> {
     let own = config.group.as_ref().map_or(GroupId::ROOT, GroupConfig::group);
     let mut folder = DataFolder::open_for(&config.data, own)?;
     let folders = EpochFolders::new(folder.root());

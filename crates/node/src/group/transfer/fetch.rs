@@ -5,45 +5,27 @@
 //! fetches only the row ranges and log entries that differ. An interrupted transfer therefore resumes, and a joining
 //! node can fetch most of the state before it is a member.
 
-use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use catalog::digest::StateDigest;
 use ledger::Entry;
-use ledger::tree::{Frontier, leaf_hash};
-use minicbor::Decode;
-use minicbor::bytes::ByteVec;
-use store::log::{LogFiles, LogRow};
+use ledger::tree::Frontier;
+use store::log::LogFiles;
 use store::state::{FjallState, State as _, StateBatch};
-use types::limits::{SNAPSHOT_PIECE_LEN_MAX, SNAPSHOT_SPAN_LEN};
-use types::state::{StateRead as _, Table, Write};
-use types::{OrderKey, Timestamp};
+use types::Timestamp;
 
 use super::effort::Effort;
-use super::pipeline::Pipeline;
-use super::serve::{Entries, Offer, Rows, Same, TABLES, row_len};
+use super::serve::Offer;
+pub(crate) use super::source::FetchError;
+use super::source::{Peer, Source, Staged, not_stored, unsound};
 use crate::group::state::StateStore;
 use crate::host::Host;
 use crate::host::folder::StateFolder;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{Request, SpanHash, decode};
-use crate::net::{Link, RequestFailed};
-use crate::replica::log::{Files, check_side};
-use crate::replica::rows;
+use crate::net::Link;
+use crate::net::requests::Request;
+use crate::replica::log::Files;
 use crate::replica::seal::SealMarker;
 use crate::replica::stagger::Stagger;
-
-/// How long a request for a piece may take.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the giver may take to hear that it is over.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes of an answer, at most: a piece, and the largest row beyond it.
-const ANSWER_LEN_MAX: usize = SNAPSHOT_PIECE_LEN_MAX + (1 << 20);
-/// Bytes of the spans that are compared in one request: below what a request may have.
-const SPANS_LEN_MAX: usize = 40 << 10;
-/// Log entries that are requested together until a response has shown their size.
-const FIRST_ENTRIES: u64 = 256;
 
 /// Fetches snapshots, and keeps a partly fetched one between attempts.
 pub(crate) struct Fetcher {
@@ -54,6 +36,8 @@ pub(crate) struct Fetcher {
     /// The directory of the last complete snapshot, while that snapshot waits to be installed.
     handed: parking_lot::Mutex<Weak<StateFolder>>,
     pub(super) effort: Arc<Effort>,
+    /// An empty log begins after the archived entries, but no later than here.
+    pub(crate) floor_max: u64,
 }
 
 impl Fetcher {
@@ -65,6 +49,7 @@ impl Fetcher {
             staged: tokio::sync::Mutex::default(),
             handed: parking_lot::Mutex::default(),
             effort: Arc::default(),
+            floor_max: u64::MAX,
         }
     }
 
@@ -76,47 +61,11 @@ impl Fetcher {
     }
 }
 
-/// A state that is not complete yet, or not any more.
-struct Staged {
-    state: FjallState,
-    folder: StateFolder,
-    /// The newest cut that rows are of.
-    cut: Timestamp,
-    /// It has the entries of the log from this one on, and as many.
-    entries_from: u64,
-    entries_len: u64,
-    /// Where the last entry stands that is here or in the log's files.
-    last: Option<OrderKey>,
-}
-
 /// A state of another member that is ready to take the place of the present one.
 pub(crate) struct Incoming {
     pub(crate) cut: Timestamp,
     pub(crate) state: FjallState,
     pub(crate) folder: Arc<StateFolder>,
-}
-
-/// Why a state was not fetched.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum FetchError {
-    #[error("no other member can be reached")]
-    Nobody,
-    #[error(transparent)]
-    Request(#[from] RequestFailed),
-    #[error("the snapshot is at cut {0}, and a later one is needed")]
-    Old(Timestamp),
-    #[error("the received snapshot is invalid: {0}")]
-    Unsound(String),
-    #[error("it cannot be stored here: {0}")]
-    Store(String),
-}
-
-fn unsound(error: impl core::fmt::Display) -> FetchError {
-    FetchError::Unsound(error.to_string())
-}
-
-fn not_stored(error: impl core::fmt::Display) -> FetchError {
-    FetchError::Store(error.to_string())
 }
 
 impl Fetcher {
@@ -135,6 +84,50 @@ impl Fetcher {
         let mut staged = self.staged.lock().await;
         self.bring_up(&mut staged, &links, Timestamp::ZERO).await?;
         staged.as_ref().map(|staged| staged.cut).ok_or(FetchError::Nobody)
+    }
+
+    /// Brings the rows of `copy` to those of a member's state at `wanted` or above, and returns its cut. Fetches no ledger entries.
+    pub(crate) async fn fetch_rows(
+        &self,
+        links: Vec<Arc<dyn Link>>,
+        copy: &FjallState,
+        wanted: Timestamp,
+    ) -> Result<Timestamp, FetchError> {
+        let mut last = Err(FetchError::Nobody);
+        for link in links {
+            let peer = Peer { host: self.host.clone(), link };
+            let fetch = async |offer: &Offer| {
+                let marker = SealMarker::from_bytes(&offer.marker).map_err(unsound)?;
+                if marker.cut < wanted {
+                    return Err(FetchError::Old(marker.cut));
+                }
+                let from = self.source(&peer, offer, copy);
+                from.take_tables().await?;
+                from.check_digest(marker.digest).await.map(|()| marker.cut)
+            };
+            last = match peer.clone().ask::<Offer>(Request::Snapshot).await {
+                Ok(offer) => {
+                    let fetched = fetch(&offer).await;
+                    peer.release(&offer).await;
+                    fetched
+                }
+                Err(error) => Err(error),
+            };
+            if last.is_ok() {
+                break;
+            }
+        }
+        last
+    }
+
+    fn source(&self, peer: &Peer, offer: &Offer, state: &FjallState) -> Source {
+        Source {
+            peer: peer.clone(),
+            number: offer.number,
+            has_piece_indices: offer.has_piece_indices == Some(true),
+            state: state.clone(),
+            effort: self.effort.clone(),
+        }
     }
 
     async fn bring_up(
@@ -164,9 +157,7 @@ impl Fetcher {
     async fn bring_up_from(&self, kept: &mut Option<Staged>, peer: &Peer, wanted: Timestamp) -> Result<(), FetchError> {
         let offer: Offer = peer.clone().ask(Request::Snapshot).await?;
         let outcome = self.take(kept, peer, &offer, wanted).await;
-        // A few are held at a time; one of which nothing is heard is let go of after a while.
-        let released = peer.link.request(Request::Release(offer.number).to_bytes(), 64);
-        let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
+        peer.release(&offer).await;
         outcome
     }
 
@@ -185,7 +176,9 @@ impl Fetcher {
         }
         // A log that was cut back since has to be filled up again.
         let log_len = self.log.durable_len();
-        if kept.as_ref().is_some_and(|kept| kept.entries_from > log_len) {
+        let has_gap =
+            |kept: &Staged| if kept.skips_archive { !self.log.is_empty() } else { kept.entries_from > log_len };
+        if kept.as_ref().is_some_and(has_gap) {
             *kept = None;
         }
         let before = self.host.metrics.fetched_state_bytes();
@@ -193,36 +186,23 @@ impl Fetcher {
             Some(staged) => staged,
             None => kept.insert(self.begin(log_len.min(frontier.size())).await?),
         };
-        let from = Source {
-            peer: peer.clone(),
-            number: offer.number,
-            has_piece_indices: offer.has_piece_indices == Some(true),
-            state: staged.state.clone(),
-            effort: self.effort.clone(),
-        };
-        for (index, table) in (0..).zip(TABLES) {
-            from.take_table(index, table).await?;
-        }
+        let from = self.source(peer, offer, &staged.state);
+        from.take_tables().await?;
         staged.cut = marker.cut;
+        if log_len == 0 && self.log.is_empty() && staged.entries_len == 0 {
+            let archived = catalog::query::archive(&staged.state).map_err(unsound)?.end;
+            staged.entries_from = archived.min(self.floor_max).min(frontier.size());
+            staged.skips_archive = staged.entries_from > 0;
+        }
         from.take_entries(staged, frontier.size()).await?;
-        let (state, digest, effort) = (staged.state.clone(), marker.digest.clone(), self.effort.clone());
+        from.check_digest(marker.digest.clone()).await?;
         // The rows of usage are not transferred.
         let here = SealMarker { rows_from: staged.entries_from, has_usage: None, ..marker };
-        let finish = move || {
-            let mut found = StateDigest::new();
-            let scanned = state.scan(Table::Catalog, b"", b"", &mut |key, value| {
-                found.add(key, value);
-                effort.note_checked();
-                ControlFlow::Continue(())
-            });
-            scanned.map_err(not_stored)?;
-            if found.to_bytes()[..] != digest[..] {
-                return Err(unsound("its rows do not match the digest that it was sealed with"));
-            }
-            let batch = StateBatch { writes: Vec::new(), applied: here.to_bytes() };
-            state.apply(batch).and_then(|()| state.sync()).map_err(not_stored)
-        };
-        blocking(finish).await.map_err(not_stored)??;
+        let (state, batch) = (staged.state.clone(), StateBatch { writes: Vec::new(), applied: here.to_bytes() });
+        blocking(move || state.apply(batch).and_then(|()| state.sync()))
+            .await
+            .map_err(not_stored)?
+            .map_err(not_stored)?;
         let fetched = self.host.metrics.fetched_state_bytes() - before;
         tracing::info!(cut = %staged.cut, bytes = fetched, "fetched a snapshot from another member");
         Ok(())
@@ -243,7 +223,7 @@ impl Fetcher {
             }
             None => None,
         };
-        Ok(Staged { state, folder, cut: Timestamp::ZERO, entries_from, entries_len: 0, last })
+        Ok(Staged { state, folder, cut: Timestamp::ZERO, entries_from, entries_len: 0, skips_archive: false, last })
     }
 }
 
@@ -254,263 +234,6 @@ fn free_folder(present: &StateFolder, handed: Option<&StateFolder>) -> StateFold
         Some(handed) if handed.path() == next.path() => next.next(),
         _ => next,
     }
-}
-
-/// A range of a table's rows: behind the first key, up to the second and with it.
-type Range = (Option<Vec<u8>>, Option<Vec<u8>>);
-
-/// The member that serves a snapshot. Each request owns a clone, so that it can run as a task.
-#[derive(Clone)]
-struct Peer {
-    host: Arc<Host>,
-    link: Arc<dyn Link>,
-}
-
-impl Peer {
-    fn pipeline<T: Send + 'static>(&self) -> Pipeline<T> {
-        Pipeline::new(self.link.round_trip())
-    }
-
-    async fn ask<T: for<'b> Decode<'b, ()>>(self, request: Request) -> Result<T, FetchError> {
-        self.host.running().map_err(not_stored)?;
-        let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.link.request(request.to_bytes(), ANSWER_LEN_MAX)).await;
-        let answer = answer.map_err(|_| RequestFailed("no response in time".to_owned()))??;
-        decode(&answer).map_err(unsound)
-    }
-
-    /// One response with the first of the log entries in `from..until`. An older build sends too many.
-    async fn entries(self, number: u64, from: u64, until: u64) -> Result<Entries, FetchError> {
-        let mut piece: Entries = self.ask(Request::Entries(number, from, Some(until))).await?;
-        if piece.entries.is_empty() {
-            return Err(unsound("it lacks entries of its log"));
-        }
-        piece.entries.truncate(usize::try_from(until - from).unwrap_or(usize::MAX));
-        Ok(piece)
-    }
-}
-
-/// Where the state comes from, and where to.
-struct Source {
-    peer: Peer,
-    number: u64,
-    /// See [`Offer::has_piece_indices`].
-    has_piece_indices: bool,
-    state: FjallState,
-    effort: Arc<Effort>,
-}
-
-impl Source {
-    /// Brings the rows of a table to where the snapshot's are.
-    async fn take_table(&self, index: u8, table: Table) -> Result<(), FetchError> {
-        let differing = self.compare((index, table)).await?;
-        for rest in self.take_first_pieces((index, table), differing).await? {
-            self.take_range((index, table), rest).await?;
-        }
-        Ok(())
-    }
-
-    /// The ranges of a table that may differ from the snapshot's. The next spans are hashed while the peer compares.
-    async fn compare(&self, (index, table): (u8, Table)) -> Result<Vec<Range>, FetchError> {
-        let (mut pipeline, mut hashed, mut is_hashed) = (self.peer.pipeline(), None::<Vec<u8>>, false);
-        let (mut behind, mut differing): (Option<Vec<u8>>, Vec<Range>) = (None, Vec::new());
-        loop {
-            while !pipeline.is_full() && !is_hashed {
-                let (state, start) = (self.state.clone(), hashed.clone());
-                let spans = blocking(move || spans_of(&state, table, start.as_deref()));
-                let (spans, is_last) = spans.await.map_err(not_stored)??;
-                is_hashed = is_last;
-                let Some(last) = spans.last() else { continue };
-                self.effort.note_checked();
-                let after = hashed.replace(last.end.to_vec());
-                let request = Request::Compare(self.number, index, after.map(Into::into), spans.clone());
-                let same = self.peer.clone().ask::<Same>(request);
-                pipeline.push(async move { (spans, same.await) });
-            }
-            let Some((spans, same)) = pipeline.next().await.map_err(not_stored)? else { break };
-            let Same { same } = same?;
-            self.effort.note_checked();
-            if same.len() != spans.len() {
-                return Err(unsound("it did not compare what it was asked to"));
-            }
-            for (SpanHash { end, .. }, is_same) in spans.into_iter().zip(same) {
-                let end = Vec::from(end);
-                match differing.last_mut().filter(|(_, until)| *until == behind) {
-                    _ if is_same => {}
-                    Some((_, until)) => *until = Some(end.clone()),
-                    None => differing.push((behind.clone(), Some(end.clone()))),
-                }
-                behind = Some(end);
-            }
-        }
-        match differing.last_mut().filter(|(_, until)| *until == behind) {
-            Some((_, until)) => *until = None,
-            None => differing.push((behind, None)),
-        }
-        Ok(differing)
-    }
-
-    /// Fetches the first piece of each range, which is all of most ranges. Returns what is left of the others.
-    async fn take_first_pieces(
-        &self,
-        (index, table): (u8, Table),
-        ranges: Vec<Range>,
-    ) -> Result<Vec<Range>, FetchError> {
-        let (mut pipeline, mut ranges, mut left) = (self.peer.pipeline(), ranges.into_iter(), Vec::new());
-        loop {
-            while !pipeline.is_full()
-                && let Some(range) = ranges.next()
-            {
-                let (peer, (after, until)) = (self.peer.clone(), range.clone());
-                let request = Request::Rows(self.number, index, after.map(Into::into), until.map(Into::into));
-                pipeline.push(async move { (range, peer.ask::<Rows>(request).await) });
-            }
-            let Some((range, piece)) = pipeline.next().await.map_err(not_stored)? else { return Ok(left) };
-            left.extend(self.store(table, range, piece?).await?);
-        }
-    }
-
-    async fn take_range(&self, (index, table): (u8, Table), range: Range) -> Result<(), FetchError> {
-        if !self.has_piece_indices {
-            let mut left = vec![range];
-            while !left.is_empty() {
-                left = self.take_first_pieces((index, table), left).await?;
-            }
-            return Ok(());
-        }
-        let (after, until) = (range.0.clone().map(ByteVec::from), range.1.clone().map(ByteVec::from));
-        let (mut pipeline, mut requested, mut left) = (self.peer.pipeline(), 0, Some(range));
-        while let Some(range) = left {
-            while !pipeline.is_full() {
-                let request = Request::RowsPiece(self.number, index, after.clone(), until.clone(), requested);
-                pipeline.push(self.peer.clone().ask::<Rows>(request));
-                requested += 1;
-            }
-            let piece = pipeline.next().await.map_err(not_stored)?.expect("the window has just been filled");
-            left = self.store(table, range, piece?).await?;
-        }
-        Ok(())
-    }
-
-    /// Stores the first piece of a range. Returns the rest of the range, if there is one.
-    async fn store(&self, table: Table, (after, until): Range, piece: Rows) -> Result<Option<Range>, FetchError> {
-        if !piece.is_between(after.as_deref(), until.as_deref()) || (piece.rows.is_empty() && !piece.is_last) {
-            return Err(unsound("its rows are out of order"));
-        }
-        self.peer.host.has_space().map_err(not_stored)?;
-        self.peer.host.metrics.fetched_state(piece.rows.iter().map(|(key, value)| row_len(key, value)).sum());
-        let end = if piece.is_last { until.clone() } else { piece.rows.last().map(|(key, _)| key.to_vec()) };
-        let rest = (!piece.is_last).then(|| (end.clone(), until));
-        let state = self.state.clone();
-        blocking(move || replace(&state, table, (after, end), piece)).await.map_err(not_stored)??;
-        Ok(rest)
-    }
-
-    async fn take_entries(&self, staged: &mut Staged, size: u64) -> Result<(), FetchError> {
-        let (mut pipeline, mut requested) = (self.peer.pipeline(), staged.entries_from + staged.entries_len);
-        let mut per_request = FIRST_ENTRIES;
-        loop {
-            while !pipeline.is_full() && requested < size {
-                let until = size.min(requested + per_request);
-                let piece = self.peer.clone().entries(self.number, requested, until);
-                pipeline.push(async move { (until, piece.await) });
-                requested = until;
-            }
-            let Some((until, piece)) = pipeline.next().await.map_err(not_stored)? else { return Ok(()) };
-            let mut piece = piece?;
-            loop {
-                // A quarter of a response is left for entries that are larger than these.
-                let len: usize = piece.entries.iter().map(|(entry, side)| row_len(entry, side)).sum();
-                per_request = (SNAPSHOT_PIECE_LEN_MAX * 3 / 4 / (len / piece.entries.len())).max(1) as u64;
-                self.store_entries(staged, piece).await?;
-                let next = staged.entries_from + staged.entries_len;
-                if next >= until {
-                    break;
-                }
-                piece = self.peer.clone().entries(self.number, next, until).await?;
-            }
-        }
-    }
-
-    /// Checks and stores the entries that follow those already staged.
-    async fn store_entries(&self, staged: &mut Staged, piece: Entries) -> Result<(), FetchError> {
-        let (mut next, mut last) = (staged.entries_from + staged.entries_len, staged.last);
-        let mut writes = Vec::with_capacity(piece.entries.len());
-        for (entry, side) in piece.entries {
-            self.peer.host.metrics.fetched_state(row_len(&entry, &side));
-            let entry = entry.as_slice().try_into().map_err(|_| unsound("an entry has the wrong length"))?;
-            // The root covers the entry, and nothing else the side record.
-            check_side(&entry, &side).map_err(|error| unsound(format!("entry {next}: {error}")))?;
-            // Whoever signs a log vouches for this, too, and whoever sends it may lie.
-            let order = Entry::from_bytes(&entry).map_err(|error| unsound(format!("entry {next}: {error}")))?.order;
-            if last.replace(order).is_some_and(|last| order <= last) {
-                return Err(unsound(format!("entry {next} is not ordered after the previous entry")));
-            }
-            let row = LogRow { entry, leaf: leaf_hash(&entry), side: Vec::from(side).into() };
-            writes.push(rows::single(next, &row));
-            next += 1;
-        }
-        let state = self.state.clone();
-        blocking(move || apply(&state, writes)).await.map_err(not_stored)??;
-        (staged.entries_len, staged.last) = (next - staged.entries_from, last);
-        Ok(())
-    }
-}
-
-fn apply(state: &FjallState, writes: Vec<Write>) -> Result<(), FetchError> {
-    // No marker yet: a state without one stands nowhere.
-    state.apply(StateBatch { writes, applied: Vec::new() }).map_err(not_stored)
-}
-
-/// The first key behind this one.
-fn behind(key: Option<&[u8]>) -> Vec<u8> {
-    key.map_or(Vec::new(), |key| [key, &[0]].concat())
-}
-
-/// Hashes over the rows behind a key, as many as fit into a request; whether they are the last.
-fn spans_of(state: &FjallState, table: Table, after: Option<&[u8]>) -> Result<(Vec<SpanHash>, bool), FetchError> {
-    let (mut spans, mut spans_len, mut is_last) = (Vec::new(), 0, true);
-    let (mut hasher, mut len, mut end) = (blake3::Hasher::new(), 0, Vec::new());
-    let scanned = state.scan(table, &behind(after), b"", &mut |key, value| {
-        if len >= SNAPSHOT_SPAN_LEN {
-            spans_len += end.len() + 48;
-            spans.push(SpanHash::new(core::mem::take(&mut end), &hasher));
-            hasher.reset();
-            len = 0;
-            if spans_len >= SPANS_LEN_MAX {
-                is_last = false;
-                return ControlFlow::Break(());
-            }
-        }
-        SpanHash::add(&mut hasher, key, value);
-        len += row_len(key, value);
-        end.clear();
-        end.extend_from_slice(key);
-        ControlFlow::Continue(())
-    });
-    scanned.map_err(not_stored)?;
-    if len > 0 {
-        spans.push(SpanHash::new(end, &hasher));
-    }
-    Ok((spans, is_last))
-}
-
-/// Puts rows in the place of those that are there between two keys.
-fn replace(state: &FjallState, table: Table, (after, until): Range, piece: Rows) -> Result<(), FetchError> {
-    let mut writes = Vec::with_capacity(piece.rows.len());
-    let end = until.map_or(Vec::new(), |until| behind(Some(&until)));
-    let mut rows = piece.rows.iter().map(|(key, _)| key.as_slice()).peekable();
-    let scanned = state.scan(table, &behind(after.as_deref()), &end, &mut |key, _| {
-        while rows.next_if(|row| *row < key).is_some() {}
-        if rows.peek().is_none_or(|row| *row != key) {
-            writes.push(Write { table, key: key.to_vec().into(), value: None });
-        }
-        ControlFlow::Continue(())
-    });
-    scanned.map_err(not_stored)?;
-    for (key, value) in piece.rows {
-        writes.push(Write { table, key: Vec::from(key).into(), value: Some(Vec::from(value).into()) });
-    }
-    apply(state, writes)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub(crate) mod learner;
 mod pieces;
 mod pipeline;
 pub(crate) mod serve;
+mod source;
 
 use std::sync::Arc;
 

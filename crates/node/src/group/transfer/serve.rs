@@ -12,16 +12,17 @@ use ledger::tree::Frontier;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
-use store::log::{LogError, LogFiles};
+use store::log::{LogError, LogFiles, LogRow};
 use store::state::{Snapshot, StateError};
 use types::limits::SNAPSHOT_PIECE_LEN_MAX;
-use types::state::{ReadError, Table};
+use types::state::{ReadError, StateRead as _, Table};
 
 use super::pieces::{Pieces, RowRange};
 use crate::group::state::StateStore;
 use crate::host::keys::random;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::net::requests::{SpanHash, encode};
+use crate::replica::log::{Files, tiles};
 use crate::replica::seal::{SealError, SealMarker};
 
 /// Snapshots that are held for others at a time, and for how long after the last request.
@@ -209,11 +210,13 @@ impl Snapshots {
         let log = self.log.clone();
         let read = move || {
             let (mut piece, mut len) = (Entries { entries: Vec::new() }, 0);
-            for index in from..end {
-                let entry = log.entries(index..index + 1)?;
-                let side = log.side(index)?;
-                len += row_len(&entry, &side);
-                piece.entries.push((entry.into(), side.to_vec().into()));
+            for range in tiles(from..end) {
+                let rows = Files(&log).rows(range)?.into_iter().take_while(|row| {
+                    let fits = len < SNAPSHOT_PIECE_LEN_MAX;
+                    len += row_len(&row.entry, &row.side);
+                    fits
+                });
+                piece.entries.extend(rows.map(wire_row));
                 if len >= SNAPSHOT_PIECE_LEN_MAX {
                     break;
                 }
@@ -221,6 +224,19 @@ impl Snapshots {
             Ok(encode(&piece))
         };
         blocking(read).await?
+    }
+
+    /// An inline body, for a member whose own copy is damaged. That member compares it with its digest.
+    pub(crate) async fn inline_body(&self, key: Vec<u8>) -> Result<Bytes, ServeError> {
+        let state = self.state.clone();
+        Ok(blocking(move || state.read(|rows| rows.get(Table::Bodies, &key))).await??.unwrap_or_default())
+    }
+
+    /// The same for ledger rows: those of a range that lie in its first tile.
+    pub(crate) async fn ledger_rows(&self, from: u64, until: u64) -> Result<Bytes, ServeError> {
+        let (log, until) = (self.log.clone(), until.min(self.log.len()));
+        let rows = blocking(move || Files(&log).rows(tiles(from..until).next().unwrap_or_default())).await??;
+        Ok(encode(&rows.into_iter().map(wire_row).collect::<Vec<_>>()))
     }
 
     /// Lets go of those that nobody has asked for in a while.
@@ -250,6 +266,10 @@ impl Snapshots {
         held.used = Instant::now();
         Ok(held.clone())
     }
+}
+
+fn wire_row(row: LogRow) -> (ByteVec, ByteVec) {
+    (row.entry.to_vec().into(), Vec::from(row.side).into())
 }
 
 /// The first key behind this one; nothing where there is none, as a scan takes it.

@@ -52,7 +52,7 @@ pub(crate) enum LookError {
 pub(crate) fn look_through(log: &LogFiles, range: Range<u64>, filter: Option<&Filter>) -> Result<Found, LookError> {
     let mut entries = Entries { log, range: range.clone(), first: 0, bytes: Vec::new() };
     let (mut changes, mut len, mut end, mut failed) = (Vec::new(), 0, range.end, None);
-    let visited = log.visit_sides(range, &mut |index, side| {
+    let visited = crate::replica::log::Files(log).visit_sides(range, &mut |index, side| {
         match entries.change(index, side, filter) {
             Ok(None) => return ControlFlow::Continue(()),
             Ok(Some(change)) => {

@@ -50,7 +50,7 @@ const TARGET_WATCHERS_MAX: usize = 2 * types::notify::TARGETS_MAX;
 pub enum WatchFrom {
     /// With what is written from now on. Changes of the last moment may be among them.
     Now,
-    /// With the first change that ever was.
+    /// With the first change whose details the ledger keeps.
     Beginning,
     /// Behind what a watch at any node of the group has told up to [`Watch::position`] or [`Watch::position_behind`].
     Position(String),
@@ -73,6 +73,9 @@ pub enum WatchError {
          from now or from the beginning"
     )]
     OtherHistory,
+    /// The retention has removed changes after the position.
+    #[error("the ledger's retention has removed changes after this position; list the objects, and watch from now")]
+    Expired,
     /// The node has no ledger.
     #[error("this node runs without a ledger, for a benchmark: there is nothing to watch")]
     NoLedger,
@@ -185,12 +188,15 @@ impl Watchers {
             return Err(WatchError::NoLedger);
         }
         let permit = permits.clone().try_acquire_owned().map_err(|_| WatchError::TooMany)?;
-        let tokens = Tokens::new(&self.origin);
+        let (tokens, expired) = (Tokens::new(&self.origin), self.ledger.expired().map_err(WriteError::unreadable)?);
         let next = match from {
             WatchFrom::Now => self.sealed().await?,
-            WatchFrom::Beginning => Position::default(),
-            WatchFrom::Position(token) => tokens.position(&token)?,
-            WatchFrom::Cursor(Cursor { index, timestamp }) => Position { index, timestamp },
+            WatchFrom::Position(token) => {
+                tokens.position(&token).map_err(WatchError::from).and_then(|at| self.unexpired(at))?
+            }
+            WatchFrom::Cursor(Cursor { index, timestamp }) if index >= expired => Position { index, timestamp },
+            // The retention waits for targets, so only one that was sent back to older events begins here.
+            WatchFrom::Beginning | WatchFrom::Cursor(_) => look::position(&self.ledger.log, expired)?,
         };
         if !self.tail.begin(&self.ledger.log, self.ledger.subscribe()) {
             return Err(self.host.stop_error().into());
@@ -209,6 +215,11 @@ impl Watchers {
         };
         watch.prove(self.ledger.head().size)?;
         Ok(watch)
+    }
+
+    fn unexpired(&self, position: Position) -> Result<Position, WatchError> {
+        let expired = self.ledger.expired().map_err(WriteError::unreadable)?;
+        if position.index >= expired { Ok(position) } else { Err(WatchError::Expired) }
     }
 
     /// Where the log stands once it has all that was executed here before.
@@ -296,6 +307,7 @@ impl Watch {
         let look = move || look::look_through(&log, first..until.min(first + LOOK_MAX), Some(&filter));
         let found = tokio::task::spawn_blocking(look).await.map_err(|_| WriteError::Stopping)?;
         drop(turn);
+        self.watchers.unexpired(self.next)?;
         found.map(Some).map_err(WatchError::from)
     }
 

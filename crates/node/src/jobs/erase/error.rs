@@ -11,6 +11,7 @@ use store::vault::VaultError;
 use types::state::ReadError;
 
 use crate::error::WriteError;
+use crate::jobs::rewrite::RewriteError;
 use crate::net::requests::AskError;
 
 /// Why a step of an erasure did not complete. The step is tried again later.
@@ -28,28 +29,20 @@ pub(super) enum EraseError {
     NotSwept,
     #[error("{0}")]
     External(String),
-    #[error("a reader still uses an older state")]
-    OldStateInUse,
-    #[error("the state was not replaced by its copy")]
-    NotReplaced,
-    #[error("too much was written while the state was copied")]
-    TooManyChanges,
-    #[error("writes arrive faster than the state can be copied")]
-    CopyOutrun,
+    #[error("the archived entries of the object are not rewritten yet")]
+    Archived,
     #[error("it does not exist")]
     EntryMissing,
     #[error("the node is stopping")]
     Stopping,
-    #[error("not enough free space for a copy of the state: {0}")]
-    NoSpace(String),
-    #[error("an older state cannot be removed: {0}")]
-    Remove(io::Error),
     #[error("{path}: {source}")]
     Progress { path: PathBuf, source: io::Error },
     #[error("entry {index} of the ledger: {source}")]
     Entry { index: u64, source: Box<EraseError> },
     #[error("{0}")]
     Malformed(String),
+    #[error(transparent)]
+    Rewrite(#[from] RewriteError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -80,7 +73,9 @@ pub(super) enum Unfinished {
     NotBegun,
     #[error("{0}")]
     Waiting(String),
-    #[error("an unreferenced body may belong to the object; it is removed two hours after its upload")]
+    #[error(
+        "an unreferenced body may belong to the object; it is removed within minutes, or two hours after its upload"
+    )]
     UnreferencedBody,
     #[error(
         "the inherited vault {0} may still hold the object, and this cluster never deletes there; run `entangle vault \

@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 
 use catalog::query;
 use catalog::rows::ErasureRow;
-use ledger::side::{SideRecord, names};
 use parking_lot::Mutex;
 use store::journal::Writer;
 use store::log::LogFiles;
@@ -22,19 +21,20 @@ use types::object::PlacementId;
 use types::state::StateRead;
 use types::{Op, OrderKey, Timestamp};
 
+use super::Progress;
 use super::batch::Batch;
 use super::error::EraseError;
-use super::search::entry_at;
-use super::{Progress, rewrite};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::clock::poll_pause;
 use crate::host::epochs::EpochFolders;
 use crate::host::folder::{ERASED, write_durably};
+use crate::host::lifetime::blocking_here;
 use crate::jobs::background::Background;
-use crate::jobs::{collect, collect_vaults};
+use crate::jobs::{archive, collect, collect_vaults, rewrite};
 use crate::net::requests::Request;
+use crate::replica::log::{Files, may_be_forgotten, without_readable};
 
 /// How often it is looked whether something is to be forgotten.
 const EVERY: Duration = Duration::from_millis(500);
@@ -136,14 +136,20 @@ async fn step(
     }
     let current = group.state.folder().number();
     if begun.rewritten != Some(current) {
-        begun.rewritten = Some(rewrite::rewrite(group).await?);
+        begun.rewritten = Some(rewrite::rewrite(group, rewrite::all_rows).await?);
     }
     rewrite::remove_others(group).await?;
     if begun.rewritten != Some(group.state.folder().number()) {
         return Err(EraseError::SnapshotInstalled);
     }
+    // Before the sweep below, which then finds the replaced segments.
+    let (state, done, upto) = (group.state.stored_owned(), erasure.lock().done, begun.upto);
+    if blocking_here(|| archive::stale_segment(state.as_ref(), done, upto))?.is_break() {
+        return Err(EraseError::Archived);
+    }
+    drop(state);
     remove_bodies(group, erasure, &begun.placements).await?;
-    let (path, upto) = (group.host.config.data.join(ERASED), begun.upto);
+    let path = group.host.config.data.join(ERASED);
     write_durably(&path, format!("{}\n", upto.to_hex()).as_bytes())
         .map_err(|source| EraseError::Progress { path, source })?;
     erasure.lock().done = upto;
@@ -249,39 +255,20 @@ fn visit(
 fn forget_entries(log: &LogFiles, state: &dyn StateRead, told: &Told) -> Result<(), EraseError> {
     for indexes in told.entries.chunks(SIDES_AT_A_TIME) {
         let mut sides = Vec::new();
-        for &index in indexes {
-            let side = log.side(index)?;
-            if side.is_empty() {
-                continue;
-            }
-            let record = SideRecord::from_bytes(&side).map_err(EraseError::malformed)?;
-            if record.readable().is_none() {
-                continue;
-            }
-            if may_be_forgotten(log, state, (index, &side), told.erasure)? {
-                sides.push((index, record.without_readable().to_bytes()));
-            } else {
-                tracing::error!(index, erasure = %told.erasure.to_hex(), "an erasure names an entry of an object that was not erased: it stays readable");
+        // The member on duty rewrites the archive.
+        for &index in indexes.iter().filter(|index| **index >= log.floor()) {
+            for row in Files(log).rows(index..index + 1)? {
+                let Some(side) = without_readable(&row) else { continue };
+                if may_be_forgotten(state, &row, told.erasure)? {
+                    sides.push((index, side.into()));
+                } else {
+                    tracing::error!(index, erasure = %told.erasure.to_hex(), "an erasure names an entry of an object that was not erased: it stays readable");
+                }
             }
         }
         log.replace_sides(&sides)?;
     }
     Ok(())
-}
-
-/// Whether the erasure can be that of this entry's object: nothing that was written before it is left of that. Whoever orders something else
-/// lies, or has a defect.
-fn may_be_forgotten(
-    log: &LogFiles,
-    state: &dyn StateRead,
-    (index, side): (u64, &[u8]),
-    erasure: OrderKey,
-) -> Result<bool, EraseError> {
-    if entry_at(log, index)?.order > (OrderKey { item: u32::MAX, ..erasure }) {
-        return Ok(false);
-    }
-    let Some((bucket, key)) = names(side).map_err(EraseError::malformed)? else { return Ok(true) };
-    query::has_version_before(state, bucket, key, erasure).map(|has| !has).map_err(EraseError::from)
 }
 
 /// Waits for something that was asked for.

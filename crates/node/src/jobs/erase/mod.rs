@@ -8,7 +8,6 @@
 mod batch;
 mod error;
 mod forget;
-mod rewrite;
 mod search;
 
 use std::ops::ControlFlow;

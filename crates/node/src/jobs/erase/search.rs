@@ -24,6 +24,7 @@ use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::clock::poll_pause;
 use crate::jobs::background::Background;
+use crate::replica::log::Files;
 
 /// How often it is looked whether an object is being erased.
 const EVERY: Duration = Duration::from_millis(500);
@@ -139,7 +140,7 @@ fn search(
         }
         Ok(())
     };
-    log.visit_sides(0..size, &mut |index, side| match look(index, side) {
+    Files(log).visit_sides(0..size, &mut |index, side| match look(index, side) {
         Ok(()) if goes_on() => ControlFlow::Continue(()),
         Ok(()) => {
             failed = Some(EraseError::Stopping);

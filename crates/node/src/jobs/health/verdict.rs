@@ -146,6 +146,7 @@ impl Facts {
             (Unavailable, self.report.lost, "lost"),
             (Unavailable, self.report.unavailable, "unavailable"),
             (Degraded, self.report.under_replicated, "under-replicated"),
+            (Degraded, self.report.restoring.unwrap_or(0), "not restored from the backup repository yet"),
         ] {
             let objects = if count == 1 { "object is" } else { "objects are" };
             problems.extend((count > 0).then(|| (state, format!("{count} {objects} {condition}"))));

@@ -1,15 +1,17 @@
 //! Fills the ledger's files from the rows that a state has when sealing resumes, and removes those rows later.
 //!
-//! The snapshot of a new member has a row for every entry of the ledger, so neither step may hold all rows in memory.
+//! The snapshot of a new member has a row for every entry that is not archived, so neither step may hold all rows in memory.
 
 use core::ops::ControlFlow;
 
+use catalog::query;
 use ledger::tree::root_at;
 use store::log::LogRow;
 use store::state::{State, StateBatch};
 use types::state::{Table, Write};
 
 use super::{SealError, Sealer};
+use crate::replica::archive::tile_roots;
 use crate::replica::log::Files;
 use crate::replica::rows;
 
@@ -30,6 +32,12 @@ impl<S: State + ?Sized> Sealer<S> {
         if files < self.rows_from {
             // The state was lost and fetched from another member: what the files had before is still in them.
             files = self.log.recall(self.rows_from)?;
+        }
+        if files == 0 && (1..=query::archive(&*self.state.snapshot())?.end).contains(&self.rows_from) {
+            // A new member has not fetched the archived entries.
+            let view = self.state.snapshot();
+            self.log.begin_at(self.rows_from, &mut |tile| tile_roots(view.as_ref(), tile))?;
+            files = self.rows_from;
         }
         if files < self.rows_from {
             return Err(SealError::Missing { files, rows_from: self.rows_from });

@@ -1,13 +1,16 @@
 //! The encryption of a repository's objects, and of the cluster's keys on their way to `entangle backup`.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use bodies::keys::random;
+use bodies::keys::{ClusterKey, Secret, random};
 use zeroize::Zeroizing;
 
 /// The first byte of an encrypted object.
 pub const VERSION: u8 = 1;
 /// Bytes that encryption adds: version, nonce and tag.
 pub const OVERHEAD_LEN: usize = 1 + NONCE_LEN + 16;
+
+/// What a repository's key is sealed as. No access key has such a name.
+const SEALED_AS: &str = "backup source";
 
 /// A key that encrypts named objects. Wiped when dropped, and never printed.
 #[derive(Clone)]
@@ -17,6 +20,18 @@ impl Cipher {
     /// Derives the key from a secret.
     pub fn of(secret: &[u8]) -> Self {
         Self(Zeroizing::new(blake3::derive_key("entangle/repository/v1 key", secret)))
+    }
+
+    /// The key, sealed under a cluster key.
+    pub fn to_sealed(&self, cluster: &ClusterKey) -> Vec<u8> {
+        cluster.seal(SEALED_AS, &Secret::new(hex::encode(self.0.as_slice())))
+    }
+
+    /// The inverse of [`Cipher::to_sealed`].
+    pub(crate) fn from_sealed(cluster: &ClusterKey, sealed: &[u8]) -> Option<Self> {
+        let mut key = Zeroizing::new([0; 32]);
+        hex::decode_to_slice(cluster.open(SEALED_AS, sealed).ok()?.expose(), key.as_mut_slice()).ok()?;
+        Some(Self(key))
     }
 
     /// The name of the blob with this digest. Without the key, a name does not confirm a guess of the content.
@@ -51,4 +66,9 @@ impl Cipher {
         let key = blake3::Hasher::new_keyed(&self.0).update(b"object\n").update(name.as_bytes()).finalize();
         LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_bytes()).expect("an AES-256 key has 32 bytes"))
     }
+}
+
+/// Where a repository keeps the blob of this name.
+pub fn blob_path(name: u128) -> String {
+    format!("blobs/{:02x}/{name:032x}", name >> 120)
 }

@@ -1,0 +1,76 @@
+//! The segments of the ledger's archive, and which entries must lose their details.
+
+use core::ops::{ControlFlow, Range};
+use std::collections::BTreeMap;
+
+use types::OrderKey;
+use types::state::{ReadError, StateRead, Table};
+
+use super::objects::possible;
+use super::scan;
+use crate::rows::{ArchiveRow, ErasureRow, ObjectRow, Row, SegmentRow, key};
+
+/// The totals of the archive; zeros before its first segment.
+pub fn archive(state: &dyn StateRead) -> Result<ArchiveRow, ReadError> {
+    Ok(scan::row(state, key::ARCHIVE)?.unwrap_or_default())
+}
+
+/// The segment that holds an entry, if that is archived.
+pub fn segment_of(state: &dyn StateRead, index: u64) -> Result<Option<SegmentRow>, ReadError> {
+    let mut found = None;
+    each_segment(state, index, |row| {
+        found = Some(row);
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
+}
+
+/// Visits the segments in order, from the one that holds the entry `from`. `state` may be any subset of the rows.
+pub fn each_segment(
+    state: &dyn StateRead,
+    from: u64,
+    mut visit: impl FnMut(SegmentRow) -> ControlFlow<()>,
+) -> Result<(), ReadError> {
+    let (start, end) = (key::segment(from.saturating_add(1)), key::successor(key::ALL_SEGMENTS));
+    scan::visit_range(state, (&start, &end), |_, value| Ok(visit(SegmentRow::from_value(value)?)))
+}
+
+/// What the erasures after some command say of a range of entries.
+#[derive(Default)]
+pub struct Forgotten {
+    /// The entries to forget, each with the command that began its erasure.
+    pub entries: BTreeMap<u64, OrderKey>,
+    /// The last command of any erasure.
+    pub last: OrderKey,
+}
+
+/// The entries of a range that the erasures after the command `after` name.
+pub fn forgotten(state: &dyn StateRead, entries: Range<u64>, after: OrderKey) -> Result<Forgotten, ReadError> {
+    let mut found = Forgotten { entries: BTreeMap::new(), last: after };
+    scan::visit_range(state, (&key::erasure(after), &key::successor(&key::all_erasures())), |_, value| {
+        let ErasureRow { order, told, .. } = ErasureRow::from_value(value)?;
+        if order > after {
+            let named = told.entries.into_iter().filter(|index| entries.contains(index));
+            found.entries.extend(named.map(|index| (index, told.erasure)));
+            found.last = order;
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
+}
+
+/// Whether the version, delete marker or upload that a write made is still stored, in its bucket or in the bucket's history.
+pub fn is_write_kept(state: &dyn StateRead, bucket: &str, object: &str, order: OrderKey) -> Result<bool, ReadError> {
+    if !possible(bucket, object) {
+        return Ok(false);
+    }
+    if scan::row::<ObjectRow>(state, &key::object(bucket, object))?.is_some_and(|row| row.order == order) {
+        return Ok(true);
+    }
+    for place in [key::version, key::history::hold, key::upload] {
+        if state.get(Table::Catalog, &place(bucket, object, order))?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,119 @@
+//! `entangle scrub`
+
+use std::time::Duration;
+
+use api::storage::{Scrub, ScrubScope};
+use recovery::repository::{Repository, RepositoryError, supply_spares};
+
+use super::storage::objects;
+use super::{backup, every_group};
+use crate::bucket_path;
+use crate::cli::ScrubArgs;
+use crate::console::{Console, Report, Style, bytes, columns, counted, escaped};
+use crate::exit::{Exit, Failure};
+use crate::progress::Progress;
+use crate::remote::Remote;
+use crate::settings::Environment;
+
+const POLL_EVERY: Duration = Duration::from_millis(300);
+
+pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let scope = args.objects.as_deref().map(bucket_path::split).transpose()?.filter(|scope| *scope != ("", ""));
+    let scope = scope.map(|(bucket, prefix)| ScrubScope { bucket: bucket.to_owned(), prefix: prefix.to_owned() });
+    let remote = Remote::open(&args.remote, environment)?;
+    let groups = match &scope {
+        Some(scope) => remote.groups_of(&scope.bucket).await?,
+        None => remote.groups().await?,
+    };
+    if args.from.is_none() && args.repository.key_file.is_some() {
+        return Err(Failure::usage("--key-file needs the repository in --from").into());
+    }
+    let root = args.from.as_deref().map(|url| backup::open(url, &args.repository, false, console)).transpose()?;
+    if let Some(root) = &root {
+        // A wrong URL or key fails before the scrub.
+        root.summary(None).await?;
+    }
+    let check = async |remote: &Remote| {
+        // Only the member that runs the scrub knows its progress and its result.
+        let remote = remote.at_one_member().await;
+        let report = scrub(&remote, scope.as_ref(), console).await?;
+        let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) else { return Ok(report) };
+        let sent = supply(&remote, args, root, console).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
+        let mut report = if sent == 0 { report } else { scrub(&remote, scope.as_ref(), console).await? };
+        report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
+        report.json["from_backups"] = sent.into();
+        Ok(report)
+    };
+    Ok(every_group::run(&remote, groups, console, check).await?)
+}
+
+/// Sends the member what it lacks, from the repository of its group.
+async fn supply(remote: &Remote, args: &ScrubArgs, root: &Repository, console: Console) -> anyhow::Result<u64> {
+    let (status, newest) = (remote.request(|api| api.status()).await?, root.summary(None).await?);
+    let mut repository = root.clone();
+    if let Some(url) = args.from.as_deref().filter(|_| newest.group != status.group) {
+        let record = newest.other_groups.iter().find(|group| group.id == status.group);
+        let record = record.ok_or_else(|| RepositoryError::NoGroup(status.group.to_string()))?;
+        repository = backup::open_group(url, record, (&args.repository, &args.groups), false, console)?.1;
+    }
+    Ok(supply_spares(&repository, remote, backup::spool()?).await?)
+}
+
+async fn scrub(remote: &Remote, scope: Option<&ScrubScope>, console: Console) -> Result<Report, Failure> {
+    let mut scrub = remote.request(|api| api.start_scrub(scope)).await?;
+    let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
+    while !scrub.done {
+        let (percent, len) = (scrub.report.running_percent.unwrap_or(0), bytes(scrub.report.bytes));
+        progress.say(format!("scrubbing: {percent} %, {len} checked, {} repaired", scrub.report.repaired));
+        tokio::time::sleep(POLL_EVERY).await;
+        scrub = remote.request(|api| api.scrub()).await?;
+        if scrub.began_ms != began_ms {
+            return Err(Failure::new(Exit::Unavailable, "another scrub replaced the result; run this one again"));
+        }
+    }
+    drop(progress);
+    if let Some(error) = &scrub.error {
+        return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
+    }
+    let exit = match (scrub.report.lost, scrub.report.unavailable) {
+        (0, 0) => Exit::Done,
+        (0, _) => Exit::Unavailable,
+        _ => Exit::Unverified,
+    };
+    let text = describe_scrub(&scrub, console.style);
+    Ok(Report { exit, json: scrub.into_json(), text })
+}
+
+fn describe_scrub(scrub: &Scrub, style: Style) -> String {
+    let report = &scrub.report;
+    let mut lines = vec![format!(
+        "Checked {} ({}): {} damaged, {} written.",
+        counted(report.bodies, "large body", "large bodies"),
+        bytes(report.bytes),
+        counted(report.damaged, "copy", "copies"),
+        report.repaired
+    )];
+    lines.extend(scrub.metadata.iter().map(|checked| {
+        let (members, len) = (counted(checked.members.into(), "member", "members"), bytes(checked.bytes));
+        format!(
+            "Checked the state, small objects and ledger of {members} ({len}): {} damaged, {} repaired.",
+            checked.damaged, checked.repaired
+        )
+    }));
+    lines.extend(scrub.problems.iter().map(|problem| format!("  {}", escaped(problem))));
+    for object in &scrub.objects {
+        let kind = if object.upload { "upload" } else { "version" };
+        let name = match object.bucket.as_str() {
+            "" => object.key.clone(),
+            bucket => format!("s3://{bucket}/{} ({kind} {})", object.key, object.version),
+        };
+        lines.push(format!("  {} {}", style.bad(&object.condition.to_string()), escaped(&name)));
+    }
+    if report.lost > 0 {
+        lines.push("A backup may have good copies: `entangle scrub --from URL --key-file FILE`.".to_owned());
+    }
+    lines.push(format!("Objects: {}.", objects(report, style)));
+    lines
+        .extend(scrub.health.iter().map(|health| format!("\n{}", columns(style, &super::health::rows(health, style)))));
+    lines.join("\n")
+}

@@ -1,0 +1,75 @@
+//! The node's side of `entangle scrub --from`: says what has no good copy, and takes copies from a backup.
+
+use bodies::chunk::WireChunk;
+use ledger::tree::leaf_hash;
+use parking_lot::Mutex;
+use store::log::LogRow;
+use types::limits::CHUNK_LEN;
+
+use super::protocol::{Needs, Spare};
+use super::sessions::ExportError;
+use crate::group::handle::Group;
+
+pub(super) fn needs(group: &Group, chunks: Vec<WireChunk>) -> Needs {
+    let needs = group.blobs.health.metadata.lock().needs.clone();
+    Needs { bodies: needs.bodies.iter().map(|key| key.to_vec().into()).collect(), entries: needs.entries, chunks }
+}
+
+/// Holds the chunk that is arriving in pieces, because a request is smaller than a chunk.
+#[derive(Default)]
+pub(super) struct Supplier(Mutex<Vec<u8>>);
+
+impl Supplier {
+    /// Stores chunks at once. Inline bodies and ledger entries wait for the next check of the state and the ledger.
+    pub(super) async fn take(&self, group: &Group, spares: Vec<Spare>) -> Result<(), ExportError> {
+        let full = || ExportError::Unavailable("too many copies are waiting; run the scrub again".to_owned());
+        for spare in spares {
+            match spare {
+                Spare::Body(key, bytes) => {
+                    let key = key.as_slice().try_into().map_err(|_| ExportError::Malformed)?;
+                    let supplied = &mut group.blobs.health.metadata.lock().supplied;
+                    supplied
+                        .admit(bytes.len())
+                        .then(|| supplied.bodies.insert(key, Vec::from(bytes).into()))
+                        .ok_or_else(full)?;
+                }
+                Spare::Entry(index, entry, side) => {
+                    let entry: [u8; ledger::Entry::LEN] =
+                        entry.as_slice().try_into().map_err(|_| ExportError::Malformed)?;
+                    let (len, row) = (
+                        entry.len() + side.len(),
+                        LogRow { leaf: leaf_hash(&entry), entry, side: Vec::from(side).into() },
+                    );
+                    let supplied = &mut group.blobs.health.metadata.lock().supplied;
+                    supplied.admit(len).then(|| supplied.rows.insert(index, row)).ok_or_else(full)?;
+                }
+                Spare::Chunk(chunk, offset, piece) => {
+                    if let Some(bytes) = self.assemble(chunk, offset as usize, &piece)? {
+                        let stored = group.blobs.rewrite_chunk(chunk, bytes.into()).await;
+                        stored.map_err(|error| ExportError::Unavailable(error.to_string()))?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the verified chunk with its last piece. A piece may be repeated.
+    fn assemble(&self, chunk: WireChunk, offset: usize, piece: &[u8]) -> Result<Option<Vec<u8>>, ExportError> {
+        let (mut bytes, len) = (self.0.lock(), (chunk.chunk.len as usize).min(CHUNK_LEN));
+        if offset > bytes.len() || offset + piece.len() > len {
+            return Err(ExportError::Malformed);
+        }
+        bytes.truncate(offset);
+        bytes.extend_from_slice(piece);
+        if bytes.len() < len {
+            return Ok(None);
+        }
+        let is_right = *blake3::hash(&bytes).as_bytes() == chunk.chunk.digest;
+        if is_right {
+            Ok(Some(bytes.clone()))
+        } else {
+            Err(ExportError::Damaged("a chunk does not match its digest".to_owned()))
+        }
+    }
+}

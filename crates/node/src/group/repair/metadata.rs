@@ -1,0 +1,80 @@
+//! The part of `entangle scrub` that has every member check and repair its state, inline bodies and ledger.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use types::ReplicaId;
+
+use super::{Affected, Condition, Findings, NAMED_MAX, peers};
+use crate::config::Engine;
+use crate::group::handle::Group;
+use crate::net::repair::{Checking, MetadataReport};
+use crate::net::requests::{AskError, Request};
+
+const POLL_EVERY: Duration = Duration::from_millis(100);
+
+/// What the members have found in their states and ledgers.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
+pub struct MetadataTotals {
+    /// Members that have checked theirs.
+    pub members: u32,
+    /// Bytes that they read.
+    pub bytes: u64,
+    /// Damaged files, inline bodies and ledger tiles.
+    pub damaged: u64,
+    /// Those that were repaired.
+    pub repaired: u64,
+}
+
+/// Adds the members' results to `findings`. With a `scope`, damaged objects outside it are not reported.
+pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findings: &Mutex<Findings>) {
+    if group.host.config.engine != Engine::Dace {
+        return;
+    }
+    let members = group.members.current().members.clone();
+    let checks: Vec<_> = members.iter().map(|member| check_member(group, *member)).collect();
+    let reports = join_all(checks).await;
+    // Another member may have a good copy that could not be fetched.
+    let condition = if members.len() == 1 { Condition::Lost } else { Condition::Unavailable };
+    let (mut findings, mut totals) = (findings.lock(), MetadataTotals::default());
+    for (member, report) in members.iter().zip(reports) {
+        let report = match report {
+            Ok(report) => report,
+            Err(error) => {
+                findings.problem(&format_args!("member {member} has not checked its state and ledger: {error}"));
+                continue;
+            }
+        };
+        totals.members += 1;
+        totals.bytes += report.bytes;
+        totals.damaged += report.damaged;
+        totals.repaired += report.repaired;
+        report.problems.iter().for_each(|problem| findings.problem(&format_args!("member {member}: {problem}")));
+        for (bucket, key, version, upload) in report.unrepaired {
+            let key = if bucket.is_empty() { format!("{key} of member {member}") } else { key };
+            let object = Affected { bucket, key, version, upload, condition };
+            let is_outside =
+                scope.is_some_and(|(bucket, prefix)| object.bucket != *bucket || !object.key.starts_with(prefix));
+            if (is_outside && !object.bucket.is_empty()) || findings.objects.contains(&object) {
+                continue;
+            }
+            *if members.len() == 1 { &mut findings.report.lost } else { &mut findings.report.unavailable } += 1;
+            if findings.objects.len() < NAMED_MAX {
+                findings.objects.push(object);
+            }
+        }
+    }
+    findings.metadata = Some(totals);
+}
+
+async fn check_member(group: &Group, member: ReplicaId) -> Result<MetadataReport, AskError> {
+    let mut ticket = None;
+    loop {
+        match peers::ask(group, member, &Request::CheckMetadata(ticket)).await? {
+            Checking { report: Some(report), .. } => return Ok(report),
+            Checking { ticket: issued, .. } => ticket = Some(issued),
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+}

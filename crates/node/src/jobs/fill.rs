@@ -1,0 +1,97 @@
+//! Fetches the large bodies of a restored cluster from the backup repository, once the cluster has its members.
+//!
+//! Each member takes a share of the placement IDs, and stores those bodies where their buckets' rules say. The repair passes of
+//! the member on duty count what is left, and that member ends the restore.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use types::storage::ConfigureStorage;
+use types::{Op, Outcome, ReplicaId};
+
+use super::background::Background;
+use crate::blobs::backup::Backup;
+use crate::group::handle::Group;
+use crate::group::repair::{self, Findings, Purpose};
+use crate::host::clock::poll_pause;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Well within the 10 minutes for which a lock counts.
+const LOCK_EVERY: Duration = Duration::from_secs(60);
+
+pub(super) fn spawn(group: &Arc<Group>) {
+    tokio::spawn(fetch(Background::of(group)));
+    tokio::spawn(supervise(Background::of(group)));
+}
+
+fn backup_of(group: &Group) -> Option<Arc<Backup>> {
+    group.blobs.vaults().ok()?.backup.clone().filter(|_| group.readiness.check().is_ok())
+}
+
+async fn fetch(background: Background) -> Option<()> {
+    let mut pause = CHECK_EVERY;
+    loop {
+        poll_pause(std::mem::replace(&mut pause, CHECK_EVERY)).await;
+        let group = background.begin()?;
+        let Some((first, last)) = backup_of(&group).and_then(|backup| share(&group, &backup)) else { continue };
+        let (findings, began) = (Mutex::new(Findings::default()), Instant::now());
+        let passed = repair::run(&group, &Purpose::Fill(first, last), &findings).await;
+        let findings = findings.into_inner();
+        if let Some(problem) = passed.err().map(|error| error.to_string()).or(findings.problems.into_iter().next()) {
+            tracing::warn!(problem, "some bodies were not fetched from the backup repository; trying again");
+            pause *= 5;
+        }
+        if findings.report.repaired == 0 {
+            pause = pause.max(began.elapsed() * 4);
+        }
+    }
+}
+
+/// The first bytes of the IDs that this member fetches. Members that are down have no share.
+fn share(group: &Group, backup: &Backup) -> Option<(u8, u8)> {
+    let (membership, own) = (group.members.current(), group.identity.replica);
+    // With fewer members, a code would be stored as full copies, for which they may have no space.
+    if membership.members.len() < backup.source.members as usize {
+        return None;
+    }
+    let up: Vec<&ReplicaId> =
+        membership.members.iter().filter(|member| **member == own || group.links.is_up(**member)).collect();
+    let rank = up.iter().position(|member| **member == own)?;
+    u8::try_from(rank * 256 / up.len()).ok().zip(u8::try_from((rank + 1) * 256 / up.len() - 1).ok())
+}
+
+/// Keeps the repository locked against `--keep`, and forgets it once every object has its redundancy.
+async fn supervise(background: Background) -> Option<()> {
+    let mut locked_at = None::<Instant>;
+    loop {
+        poll_pause(CHECK_EVERY).await;
+        let group = background.begin()?;
+        let Some(backup) = backup_of(&group).filter(|_| group.duty.is_mine()) else { continue };
+        let work = async {
+            if is_complete(&group) {
+                let forget = Op::ConfigureStorage(ConfigureStorage::SetBackupSource(None));
+                if matches!(group.writes.execute("", forget).await, Ok(Outcome::Done)) {
+                    tracing::info!("the restore is complete, and the backup repository is no longer needed");
+                    // A lock that stays behind expires.
+                    let _ = backup.set_lock(false).await;
+                }
+            } else if locked_at.is_none_or(|at| at.elapsed() >= LOCK_EVERY) {
+                let is_first = locked_at.replace(Instant::now()).is_none();
+                if let (Err(error), true) = (backup.set_lock(true).await, is_first) {
+                    tracing::warn!(%error, "cannot lock the backup repository; do not run `backup --keep` on it until the restore is complete");
+                }
+            }
+        };
+        group.host.lifetime.unless_stopped(Box::pin(work)).await.ok()?;
+    }
+}
+
+fn is_complete(group: &Group) -> bool {
+    let (report, generation) =
+        (group.blobs.health.report.lock().clone(), group.blobs.vaults().ok().map(|vaults| vaults.row.generation));
+    report.is_some_and(|report| {
+        let lacking = report.restoring.unwrap_or(0) + report.under_replicated + report.unavailable + report.lost;
+        report.checked_ms > 0 && Some(report.generation) == generation && lacking == 0
+    })
+}

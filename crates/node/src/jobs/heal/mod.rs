@@ -1,0 +1,125 @@
+//! Checks this member's state, inline bodies and ledger files, and repairs them while it serves.
+//!
+//! A check runs when the scrub asks for one, and when a read has met damage. Good copies come from the other members or, on a
+//! single node, from a backup (`export/repair.rs`). Damage that stops the member is left to `api/rebuild.rs`.
+
+mod ledger;
+mod state;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::background::Background;
+use crate::blobs::metadata::{Needs, Supplied};
+use crate::group::handle::Group;
+use crate::host::clock::poll_pause;
+use crate::net::repair::MetadataReport;
+
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+/// Checks that nobody has asked for pause at least this long, and for ten times their duration if damage remains.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// A member with peers tries an unfinished repair again after this time.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// Damaged objects and entries that a report names.
+const NAMED_MAX: usize = 10_000;
+
+/// One check with its repairs.
+struct Pass {
+    group: Arc<Group>,
+    supplied: Arc<Supplied>,
+    report: MetadataReport,
+    needs: Needs,
+}
+
+pub(super) async fn run(background: Background) -> Option<()> {
+    let (mut earliest, mut retry_at) = (Instant::now(), None::<Instant>);
+    loop {
+        poll_pause(CHECK_EVERY).await;
+        let group = background.begin()?;
+        let (health, began) = (&group.blobs.health, Instant::now());
+        let (ticket, is_asked) = {
+            let metadata = health.metadata.lock();
+            (metadata.requested, metadata.requested > metadata.done)
+        };
+        let is_suspect = || group.state.stored().take_suspicion() | group.ledger.log.take_suspicion();
+        let is_due = began >= earliest && (is_suspect() || retry_at.is_some_and(|at| began >= at));
+        if !is_asked && !is_due {
+            continue;
+        }
+        let supplied = {
+            let mut metadata = health.metadata.lock();
+            metadata.is_urgent |= is_due;
+            Arc::new(core::mem::take(&mut metadata.supplied))
+        };
+        let mut pass =
+            Pass { group: group.clone(), supplied, report: MetadataReport::default(), needs: Needs::default() };
+        Box::pin(state::heal(&mut pass)).await.ok()?;
+        Box::pin(ledger::heal(&mut pass)).await.ok()?;
+        group.host.running().ok()?;
+        let Pass { report, needs, .. } = pass;
+        let remains = !report.unrepaired.is_empty();
+        if remains {
+            // The check itself has met that damage.
+            is_suspect();
+        }
+        earliest = Instant::now() + if remains { (began.elapsed() * 10).max(PAUSE_MIN) } else { PAUSE_MIN };
+        retry_at = (remains && !is_single_node(&group)).then(|| Instant::now() + RETRY_AFTER);
+        health.count(|counters| counters.repaired_metadata += report.repaired);
+        log(&report, &health.metadata.lock().report);
+        let mut metadata = health.metadata.lock();
+        metadata.is_urgent &= metadata.requested > ticket;
+        (metadata.done, metadata.report, metadata.needs) = (ticket, report, needs);
+    }
+}
+
+fn log(report: &MetadataReport, before: &MetadataReport) {
+    if report.repaired > 0 {
+        tracing::warn!(places = report.repaired, "repaired damage in the state or the ledger; check the disk");
+    }
+    if !report.unrepaired.is_empty() && report.unrepaired != before.unrepaired {
+        let (places, problems) = (report.unrepaired.len(), report.problems.join("; "));
+        tracing::error!(places, problems, "the state or the ledger is damaged; `entangle scrub` names the places");
+    }
+}
+
+fn is_single_node(group: &Group) -> bool {
+    group.members.current().members == [group.identity.replica]
+}
+
+impl Pass {
+    /// Records damage that is not an object's.
+    fn unrepaired(&mut self, what: String) {
+        if self.report.unrepaired.len() < NAMED_MAX {
+            self.report.unrepaired.push((String::new(), what, String::new(), false));
+        }
+    }
+}
+
+/// Counts what a check reads, and holds it to `repair.rate` unless somebody waits.
+struct Meter<'a> {
+    group: &'a Group,
+    began: Instant,
+    bytes: u64,
+    /// The count at which the pace is checked next.
+    next: u64,
+}
+
+impl<'a> Meter<'a> {
+    fn new(group: &'a Group) -> Self {
+        Self { group, began: Instant::now(), bytes: 0, next: 0 }
+    }
+
+    /// Returns whether to continue.
+    fn add(&mut self, len: u64) -> bool {
+        self.bytes += len;
+        if self.bytes >= self.next {
+            self.next = self.bytes + (1 << 20);
+            let due = Duration::from_secs_f64(self.bytes as f64 / self.group.host.config.storage.rate.max(1) as f64);
+            let is_paced = || !self.group.blobs.health.metadata.lock().is_urgent && self.group.host.running().is_ok();
+            while self.began.elapsed() < due && is_paced() {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        }
+        self.group.host.running().is_ok()
+    }
+}

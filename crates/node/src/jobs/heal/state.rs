@@ -1,0 +1,166 @@
+//! Repairs the state by rewriting it. Damaged inline bodies are fetched one by one. Other rows change, and must all be of one
+//! cut, so damage to them is repaired from a snapshot of another member.
+
+use std::ops::ControlFlow;
+
+use catalog::query::{self, InlineBody};
+use store::state::FjallState;
+use tokio::runtime::Handle;
+use types::Timestamp;
+use types::state::{Table, Write};
+
+use super::{Meter, NAMED_MAX, Pass, is_single_node};
+use crate::blobs::metadata::Supplied;
+use crate::group::handle::Group;
+use crate::host::lifetime::{Stopping, blocking};
+use crate::jobs::rewrite::{self, Batch, RewriteError, copy_table};
+use crate::replica::check::{StateDamage, check_state, inline_body};
+use crate::replica::seal::CopyView;
+
+pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
+    let mut damage = check(pass).await?;
+    let found = places(&damage);
+    if found == 0 {
+        return Ok(());
+    }
+    pass.report.damaged += found;
+    let (group, supplied) = (pass.group.clone(), pass.supplied.clone());
+    let is_single = is_single_node(&group);
+    let rewritten = if !is_single && (damage.catalog.is_some() || damage.retries.is_some()) {
+        let runtime = Handle::current();
+        Some(
+            rewrite::rewrite(&group, move |group: &Group, from: &CopyView, copy: &FjallState| {
+                from_peer(group, from, copy, &runtime)
+            })
+            .await,
+        )
+    } else {
+        let (asking, offered) = (group.clone(), supplied.clone());
+        let is_useful;
+        (is_useful, damage) = blocking(move || (is_copy_useful(&asking, &offered, &damage), damage)).await?;
+        let fill = move |group: &Group, from: &CopyView, copy: &FjallState| with_spares(group, from, copy, &supplied);
+        if is_useful { Some(rewrite::rewrite(&group, fill).await) } else { None }
+    };
+    match rewritten {
+        Some(Ok(_)) => {
+            // A reader may hold the old files for minutes. A start removes them too.
+            let removing = group.clone();
+            tokio::spawn(async move {
+                removing.host.lifetime.unless_stopped(Box::pin(rewrite::remove_others(&removing))).await
+            });
+            damage = check(pass).await?;
+            pass.report.repaired += found.saturating_sub(places(&damage));
+        }
+        Some(Err(error)) => pass.report.problems.push(format!("the state was not repaired: {error}")),
+        None => {}
+    }
+    report(pass, damage);
+    Ok(())
+}
+
+async fn check(pass: &mut Pass) -> Result<StateDamage, Stopping> {
+    let group = pass.group.clone();
+    let check = move || {
+        let mut meter = Meter::new(&group);
+        (check_state(&group.state.stored_owned(), &mut |len| meter.add(len)), meter.bytes)
+    };
+    let (damage, bytes) = blocking(check).await?;
+    pass.report.bytes += bytes;
+    Ok(damage)
+}
+
+/// A damaged file counts by itself only if no damaged row explains it.
+fn places(damage: &StateDamage) -> u64 {
+    let rows = damage.bodies.len() + damage.catalog.iter().count() + damage.retries.iter().count();
+    rows.max(damage.files.iter().count()) as u64
+}
+
+fn report(pass: &mut Pass, damage: StateDamage) {
+    let is_explained = damage.catalog.is_some() || !damage.bodies.is_empty();
+    if damage.catalog.is_some() && is_single_node(&pass.group) {
+        pass.report.problems.push("the catalog of a single node cannot be repaired; restore a backup".to_owned());
+    }
+    if let Some(summary) = damage.summary().filter(|_| damage.catalog.is_some() || !is_explained) {
+        pass.report.problems.push(summary);
+        pass.unrepaired("the state".to_owned());
+    }
+    for damaged in damage.bodies.into_iter().take(NAMED_MAX) {
+        let owner = damaged.owner;
+        pass.report.unrepaired.push((owner.bucket.clone(), owner.key.clone(), owner.version(), owner.is_upload));
+        pass.needs.bodies.push(damaged.body.key);
+    }
+}
+
+fn spare(group: &Group, supplied: &Supplied, body: InlineBody) -> Option<bytes::Bytes> {
+    let given = supplied.bodies.get(&body.key).filter(|bytes| *blake3::hash(bytes).as_bytes() == body.digest);
+    given.cloned().or_else(|| group.state.spares.inline_body(body))
+}
+
+/// Whether a local copy would have less damage, and lose nothing unasked. Damaged bytes are dropped without a replacement only
+/// after an operator has supplied what a backup has.
+fn is_copy_useful(group: &Group, supplied: &Supplied, damage: &StateDamage) -> bool {
+    let mut gains = damage.files.is_some() || damage.retries.is_some();
+    for damaged in &damage.bodies {
+        if spare(group, supplied, damaged.body).is_some() {
+            gains = true;
+        } else if !damaged.is_missing && supplied.bodies.is_empty() {
+            return false;
+        }
+    }
+    gains && damage.catalog.is_none()
+}
+
+/// Copies the inline bodies that the catalog names, because a scan of their table ends at the first damaged block.
+fn with_spares(
+    group: &Group,
+    from: &CopyView,
+    copy: &FjallState,
+    supplied: &Supplied,
+) -> Result<Timestamp, RewriteError> {
+    copy_table(group, from, Table::Catalog, copy)?;
+    // A single node has no other copy of the outcomes of the last minutes, and only retries need them.
+    match copy_table(group, from, Table::Retry, copy) {
+        Err(RewriteError::Read(_)) if is_single_node(group) => {}
+        copied => copied?,
+    }
+    copy_usage(group, from, copy)?;
+    let (view, mut batch, mut pushed) = (from.view.as_ref(), Batch::new(group, copy), Ok(()));
+    query::each_inline_body(view, |_, body| {
+        let own = inline_body(view, body);
+        pushed = match (own.as_ref().ok().cloned().flatten().or_else(|| spare(group, supplied, body)), own) {
+            (Some(bytes), _) => {
+                batch.push(Write { table: Table::Bodies, key: body.key.to_vec().into(), value: Some(bytes) })
+            }
+            (None, Err(error)) if supplied.bodies.is_empty() => Err(error.into()),
+            (None, _) => Ok(()),
+        };
+        if pushed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    pushed.and_then(|()| batch.flush()).map(|()| from.marker.cut)
+}
+
+/// Begins with the rows that can be read here, so that only the others cross the network.
+fn from_peer(group: &Group, from: &CopyView, copy: &FjallState, runtime: &Handle) -> Result<Timestamp, RewriteError> {
+    for table in [Table::Catalog, Table::Bodies, Table::Retry] {
+        match copy_table(group, from, table, copy) {
+            Err(RewriteError::Read(_)) => {}
+            copied => copied?,
+        }
+    }
+    copy_usage(group, from, copy)?;
+    let fetch = group.transfer.fetcher.fetch_rows(group.links.nearest_first(), copy, from.marker.cut);
+    let fetched =
+        runtime.block_on(group.host.lifetime.unless_stopped(Box::pin(fetch))).map_err(|_| RewriteError::Stopping)?;
+    fetched.map_err(|error| RewriteError::Source(error.to_string()))
+}
+
+/// The ledger's table has only the usage of buckets left after a checkpoint, and that can be counted again.
+fn copy_usage(group: &Group, from: &CopyView, copy: &FjallState) -> Result<(), RewriteError> {
+    match copy_table(group, from, Table::Ledger, copy) {
+        Err(RewriteError::Read(_)) => {
+            group.state.overlay.usage().begin_count(|| ());
+            Ok(())
+        }
+        copied => copied,
+    }
+}

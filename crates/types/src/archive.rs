@@ -1,0 +1,87 @@
+//! The ledger's archive: closed segments of the ledger that are stored like large bodies (`docs/formats/archive.md`).
+
+use core::ops::Range;
+
+use bytes::Bytes;
+use minicbor::{Decode, Encode};
+
+use crate::object::{Placement, cbor_bytes};
+use crate::{OrderKey, Timestamp};
+
+/// Entries in a tile, the unit that is compressed and read.
+pub const TILE_ENTRIES: u64 = 256;
+/// Tiles in a segment, at most.
+pub const SEGMENT_TILES_MAX: usize = 256;
+/// The shortest retention of details, in seconds. Retries and erasures in progress need those of recent writes.
+pub const RETENTION_SECONDS_MIN: u64 = 3600;
+
+/// Consecutive tiles of the ledger in one body.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct LedgerSegment {
+    /// The index of its first entry, a multiple of [`TILE_ENTRIES`].
+    #[n(0)]
+    pub first: u64,
+    /// Its tiles, which follow each other in the body.
+    #[n(1)]
+    pub tiles: Vec<ArchivedTile>,
+    /// The body.
+    #[n(2)]
+    pub placement: Placement,
+    /// Its first entry, so that a search can choose a segment without reading it.
+    #[cbor(n(3), with = "cbor_bytes")]
+    pub first_entry: Bytes,
+    /// The timestamp of its last entry.
+    #[n(4)]
+    pub last: Timestamp,
+    /// The body reflects every erasure up to this command.
+    #[n(5)]
+    pub forgotten: OrderKey,
+    /// Present once the retention has removed details.
+    #[n(6)]
+    pub expiry: Option<Expiry>,
+}
+
+/// One tile of a segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct ArchivedTile {
+    /// The root over its entries.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub root: [u8; 32],
+    /// Its compressed length in bytes.
+    #[n(1)]
+    pub len: u32,
+}
+
+/// The last time that the retention was applied to a segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Expiry {
+    /// When.
+    #[n(0)]
+    pub at: Timestamp,
+    /// Entries that kept their details, because their versions still existed.
+    #[n(1)]
+    pub spared: u32,
+}
+
+impl LedgerSegment {
+    /// The indexes of its entries.
+    #[must_use]
+    pub fn entries(&self) -> Range<u64> {
+        self.first..self.first.saturating_add(self.tiles.len() as u64 * TILE_ENTRIES)
+    }
+
+    /// The tile that holds an entry, and its bytes in the body.
+    #[must_use]
+    pub fn tile_of(&self, index: u64) -> Option<(ArchivedTile, Range<u64>)> {
+        let number = usize::try_from(index.checked_sub(self.first)? / TILE_ENTRIES).ok()?;
+        let tile = *self.tiles.get(number)?;
+        let start: u64 = self.tiles[..number].iter().map(|tile| u64::from(tile.len)).sum();
+        Some((tile, start..start + u64::from(tile.len)))
+    }
+
+    /// What messages call it.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("ledger entries {} to {}", self.first, self.entries().end.saturating_sub(1))
+    }
+}
