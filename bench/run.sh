@@ -37,6 +37,7 @@ peers               garage          one and three nodes by object size, against 
 large               minio,hashes    large objects by layout, against MinIO; peak memory
 vaults              wan,minio       large objects across regions, and through a MinIO vault
 gateway-cpu         -               the members' CPU time for large objects, with and without a gateway
+long-life           -               what grows over five million overwrites: data directories, joins, backups and memory
 pages               minio,garage    listing pages a second with a million objects
 snapshots           -               snapshots, forks, rollbacks and seals with a million objects
 capacity            -               CPU time, restart, repair, erasure and memory up to ten million objects

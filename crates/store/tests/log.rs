@@ -357,3 +357,40 @@ fn roots_from_the_caller_give_the_same_files() {
     log.append_with_roots(0, &rows(0..1000), &roots).unwrap();
     check(&log, 1000);
 }
+
+#[test]
+fn dropping_archived_entries_survives_a_power_failure_at_any_write() {
+    let (disk, floor, len) = (MemDisk::new(), 512, 700);
+    let log = open(&disk).unwrap();
+    log.append(0, &rows(0..len)).unwrap();
+    log.sync().unwrap();
+    drop(log);
+    let mut floors = std::collections::BTreeSet::new();
+    for count in 0.. {
+        let disk = disk.fork();
+        let log = open(&disk).unwrap();
+        disk.power_off_after(count);
+        let is_done = log.rewrite(floor..len, &mut |range| log.rows(range)).is_ok();
+        disk.crash(count);
+        let log = open(&disk).unwrap();
+        check(&log, len);
+        floors.insert(log.floor());
+        log.append(len, &rows(len..len + 100)).unwrap();
+        check(&log, len + 100);
+        if is_done {
+            assert_eq!(disk.bytes("entries").unwrap().len() as u64, 128 * (len + 100 - floor));
+            assert!(matches!(log.entries(0..1), Err(LogError::Archive(_))));
+            break;
+        }
+    }
+    assert_eq!(Vec::from_iter(floors), [0, floor]);
+}
+
+#[test]
+fn an_archived_tile_opens_only_under_its_root() {
+    let (tile, root) = (rows(0..256), root(256));
+    let bytes = store::log::encode_tile(&tile);
+    assert_eq!(store::log::decode_tile(&bytes, &root), Some(tile));
+    assert_eq!(store::log::decode_tile(&store::log::encode_tile(&rows(1..257)), &root), None);
+    assert!((0..bytes.len()).step_by(7).all(|len| store::log::decode_tile(&bytes[..len], &root).is_none()));
+}

@@ -121,6 +121,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("placement", Operator, "storage", 3, &[BUCKET, RUN, MS, OVERLAP, ("to", "", "copies code vault-copies vault-code")]),
         kind("leases", Operator, "leases", 3, &[BUCKET, RUN, MS, OVERLAP]),
         kind("scrub", Operator, "storage", 2, &[RUN, MS, OVERLAP]),
+        kind("archive", CalmOperator, "archive", 3, &[]),
         kind("drain-disk", Operator, "storage", 2, &[NODE, DISK, WAIT, RUN, MS, OVERLAP]),
         kind("drain-vault", CalmOperator, "storage", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("maintenance", Operator, "membership", 2, &[NODE]),
@@ -132,7 +133,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("backup", Operator, "backups", 5, &[RUN, MS, OVERLAP, ("keep", "", "2 1 3"), ("verify", "", "no yes")]),
         kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS]),
         kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS]),
-        kind("restore-group", CalmOperator, "backups", 1, &[NODE, RUN, MS]),
+        kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes")]),
 
         kind("kill", Fault, "kills", 3, &[NODE]),
         kind("reboot", Fault, "kills", 2, &[("disks", "", "same same reordered copied")]),
@@ -141,6 +142,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("fill-disks", Fault, "disk-faults", 2, &[NODE]),
         kind("lose-disk", Fault, "disk-faults", 3, &[NODE, DISK]),
         kind("lose-vault", Fault, "disk-faults", 2, &[NODE, DISK]),
+        kind("flip-bit", Fault, "disk-faults", 3, &[NODE, ("in", "", "state ledger"), ("place", "", "0 1 2 3 4 5 6 7 8 9")]),
         kind("heal", Fault, "", 6, &[]),
     ]
 };

@@ -126,17 +126,10 @@ async fn what_is_changed_in_a_members_folder_is_noticed_and_never_served() {
 
     // What it needs in order to say anything: it does not start.
     let middle = |path: PathBuf| vec![(used(&path).len() / 2, path)];
-    let mark = drill.file(&["ledger/mark"]);
-    // One that was given up may still be there.
-    let current = std::fs::read_to_string(drill.place.path("third/state.current")).unwrap();
-    let state = format!("state-{}/", current.trim());
     let refusals = [
         ("journal", middle(drill.file(&["epochs", "journal/segment"]))),
         ("journal", vec![(20, drill.file(&["epochs", "journal/segment"]))]),
         ("membership", vec![(5, drill.file(&["epochs", "membership"]))]),
-        ("state", middle(drill.file(&[&state, ".jnl"]))),
-        ("ledger", middle(drill.file(&["ledger/hash-0"]))),
-        ("ledger", vec![(24, mark.clone()), (512 + 24, mark)]),
     ];
     for (number, (part, flips)) in refusals.iter().enumerate() {
         flips.iter().for_each(|(offset, path)| flip(path, *offset));
@@ -165,29 +158,35 @@ async fn what_is_changed_in_a_members_folder_is_noticed_and_never_served() {
     let mended = drill.verify();
     assert_eq!(mended.code, 0, "{mended:?}");
 
-    // What the ledger says of an object: it shows nothing that does not lead to what was signed, and the others do.
-    let (entries, side) = (drill.file(&["ledger/entries"]), drill.file(&["ledger/side"]));
-    let named = used(&side).windows(7).position(|name| name == b"first-0").expect("side records are readable");
-    let every: Vec<usize> = (100..used(&entries).len()).step_by(128).collect();
-    for (path, offsets) in [(side, vec![named]), (entries, every)] {
+    // Its state and its ledger: it takes them from the others, at its start or while it serves.
+    let state =
+        || format!("state-{}/", std::fs::read_to_string(drill.place.path("third/state.current")).unwrap().trim());
+    for part in ["state", "hash-0", "mark", "side", "entries"] {
+        let path =
+            if part == "state" { drill.file(&[&state(), ".jnl"]) } else { drill.place.path("third/ledger").join(part) };
+        let offsets = match part {
+            "mark" => vec![24, 512 + 24],
+            "side" => {
+                vec![used(&path).windows(7).position(|name| name == b"first-0").expect("side records are readable")]
+            }
+            "entries" => (100..used(&path).len()).step_by(128).collect(),
+            _ => vec![used(&path).len() / 2],
+        };
         offsets.iter().for_each(|offset| flip(&path, *offset));
-        assert_eq!(drill.verify().code, 3);
+        assert_eq!(drill.verify().code, 3, "{part}");
         let third = drill.place.serve(&["--data", "third"]);
         drill.reads_right(&third).await;
-        let refused = drill.receipt(&third, "first-0");
-        assert_eq!(refused.code, 1, "{refused:?}");
-        assert!(
-            third.log().contains("entangle ledger verify") || third.log().contains("replace this replica"),
-            "{}",
-            third.log()
-        );
-        assert_eq!(drill.receipt(&drill.second, "first-0").code, 0);
+        let scrub = ["scrub", "--endpoint", third.endpoint(), "--keys", "data-keys"];
+        eventually(async || drill.place.run(&scrub).succeeded()).await;
+        eventually(async || drill.receipt(&third, "first-0").succeeded()).await;
+        assert!(third.log().contains("check the disk"), "{part}: {}", third.log());
         third.stop();
-        offsets.iter().for_each(|offset| flip(&path, *offset));
+        let healed = drill.verify();
+        assert_eq!(healed.code, 0, "{part}: {healed:?}");
     }
 
     // The whole state: the others have it.
-    std::fs::remove_dir_all(drill.place.path("third").join(&state)).unwrap();
+    std::fs::remove_dir_all(drill.place.path("third").join(state())).unwrap();
     let third = drill.place.serve(&["--data", "third"]);
     drill.write(&third, "again").await;
     drill.reads_right(&third).await;

@@ -35,12 +35,13 @@ impl Space {
         let downloaded: u64 = files.map(|file| file.len()).sum();
         let mut space = Self { data: usable_len(data).map_err(failed)? + downloaded, disks: 0, is_shared: false };
         let (device, mut devices) = (device_of(data).map_err(failed)?, Vec::new());
-        for disk in vault.disks() {
-            let own = device_of(&disk.path).map_err(|error| RepositoryError::Io(disk.path.clone(), error))?;
+        let disks: Vec<_> = vault.disks().into_iter().map(|disk| disk.path).collect();
+        for disk in if disks.is_empty() { vec![data.to_owned()] } else { disks } {
+            let own = device_of(&disk).map_err(|error| RepositoryError::Io(disk.clone(), error))?;
             if !devices.contains(&own) {
                 devices.push(own);
                 space.is_shared |= own == device;
-                space.disks += if own == device { space.data } else { usable_len(&disk.path).map_err(failed)? };
+                space.disks += if own == device { space.data } else { usable_len(&disk).map_err(failed)? };
             }
         }
         for prefix in 0..=u8::MAX {

@@ -154,7 +154,7 @@ impl Deployment {
         Ok(Disk { place: 0, path }.empty()?)
     }
 
-    fn kill(&mut self, member: usize) -> Result<()> {
+    pub(crate) fn kill(&mut self, member: usize) -> Result<()> {
         self.check_alive()?;
         self.host.runtime.block_on(self.members[member].node.kill())
     }

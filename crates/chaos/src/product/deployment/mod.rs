@@ -225,6 +225,7 @@ impl Deployment {
             ("ENTANGLE_SECRET_KEY", s3::FIRST_SECRET),
             ("ENTANGLE_SOURCE_ACCESS_KEY", ADMIN),
             ("ENTANGLE_SOURCE_SECRET_KEY", s3::FIRST_SECRET),
+            ("ENTANGLE_LEDGER_SEGMENT", "256"),
             ("NO_PROXY", "127.0.0.1"),
         ];
         let environment = environment.map(|(name, value)| (name, value.to_owned())).into();

@@ -101,6 +101,10 @@ pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
         run.live.require("cluster release")?;
     }
     (1..size).try_for_each(|_| run.live.add_member(&group))?;
+    run.live.wait(|live| {
+        let restore = live.document_at(member, "status")?["health"]["restore"].take();
+        Ok(Check::Recovery.that(restore.is_null(), "a restore onto a cluster does not end", restore.to_string()))
+    })??;
     if run.layout.has("vaults") {
         run.live.wait(|live| {
             let states = texts(&live.document_at(member, "storage")?["health"]["vaults"], "state");
@@ -153,6 +157,9 @@ fn restore_node(
     line += &format!(" --name {name} --mesh {}", node.relay_address());
     if group != ROOT {
         line += &format!(" --group {group}");
+    }
+    if step.has("spread") {
+        line += &format!(" --members {}", run.live.size(group));
     }
     if let Some(token) = token {
         write_private(run, "token", token)?;

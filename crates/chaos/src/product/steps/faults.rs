@@ -1,9 +1,10 @@
 //! Chooses faults, up to what the cluster's status says that it tolerates.
 
 use std::fs;
-use std::path::Path;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use serde_json::{Value as Json, json};
 
 use super::storage::CODE_DISKS;
@@ -24,6 +25,7 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
             run.live.reboot(|live| move_disks(live, step.get("disks")))?;
             return audit::everything(run, Depth::Sample);
         }
+        "flip-bit" => return flip_bit(run, step),
         "kill" => (in_cluster(Damage::Killed), "members"),
         "partition" => (in_cluster(Damage::Partitioned), "members"),
         "wrong-clock" => (in_cluster(Damage::WrongClock(step.get("seconds").parse()?)), "members"),
@@ -51,6 +53,50 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
     }
     run.live.inject(Fault { member, damage })?;
     audit::everything(run, Depth::Sample)
+}
+
+/// Changes a bit in the state or the ledger of a stopped member. It must start, respond correctly, and be repaired by a scrub.
+fn flip_bit(run: &mut Run, step: &Step) -> Result<()> {
+    let (member, group) = run.member(step);
+    if run.live.size(&group) < 3 {
+        return Ok(());
+    }
+    run.live.heal()?;
+    run.live.kill(member)?;
+    let node = &run.live.members[member].node;
+    let (data, mut files) = (node.folder().join(node.name()), Vec::new());
+    for entry in fs::read_dir(&data)? {
+        let path = entry?.path();
+        if path.is_dir() && path.strip_prefix(&data)?.to_string_lossy().starts_with(step.get("in")) {
+            written_files(&path, &mut files)?;
+        }
+    }
+    files.sort();
+    let choice = blake3::hash(format!("{} {}", step.get("place"), run.model.serial()).as_bytes());
+    let choice = usize::from_le_bytes(choice.as_bytes()[..size_of::<usize>()].try_into()?);
+    let (path, len) = files.get(choice % files.len().max(1)).context("the member has no files")?;
+    let (offset, bit, mut byte) = (((choice >> 16) % len) as u64, (choice >> 12) % 8, [0]);
+    run.live.trace(&format!("  bit {bit} flips at {offset} in {}", path.display()));
+    let file = fs::File::options().read(true).write(true).open(path)?;
+    file.read_exact_at(&mut byte, offset)?;
+    file.write_all_at(&[byte[0] ^ (1 << bit)], offset)?;
+    run.live.members[member].node.start(None)?;
+    run.live.await_ready()?;
+    audit::everything(run, Depth::Sample)?;
+    tolerance(run, member, &group).map(drop)
+}
+
+/// The files below a directory, each with its length without the zeros at its end.
+fn written_files(directory: &Path, found: &mut Vec<(PathBuf, usize)>) -> Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            written_files(&path, found)?;
+        } else if let Some(last) = fs::read(&path)?.iter().rposition(|byte| *byte != 0) {
+            found.push((path, last + 1));
+        }
+    }
+    Ok(())
 }
 
 /// The figures of a group without faults. The scrub ends the time in which earlier damage may be undetected.

@@ -110,6 +110,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "placement" => storage::place(run, step),
         "leases" => storage::lease(run, step),
         "scrub" => storage::scrub(run, step),
+        "archive" => storage::archive(run),
         "drain-disk" => storage::drain_disk(run, step),
         "drain-vault" => storage::drain_vault(run, step),
         "maintenance" => members::maintain(run, step),

@@ -5,8 +5,11 @@ use std::fs;
 use anyhow::{Context as _, Result};
 
 use super::operate::{conclude, insist, operate, operate_at};
+use crate::product::deployment::Deployment;
 use crate::product::deployment::ROOT;
 use crate::product::deployment::cli::{items, texts};
+use crate::product::deployment::s3::{Headers as _, put};
+use crate::product::model::access::ADMIN;
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -67,6 +70,22 @@ pub(super) fn scrub(run: &mut Run, step: &Step) -> Result<()> {
     let ran = operate(run, step, "scrub")?;
     run.note("", Check::Durability.that(ran.is_ok(), "a scrub fails", ran));
     Ok(())
+}
+
+/// Fills the ledger with refused writes, which change no object, until a further segment is archived.
+pub(super) fn archive(run: &mut Run) -> Result<()> {
+    let archived = |live: &mut Deployment| {
+        let members = 0..live.members.len();
+        let of = |member| Ok(live.document_at(member, "status")?["health"]["archive"]["entries"].as_u64());
+        members.map(of).sum::<Result<Option<u64>>>()
+    };
+    // Release 0.3.0 has no archive.
+    let Some(before) = archived(&mut run.live)? else { return Ok(()) };
+    let refused = put(&format!("{}/padding", run.bucket("main")), "x").with("if-match", "\"0\"");
+    Ok(run.live.wait(|live| {
+        (0..40).try_for_each(|_| live.send(ADMIN, &refused).map(drop))?;
+        Ok(Check::Recovery.that(archived(live)? > Some(before), "the ledger is not archived", before))
+    })??)
 }
 
 /// Begins a drain. With `wait`, the drained disk is removed and an empty one added, so whatever stayed on it is lost.

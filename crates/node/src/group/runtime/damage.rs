@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use store::log::{LogError, LogFiles};
 use store::state::{FjallOptions, FjallState, State as _, StateError};
+use types::archive::TILE_ENTRIES;
 
 use super::start::open_disk;
 use crate::config::{GroupConfig, NodeConfig};
 use crate::error::StartError;
 use crate::host::epochs::EpochFolders;
 use crate::host::folder::{DataFolder, SUSPECT};
+use crate::replica::archive::tile_roots;
 use crate::replica::check::{check_ledger, check_state};
 
 /// The threads of a state that was just closed may still hold its lock.
@@ -37,8 +39,7 @@ pub(super) fn check_if_suspect(config: &NodeConfig) -> Result<(), StartError> {
 pub(super) fn find(config: &NodeConfig, has_failed: bool) -> Option<String> {
     let group = config.group.as_ref()?;
     let folder = DataFolder::open_for(&config.data, group.group()).ok().filter(|_| has_peers(config, group))?;
-    let found =
-        catch_unwind(AssertUnwindSafe(|| in_state(&folder, has_failed).or_else(|| in_ledger(&folder, has_failed))));
+    let found = catch_unwind(AssertUnwindSafe(|| in_files(&folder, has_failed)));
     found.unwrap_or_else(|_| Some("the files of the state cannot be parsed".to_owned()))
 }
 
@@ -48,7 +49,7 @@ fn has_peers(config: &NodeConfig, group: &GroupConfig) -> bool {
     epochs.is_ok_and(|mut epochs| epochs.pop().map_or_else(founders, |newest| newest.members) != [group.replica])
 }
 
-fn in_state(folder: &DataFolder, has_failed: bool) -> Option<String> {
+fn in_files(folder: &DataFolder, has_failed: bool) -> Option<String> {
     let open = || {
         store::state::check_manifests(folder.state())
             .and_then(|()| FjallState::open(folder.state(), FjallOptions::default()))
@@ -67,19 +68,35 @@ fn in_state(folder: &DataFolder, has_failed: bool) -> Option<String> {
         Ok(state) if has_failed && state.applied().is_ok_and(|marker| marker.is_none()) => {
             Some("the state is empty".to_owned())
         }
-        Ok(state) => check_state(&state, &mut |_| true).summary(),
+        Ok(state) => check_state(&state, &mut |_| true).summary().or_else(|| in_ledger(folder, &state, has_failed)),
     }
 }
 
-fn in_ledger(folder: &DataFolder, has_failed: bool) -> Option<String> {
+fn in_ledger(folder: &DataFolder, state: &FjallState, has_failed: bool) -> Option<String> {
     let checked = LogFiles::open(open_disk(folder.ledger()).ok()?).and_then(|log| {
+        check_ledger(&log, log.len(), &mut |_| true)?;
+        if !has_archived_roots(&log, state)? {
+            return Ok(Some("the ledger's hashes of archived entries are damaged"));
+        }
         // A damaged newer slot makes the files look shorter than the state says.
-        let is_torn = has_failed && log.has_torn_mark();
-        check_ledger(&log, log.len(), &mut |_| true).map(|_| is_torn)
+        Ok((has_failed && log.has_torn_mark()).then_some("the ledger's mark is damaged"))
     });
     match checked {
         Err(LogError::Damaged { file, reason }) => Some(format!("{file} is damaged: {reason}")),
-        Ok(true) => Some("the ledger's mark is damaged".to_owned()),
-        _ => None,
+        checked => checked.ok().flatten().map(str::to_owned),
     }
+}
+
+/// Below the floor no entry is at hand to compare a hash with, but the catalog has the same roots.
+fn has_archived_roots(log: &LogFiles, state: &FjallState) -> Result<bool, LogError> {
+    let (mut tile, tiles) = (0, log.floor() / TILE_ENTRIES);
+    while tile < tiles {
+        let roots = tile_roots(state, tile)?;
+        let end = tiles.min(tile + roots.len().max(1) as u64);
+        if !roots.concat().starts_with(&log.hashes(1, tile..end)?) {
+            return Ok(false);
+        }
+        tile = end;
+    }
+    Ok(true)
 }
