@@ -4,9 +4,11 @@ archive   Receipts, proofs, joins, erasure and backups work across the archive, 
           VERIFIERS names older binaries, separated by spaces, that must accept the receipts too.
 flips     100 random bits (FLIPS) flip in one member's state and ledger, one at a time. A supervisor restarts it, and no response is wrong.
 single    A single node names its damage, backs up the rest, and repairs itself from an earlier backup.
+garbage   The space of a deleted object returns at once, but not during a download at another member.
 restore   A coded backup of twice any node's disk is restored onto five members, of which one is killed. Run it under `unshare -rm`.
 """
 
+import contextlib
 import json
 import os
 import random
@@ -17,6 +19,7 @@ import time
 
 from harness import nodes, polling
 from harness.polling import eventually, until
+from harness.signing import Account, Connection
 
 FAST = ["--ledger-segment", "512", "--repair-interval", "2s", "--repair-grace", "2s", "--disk-cache", "0"]
 MIB = 1 << 20
@@ -37,6 +40,10 @@ def put(cluster, path, body):
 
 def fill(cluster, prefix, count, size):
     return {path: body for number in range(count) for path, body in put(cluster, f"/box/{prefix}{number}", os.urandom(size)).items()}
+
+
+def connect(cluster, name):
+    return Connection(Account(cluster.ports[name], *cluster.keys), polling.TIMEOUT_S)
 
 
 def health(cluster, name):
@@ -116,6 +123,9 @@ def archive(cluster):
             nodes.Program(cluster.directory, verifier).run("receipt", "verify", "new.receipt", "--policy", policy)
         cluster.run("ledger", "verify", *at)
         assert "first" in cluster.run("ledger", "log", *at)
+        with contextlib.closing(connect(cluster, name)) as connection:
+            events = connection.stream("GET", "/_entangle/v1/watch?after=beginning&bucket=box")
+            assert b'"key":"first"' in next(line for line in events if line.startswith(b"data:"))
     cluster.run("receipt", "upgrade", "old.receipt", "--policy", policy)
 
     assert "Qz7-private-Xw" in cluster.run("ledger", "log")
@@ -220,7 +230,7 @@ def single(cluster):
     code, text = exit_code(cluster, "backup", "--to", *REPOSITORY)
     assert code == 3 and "box/medium3 " in text, text
     code, text = exit_code(cluster, "restore", "--from", *REPOSITORY, "--data", "partial")
-    assert code == 1 and "box/medium3 " in text, text
+    assert code == 3 and "box/medium3 " in text, text
     exit_code(cluster, "restore", "--from", *REPOSITORY, "--data", "partial", "--without-bodies")
     assert (cluster.directory / "partial/format").exists()
     code, text = exit_code(cluster, "scrub", "--from", *REPOSITORY)
@@ -230,6 +240,30 @@ def single(cluster):
     cluster.stop("n0")
     cluster.run("ledger", "verify", "--data", "n0")
     return "three kinds of damage were named, and repaired from a backup"
+
+
+def garbage(cluster):
+    start(cluster, 3)
+    body = os.urandom(64 * MIB)
+    put(cluster, "/box/read", body)
+    fill(cluster, "unread", 1, MIB)
+
+    def stored():
+        return sum(path.stat().st_size for name in cluster.processes for path in files(cluster.directory / name / "vault")) // MIB
+
+    assert stored() >= 2 * 65
+    reader = min(cluster.processes, key=lambda name: len(files(cluster.directory / name / "vault")))
+    with contextlib.closing(connect(cluster, reader)) as connection:
+        download = connection.stream("GET", "/box/read")
+        begin = download.read(MIB)
+        for path in ["/box/read", "/box/unread0"]:
+            assert cluster.request("n0", "DELETE", path).status == 204
+        until("only the body that is being read stays", lambda: stored() % 64 == 0, ignoring=(OSError,))
+        until("the bytes that wait are shown", lambda: sum(health(cluster, name)["garbage_bytes"] for name in cluster.processes) >= 2 * len(body))
+        assert begin + download.read() == body
+    began = time.monotonic()
+    until("the space returns", lambda: stored() == 0, ignoring=(OSError,))
+    return f"a download outlived the deletion of its object, whose space returned {time.monotonic() - began:.0f} s later"
 
 
 def restore(cluster):
@@ -281,7 +315,7 @@ def restore(cluster):
 
 
 if __name__ == "__main__":
-    cases = {case.__name__: case for case in [archive, flips, single, restore]}
+    cases = {case.__name__: case for case in [archive, flips, single, garbage, restore]}
     for case_name in sys.argv[2:]:
         with nodes.temporary_cluster(sys.argv[1]) as made:
             print(f"{case_name}: {cases[case_name](made)}", flush=True)

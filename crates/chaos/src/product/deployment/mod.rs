@@ -32,6 +32,8 @@ const FLAGS: [&str; 7] = [
     "--disk-timeout=10s",
     "--memory=256MiB",
 ];
+/// The smallest segment of the ledger's archive, so that most runs archive some entries.
+pub(super) const SEGMENT_ENTRIES: u64 = 256;
 pub(super) const ROOT: &str = "root";
 
 pub(super) struct Deployment {
@@ -225,7 +227,7 @@ impl Deployment {
             ("ENTANGLE_SECRET_KEY", s3::FIRST_SECRET),
             ("ENTANGLE_SOURCE_ACCESS_KEY", ADMIN),
             ("ENTANGLE_SOURCE_SECRET_KEY", s3::FIRST_SECRET),
-            ("ENTANGLE_LEDGER_SEGMENT", "256"),
+            ("ENTANGLE_LEDGER_SEGMENT", &SEGMENT_ENTRIES.to_string()),
             ("NO_PROXY", "127.0.0.1"),
         ];
         let environment = environment.map(|(name, value)| (name, value.to_owned())).into();

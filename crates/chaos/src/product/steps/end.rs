@@ -1,5 +1,6 @@
 //! What must hold after the last step: health returns, jobs finish, and deleted data gives its space back.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use anyhow::Result;
 use super::{backups, buckets, history, objects, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
+use crate::product::deployment::SEGMENT_ENTRIES;
 use crate::product::deployment::cli::{items, texts};
 use crate::product::memory::Erasure;
 use crate::product::model::verdict::{Check, Checked};
@@ -116,9 +118,16 @@ fn space(run: &mut Run) -> Result<()> {
         return Ok(());
     }
     let collected = await_collection(&mut run.live, |live| {
-        let mut files = directories(live).into_iter().flat_map(|path| testkit::disk::files(&path));
-        let left = files.find(|file| is_body(file.strip_prefix(&live.make.folder).unwrap_or(file)));
-        Ok(Check::Recovery.that(left.is_none(), "deleted data keeps its space", left))
+        // Only the archive stays, with one body for each segment.
+        let mut segments = 0;
+        for group in live.groups() {
+            let archive = live.document_at(live.serving_in(&group)?, "status")?["health"]["archive"].take();
+            segments += archive["entries"].as_u64().unwrap_or(0) / SEGMENT_ENTRIES;
+        }
+        let files = directories(live).into_iter().flat_map(|path| testkit::disk::files(&path));
+        let files = files.filter(|file| is_body(file.strip_prefix(&live.make.folder).unwrap_or(file)));
+        let left: BTreeMap<_, _> = files.map(|file| (placement_of(&file), file)).collect();
+        Ok(Check::Recovery.that(left.len() as u64 == segments, "deleted data keeps its space", (segments, left)))
     })?;
     run.note("", collected);
     Ok(())
@@ -144,6 +153,12 @@ fn await_collection(live: &mut Deployment, check: impl Fn(&mut Deployment) -> Re
 fn is_body(file: &Path) -> bool {
     let mut below = file.iter().map(|name| name.as_encoded_bytes()).skip_while(|name| !name.starts_with(b"vault"));
     below.any(|name| name.len() == 2 && name.iter().all(u8::is_ascii_hexdigit))
+}
+
+/// The placement ID in the name of a body's file.
+fn placement_of(file: &Path) -> String {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    name.split('-').find(|part| part.len() == 32).unwrap_or(&name).to_owned()
 }
 
 /// The data directories and disks of the members, and the vaults.

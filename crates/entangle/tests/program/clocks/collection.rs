@@ -13,9 +13,9 @@ async fn a_full_node_frees_the_space_of_deleted_bodies() {
     cluster.nodes.remove(0).stop();
     cluster.nodes.push(cluster.serve(0, &["--disk-reserve", "1000000GiB"]));
     let (client, vault) = (cluster.anonymous(0), cluster.place.path("data/vault"));
-    eventually(async || client.delete_object("open", "large").await).await;
     let bodies = || files(&vault).iter().filter(|file| !file.ends_with("version")).count();
     assert!(bodies() > 0);
+    eventually(async || client.delete_object("open", "large").await).await;
     cluster.nodes.remove(0).stop();
     cluster.set_clock(0, 3 * HOUR);
     cluster.nodes.push(cluster.serve(0, &["--disk-reserve", "1000000GiB"]));

@@ -2,6 +2,7 @@
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 mod collection;
+mod retention;
 mod snapshots;
 
 use std::fs::File;
