@@ -224,7 +224,8 @@ async fn a_body_that_waits_to_be_removed_is_waited_for_however_often_it_is_erase
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(config(&folder)).unwrap();
     create_bucket(&node, BUCKET).await;
-    put_telling(&node, &long()).await;
+    // An upload whose command never comes.
+    let _abandoned = place(node.place().unwrap(), &long()).await;
     put_telling(&node, SHORT).await;
     for _ in 0..2 {
         let erasure = erase(&node).await;

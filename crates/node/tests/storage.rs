@@ -406,8 +406,8 @@ async fn garbage_in_a_vault_goes_at_its_second_sighting() {
     put(&node, "photos", "o0", &bytes(0, LEN)).await;
     let cloud = folder.path().join("cloud-a");
     let live = stored(&cloud).remove(0);
-    put(&node, "photos", "recent", &bytes(1, LEN)).await;
-    requests::delete(&node, "photos", "recent").await;
+    // A recent upload whose command may still come.
+    let _pending = requests::put_op(&node, "photos", "recent", &bytes(1, LEN), requests::if_absent()).await;
     // After this, the sweep of the node's start has ended too.
     sweep(&node).await;
     // Pieces that were placed long ago: of a referenced body, of no body, and of another cluster.

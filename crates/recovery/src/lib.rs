@@ -3,7 +3,6 @@
 //! [`repository`] takes online backups through [`node::export`], and restores them. The other modules work on the data directory
 //! of a stopped node, through [`node::stopped`].
 
-mod archive;
 pub mod backup;
 pub mod progress;
 pub mod repository;

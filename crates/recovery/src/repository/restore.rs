@@ -201,7 +201,7 @@ fn assemble(
     let (group, options) = (snapshot.group(), Stagger::default().state_options(CACHE_LEN));
     let mut stored = open_stored(group, open_disk(folder.ledger())?, &folder.state(), options, true)?;
     let (reader, handle) = (repository.clone(), runtime.clone());
-    crate::archive::connect(&stored.log, &stored.state, move |chunk| {
+    crate::verify::archive::connect(&stored.log, &stored.state, move |chunk| {
         let blob = Reference { kind: Kind::Chunk, len: chunk.chunk.len, digest: chunk.chunk.digest };
         handle.block_on(reader.get(blob)).map(Into::into).map_err(|error| error.to_string())
     });

@@ -289,7 +289,11 @@ pub(super) fn replay(
         return Err(RescueError::Alone(from.to_owned()));
     }
     let vaults = also.iter().map(|data| data.join("vault"));
-    crate::archive::connect_vaults(&recovered.log, &recovered.state, [source.vault()].into_iter().chain(vaults));
+    crate::verify::archive::connect_vaults(
+        &recovered.log,
+        &recovered.state,
+        [source.vault()].into_iter().chain(vaults),
+    );
     let own = recovered.group.replica;
     if !recovered.membership.has(own) {
         return Err(RescueError::NoMember(from.to_owned()));

@@ -186,7 +186,9 @@ pub fn salvage(
     sources.skip_marker_checks().map_err(damaged)?;
     let sources = Arc::new(sources);
     let reader = sources.clone();
-    crate::archive::connect(&member.log, &member.state, move |chunk| reader.read(chunk, &Whereabouts::default()));
+    crate::verify::archive::connect(&member.log, &member.state, move |chunk| {
+        reader.read(chunk, &Whereabouts::default())
+    });
     let missing = compare::missing_writes(&member.log, cluster)?;
     let saver = wanted.to.as_deref().map(|to| Saver::new(to, sources)).transpose()?;
     let mut writes = Vec::new();

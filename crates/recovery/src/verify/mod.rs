@@ -5,6 +5,7 @@
 //! is reported as damage. Finally the parts are compared: the digest of all rows with the last block entry, every
 //! entry with the tree, every signed head with the root at its size, and every body with its digests.
 
+pub(crate) mod archive;
 mod bodies;
 mod chunks;
 mod group;
@@ -181,7 +182,7 @@ fn verify_parts(
         found.note("ledger/mark", what);
     }
     if let Some(log) = &sources.log {
-        guarded(found, "state", |_| crate::archive::connect_vaults(log, &sources.state, [folder.vault()]));
+        guarded(found, "state", |_| archive::connect_vaults(log, &sources.state, [folder.vault()]));
     }
     let digest = guarded(found, "state", |found| rows::check(&sources, found, progress)).flatten();
     let has_archive = guarded(found, "ledger", |found| log::check(&sources, digest, found, progress)) == Some(true);

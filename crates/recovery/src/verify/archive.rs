@@ -11,7 +11,7 @@ use store::log::LogFiles;
 use store::state::FjallState;
 use store::vault::Vault;
 
-use crate::verify::Chunks;
+use super::chunks::Chunks;
 
 /// `read` returns a whole verified chunk, or why it cannot.
 pub(crate) fn connect(
