@@ -473,7 +473,10 @@ fn proof(error: &ProofError) -> S3Error {
         ProofError::Path(_) | ProofError::NotFound => not_in_ledger(),
         ProofError::Read(reason) => {
             tracing::error!(%reason, "the ledger could not be read");
-            s3_error!(InternalError)
+            s3_error!(
+                InternalError,
+                "The ledger cannot be read; `entangle scrub` names what is damaged or unreachable."
+            )
         }
     }
 }

@@ -52,6 +52,6 @@ pub(super) fn put(run: &mut Run<'_>, segment: &LedgerSegment, replaces: Option<P
     let order = run.order(0);
     run.draft.put(Table::Catalog, key::reference(segment.placement.id, order, 0), Bytes::new());
     run.draft.put_row(key::segment(entries.end), &SegmentRow { order, segment: segment.clone() });
-    run.draft.put_row(key::ARCHIVE.to_vec(), &archive);
+    run.draft.put_row(key::ARCHIVE, &archive);
     Ok(Outcome::Done)
 }

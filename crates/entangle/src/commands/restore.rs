@@ -213,7 +213,7 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
         let members = counted(members.into(), "member", "members");
         text.push_str(&format!(
             "\nThe cluster serves reads at once, and fetches the large objects once it has {members}; `entangle status` \
-             shows the progress. Each member needs {access}.\n"
+             shows the progress. Each member needs {access}. Until this node runs, suspend `backup --keep` there.\n"
         ));
     }
     if restored.quarantined {

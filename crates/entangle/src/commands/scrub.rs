@@ -37,7 +37,11 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
         // Only the member that runs the scrub knows its progress and its result.
         let remote = remote.at_one_member().await;
         let report = scrub(&remote, scope.as_ref(), console).await?;
-        let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) else { return Ok(report) };
+        let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) else {
+            let advice = "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`.";
+            let advice = if report.exit == Exit::Unverified { advice } else { "" };
+            return Ok(Report { text: format!("{}{advice}", report.text), ..report });
+        };
         let sent = supply(&remote, args, root, console).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
         let mut report = if sent == 0 { report } else { scrub(&remote, scope.as_ref(), console).await? };
         report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
@@ -75,7 +79,7 @@ async fn scrub(remote: &Remote, scope: Option<&ScrubScope>, console: Console) ->
     if let Some(error) = &scrub.error {
         return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
     }
-    let exit = match (scrub.report.lost, scrub.report.unavailable) {
+    let exit = match (scrub.report.lost, scrub.report.unavailable + scrub.report.restoring.unwrap_or(0)) {
         (0, 0) => Exit::Done,
         (0, _) => Exit::Unavailable,
         _ => Exit::Unverified,
@@ -109,8 +113,8 @@ fn describe_scrub(scrub: &Scrub, style: Style) -> String {
         };
         lines.push(format!("  {} {}", style.bad(&object.condition.to_string()), escaped(&name)));
     }
-    if report.lost > 0 {
-        lines.push("A backup may have good copies: `entangle scrub --from URL --key-file FILE`.".to_owned());
+    if report.restoring > Some(0) {
+        lines.push("What is still only in the repository of the restore was not checked.".to_owned());
     }
     lines.push(format!("Objects: {}.", objects(report, style)));
     lines

@@ -71,7 +71,7 @@ impl Frontier {
         while self.size >> height & 1 == 1 {
             hash = node_hash(&self.peaks[height as usize], &hash);
             height += 1;
-            if height % TILE_HEIGHT == 0 {
+            if height.is_multiple_of(TILE_HEIGHT) {
                 let level = u8::try_from(height / TILE_HEIGHT).expect("at most 64 / 8 levels");
                 stored(StoredHash { level, index: self.size >> height, hash });
             }

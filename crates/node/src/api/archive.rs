@@ -65,6 +65,9 @@ impl RestoreStatus {
             None if vaults.is_restored && !vaults.handles.is_empty() => {
                 Some("`entangle cluster release`, to write to vaults".to_owned())
             }
+            None if report.is_some_and(|report| report.lost > 0) => {
+                Some("the repair or deletion of what `entangle scrub` names as lost".to_owned())
+            }
             None => None,
         };
         Some(Self {

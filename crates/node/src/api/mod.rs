@@ -90,7 +90,7 @@ impl Node {
     /// inside a Tokio runtime.
     pub fn start(config: NodeConfig) -> Result<Self, StartError> {
         match config.engine {
-            Engine::Dace => Ok(Self::serve(runtime::start::start(config)?, RaftEngine::default())),
+            Engine::Dace => Ok(Self::serve(runtime::start::start(&config)?, RaftEngine::default())),
             #[cfg(feature = "raft")]
             Engine::Raft { leader } => {
                 let (group, engine) = crate::group::raft::start(config, leader)?;

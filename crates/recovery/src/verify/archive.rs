@@ -32,6 +32,6 @@ pub(crate) fn connect_vaults(log: &LogFiles, state: &Arc<FjallState>, paths: imp
     connect(log, state, move |chunk| {
         let copy = vaults.iter().find_map(|vault| vault.get(chunk.name(), chunk.chunk.len).ok());
         let assemble = || vaults.split_first().and_then(|(first, others)| first.assemble(others, chunk));
-        copy.or_else(assemble).ok_or_else(|| "no good copy is on these disks".to_owned())
+        copy.or_else(assemble).ok_or_else(|| "these disks do not hold it".to_owned())
     });
 }

@@ -142,6 +142,9 @@ struct WriterState {
     poisoned: bool,
 }
 
+/// The files, and the parts of a range below and above their floor.
+type Split = (Arc<RowFiles>, Range<u64>, Range<u64>);
+
 impl LogFiles {
     /// Number of entries.
     #[must_use]
@@ -364,8 +367,7 @@ impl LogFiles {
         self.rows.read().clone()
     }
 
-    /// The files, and the parts of a range below and above their floor.
-    fn split(&self, range: Range<u64>) -> Result<(Arc<RowFiles>, Range<u64>, Range<u64>), LogError> {
+    fn split(&self, range: Range<u64>) -> Result<Split, LogError> {
         self.check(range.end, self.len())?;
         let files = self.row_files();
         let (floor, Range { start, end }) = (files.floor, range);

@@ -52,7 +52,7 @@ impl LogFiles {
     /// Makes an empty log begin at `floor`, after archived entries of which it keeps only the hashes above level 0.
     pub fn begin_at(&self, floor: u64, roots: &mut TileRoots<'_>) -> Result<(), LogError> {
         let _maintenance = self.maintenance.lock();
-        if !floor.is_multiple_of(TILE) || self.len() > 0 || self.durable_len() > 0 {
+        if !floor.is_multiple_of(TILE) || !self.is_empty() || self.durable_len() > 0 {
             return Err(LogError::NotReady);
         }
         self.write_archived_roots(floor / TILE, roots)?;

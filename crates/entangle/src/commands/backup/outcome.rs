@@ -33,7 +33,9 @@ impl From<Result<Pruned, RepositoryError>> for Deleted {
     fn from(result: Result<Pruned, RepositoryError>) -> Self {
         match result {
             Ok(pruned) => Self::Done(pruned),
-            Err(RepositoryError::Locked) => Self::Skipped("another backup runs, or was killed in the last 10 minutes"),
+            Err(RepositoryError::Locked) => {
+                Self::Skipped("another backup or a restore runs, or was killed in the last 10 minutes")
+            }
             Err(error) => Self::Failed(Failure::from(&error)),
         }
     }

@@ -36,15 +36,15 @@ use crate::replica::overlay::Layered;
 use crate::replica::seal::{Head, Sealer};
 
 /// Opens the data directory, recovers, and starts the loop and the sealer.
-pub(crate) fn start(config: NodeConfig) -> Result<Arc<Group>, StartError> {
-    damage::check_if_suspect(&config)?;
+pub(crate) fn start(config: &NodeConfig) -> Result<Arc<Group>, StartError> {
+    damage::check_if_suspect(config)?;
     // Damaged files make fjall's parsers panic in places.
     match catch_unwind(AssertUnwindSafe(|| open(config.clone()))) {
         Ok(Err(error @ (StartError::State(_) | StartError::Ledger(_) | StartError::Core(_)))) => {
-            Err(damage::find(&config, true).map_or(error, StartError::Damaged))
+            Err(damage::find(config, true).map_or(error, StartError::Damaged))
         }
         Ok(started) => started,
-        Err(panic) => Err(damage::find(&config, true).map_or_else(|| resume_unwind(panic), StartError::Damaged)),
+        Err(panic) => Err(damage::find(config, true).map_or_else(|| resume_unwind(panic), StartError::Damaged)),
     }
 }
 
