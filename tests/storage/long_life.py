@@ -100,6 +100,7 @@ def archive(cluster):
     objects = put(cluster, "/box/first", b"the first write")
     put(cluster, "/box/Qz7-private-Xw", b"to be erased")
     cluster.retry("receipt", "get", "s3://box/first", "--out", "old.receipt")
+    (cluster.directory / "old.policy").write_text(cluster.run("ledger", "policy"))
     archive_all(cluster)
     cluster.add_member("n3", *FAST)
     cluster.wait_ready("n3")
@@ -114,6 +115,8 @@ def archive(cluster):
     until("the segment is repaired", lambda: not changed.exists() or changed.read_bytes() == whole)
 
     verifiers = [cluster.binary, *os.environ.get("VERIFIERS", "").split()]
+    for verifier in verifiers:
+        nodes.Program(cluster.directory, verifier).run("receipt", "verify", "old.receipt", "--policy", "old.policy")
     policy = cluster.directory / "first.policy"
     for name in cluster.processes:
         at = ["--endpoint", cluster.url(name)]
