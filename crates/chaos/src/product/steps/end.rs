@@ -155,10 +155,10 @@ fn is_body(file: &Path) -> bool {
     below.any(|name| name.len() == 2 && name.iter().all(u8::is_ascii_hexdigit))
 }
 
-/// The placement ID in the name of a body's file.
+/// The placement ID in the name of a body's file or, in an external vault, of its directory.
 fn placement_of(file: &Path) -> String {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    name.split('-').find(|part| part.len() == 32).unwrap_or(&name).to_owned()
+    let path = file.to_string_lossy();
+    path.rsplit(['/', '-']).find(|part| part.len() == 32).unwrap_or(&path).to_owned()
 }
 
 /// The data directories and disks of the members, and the vaults.
