@@ -152,8 +152,8 @@ pub(crate) fn without_readable(row: &LogRow) -> Option<bytes::Bytes> {
     Some(record.without_readable().to_bytes().into())
 }
 
-/// Whether an erasure can be that of this entry's object: nothing that was written before it is left of that. Whoever
-/// orders something else lies, or has a defect.
+/// Whether an erasure may apply to this entry: its object must have no version left from before the erasure. This guards
+/// against a faulty or malicious member that names the entries of other objects.
 pub(crate) fn may_be_forgotten(state: &dyn StateRead, row: &LogRow, erasure: OrderKey) -> Result<bool, ReadError> {
     let malformed = |error: &dyn core::fmt::Display| ReadError(error.to_string());
     if Entry::from_bytes(&row.entry).map_err(|error| malformed(&error))?.order

@@ -289,7 +289,7 @@ impl Source {
             let entry = entry.as_slice().try_into().map_err(|_| unsound("an entry has the wrong length"))?;
             // The root covers the entry, and nothing else the side record.
             check_row(next, &entry, &side).map_err(unsound)?;
-            // Whoever signs a log vouches for this, too, and whoever sends it may lie.
+            // This member will sign these entries, so it checks their order instead of trusting the sender.
             let order = Entry::from_bytes(&entry).map_err(|error| unsound(format!("entry {next}: {error}")))?.order;
             if last.replace(order).is_some_and(|last| order <= last) {
                 return Err(unsound(format!("entry {next} is not ordered after the previous entry")));
