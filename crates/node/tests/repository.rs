@@ -187,7 +187,17 @@ async fn a_second_backup_writes_what_changed_and_old_ones_can_be_deleted() {
     assert!(pruned.backups == [first.backup.id] && pruned.bytes > 5 << 20 && !lock.exists(), "{pruned:?}");
     assert_eq!(repository.list().await.unwrap().0, [second.backup]);
     assert_eq!(restore(&repository, wanted(root, "newer")).await.unwrap().objects, 100);
+
+    // No node has started to renew the lock of this restore.
+    assert!(restore(&repository, Restore { members: Some(3), ..wanted(root, "spread") }).await.unwrap().is_locked);
+    let lock = files(&root.join("repository/locks")).pop().unwrap();
+    let yesterday = std::time::SystemTime::now() - std::time::Duration::from_secs(86_400);
+    fs::File::open(&lock).unwrap().set_modified(yesterday).unwrap();
+    assert!(matches!(repository::prune(&repository, &mut |_| true).await, Err(RepositoryError::Restoring(_))));
+
     fs::write(root.join("repository/locks/prune-00"), "\n").unwrap();
+    let late = restore(&repository, Restore { members: Some(3), ..wanted(root, "late") }).await;
+    assert!(matches!(late, Err(RepositoryError::Locked)), "{late:?}");
     assert!(matches!(take(&repository, &node, false).await, Err(RepositoryError::Locked)));
     node.shutdown().await;
 }

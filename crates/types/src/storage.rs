@@ -177,6 +177,17 @@ pub struct BackupSource {
     pub restored_at: Timestamp,
 }
 
+impl BackupSource {
+    /// The start of each [`BackupSource::lock_name`].
+    pub const LOCK_PREFIX: &str = "locks/backup-restore-";
+
+    /// The file in the repository that keeps old backups from being deleted.
+    #[must_use]
+    pub fn lock_name(&self) -> String {
+        format!("{}{:x}", Self::LOCK_PREFIX, self.restored_at.0)
+    }
+}
+
 /// Whether a vault may have this name.
 #[must_use]
 pub fn is_vault_name(name: &str) -> bool {

@@ -474,7 +474,7 @@ fn proof(error: &ProofError) -> S3Error {
         ProofError::Read(reason) => {
             tracing::error!(%reason, "the ledger could not be read");
             s3_error!(
-                InternalError,
+                ServiceUnavailable,
                 "The ledger cannot be read; `entangle scrub` names what is damaged or unreachable."
             )
         }

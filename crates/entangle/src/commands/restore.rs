@@ -213,8 +213,11 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
         let members = counted(members.into(), "member", "members");
         text.push_str(&format!(
             "\nThe cluster serves reads at once, and fetches the large objects once it has {members}; `entangle status` \
-             shows the progress. Each member needs {access}. Until this node runs, suspend `backup --keep` there.\n"
+             shows the progress. Each member needs {access}.\n"
         ));
+        if !restored.is_locked {
+            text.push_str("The repository cannot be locked. Suspend `backup --keep` there until the restore ends.\n");
+        }
     }
     if restored.quarantined {
         text.push_str(&format!("\n{QUARANTINED}\n"));

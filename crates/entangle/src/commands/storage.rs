@@ -211,6 +211,9 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     }
     let mut scrub =
         health.scrubbed_ms.map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", age(at)));
+    if health.restore.is_some() {
+        scrub.push_str(", except what is only in the repository");
+    }
     if let Some(pace) = health.scrub.as_ref().filter(|pace| pace.behind) {
         scrub.push_str(&format!("; {}", style.bad(&lateness(pace))));
     }

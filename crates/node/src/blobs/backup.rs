@@ -75,7 +75,7 @@ impl Backup {
 
     /// Writes or removes the lock that keeps `entangle backup --keep` from deleting blobs.
     pub(crate) async fn set_lock(&self, is_held: bool) -> Result<(), ExternalError> {
-        let name = format!("locks/backup-restore-{:x}", self.source.restored_at.0);
+        let name = self.source.lock_name();
         let request = |client: store::external::External| async move {
             if is_held {
                 client.put_object(&name, Bytes::from_static(b"\n")).await

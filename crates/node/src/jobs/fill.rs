@@ -17,7 +17,7 @@ use crate::group::repair::{self, Findings, Purpose};
 use crate::host::clock::poll_pause;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Well within the 10 minutes for which a lock counts.
+/// Well within the 10 minutes for which release 0.3.0 respects a lock.
 const LOCK_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) fn spawn(group: &Arc<Group>) {

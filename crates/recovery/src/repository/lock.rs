@@ -9,6 +9,7 @@ use bodies::keys::random;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use store::external::Listed;
+use types::storage::BackupSource;
 
 use super::RepositoryError;
 use super::retries::Store;
@@ -20,6 +21,8 @@ const VALID_FOR: Duration = Duration::from_secs(300);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(45);
 /// Others ignore a lock after this time.
 const STALE_AFTER_MS: i64 = 600_000;
+/// The same for a restore onto a cluster, whose lock is not renewed until its first node starts.
+const RESTORE_STALE_AFTER_MS: i64 = 7 * 24 * 3_600_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -93,7 +96,10 @@ impl<'a> Lock<'a> {
             lock.name != self.name && ["locks/backup-", "locks/prune-"].iter().any(|start| lock.name.starts_with(start))
         };
         let (stale, live): (Vec<_>, Vec<_>) =
-            locks.into_iter().filter(is_other).partition(|lock| now_ms - lock.modified_ms > STALE_AFTER_MS);
+            locks.into_iter().filter(is_other).partition(|lock| is_stale(lock, now_ms));
+        if let Some(lock) = live.iter().find(|lock| self.purpose == Purpose::Prune && is_of_restore(lock)) {
+            return Err(RepositoryError::Restoring(lock.name.clone()));
+        }
         if live.iter().any(|lock| self.purpose == Purpose::Prune || lock.name.starts_with("locks/prune-")) {
             return Err(RepositoryError::Locked);
         }
@@ -102,4 +108,25 @@ impl<'a> Lock<'a> {
         }
         Ok(())
     }
+}
+
+/// Leaves the lock of a restore onto a cluster. Its members renew it, and remove it when they have fetched everything.
+pub(super) async fn leave_for_restore(store: &Store, source: &BackupSource) -> Result<(), RepositoryError> {
+    let name = source.lock_name();
+    store.put(&name, Bytes::from_static(b"\n")).await?;
+    let locks = store.list("locks").await?;
+    let now_ms = locks.iter().find(|lock| lock.name == name).ok_or(RepositoryError::LockLost)?.modified_ms;
+    if locks.iter().any(|lock| lock.name.starts_with("locks/prune-") && !is_stale(lock, now_ms)) {
+        store.delete(&[name]).await?;
+        return Err(RepositoryError::Locked);
+    }
+    Ok(())
+}
+
+fn is_of_restore(lock: &Listed) -> bool {
+    lock.name.starts_with(BackupSource::LOCK_PREFIX)
+}
+
+fn is_stale(lock: &Listed, now_ms: i64) -> bool {
+    now_ms - lock.modified_ms > if is_of_restore(lock) { RESTORE_STALE_AFTER_MS } else { STALE_AFTER_MS }
 }

@@ -108,6 +108,12 @@ pub enum RepositoryError {
     /// Another process is deleting old backups, or prevents their deletion.
     #[error("another process is using the repository; try again later (the lock of a killed process lasts 10 minutes)")]
     Locked,
+    /// A restored cluster still reads from the repository.
+    #[error(
+        "nothing was deleted, because a restore onto a cluster needs the repository; if that restore was given up, \
+         delete the file {0} there"
+    )]
+    Restoring(String),
     /// Other processes may have taken this one's lock for abandoned.
     #[error("the repository's lock could not be renewed for 5 minutes; try again")]
     LockLost,

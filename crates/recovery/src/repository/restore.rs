@@ -20,7 +20,7 @@ use types::{GroupId, ReplicaId, Timestamp};
 use super::blobs::Repository;
 use super::download::Download;
 use super::manifest::{Manifest, Summary};
-use super::{RepositoryError, successor, unverified};
+use super::{RepositoryError, lock, successor, unverified};
 use crate::backup::BackupError;
 use crate::backup::unfinished::Unfinished;
 use crate::progress::Report;
@@ -78,6 +78,12 @@ pub struct Restored {
     pub downloaded_bytes: u64,
     /// Bytes of the large bodies that the members have yet to fetch from the repository.
     pub pending_bytes: u64,
+    /// Where those are.
+    #[serde(skip)]
+    pub source: Option<BackupSource>,
+    /// Whether the repository is locked against the deletion of those bodies.
+    #[serde(skip)]
+    pub is_locked: bool,
     /// Objects whose bodies were not restored.
     pub missing: Vec<Missing>,
     /// The external vaults, whose credentials are not in a backup.
@@ -162,7 +168,8 @@ pub fn prepare_restore(
         if restored.vaults.is_empty() {
             space.check(sizes, sizes.bodies / u64::from(members.max(1)))?;
         }
-        Ok(Restored { pending_bytes: sizes.bodies, ..restored })
+        let is_locked = runtime.block_on(protect(repository, &restored))?;
+        Ok(Restored { pending_bytes: sizes.bodies, is_locked, ..restored })
     };
     match run() {
         Ok(restored) => {
@@ -178,6 +185,21 @@ pub fn prepare_restore(
             Err(error)
         }
     }
+}
+
+/// Keeps `backup --keep` from deleting the bodies that stay in the repository. Returns false if the repository is read-only.
+async fn protect(repository: &Repository, restored: &Restored) -> Result<bool, RepositoryError> {
+    let Some(source) = &restored.source else { return Ok(false) };
+    match lock::leave_for_restore(&repository.store, source).await {
+        Err(RepositoryError::Store(_)) => return Ok(false),
+        locked => locked?,
+    }
+    // A deletion removes manifests first, so one that ran during the download has left the blobs of any that remains.
+    if let Err(error) = repository.choose(Some(&restored.backup.id)).await {
+        repository.store.delete(&[source.lock_name()]).await?;
+        return Err(error);
+    }
+    Ok(true)
 }
 
 /// Makes the downloaded state that of the new node, and verifies it.
@@ -229,6 +251,8 @@ fn assemble(
         resumed: directory.is_resumed,
         downloaded_bytes: 0,
         pending_bytes: 0,
+        source: query::storage(rows)?.backup,
+        is_locked: false,
         missing,
         vaults: query::storage(rows)?.vaults.into_iter().map(|vault| vault.spec.name).collect(),
         quarantined: query::storage(rows)?.quarantine.is_some(),

@@ -69,6 +69,10 @@ impl EraseError {
 /// Why a member is not known to have finished an erasure.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unfinished {
+    #[error("the ledger is being searched for entries about the object")]
+    Searching,
+    #[error("the search of the ledger fails ({0}); `entangle scrub` names what is damaged or unreachable")]
+    Search(String),
     #[error("it is about to start")]
     NotBegun,
     #[error("{0}")]

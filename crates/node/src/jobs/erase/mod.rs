@@ -74,6 +74,9 @@ pub(crate) struct Progress {
     /// The inherited vaults that held unreferenced bodies at that look.
     #[n(3)]
     pub(crate) inherited: Option<Vec<String>>,
+    /// Why this member's last search of the ledger failed.
+    #[n(4)]
+    pub(crate) search_failure: Option<String>,
     /// When the sweep began that found `unused_since`. Not sent to other members.
     #[cbor(skip)]
     pub(crate) sweep_began: Option<std::time::Instant>,
@@ -97,7 +100,7 @@ impl Progress {
 
 /// Starts the tasks; they end with the node.
 pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
-    search::spawn(group);
+    search::spawn(group, erasure.clone());
     forget::spawn(group, erasure.clone());
 }
 
@@ -127,9 +130,11 @@ pub(crate) async fn status(
         Told::All(all) => all,
         Told::Nothing if group.ledger.head().cut >= order.timestamp => return Ok(None),
         Told::Nothing | Told::Some => {
-            let waits = || Err("the ledger is being searched for entries about the object".to_owned());
-            let members = members.into_iter().map(|replica| Standing { replica, done: waits() }).collect();
-            return Ok(Some(Erasure { entries: None, members }));
+            let members = members.into_iter().map(|replica| async move {
+                let failure = progress(group, own, replica).await.ok().and_then(|progress| progress.search_failure);
+                Standing { replica, done: Err(failure.map_or(Unfinished::Searching, Unfinished::Search).to_string()) }
+            });
+            return Ok(Some(Erasure { entries: None, members: join_all(members).await }));
         }
     };
     let vaults = group.blobs.vaults()?;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use catalog::query::{self, Erasing};
 use ledger::Entry;
 use ledger::side::names;
+use parking_lot::Mutex;
 use store::log::LogFiles;
 use store::state::FjallState;
 use types::command::{Erase, Told};
@@ -19,6 +20,7 @@ use types::limits::{ERASE_ENTRIES_MAX, RETRY_WINDOW_NS};
 use types::state::{ReadError, StateRead as _, Table};
 use types::{Op, OrderKey, Outcome, Timestamp};
 
+use super::Progress;
 use super::error::EraseError;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
@@ -28,22 +30,28 @@ use crate::replica::log::Files;
 
 /// How often it is looked whether an object is being erased.
 const EVERY: Duration = Duration::from_millis(500);
+/// The pause after a failure doubles up to this, because each search reads the whole ledger.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(16);
 /// Objects for which the ledger is looked through together.
 const TOGETHER_MAX: usize = 1000;
 /// By so much the clock by which a body was placed may be ahead of the order, in ns.
 const SKEW_NS: u64 = 1_000_000_000;
 
-pub(super) fn spawn(group: &Arc<Group>) {
-    tokio::spawn(run(Background::of(group)));
+pub(super) fn spawn(group: &Arc<Group>, progress: Arc<Mutex<Progress>>) {
+    tokio::spawn(run(Background::of(group), progress));
 }
 
-async fn run(background: Background) {
+async fn run(background: Background, progress: Arc<Mutex<Progress>>) {
+    let mut pause = EVERY;
     loop {
-        poll_pause(EVERY).await;
+        poll_pause(pause).await;
         let Some(group) = background.begin() else { return };
-        if let Err(reason) = pass(&group).await {
-            tracing::warn!(%reason, "the ledger search for an erased object failed; it will run again");
+        let failure = pass(&group).await.err().map(|error| error.to_string());
+        if let Some(reason) = &failure {
+            tracing::warn!(reason, "the ledger search for an erased object failed; it will run again");
         }
+        pause = if failure.is_some() { (pause * 2).min(RETRY_AFTER_MAX) } else { EVERY };
+        progress.lock().search_failure = failure;
     }
 }
 
