@@ -258,6 +258,33 @@ groups:
           summary: "The group {{ $labels.group }} cannot reach the root group"
           runbook_url: docs/troubleshooting.md#entanglegroupcutoff
 
+      - alert: EntangleGroupNeedsRelief
+        expr: sum by (job, group) (rate(entangle_writes_shed_total[10m]) * on (job, instance) group_left (group) entangle_group_info) > 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The group {{ $labels.group }} keeps rejecting writes"
+          runbook_url: docs/troubleshooting.md#entanglegroupneedsrelief
+
+      - alert: EntangleMoveStuck
+        expr: max by (job, group) (entangle_group_stuck_moves * on (job, instance) group_left (group) entangle_group_info) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A move in the group {{ $labels.group }} makes no progress"
+          runbook_url: docs/troubleshooting.md#entanglemovestuck
+
+      - alert: EntangleMovedObjectsMissing
+        expr: max by (job, group) (entangle_group_missing_buckets * on (job, instance) group_left (group) entangle_group_info) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The group {{ $labels.group }} lacks objects that have moved to it"
+          runbook_url: docs/troubleshooting.md#entanglemovedobjectsmissing
+
       - alert: EntangleQuarantined
         expr: max by (job) (entangle_quarantined) > 0
         for: 1h

@@ -435,6 +435,54 @@ tests:
               summary: The group bad cannot reach the root group
               runbook_url: docs/troubleshooting.md#entanglegroupcutoff
 
+  - name: EntangleGroupNeedsRelief
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_info{job="e",instance="bad",group="bad"}', values: 1+0x90 }
+      - { series: 'entangle_writes_shed_total{job="e",instance="bad"}', values: 0+600x90 }
+      - { series: 'entangle_group_info{job="e",instance="good",group="good"}', values: 1+0x90 }
+      - { series: 'entangle_writes_shed_total{job="e",instance="good"}', values: 0+1x90 }
+    alert_rule_test:
+      - alertname: EntangleGroupNeedsRelief
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: e, group: bad }
+            exp_annotations:
+              summary: The group bad keeps rejecting writes
+              runbook_url: docs/troubleshooting.md#entanglegroupneedsrelief
+
+  - name: EntangleMoveStuck
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_info{job="e",instance="bad",group="bad"}', values: 1+0x90 }
+      - { series: 'entangle_group_stuck_moves{job="e",instance="bad"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{job="e",instance="good",group="good"}', values: 1+0x90 }
+      - { series: 'entangle_group_stuck_moves{job="e",instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleMoveStuck
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: e, group: bad }
+            exp_annotations:
+              summary: A move in the group bad makes no progress
+              runbook_url: docs/troubleshooting.md#entanglemovestuck
+
+  - name: EntangleMovedObjectsMissing
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_info{job="e",instance="bad",group="bad"}', values: 1+0x90 }
+      - { series: 'entangle_group_missing_buckets{job="e",instance="bad"}', values: 1+0x90 }
+      - { series: 'entangle_group_info{job="e",instance="good",group="good"}', values: 1+0x90 }
+      - { series: 'entangle_group_missing_buckets{job="e",instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleMovedObjectsMissing
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: e, group: bad }
+            exp_annotations:
+              summary: The group bad lacks objects that have moved to it
+              runbook_url: docs/troubleshooting.md#entanglemovedobjectsmissing
+
   - name: EntangleQuarantined
     interval: 1m
     input_series:

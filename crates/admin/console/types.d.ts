@@ -217,6 +217,30 @@ interface GroupNames {
   default_location: string | null;
 }
 
+interface Moves {
+  moves: Move[];
+  groups: GroupLoad[];
+}
+
+interface Move {
+  bucket: string;
+  state: string;
+  from: GroupName[];
+  to: GroupName[];
+  copied_objects: number | null;
+  copied_bytes: number | null;
+  trouble: string | null;
+}
+
+interface GroupLoad {
+  group: GroupName;
+  draining: boolean;
+  objects: number | null;
+  bytes: number | null;
+  writes_per_s: number | null;
+  missing: string[];
+}
+
 interface Group extends GroupName {
   regions: string[];
   state: string;

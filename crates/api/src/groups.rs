@@ -158,7 +158,7 @@ pub struct Location {
     pub strict: bool,
     /// Whether buckets without a `LocationConstraint` go there.
     pub default: bool,
-    /// The buckets that were created in it.
+    /// The buckets in it.
     pub buckets: u64,
 }
 
@@ -209,7 +209,7 @@ pub struct GroupName {
 /// The response of `GET bucket-groups/BUCKET`. A bucket that does not exist counts as one of the root group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BucketGroups {
-    /// The location in which it was created.
+    /// Its location.
     pub location: Option<String>,
     /// The groups that hold it.
     pub groups: Vec<GroupName>,

@@ -26,6 +26,7 @@ pub mod health;
 pub mod identity;
 pub mod import;
 pub mod mesh;
+pub mod moves;
 pub mod objects;
 pub mod snapshots;
 pub mod status;

@@ -108,6 +108,11 @@ impl<'a> Draft<'a> {
         self.pending.iter().map(BTreeMap::len).sum()
     }
 
+    /// The keys of the rows that are changed so far, in order, and whether each exists.
+    pub(crate) fn changes(&self, table: Table) -> impl Iterator<Item = (&[u8], bool)> {
+        self.pending[place(table)].iter().map(|(key, change)| (key.as_ref(), change.is_some()))
+    }
+
     /// The keys under a prefix whose rows are removed so far, in order.
     pub(crate) fn removed(&self, table: Table, prefix: &[u8]) -> impl Iterator<Item = &[u8]> {
         let from = (core::ops::Bound::Included(prefix), core::ops::Bound::Unbounded);

@@ -15,7 +15,9 @@ use crate::context::{Run, SharedRows, Stop, fact};
 use crate::draft::{Draft, DraftBuffers};
 use crate::groups::{self, TaskStatus};
 use crate::logic::LOGIC_WITH_ERASURE;
+use crate::ops::groups::queue;
 use crate::retry::{Recall, Window, WindowItem};
+use crate::rows::LeavingRow;
 pub use checked::CheckedCommand;
 use forwarded::Arrival;
 
@@ -44,6 +46,8 @@ impl Execution {
 #[derive(Default)]
 pub struct StateMachine {
     shared: SharedRows,
+    /// `None` until it is read.
+    leaving: Option<LeavingRow>,
     buffers: DraftBuffers,
 }
 
@@ -84,6 +88,12 @@ impl StateMachine {
             Op::Batch(_) => execute_batch(&mut run, checked)?,
             _ => execute_one(&mut run, checked.refusal(0))?,
         };
+        if matches!(command.op, Op::Group(_)) {
+            self.leaving = None;
+        } else {
+            let leaving = self.leaving.take().map_or_else(|| queue::leaving(state), Ok)?;
+            queue::note(&mut run, &command.op, &outcome, self.leaving.insert(leaving))?;
+        }
         let (writes, buffers) = run.draft.finish();
         self.buffers = buffers;
         Ok(Execution { outcome, writes, facts: run.facts })

@@ -2,6 +2,7 @@
 
 pub mod exchange;
 mod lookup;
+pub mod moves;
 pub(crate) mod subject;
 
 pub(crate) use lookup::{directory, generation};
@@ -9,7 +10,7 @@ pub use lookup::{group, groups, is_enabled, orphans, route, standing};
 
 use core::ops::ControlFlow;
 
-use types::groups::{GroupInfo, GroupOp, GroupState, Location, Map, Profile, Route, Subject};
+use types::groups::{GroupInfo, GroupOp, GroupState, Location, Map, MoveStep, Profile, Route, Subject};
 use types::identity::IdentityChange;
 use types::notify::Notify;
 use types::state::{ReadError, StateRead};
@@ -24,12 +25,13 @@ use lookup::{members, rows};
 /// Whether only the root executes an operation. Other groups refuse it with `WrongGroup`.
 #[must_use]
 pub fn is_root_only(op: &Op) -> bool {
-    use GroupOp::{Deliver, Purge, Quarantine, Release, Restored, SpendToken, Suspend};
+    use GroupOp::{Deliver, Move, Purge, Quarantine, Release, Restored, SpendToken, Suspend};
     match op {
-        Op::Group(op) => !matches!(
-            **op,
-            SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release
-        ),
+        Op::Group(op) => match &**op {
+            Move { step, .. } => matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. }),
+            SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release => false,
+            _ => true,
+        },
         _ => subject::changed_by(op).is_some(),
     }
 }
@@ -133,8 +135,14 @@ pub fn awaited(state: &dyn StateRead, op: &Op) -> Result<Option<Wait>, ReadError
     // A deletion is a task, and has nothing to wait for if it is refused.
     let subject = subject::changed_by(op).filter(|_| !matches!(op, Op::DeleteBucket(_)));
     let Some(subject) = subject else { return Ok(None) };
-    let behind = recipients(state, &subject)?.into_iter().filter(|row| row.outbox.pending() > 0);
-    let groups: Vec<(GroupId, u64)> = behind.map(|row| (row.profile.group, row.outbox.head)).collect();
+    let mut behind = recipients(state, &subject)?;
+    behind.retain(|row| row.outbox.pending() > 0);
+    // A former owner serves nothing. It gets a span again only with a later delivery.
+    if let (Subject::Bucket(bucket), false) = (&subject, behind.is_empty()) {
+        let route = route(state, bucket)?.unwrap_or_default();
+        behind.retain(|row| route.has(row.profile.group));
+    }
+    let groups: Vec<(GroupId, u64)> = behind.iter().map(|row| (row.profile.group, row.outbox.head)).collect();
     if groups.is_empty() {
         return Ok(None);
     }
@@ -214,8 +222,8 @@ pub(crate) fn recipients(state: &dyn StateRead, subject: &Subject) -> Result<Vec
     let mut rows = groups(state)?;
     rows.retain(GroupRow::is_following);
     if let Subject::Bucket(bucket) = subject {
-        let route = route(state, bucket)?.unwrap_or_default();
-        rows.retain(|row| route.has(row.profile.group));
+        let hosting = query::bucket(state, bucket)?.and_then(|row| row.hosting);
+        rows.retain(|row| hosting.as_ref().is_some_and(|hosting| hosting.is_copied_by(row.profile.group)));
     }
     Ok(rows)
 }

@@ -84,6 +84,8 @@ const LOGIC_WITH_CLAIMS: u32 = 7;
 /// The version that archives the ledger, repairs state and ledger from peers, collects replaced bodies early, and restores
 /// bodies from a repository while it serves.
 pub const LOGIC_WITH_ARCHIVE: u32 = 7;
+/// The version in which buckets move between groups.
+pub const LOGIC_WITH_MOVES: u32 = 7;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -166,6 +168,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         {
             return LOGIC_WITH_GENERATIONS;
         }
+        Op::Group(op) if matches!(**op, GroupOp::Move { .. } | GroupOp::Drain { .. }) => return LOGIC_WITH_MOVES,
         Op::Group(_) => return LOGIC_WITH_GROUPS,
         Op::Erase(erase) if erase.spans_forks => return LOGIC_WITH_FORK_ERASURE,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,

@@ -10,6 +10,7 @@ pub(crate) mod objects;
 mod past;
 mod rewrite;
 mod scan;
+mod served;
 mod storage;
 mod versions;
 pub(crate) mod view;

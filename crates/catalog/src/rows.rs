@@ -19,6 +19,7 @@ mod history;
 mod identity;
 pub(crate) mod import;
 pub(crate) mod key;
+mod moves;
 pub(crate) mod notify;
 mod object;
 mod storage;
@@ -32,6 +33,8 @@ pub use history::{Base, FormerWindow, History, Proof, Rollback, Seal, SnapshotRo
 pub(crate) use history::{HoldRow, MarkRow};
 pub use identity::{AccessKeyRow, RoleRow, RotationRow};
 pub use key::{BODY_KEY_LEN, body_key};
+pub use moves::{Gate, Holding, Incoming, Outgoing};
+pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
 pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
 pub use storage::{ArchiveRow, RuleRow, SegmentRow, StorageRow, VaultRow};

@@ -9,7 +9,7 @@ use types::groups::{Item, Subject};
 use types::state::{ReadError, StateRead, Table, Visit, Write};
 
 use crate::digest::StateDigest;
-use crate::rows::{BucketRow, Row, StandingRow, key};
+use crate::rows::{BucketRow, Holding, Row, StandingRow, key};
 
 /// Rows in memory, and their digest.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -57,6 +57,18 @@ pub fn bucket_write(name: &str, row: &BucketRow) -> Write {
 #[must_use]
 pub fn standing_write(row: &StandingRow) -> Write {
     Write { table: Table::Catalog, key: Bytes::from_static(key::groups::STANDING), value: Some(row.to_value()) }
+}
+
+/// The write that stores what a group holds of a bucket.
+#[must_use]
+pub fn holding_write(name: &str, row: &Holding) -> Write {
+    Write { table: Table::Catalog, key: key::moves::holding(name).into(), value: Some(row.to_value()) }
+}
+
+/// The digest of a body that has these chunks.
+#[must_use]
+pub fn content_digest(chunks: &[types::object::Chunk]) -> [u8; 32] {
+    crate::content::digest(chunks.iter().copied())
 }
 
 /// The bucket row in an item, if it has one.

@@ -18,6 +18,7 @@ mod error;
 mod groups;
 mod health;
 mod listing;
+mod moves;
 mod multipart;
 mod native;
 mod operate;

@@ -14,6 +14,7 @@ mod help;
 mod identity;
 mod import;
 mod mesh;
+mod moves;
 #[cfg(test)]
 mod reference;
 mod serve;
@@ -48,6 +49,7 @@ pub(crate) use identity::{
     KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
 };
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs, MeshStatusArgs};
+pub(crate) use moves::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
 pub(crate) use serve::ServeArgs;
 pub(crate) use storage::{LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
 pub(crate) use targets::{TargetAddArgs, TargetCommand};

@@ -32,6 +32,8 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// A sender whose position in the ledger is older than this counts as behind, even between two events.
 const BEHIND_NS: u64 = 1_000_000_000;
+/// How long an event waits for those of the group from which its bucket has moved.
+const FORMER_GROUP_WAIT_NS: u64 = 3600 * 1_000_000_000;
 
 /// What the senders of a node share.
 pub(crate) struct Shared {
@@ -108,7 +110,9 @@ impl Sender {
             for change in changes {
                 pending.extend(self.select(&change, dialect)?.map(|message| Pending { change, message }));
             }
-            self.send_all(&mut sink, pending).await;
+            let (held, ready) = pending.into_iter().partition(|event| self.awaits_former_group(&event.change));
+            self.send_all(&mut sink, ready).await;
+            self.send_after_move(&mut sink, held).await;
             self.set_trouble(None);
             let (cursor, mut progress) = (watch.cursor(), self.progress.lock());
             let is_behind = has_changes && cursor.timestamp.plus_ns(BEHIND_NS) < node.now();
@@ -136,6 +140,27 @@ impl Sender {
             id: format!("{}-{}", order.to_hex(), self.target.name),
             body: Event { change, kind, rule: &rule.id }.message(&self.source, dialect).into(),
         }))
+    }
+
+    /// Whether the group from which a bucket has just moved may still have to send earlier events of a change's key.
+    fn awaits_former_group(&self, change: &Change) -> bool {
+        let node = &self.shared.node;
+        let row = node.has_groups().then(|| node.bucket(&change.bucket).ok()).flatten().flatten();
+        let gate = row.as_ref().and_then(|row| row.gate());
+        gate.is_some_and(|gate| gate.awaits_events && gate.changed <= change.order.timestamp)
+    }
+
+    /// Sends events once the former group has sent its own. The wait is limited, because two groups may wait for each other.
+    async fn send_after_move(&self, sink: &mut Sink, held: Vec<Pending>) {
+        let is_held = |event: &Pending| {
+            let is_recent = self.shared.node.now() < event.change.order.timestamp.plus_ns(FORMER_GROUP_WAIT_NS);
+            is_recent && self.awaits_former_group(&event.change)
+        };
+        while let Some(oldest) = held.iter().find(|event| is_held(event)) {
+            self.progress.lock().waiting_since = Some(oldest.change.order.timestamp);
+            sleep(RETRY_DELAY_MIN).await;
+        }
+        self.send_all(sink, held).await;
     }
 
     /// Returns once the target has confirmed every event. Each round sends the oldest event of every key.

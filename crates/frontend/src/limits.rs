@@ -38,5 +38,5 @@ pub const FORWARDED_LEN_MAX: usize = 64 * 1024 * 1024;
 pub const FORWARDED_HELD_LEN: u32 = 256 * 1024;
 /// Time that a request waits for that memory before it gets `SlowDown`.
 pub const FORWARDED_MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time that a request follows the route of a bucket that is being created or deleted.
+/// Time that a request follows the route of a bucket that is being created, handed over or deleted.
 pub const REROUTE_TIMEOUT: Duration = Duration::from_secs(5);

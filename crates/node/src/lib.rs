@@ -105,6 +105,7 @@ pub use host::{clock, keys, memory};
 pub use jobs::erase::{Erasure, Standing};
 pub use jobs::health::permit::StopRefusal;
 pub use jobs::rotation::RotationError;
+pub use net::groups::{BucketMove, GroupMoves};
 pub use net::health::{Census, ClusterHealth, GroupVerdict, HealthState, Tolerance};
 pub use net::repair::{Report as RepairReport, VaultLoad};
 pub use replica::usage::Usage;

@@ -1,11 +1,13 @@
 //! DeleteObject and DeleteObjects.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{denied, leading_slash, old_versions, reads};
 use futures::future::join_all;
 use http::{HeaderMap, Method};
+use node::Node;
 use s3s::dto::{
     DeleteObjectInput, DeleteObjectOutput, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, Error,
     ObjectIdentifier,
@@ -26,6 +28,10 @@ use crate::shard_pages::sharded;
 use crate::state::S3Api;
 use crate::unimplemented;
 use crate::write::{Committed, rules_keep_changing, unexpected};
+
+/// Together, as long as a router waits for a handover.
+const HANDOVER_ATTEMPTS_MAX: u32 = 50;
+const HANDOVER_PAUSE: Duration = Duration::from_millis(100);
 
 const FORCE_HEADER: &str = "x-minio-force-delete";
 
@@ -107,7 +113,7 @@ impl S3Api {
         let mut headers = HeaderMap::new();
         if !items.is_empty() {
             let parts = match sharded(&row) {
-                Some(route) => Box::pin(delete_in_shards(&call, &input.bucket, route, &items)).await?,
+                Some(route) => Box::pin(delete_in_shards(&self.node, &call, &input.bucket, route, &items)).await?,
                 None => {
                     vec![((0..items.len()).collect(), Ok(self.delete_granted(&call, &input.bucket, items).await?))]
                 }
@@ -164,18 +170,42 @@ impl S3Api {
 }
 
 /// Has each group authorize and delete its own items. The part with the first item comes first. Fails only if every part does.
-async fn delete_in_shards(call: &Call, bucket: &str, route: &Route, items: &[DeleteItem]) -> S3Result<Vec<Part>> {
-    let mut owned: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
-    for (index, item) in items.iter().enumerate() {
-        owned.entry(route.owner(&item.key)).or_default().push(index);
-    }
+async fn delete_in_shards(
+    node: &Node,
+    call: &Call,
+    bucket: &str,
+    route: &Route,
+    items: &[DeleteItem],
+) -> S3Result<Vec<Part>> {
     let headers = &groups::select(&call.headers, &PASSED_HEADERS);
     let delete = |(group, indices): (GroupId, Vec<usize>)| async move {
         let items = indices.iter().map(|index| items[*index].clone()).collect();
         let deleted = delete_in_group(call, group, headers, &DeleteObjects { bucket: bucket.to_owned(), items }).await;
         (indices, deleted)
     };
-    let mut parts = join_all(owned.into_iter().map(delete)).await;
+    let (mut route, mut left, mut parts) = (route.clone(), Vec::from_iter(0..items.len()), Vec::new());
+    for attempt in 1..=HANDOVER_ATTEMPTS_MAX {
+        let mut owned: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
+        for index in left.drain(..) {
+            owned.entry(route.owner(&items[index].key)).or_default().push(index);
+        }
+        // Clients do not repeat single items, so those that a handover has refused are sent again here.
+        for part in join_all(owned.into_iter().map(delete)).await {
+            match part {
+                (indices, Err(error)) if attempt < HANDOVER_ATTEMPTS_MAX && error::is_wrong_group(&error) => {
+                    left.extend(indices)
+                }
+                part => parts.push(part),
+            }
+        }
+        if left.is_empty() {
+            break;
+        }
+        left.sort_unstable();
+        tokio::time::sleep(HANDOVER_PAUSE).await;
+        let row = node.bucket(bucket).map_err(|error| error::read(&error))?;
+        route = row.and_then(|row| row.route().cloned()).unwrap_or(route);
+    }
     parts.sort_by_key(|(indices, _)| indices.first().copied());
     if parts.iter().all(|(_, part)| part.is_err())
         && let Some((_, Err(error))) = parts.pop()

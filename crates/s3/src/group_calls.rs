@@ -6,7 +6,7 @@ use std::sync::Arc;
 use access::{RequestContext, leading_slash, reads};
 use async_recursion::async_recursion as boxed;
 use catalog::query::{self, ListObjects, ListUploads, ListVersions, VersionsPage};
-use catalog::rows::{BodyAt, ObjectRow};
+use catalog::rows::{BodyAt, BucketRow, ObjectRow};
 use http::{HeaderMap, Response};
 use node::ReadView;
 use s3s::{Body, S3Result, s3_error};
@@ -82,8 +82,10 @@ impl S3Api {
     ) -> S3Result<ShardPage> {
         context.set_target(&query.bucket, None);
         let view = self.view(context, headers, &query.bucket, &query.prefix).await?;
-        let row = self.node.bucket(&query.bucket).map_err(|error| error::read(&error))?;
-        let row = row.filter(|row| row.created == query.created).ok_or_else(groups::wrong_group)?;
+        let row = query::bucket(&view, &query.bucket).map_err(|error| error::read(&error))?;
+        let has_route =
+            |row: &BucketRow| query.route.as_ref().zip(row.route()).is_none_or(|(a, b)| a.shards == b.shards);
+        let row = row.filter(|row| row.created == query.created && has_route(row)).ok_or_else(groups::wrong_group)?;
         row.admits(None).map_err(|refusal| error::refusal(&refusal))?;
         if query.kind == Kind::Versions {
             self.resolve_marker(&query.bucket, None, query.after.as_mut()).await?;

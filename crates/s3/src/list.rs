@@ -174,6 +174,7 @@ impl S3Api {
             after: page.after.map(|name| Marker { name, id: None }),
             max: page.max,
             has_metadata: page.keeps_rows,
+            route: None,
         };
         let passed = groups::select(headers, &[READ_HEADER.as_str()]);
         let (merged, headers) = shard_pages::list(context, route, query, &passed).await?;

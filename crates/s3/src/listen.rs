@@ -48,13 +48,14 @@ impl S3Api {
         let prefix = query.get("prefix").unwrap_or_default();
         let mut base = context.native_permission();
         base.condition_values.prefix = Some(prefix.to_owned());
-        let mut owners = None;
+        let (mut owners, mut last_move) = (None, None);
         if let Some(bucket) = bucket {
             context.set_target(bucket, None);
             let permission = to_listen(&base, bucket);
             // Catches up first, so that a permission that was just revoked opens no stream.
             reads::catch_up(&self.node, bucket, "").await?;
             self.authorizer.authorize(&permission).await?;
+            last_move = self.node.last_move(bucket);
             let row = reads::expect_bucket(&self.node, bucket).await?;
             row.admits(None).map_err(|refusal| error::refusal(&refusal))?;
             owners = sharded(&row).map(Route::groups);
@@ -78,6 +79,7 @@ impl S3Api {
             authorizer: self.authorizer.clone(),
             bucket: bucket.map(str::to_owned),
             groups: context.groups.clone(),
+            last_move,
             base,
             selection,
             _permit: permit,
@@ -177,6 +179,8 @@ struct Listener {
     authorizer: Authorizer,
     bucket: Option<String>,
     groups: Option<Box<GroupAccess>>,
+    /// After another move of the bucket, its events may arise elsewhere.
+    last_move: Option<types::Timestamp>,
     /// The caller and the values for conditions, without an action.
     base: Permission,
     selection: Selection,
@@ -195,7 +199,8 @@ impl Listener {
                 Some(bucket) => self.authorizer.still_grants(&to_listen(&self.base, bucket)),
                 None => self.authorizer.identities.principal(&self.base.caller).is_ok(),
             };
-            if !may_go_on {
+            let has_moved = self.bucket.as_ref().is_some_and(|bucket| self.node.last_move(bucket) != self.last_move);
+            if !may_go_on || (has_moved && changes.is_empty()) {
                 return None;
             }
             let line = |change: &Change| {

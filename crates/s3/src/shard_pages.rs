@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 use http::{HeaderMap, HeaderValue, Method};
 use minicbor::{Decode, Encode};
 use s3s::{S3Result, s3_error};
+use s3wire::error::is_wrong_group;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::groups::{self, decode_response};
 use s3wire::response::AGE_HEADER;
@@ -41,6 +42,9 @@ pub(crate) struct PageQuery {
     /// Whether the rows need their metadata and tags.
     #[n(7)]
     pub(crate) has_metadata: bool,
+    /// The coordinator's route. With another, a page could lack or repeat keys that have moved.
+    #[n(8)]
+    pub(crate) route: Option<Route>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -103,11 +107,13 @@ pub(crate) async fn list(
     let ask = |group: GroupId| async move {
         // Any group may have every common prefix.
         let share = if query.delimiter.is_empty() { 2 * share(route, group, query.max) } else { query.max };
-        let part = PageQuery { max: query.max.min(share + SPARE_ENTRIES), ..query.clone() };
+        let part = PageQuery { max: query.max.min(share + SPARE_ENTRIES), route: Some(route.clone()), ..query.clone() };
         let request = groups::internal_request(Method::GET, "list", passed, &part)?;
         decode_response::<ShardPage>(context.call_group(group, request).await?).await
     };
-    let responses = try_join_all(route.groups().into_iter().map(ask)).await?;
+    let responses = try_join_all(route.groups().into_iter().map(ask)).await;
+    // The error of another group lacks the header that makes the router try again.
+    let responses = responses.map_err(|error| if is_wrong_group(&error) { groups::wrong_group() } else { error })?;
     let ages = responses.iter().filter_map(|response| response.headers().get(AGE_HEADER));
     let oldest = ages.max_by_key(|age| milliseconds(age)).cloned();
     let headers = oldest.map(|age| (AGE_HEADER, age)).into_iter().collect();

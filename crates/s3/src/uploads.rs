@@ -43,6 +43,7 @@ impl S3Api {
             after: key_after.map(|name| Marker { name, id: upload_after.map(VersionSelector::Id) }),
             max,
             has_metadata: false,
+            route: None,
         };
         let page = match sharded(&row) {
             Some(route) => Box::pin(shard_pages::list(&context, route, query, &HeaderMap::new())).await?.0.into(),

@@ -43,6 +43,7 @@ impl S3Api {
             after: key_after.map(|name| Marker { name, id: version_after }),
             max,
             has_metadata: asks_for_metadata(&request.uri),
+            route: None,
         };
         let page = match sharded(&row).filter(|_| point.is_none()) {
             Some(route) => Box::pin(shard_pages::list(&context, route, query, &HeaderMap::new())).await?.0.into(),

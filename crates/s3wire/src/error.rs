@@ -120,10 +120,18 @@ pub fn refusal(refusal: &Refusal) -> S3Error {
 
 /// The error of a group that does not own a bucket or a key. The router follows it; a client that gets it may retry.
 pub fn wrong_group() -> S3Error {
-    let mut error = s3_error!(ServiceUnavailable, "The bucket is being created or deleted. Please try again.");
+    let mut error = s3_error!(ServiceUnavailable, "{WRONG_GROUP}");
     error.set_headers(HeaderMap::from_iter([(MISROUTED, HeaderValue::from_static("1"))]));
     error
 }
+
+/// Whether an error is [`wrong_group`], also one that another group has sent.
+#[must_use]
+pub fn is_wrong_group(error: &S3Error) -> bool {
+    error.message() == Some(WRONG_GROUP)
+}
+
+const WRONG_GROUP: &str = "The bucket is being created, moved or deleted. Please try again.";
 
 fn group_refusal(reason: GroupRefusal) -> S3Error {
     let (code, status) = match reason {
@@ -133,7 +141,7 @@ fn group_refusal(reason: GroupRefusal) -> S3Error {
         }
         GroupRefusal::Orphaned => ("BucketOrphaned", StatusCode::CONFLICT),
         GroupRefusal::Sharded => ("BucketIsSharded", StatusCode::BAD_REQUEST),
-        GroupRefusal::Unreachable => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),
+        GroupRefusal::Unreachable | GroupRefusal::Missing => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),
         GroupRefusal::UnknownLocation | GroupRefusal::LocationRetained => {
             ("InvalidLocationConstraint", StatusCode::BAD_REQUEST)
         }
@@ -179,6 +187,7 @@ pub fn write(error: &WriteError) -> S3Error {
     let mut response = match error {
         WriteError::SlowDown(_) => s3_error!(SlowDown, "Please reduce your request rate."),
         WriteError::WrongGroup | WriteError::Closing => return wrong_group(),
+        WriteError::Missing => return group_refusal(GroupRefusal::Missing),
         WriteError::Orphaned => return group_refusal(GroupRefusal::Orphaned),
         // A full disk is 503 and not 507: SDKs retry a 503, and space may be free by then.
         WriteError::DiskFull { .. }

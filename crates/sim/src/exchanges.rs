@@ -23,15 +23,20 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
 fn seeds(arguments: &Arguments) -> Result<(), String> {
     let mutant: Option<Mutant> = arguments.mutant.as_deref().map(str::parse).transpose()?;
     let (count, steps) = (arguments.seeds.unwrap_or(1), arguments.steps);
-    let mut total = BTreeMap::from(exchange::COVERAGE.map(|situation| (situation, 0)));
+    let moves = arguments.moves || mutant.is_some_and(Mutant::is_of_moves);
+    let situations = if moves { &exchange::MOVE_COVERAGE[..] } else { &exchange::COVERAGE[..] };
+    let mut total: BTreeMap<&str, u64> = situations.iter().map(|situation| (*situation, 0)).collect();
     for seed in arguments.seed..arguments.seed.saturating_add(count) {
-        let report = exchange::run(Options { seed, steps, mutant, trace: arguments.trace }).map_err(|failure| {
-            failure.lines.iter().for_each(|line| println!("{line}"));
-            let mutant = mutant.map_or(String::new(), |mutant| format!(" --mutant {}", mutant.name()));
-            let again =
-                format!("cargo run --release -p sim -- --exchange --seed {seed} --steps {steps} --trace{mutant}");
-            format!("seed {seed} failed: {}\nsee it again: {again}", failure.reason)
-        })?;
+        let report =
+            exchange::run(Options { seed, steps, mutant, moves, trace: arguments.trace }).map_err(|failure| {
+                failure.lines.iter().for_each(|line| println!("{line}"));
+                let mutant = mutant.map_or(String::new(), |mutant| format!(" --mutant {}", mutant.name()));
+                let moves = if moves { " --moves" } else { "" };
+                let again = format!(
+                    "cargo run --release -p sim -- --exchange --seed {seed} --steps {steps} --trace{moves}{mutant}"
+                );
+                format!("seed {seed} failed: {}\nsee it again: {again}", failure.reason)
+            })?;
         report.lines.iter().for_each(|line| println!("{line}"));
         report.counts.into_iter().for_each(|(situation, count)| *total.entry(situation).or_default() += count);
     }

@@ -81,6 +81,9 @@ struct Arguments {
     /// Runs the exchange between several groups and their root. With `--mutants`, takes out each of its checks.
     #[arg(long)]
     exchange: bool,
+    /// With `--exchange`: moves and splits a bucket instead.
+    #[arg(long, requires = "exchange")]
+    moves: bool,
     /// Prints what the protocol costs where nothing breaks, as Markdown.
     #[arg(long)]
     latency: bool,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sim::exchange::{COVERAGE, Mutant, Options, catch, run};
+use sim::exchange::{COVERAGE, MOVE_COVERAGE, Mutant, Options, catch, run};
 
 #[test]
 fn seeds_pass_and_reach_every_situation() {
@@ -12,6 +12,16 @@ fn seeds_pass_and_reach_every_situation() {
         reached.extend(report.counts.into_keys());
     }
     assert_eq!(reached, BTreeSet::from(COVERAGE));
+}
+
+#[test]
+fn moves_pass_and_reach_every_situation() {
+    let mut reached = BTreeSet::new();
+    for seed in 0..12 {
+        let report = run(Options { moves: true, ..Options::new(seed) });
+        reached.extend(report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason)).counts.into_keys());
+    }
+    assert_eq!(MOVE_COVERAGE.into_iter().find(|situation| !reached.contains(situation)), None);
 }
 
 #[test]

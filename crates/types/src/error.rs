@@ -86,12 +86,15 @@ pub enum WriteError {
     /// Another group holds the bucket or the key, or only the root can tell. Nothing was proposed.
     #[error("this group does not hold the bucket or the key; try again")]
     WrongGroup,
-    /// The bucket is being deleted. Nothing was proposed.
+    /// The bucket is being deleted or handed over. Nothing was proposed.
     #[error("{}", GroupRefusal::Closing)]
     Closing,
     /// The group holds objects of an earlier bucket of this name. Nothing was proposed.
     #[error("{}", GroupRefusal::Orphaned)]
     Orphaned,
+    /// A restore has lost the keys that a move had brought. Nothing was proposed.
+    #[error("{}", GroupRefusal::Missing)]
+    Missing,
     /// The root has committed the change, and it stays queued for these groups, by number and name.
     #[error(
         "the change is not in effect everywhere yet: no confirmation from {}; it stays queued, so repeat the request \

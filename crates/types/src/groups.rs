@@ -1,18 +1,21 @@
 //! Several groups in one cluster (`docs/formats/groups.md`). From cluster version 6 on.
 //!
 //! The root group orders identities and bucket settings, and the other groups copy them. This file has the commands and the limits,
-//! `map` what routers cache, and `exchange` the messages between a group and the root.
+//! `map` what routers cache, `exchange` the messages between a group and the root, and `moves` those that move a bucket.
 
 mod exchange;
 mod map;
+mod moves;
 
 use core::fmt;
 
 use minicbor::{Decode, Encode};
 
 pub use exchange::{Adoption, Generation};
-pub use exchange::{Delivery, Item, Page, Phase, Position, Profile, Reply, Report, Subject, Term, Value, Verdict};
-pub use map::{GroupInfo, GroupState, Location, Map, Route, Shard};
+pub use exchange::{Delivery, Item, Page, Phase, Position, Profile, Reply, Report, Subject, Term, Verdict};
+pub use map::{GroupInfo, GroupState, Location, Map, Route, Shard, Span, Tenure};
+pub use moves::{Bookmark, Claim, Destination, FrozenBucket, MoveStep, MovedRow, Plan, Pull, Pulled, RowPage, Terms};
+pub use moves::{CLAIMS_MAX, FREEZE_MS_MAX, REASON_LEN_MAX, Transfer, Value};
 
 use crate::command::PutNode;
 use crate::notify::Cursor;
@@ -71,7 +74,7 @@ impl OrderKey {
     }
 }
 
-/// See [`Op::Group`]. The root executes the numbers below 17, and the other groups those from 21 on. Any group executes 17 to 20.
+/// See [`Op::Group`]. The root executes the numbers below 16, and the other groups 21 and 22. Any group executes the rest.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum GroupOp {
     /// Adds a group, and returns [`Outcome::Group`](crate::Outcome::Group). Until the group has a node, a repetition returns the same.
@@ -156,6 +159,27 @@ pub enum GroupOp {
     /// Records a group that the root's backup predates, and some of its buckets. From cluster version 7 on.
     #[n(10)]
     Adopt(#[n(0)] Box<Adoption>),
+    /// Plans moves for the buckets of a group, which gets no new ones. Returns [`Outcome::Progress`](crate::Outcome::Progress)
+    /// while it has more buckets than one command handles. From cluster version 7 on.
+    #[n(11)]
+    Drain {
+        /// The group.
+        #[n(0)]
+        group: GroupId,
+        /// For buckets whose location has no other group. Its location may be empty. `None` ends the drain.
+        #[n(1)]
+        fallback: Option<Destination>,
+    },
+    /// One step of a move. From cluster version 7 on.
+    #[n(16)]
+    Move {
+        /// The bucket.
+        #[n(0)]
+        bucket: String,
+        /// The step.
+        #[n(1)]
+        step: MoveStep,
+    },
     /// Marks a restored copy, which must not act on the vaults and targets of its source. From cluster version 7 on.
     #[n(17)]
     Quarantine,
@@ -200,7 +224,8 @@ pub enum GroupOp {
     #[n(22)]
     Suspend,
     /// Deletes contents of the orphaned bucket of this name. Returns [`Outcome::Progress`](crate::Outcome::Progress) while some are
-    /// left, and [`Outcome::Done`](crate::Outcome::Done) when the bucket is gone.
+    /// left, and [`Outcome::Done`](crate::Outcome::Done) when the bucket is gone. For a bucket with
+    /// [missing](GroupRefusal::Missing) keys, gives those up instead.
     #[n(23)]
     Purge(#[n(0)] String),
 }
@@ -229,7 +254,7 @@ pub struct Founding {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 #[cbor(index_only)]
 pub enum GroupRefusal {
-    /// The bucket is being deleted, or has been. Ask the root for the route, and try again.
+    /// The bucket is being deleted or handed to another group, or has been. Ask the root for the route, and try again.
     #[n(0)]
     Closing,
     /// The group has no current copy of the root's rows. Try again.
@@ -271,12 +296,15 @@ pub enum GroupRefusal {
     /// The delivery does not follow the group's position.
     #[n(11)]
     OutOfOrder,
+    /// The group was restored from a backup that predates the move of these keys into it.
+    #[n(32)]
+    Missing,
 }
 
 impl fmt::Display for GroupRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Closing => "the bucket is being deleted; try again",
+            Self::Closing => "the bucket is being deleted, or handed to another group; try again",
             Self::Stale => "the group has not yet copied keys and bucket settings from the root group; try again",
             Self::Orphaned => {
                 "since a restore, the group holds objects of an earlier bucket of this name; an administrator must purge them"
@@ -288,11 +316,14 @@ impl fmt::Display for GroupRefusal {
             Self::LocationRetained => {
                 "this name keeps the location of a deleted bucket; create it without a location, or ask an administrator"
             }
-            Self::Busy => "an earlier change is still waiting for the bucket's groups; try again",
+            Self::Busy => "the bucket is moving, or an earlier change is still waiting for its groups; try again",
             Self::NoSuchGroup => "there is no such group",
             Self::NoSuchLocation => "there is no such location",
             Self::Exists => "a group or location of this name exists",
             Self::Replaced => "the group has been started or restored by another node",
+            Self::Missing => {
+                "the group was restored from a backup that predates the move of this bucket into it; restore a later backup"
+            }
             Self::OutOfOrder => "the delivery does not follow the group's position",
         })
     }

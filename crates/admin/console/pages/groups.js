@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { count, counted, duration, words } from "../format.js";
 import { go, href, reload } from "../router.js";
 import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
+import { loadCards, missing } from "./moves.js";
 
 const NAME = { name: "name", required: true, pattern: "[a-z][a-z0-9\\-]{0,62}" };
 const NAME_HINT = "Lower-case letters, digits and hyphens.";
@@ -17,8 +18,11 @@ export function groupsPage({ session, signal }) {
     /** @type {[{ groups: Group[] }, { locations: BucketLocation[] }]} */
     const [{ groups }, { locations }] = await Promise.all([get("groups", signal), get("locations", signal)]);
     const verdicts = (await status().catch(() => null))?.health.cluster?.groups ?? [];
+    /** @type {Moves | null} */
+    const moving = groups.length > 1 ? await get("moves", signal).catch(() => null) : null;
     return [
       groups.map((group) => orphans(group, session)),
+      moving?.groups.map(missing),
       card(
         {
           title: "Groups",
@@ -38,6 +42,7 @@ export function groupsPage({ session, signal }) {
           groups.map((group) => groupRow(group, verdicts, groups.length > 1, session)),
         ),
       ),
+      moving && loadCards(moving),
       card(
         {
           title: "Locations",

@@ -51,6 +51,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/changes.js",
     "pages/disks.js",
     "pages/groups.js",
+    "pages/moves.js",
     "pages/lifecycle-form.js",
     "pages/lifecycle.js",
     "pages/members.js",

@@ -26,6 +26,20 @@ pub(super) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorE
     let help = "Whether the node's group is a restored copy that was not released";
     encoder.encode_descriptor("quarantined", help, None, Gauge)?.encode_gauge(&i64::from(node.is_quarantined()))?;
     let Some(groups) = &groups else { return Ok(()) };
+    if let Ok(moves) = node.local_moves() {
+        let stuck = moves.busy.iter().filter(|busy| busy.trouble.is_some()).count();
+        for (name, help, count) in [
+            ("group_moving_buckets", "Buckets for which a move has work in the node's group", moves.busy.len()),
+            ("group_stuck_moves", "Moves that this node drives, and that make no progress", stuck),
+            (
+                "group_missing_buckets",
+                "Buckets of which a restore has lost keys that had moved here",
+                moves.missing.len(),
+            ),
+        ] {
+            encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&(count as f64))?;
+        }
+    }
     if let Some(age_ms) = groups.root_contact_age_ms {
         let help = "Time since the node last had all changes of the root group";
         let mut metric = encoder.encode_descriptor("group_root_contact_age_seconds", help, None, Gauge)?;

@@ -35,6 +35,8 @@ impl NativeRoutes {
         };
         let (own, mut started) = (self.node.group_id(), Vec::new());
         let also = Query::of(uri).get("also").map(|name| find_group(&self.node.map(), name)).transpose()?;
+        let route = async || self.node.refresh_map().await.ok().map(|map| map.route(&request.bucket).cloned());
+        let before = route().await;
         let mut groups = self.node.erasure_groups(&request.bucket).await;
         if let Ok(groups) = &mut groups
             && let Some(also) = also.filter(|also| !groups.contains(also))
@@ -56,6 +58,10 @@ impl NativeRoutes {
                     failures.push(format!("the group {name} has not begun ({})", reason.trim_end_matches('.')));
                 }
             }
+        }
+        // A move that began and ended meanwhile may have taken the key to a group that had already erased it.
+        if failures.is_empty() && (before.is_none() || before != route().await) {
+            failures.push("the bucket may have moved meanwhile".to_owned());
         }
         let forks = started.iter_mut().find_map(|erasure| erasure.forks.take());
         let mut started = started.into_iter();

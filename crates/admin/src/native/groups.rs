@@ -70,7 +70,7 @@ impl NativeRoutes {
         let (map, ledgers) = futures::join!(self.current_map(), ledgers);
         let map = map?;
         let found = BucketGroups {
-            location: map.route(bucket).map(|route| route.location.clone()),
+            location: map.route(bucket).and_then(Route::location).map(str::to_owned),
             groups: holders(&map, bucket).into_iter().map(|group| name_of(&map, group)).collect(),
             ledgers: ledgers.map(|groups| groups.iter().map(|group| group.0).collect()),
         };
@@ -106,7 +106,12 @@ impl NativeRoutes {
         let map = self.current_map().await?;
         let group = find_group(&map, &decode(name)?)?;
         let op = match (method, action) {
-            (Method::DELETE, "") => GroupOp::Remove { group, force: has_parameter(uri, "force") },
+            (Method::DELETE, "") => {
+                Box::pin(self.check_removal(group, has_parameter(uri, "discard-ledger"))).await?;
+                GroupOp::Remove { group, force: has_parameter(uri, "force") }
+            }
+            (Method::POST, "drain") => return json(StatusCode::OK, &Box::pin(self.drain(context, group)).await?),
+            (Method::DELETE, "drain") => GroupOp::Drain { group, fallback: None },
             (Method::POST, "resync") => GroupOp::Resync(group),
             (Method::POST, "purge") => {
                 return json(StatusCode::OK, &self.purge(context, others, group, has_parameter(uri, "all")).await?);
@@ -115,7 +120,7 @@ impl NativeRoutes {
                 let losses = Box::pin(self.remove_lost(context, others, &map, group)).await?;
                 return json(StatusCode::OK, &losses);
             }
-            (_, "" | "resync" | "purge" | "remove-lost") => return Err(s3_error!(MethodNotAllowed)),
+            (_, "" | "drain" | "resync" | "purge" | "remove-lost") => return Err(s3_error!(MethodNotAllowed)),
             _ => return Err(no_such_route()),
         };
         self.change_groups(context, op).await?;

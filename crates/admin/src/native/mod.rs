@@ -14,6 +14,7 @@ mod keys;
 mod leading_slash;
 mod locations;
 mod members;
+mod moves;
 mod objects;
 mod operate;
 mod others;
@@ -115,6 +116,8 @@ enum Route<'a> {
     Groups,
     Group(&'a str),
     GroupNames,
+    Moves,
+    Move(&'a str),
     BucketGroups(&'a str),
     Locations,
     Location(&'a str),
@@ -155,6 +158,7 @@ impl<'a> Route<'a> {
             "usage" => Self::Usage,
             "groups" => Self::Groups,
             "group-names" => Self::GroupNames,
+            "moves" => Self::Moves,
             "locations" => Self::Locations,
             "members" => Self::Members,
             "upgrade" => Self::Upgrade,
@@ -183,6 +187,7 @@ impl<'a> Route<'a> {
                 Some(("erasures", order)) => Self::Erasure(order),
                 Some(("groups", path)) => Self::Group(path),
                 Some(("bucket-groups", bucket)) => Self::BucketGroups(bucket),
+                Some(("moves", bucket)) => Self::Move(bucket),
                 Some(("locations", name)) => Self::Location(name),
                 Some(("tokens", id)) => Self::Token(id),
                 Some(("keys", key)) => match key.rsplit_once('/') {
@@ -225,6 +230,7 @@ impl<'a> Route<'a> {
             Self::InlineLimit(_) => "NativeInlineLimit",
             Self::LeadingSlash(_) => "NativeLeadingSlash",
             Self::Groups | Self::Group(_) | Self::GroupNames | Self::BucketGroups(_) => "NativeGroups",
+            Self::Moves | Self::Move(_) => "NativeMoves",
             Self::Locations | Self::Location(_) => "NativeLocations",
             Self::Members | Self::Upgrade | Self::Maintenance | Self::Qkd => "NativeMembers",
             Self::Tokens | Self::Token(_) => "NativeTokens",
@@ -261,8 +267,8 @@ impl<'a> Route<'a> {
             Self::SecretCheck(_) => Right::Administer,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
-            Self::Groups | Self::BucketGroups(_) | Self::Locations => Right::MonitorToRead,
-            Self::Group(_) | Self::Location(_) => Right::Administer,
+            Self::Groups | Self::BucketGroups(_) | Self::Locations | Self::Moves => Right::MonitorToRead,
+            Self::Group(_) | Self::Location(_) | Self::Move(_) => Right::Administer,
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) | Self::LeadingSlash(_) => {
                 Right::Administer
             }
@@ -370,6 +376,9 @@ impl NativeRoutes {
             }
             (Method::GET, Route::GroupNames) => Box::pin(self.group_names()).await,
             (Method::GET, Route::BucketGroups(bucket)) => Box::pin(self.bucket_groups(&decode(bucket)?)).await,
+            (Method::GET, Route::Moves) => Box::pin(self.list_moves(others.is_some())).await,
+            (Method::POST, Route::Move(bucket)) => Box::pin(self.start_move(&context, &decode(bucket)?)).await,
+            (Method::DELETE, Route::Move(bucket)) => Box::pin(self.cancel_move(&context, decode(bucket)?)).await,
             (Method::GET, Route::Locations) => Box::pin(self.list_locations()).await,
             (Method::POST, Route::Locations) => Box::pin(self.add_location(&context)).await,
             (Method::DELETE, Route::Location(name)) => Box::pin(self.remove_location(&context, decode(name)?)).await,

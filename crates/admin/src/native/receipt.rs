@@ -4,11 +4,8 @@ use std::time::Duration;
 
 use access::{Action, ObjectTags, Permission, RequestContext, denied, reads};
 use http::StatusCode;
-use ledger::policy::Policy;
-use ledger::receipt::{Proof, Receipt, ReceiptFile};
-use ledger::side;
-use node::{Inclusion, WriteError};
-use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use node::WriteError;
+use s3s::{Body, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::outcome::version_selector;
 use types::{GroupId, OrderKey};
@@ -66,16 +63,10 @@ impl NativeRoutes {
             }
             None => self.order_of(permission, (&bucket, key), parameter("versionId")).await?,
         };
-        let node = &self.node;
-        self.wait_for(order).await?;
-        let inclusion = node.inclusion(order).map_err(|error| proof(&error))?;
-        // The order key may belong to another object, which the caller was not authorized for. An erased entry has no side record to
-        // return.
-        let names = side::names(&inclusion.side).map_err(S3Error::internal_error)?;
-        if key.is_empty() || inclusion.side.is_empty() || names.is_some_and(|names| names != (bucket.as_str(), key)) {
+        if key.is_empty() {
             return Err(not_in_ledger());
         }
-        self.receipt_file(inclusion)
+        self.receipt_file(order, Some((&bucket, key))).await
     }
 
     /// The receipt of the root's entry that names a group's first member. Its side record has only what the group's policy shows too,
@@ -85,22 +76,17 @@ impl NativeRoutes {
         let row = catalog::groups::group(&rows, group).map_err(|reason| error::read(&reason))?;
         drop(rows);
         let (order, _) = row.and_then(|row| row.founded).ok_or_else(not_in_ledger)?;
-        self.wait_for(order).await?;
-        self.receipt_file(self.node.inclusion(order).map_err(|error| proof(&error))?)
+        self.receipt_file(order, None).await
     }
 
-    /// The receipt file of an entry, with its side record.
-    pub(super) fn receipt_file(&self, inclusion: Inclusion) -> S3Result<S3Response<Body>> {
-        let node = &self.node;
-        let side = node.side_record(&inclusion).map_err(|error| proof(&error))?;
-        let mut receipt = Receipt::new(Proof::Included(inclusion.proof));
-        receipt.side = Some(side);
-        let policy = Policy::from_bytes(node.policy().as_bytes()).ok();
-        let file = ReceiptFile { receipt, untrusted_policy: policy };
-        let file = file.to_text().map_err(|error| {
-            tracing::error!(%error, "a receipt could not be created");
-            s3_error!(InternalError)
-        })?;
+    /// The receipt file of an entry, with its side record. After a move, another group may have it.
+    pub(super) async fn receipt_file(
+        &self,
+        order: OrderKey,
+        names: Option<(&str, &str)>,
+    ) -> S3Result<S3Response<Body>> {
+        let file = self.node.receipt_file(order, names).await.map_err(|error| error::write(&error))?;
+        let file = file.ok_or_else(not_in_ledger)?;
         let mut response = text(file.into_bytes());
         response.status = Some(StatusCode::OK);
         Ok(response)

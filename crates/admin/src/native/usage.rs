@@ -121,7 +121,7 @@ impl NativeRoutes {
             public: Some(Public { list: exposure.list, read: exposure.read, write: exposure.write }),
             inline_limit: row.inline_limit,
             ignores_leading_slash: row.ignores_leading_slash,
-            location: row.route().map(|route| route.location.clone()),
+            location: row.route().and_then(|route| route.location()).map(str::to_owned),
             shards: None,
         };
         if let Some(route) = row.route() {

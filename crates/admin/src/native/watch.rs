@@ -62,6 +62,11 @@ impl NativeRoutes {
         if !matches!(from, WatchFrom::Position(_)) {
             reads::read_bucket(&self.node, &bucket).await?;
         }
+        let (last_move, resumes) = (self.node.last_move(&bucket), matches!(from, WatchFrom::Position(_)));
+        let explain = |error: S3Error| {
+            let is_foreign = *error.code() == s3s::S3ErrorCode::InvalidArgument;
+            if is_foreign && resumes && last_move.is_some() { moved() } else { error }
+        };
         if context.groups.is_some()
             && let Some(row) = self.node.bucket(&bucket).map_err(|error| error::read(&error))?
         {
@@ -71,14 +76,26 @@ impl NativeRoutes {
             {
                 return Box::pin(shards::events(context, route.groups(), (&bucket, &prefix), &from))
                     .await
-                    .map(event_stream);
+                    .map(event_stream)
+                    .map_err(explain);
             }
         }
         let permit = self.authorizer.admit_watcher(&context.caller)?;
-        let watch = self.node.watch(&bucket, &prefix, from).await.map_err(|error| refused(&error))?;
-        let watcher = AuthorizedWatch { watch, authorizer: self.authorizer.clone(), permission, _permit: permit };
+        let watch = self.node.watch(&bucket, &prefix, from).await.map_err(|error| explain(refused(&error)))?;
+        if resumes && last_move.is_some_and(|moved| watch.cursor().timestamp < moved) {
+            return Err(moved());
+        }
+        let node = self.node.clone();
+        let has_moved = Box::new(move || node.last_move(&bucket) != last_move);
+        let watcher =
+            AuthorizedWatch { watch, authorizer: self.authorizer.clone(), permission, has_moved, _permit: permit };
         Ok(event_stream(events(watcher, self.stopped.clone())))
     }
+}
+
+fn moved() -> S3Error {
+    let message = "The bucket has moved to other groups since this position; list the objects, and watch from now.";
+    error::custom("PositionGone", StatusCode::GONE, message)
 }
 
 fn event_stream(events: impl Stream<Item = Bytes> + Send + 'static) -> S3Response<Body> {
@@ -100,6 +117,8 @@ struct AuthorizedWatch {
     watch: Watch,
     authorizer: Authorizer,
     permission: Permission,
+    /// Whether changes of the bucket may now be in another group's ledger.
+    has_moved: Box<dyn Fn() -> bool + Send + Sync>,
     _permit: WatcherPermit,
 }
 
@@ -114,6 +133,8 @@ fn events(watcher: AuthorizedWatch, stopped: Receiver<bool>) -> impl Stream<Item
         let text = match next {
             // A revocation is executed here before any change that follows it, so the caller sees none of those changes.
             Ok(_) if !watcher.authorizer.still_grants(&watcher.permission) => return None,
+            // The client keeps a position before the move, and learns of it when it reconnects.
+            Ok(_) if (watcher.has_moved)() => return None,
             Ok(changes) if changes.is_empty() => heartbeat(&watcher.watch),
             Ok(changes) => changes.iter().map(|change| event(&watcher.watch, change)).collect(),
             Err(error) => {

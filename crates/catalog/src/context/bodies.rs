@@ -35,7 +35,7 @@ pub(crate) fn attach(draft: &mut Draft<'_>, body: &Body, order: OrderKey, number
 }
 
 /// Removes what holds, or refers to, the bytes of a version.
-pub(super) fn remove_bytes(draft: &mut Draft<'_>, row: &ObjectRow) -> Result<(), ReadError> {
+pub(crate) fn remove_bytes(draft: &mut Draft<'_>, row: &ObjectRow) -> Result<(), ReadError> {
     if let BodyAt::Parts(holder) = row.body {
         for (number, part) in part_rows(draft, holder)? {
             remove_part(draft, holder, number, &part);

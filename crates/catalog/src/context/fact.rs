@@ -3,7 +3,7 @@
 
 use types::command::{Command, CopyObject, Op, Operate, PutObject, Told, Versioning};
 use types::fact::{Effect, Fact, FactDetail, FactKind, FactOutcome, Left};
-use types::groups::GroupOp;
+use types::groups::{GroupOp, MoveStep, RowPage};
 use types::history::Change;
 use types::identity::IdentityChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, ERASE_ENTRIES_MAX, ETAG_LEN_MAX, KEY_LEN_MAX};
@@ -323,6 +323,8 @@ fn group_key(op: &GroupOp) -> String {
         GroupOp::Remove { group, .. } | GroupOp::RemoveLost { group, .. } | GroupOp::Resync(group) => {
             format!("group/{group}")
         }
+        GroupOp::Drain { group, .. } => format!("group/{group}"),
+        GroupOp::Move { bucket, .. } => format!("move/{}", clip(bucket, BUCKET_NAME_LEN_MAX)),
         GroupOp::Confirm(report) => format!("group/{}", report.group),
         GroupOp::Adopt(adoption) => format!("group/{}", adoption.report.group),
         GroupOp::Rejoin { .. } => "groups/rejoin".to_owned(),
@@ -406,6 +408,11 @@ fn without_secrets(command: &Command) -> Command {
     if let Op::Group(op) = &mut command.op {
         match &mut **op {
             GroupOp::Deliver { delivery, .. } => delivery.items.iter_mut().for_each(|item| item.rows.clear()),
+            // An erasure would not find the keys in a page.
+            GroupOp::Move { step: MoveStep::Store(page), .. } => {
+                **page = RowPage { follows: page.follows, ..RowPage::default() }
+            }
+            GroupOp::Move { step: MoveStep::Pin { bodies, .. }, .. } => bodies.clear(),
             GroupOp::Adopt(adoption) => adoption.buckets.iter_mut().for_each(|item| item.rows.clear()),
             _ => {}
         }

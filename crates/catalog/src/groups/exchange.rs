@@ -7,15 +7,15 @@
 use core::ops::ControlFlow;
 
 use types::groups::{
-    Adoption, DELIVERY_ITEMS_MAX, DELIVERY_LEN_MAX, Delivery, GroupOp, GroupState, Item, Page, Phase, Reply, Report,
-    Subject, TASKS_MAX, Verdict,
+    Adoption, CLAIMS_MAX, DELIVERY_ITEMS_MAX, DELIVERY_LEN_MAX, Delivery, GroupOp, GroupState, Item, Page, Phase,
+    Reply, Report, Subject, TASKS_MAX, Verdict,
 };
 use types::identity::Rotation;
 use types::notify::Cursor;
 use types::state::{ReadError, StateRead};
 use types::{Epoch, GroupId, Op, ReplicaId};
 
-use super::{lookup, subject};
+use super::{lookup, moves, subject};
 use crate::logic::LOGIC_WITH_GENERATIONS;
 use crate::query;
 use crate::rows::key::groups as place;
@@ -56,6 +56,7 @@ pub fn report(state: &dyn StateRead, local: &Local<'_>) -> Result<Option<Report>
         highest: known.chain(local.members.iter().copied()).fold(standing.founder, ReplicaId::max),
         logic: local.logic,
         rotation: local.rotation,
+        claims: moves::claims(state)?,
     }))
 }
 
@@ -72,6 +73,9 @@ pub fn confirmation(state: &dyn StateRead, report: &Report) -> Result<Option<Op>
     let mut has_news = needs_term(&row, &report) || updated(&row, &report) != row;
     for verdict in report.verdicts.iter().take(TASKS_MAX) {
         has_news = has_news || waiting_task(state, report.group, verdict)?.is_some();
+    }
+    for claim in report.claims.iter().take(CLAIMS_MAX) {
+        has_news = has_news || moves::after_claim(state, claim, report.step)?.is_some();
     }
     Ok(has_news.then(|| GroupOp::Confirm(report).into()))
 }
@@ -141,7 +145,7 @@ pub fn adoption(state: &dyn StateRead, report: &Report, after: Option<&Subject>)
     let before_buckets = Subject::Bucket(String::new());
     let (_, buckets) = page(state, report.group, Some(after.unwrap_or(&before_buckets)))?;
     let profile = lookup::standing(state)?.and_then(|standing| standing.profile);
-    Ok(Adoption { report: Report { verdicts: Vec::new(), ..report.clone() }, profile, buckets })
+    Ok(Adoption { report: Report { verdicts: Vec::new(), claims: Vec::new(), ..report.clone() }, profile, buckets })
 }
 
 /// Whether the root's backup predates the group's first node, and the root has given the group's number to no other.

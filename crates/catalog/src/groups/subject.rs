@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use types::attributes::DocumentKind;
 use types::command::Operate;
-use types::groups::{ITEM_LEN_MAX, Item, Subject, Value};
+use types::groups::{ITEM_LEN_MAX, Item, Route, Subject, Value};
 use types::history::Change;
 use types::identity::{IdentityChange, Role};
 use types::limits::ROLE_NAME_LEN_MAX;
@@ -13,7 +13,6 @@ use types::notify::{Notify, is_target_name};
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Op, OrderKey, Refusal};
 
-use super::lookup;
 use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::query;
 use crate::rows::notify::{self, RulesRow, TargetRow};
@@ -74,7 +73,7 @@ pub(crate) fn absent(subject: Subject) -> Item {
 /// The root's rows of a subject, as a group gets them. A bucket of other groups is absent.
 pub(crate) fn read(state: &dyn StateRead, subject: Subject, group: GroupId) -> Result<Item, ReadError> {
     if let Subject::Bucket(name) = &subject
-        && !lookup::route(state, name)?.is_some_and(|route| route.has(group))
+        && !query::bucket(state, name)?.is_some_and(|row| is_copied(&row, group))
     {
         return Ok(absent(subject));
     }
@@ -90,7 +89,7 @@ pub(crate) fn read(state: &dyn StateRead, subject: Subject, group: GroupId) -> R
     Ok(Item { subject, rows })
 }
 
-/// The first `max` subjects above `after` that exist, in order. Buckets count only if their route names the group.
+/// The first `max` subjects above `after` that exist, in order. Buckets count only if the group copies them.
 pub(crate) fn list(
     state: &dyn StateRead,
     group: GroupId,
@@ -126,7 +125,7 @@ pub(crate) fn list(
                 _ => {}
             }
             let is_bucket = matches!(subject, Subject::Bucket(_));
-            if !is_bucket || BucketRow::from_value(value)?.route().is_some_and(|route| route.has(group)) {
+            if !is_bucket || is_copied(&BucketRow::from_value(value)?, group) {
                 found.insert(subject);
                 count += 1;
             }
@@ -134,6 +133,10 @@ pub(crate) fn list(
         })?;
     }
     Ok(found.into_iter().take(max).collect())
+}
+
+fn is_copied(row: &BucketRow, group: GroupId) -> bool {
+    row.hosting.as_ref().is_some_and(|hosting| hosting.is_copied_by(group))
 }
 
 /// Whether rows may be looked up by the subject's name.
@@ -165,7 +168,7 @@ pub(crate) fn check(item: &Item, group: GroupId) -> Result<(), Refusal> {
         (Subject::Target(_), rows) => rows.iter().all(decodes::<TargetRow>),
         (Subject::Bucket(_), _) if item.rows_len() == 0 => true,
         (Subject::Bucket(_), [bucket, documents @ .., lifecycle, rules]) => {
-            let is_own = |row: BucketRow| row.route().is_some_and(|route| route.is_valid() && route.has(group));
+            let is_own = |row: BucketRow| row.route().is_some_and(Route::is_valid) && is_copied(&row, group);
             BucketRow::from_value(&bucket.0).is_ok_and(is_own)
                 && documents.iter().all(decodes::<DocumentRow>)
                 && decodes::<LifecycleRow>(lifecycle)

@@ -104,7 +104,9 @@ pub fn pending_seals(state: &dyn StateRead) -> Result<Vec<(String, String, Snaps
     let mut found = Vec::new();
     query::visit_prefix(state, key::history::ALL_SEALING, |place, _| {
         let (bucket, name) = key::history::read_named(place)?;
-        if let Some(row) = points::snapshot(state, &bucket, &name)? {
+        if let Some(row) = points::snapshot(state, &bucket, &name)?
+            && !is_hidden(state, &bucket)?
+        {
             found.push((bucket, name, row));
         }
         Ok(ControlFlow::Continue(()))
@@ -133,6 +135,9 @@ pub fn prune_candidates(state: &dyn StateRead, from: &PruneCursor) -> Result<Pru
         let Some((first, _)) = cursor.peek()? else { continue };
         let end = first.iter().position(|byte| *byte == 0).ok_or_else(|| key::foreign(first))?;
         let (bucket, in_bucket) = (key::read_named(&first[..end])?, first.slice(..=end));
+        if is_hidden(state, &bucket)? {
+            return Ok(PrunePage { op: None, next: Some(PruneCursor(key::successor(&in_bucket))) });
+        }
         let needs = Needs::of(state, &bucket)?;
         let (mut stale, mut next) = (Vec::new(), key::successor(&in_bucket));
         for visits in 1.. {
@@ -159,6 +164,11 @@ pub fn prune_candidates(state: &dyn StateRead, from: &PruneCursor) -> Result<Pru
         return Ok(PrunePage { op, next: Some(PruneCursor(next)) });
     }
     Ok(PrunePage::default())
+}
+
+/// Whether the bucket's history may be incomplete, because a move is bringing or deleting it.
+fn is_hidden(state: &dyn StateRead, bucket: &str) -> Result<bool, ReadError> {
+    Ok(query::bucket(state, bucket)?.is_some_and(|row| row.hides_rows()))
 }
 
 /// Decides which history rows and marks a bucket still needs. A deleted bucket needs none.

@@ -5,7 +5,7 @@ use core::ops::ControlFlow;
 use types::command::{DeleteBucket, SetVersioning, Versioning};
 use types::fact::{Fact, FactKind};
 use types::limits::COMMAND_ROWS_MAX;
-use types::state::{ReadError, Table};
+use types::state::{ReadError, StateRead, Table};
 use types::{Outcome, Refusal};
 
 use super::{configure, history, import, new_task, notify, retained, routes};
@@ -18,6 +18,7 @@ use crate::rows::{BucketRow, TaskKind, key};
 /// keep it: they go with it, unless they are more than one command can drop.
 pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> Result<Outcome, Stop> {
     let row = bucket_row(&run.draft, &op.bucket)?;
+    row.ensure_settled()?;
     if !new_task::remote_groups(&row).is_empty() {
         // The root may hold a shard too.
         ensure_deletable(&run.draft, &op.bucket, &row)?;
@@ -39,6 +40,7 @@ pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> R
 
 /// Checks whether this group could delete its part of a bucket, and changes nothing.
 pub(super) fn ensure_deletable(draft: &Draft<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
+    row.ensure_settled()?;
     history::ensure_unconfigured(row)?;
     ensure_no_objects(draft, bucket)?;
     drop_uploads(&mut Draft::new(draft), bucket, COMMAND_ROWS_MAX)
@@ -89,6 +91,9 @@ fn remove_rows(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<(), S
     configure::forget(run, bucket);
     notify::set_rules(run, bucket, &[])?;
     run.draft.delete(Table::Catalog, key::bucket(bucket));
+    if run.draft.get(Table::Catalog, &key::moves::holding(bucket))?.is_some() {
+        run.draft.delete(Table::Catalog, key::moves::holding(bucket));
+    }
     Ok(import::forget_bucket(&mut run.draft, row)?)
 }
 

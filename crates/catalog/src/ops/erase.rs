@@ -47,6 +47,8 @@ fn ensure_erasable(run: &Run<'_>, op: &Erase) -> Result<(), Stop> {
         return Err(Refusal::AccessChanged.into());
     }
     let Some(row) = query::bucket(&run.draft, &op.bucket)? else { return Ok(()) };
+    // A page on its way could bring the key back, and the queue names it.
+    row.ensure_settled()?;
     // The settle mark names the key and must go too. The fork would then inherit the source's object again, if there is one.
     if let Some(base) = row.base().filter(|base| op.spans_forks && base.source != op.bucket)
         && query::row_at(&run.draft, &base.source, &op.key, base.position)?.is_none()

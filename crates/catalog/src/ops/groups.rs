@@ -1,17 +1,20 @@
 //! `*` The commands for several groups.
 //!
 //! The root executes `adopt`, `directory`, `lost`, `outbox` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
+//! All of them execute `moves`.
 
 mod adopt;
 mod deliver;
 mod directory;
 mod lost;
+mod moves;
 mod outbox;
 mod purge;
 mod shard;
 mod tasks;
 mod validate;
 
+pub(crate) use moves::queue;
 pub(crate) use outbox::publish;
 pub(crate) use validate::check;
 
@@ -47,6 +50,8 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
                 cluster::spend_token(run, &token, &TokenRow { order: run.order(0), expires_s, identity, replica })?;
             }
         }
+        (None, GroupOp::Drain { group, fallback }) => return moves::order::drain(run, *group, fallback.as_ref(), fact),
+        (_, GroupOp::Move { bucket, step }) => return moves::apply(run, bucket, step, fact),
         (_, GroupOp::Quarantine) => storage::set_quarantine(run, true)?,
         (_, GroupOp::Release) => storage::set_quarantine(run, false)?,
         (None, GroupOp::Rejoin { founder, groups }) => adopt::rejoin(run, *founder, groups)?,
@@ -54,6 +59,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (None, GroupOp::Restored { founder }) => directory::begin_generation(run, *founder)?,
         (Some(standing), GroupOp::Restored { founder }) => {
             ensure_in_range(standing.group, *founder)?;
+            moves::holding::restored(run)?;
             // The backup may be of a term that the present root never had.
             deliver::suspend(run, StandingRow { founder: *founder, position: Position::default(), ..standing })?;
         }
@@ -61,8 +67,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (Some(standing), GroupOp::Deliver { delivery, ledger_end }) => {
             deliver::deliver(run, standing, delivery, *ledger_end)?;
         }
-        (Some(standing), GroupOp::Purge(bucket)) => return purge::purge(run, standing, bucket),
-        (None, GroupOp::Purge(_)) => return Err(Refusal::Invalid("the root has no orphaned buckets".to_owned()).into()),
+        (standing, GroupOp::Purge(bucket)) => return purge::purge(run, standing, bucket),
         _ => return Err(Refusal::WrongGroup.into()),
     }
     Ok(Outcome::Done)

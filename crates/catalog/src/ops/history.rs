@@ -11,6 +11,7 @@ pub(crate) use base::{attach_fork, before_bucket_deletion, discard, ensure_forka
 pub(crate) use keys::erase;
 
 use types::fact::Fact;
+use types::groups::{GroupRefusal, Span};
 use types::history::{
     Change, FORMER_WINDOW_S_MAX, HISTORY_KEYS_MAX, HistoryOp, HistoryRefusal, PERIOD_S_MAX, SNAPSHOTS_MAX,
     is_snapshot_name,
@@ -104,8 +105,26 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &HistoryOp, fact: &mut Fact) -> Resul
 /// Refuses a command for a bucket whose history is not in this group.
 fn ensure_served(run: &Run<'_>, op: &HistoryOp) -> Result<(), Stop> {
     let Some(row) = query::bucket(&run.draft, &op.bucket)? else { return Ok(()) };
+    let gate = row.gate();
     match op.change {
-        Change::Fork { .. } | Change::RevertSettings { .. } | Change::Prune(_) => Ok(()),
+        Change::Fork { .. } | Change::RevertSettings { .. } => Ok(()),
+        // Rows that are arriving or being handed over must stay as they are.
+        Change::Prune(_) if row.hides_rows() => Err(GroupRefusal::Busy.into()),
+        Change::Prune(_) => Ok(()),
+        _ if gate.is_some_and(|gate| gate.closed.is_some()) => Err(GroupRefusal::Closing.into()),
+        // A snapshot would include the hidden rows, or only a part of the keys.
+        _ if gate.is_some_and(|gate| gate.hides || gate.leaving.is_some_and(|span| span != Span::ALL)) => {
+            row.admits_history()?;
+            Err(GroupRefusal::Busy.into())
+        }
+        Change::Rollback(_)
+        | Change::Recover { .. }
+        | Change::RollbackReverted { .. }
+        | Change::RollbackWithAcls { .. }
+            if gate.is_some_and(|gate| gate.leaving.is_some()) =>
+        {
+            Err(GroupRefusal::Busy.into())
+        }
         // Settling writes objects, and a closed shard must stay empty.
         Change::Settle { .. } if row.shard_state() == ShardState::Closed => Ok(row.admits(None)?),
         // The members' own jobs also finish their work on a stale or orphaned bucket. A refusal would only make them try again.

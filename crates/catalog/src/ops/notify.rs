@@ -107,6 +107,17 @@ pub(super) fn copy_rules(run: &mut Run<'_>, bucket: &str, new: &[Rule]) -> Resul
     store_pruned(run, bucket, row)
 }
 
+/// Begins a new set with the same rules. The sets before it are obsolete once the events so far are sent.
+pub(super) fn repeat_rules(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
+    let mut row = rules(&run.draft, bucket)?;
+    let len: usize = row.0.iter().flat_map(|(_, rules)| rules).chain(row.current()).map(Rule::text_len).sum();
+    if row.current().is_empty() || row.0.len() >= RULE_SETS_MAX || len > RULE_SETS_LEN_MAX {
+        return Ok(());
+    }
+    row.0.push((run.order(0), row.current().to_vec()));
+    store_pruned(run, bucket, row)
+}
+
 /// Gives a copied target its progress in this group, or removes the progress of a target that is gone.
 pub(super) fn follow_target(draft: &mut Draft<'_>, name: &str, start: Cursor) -> Result<(), ReadError> {
     if draft.get(Table::Catalog, &target_key(name))?.is_none() {

@@ -78,7 +78,7 @@ pub(super) fn retain_route(run: &mut Run<'_>, bucket: &str, row: &BucketRow, kee
         if !exists && run.draft.count(place::ALL_RETAINED_ROUTES, BUCKETS_MAX)? >= BUCKETS_MAX {
             evict_route(run)?;
         }
-        run.draft.put_row(place, &RetainedRouteRow { route: route.clone(), deleted: run.timestamp });
+        run.draft.put_row(place, &RetainedRouteRow { route: route.fresh(), deleted: run.timestamp });
     } else if exists {
         run.draft.delete(Table::Catalog, place);
     }

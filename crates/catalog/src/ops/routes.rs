@@ -38,14 +38,21 @@ pub(super) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<Route>, 
     if retained.as_ref().is_some_and(|route| route.location != location.name) {
         retained::ensure_may_move(run)?;
     }
-    let mut candidates = groups::groups(&run.draft)?;
-    candidates.retain(|row| row.state == GroupState::Complete && location.groups.contains(&row.profile.group));
+    let all = groups::groups(&run.draft)?;
+    let mut candidates: Vec<_> = all.iter().collect();
+    candidates.retain(|row| {
+        row.state == GroupState::Complete && !row.is_draining && location.groups.contains(&row.profile.group)
+    });
     // The earlier groups have the placement rule, so an outage must not move the bucket away from them.
     candidates.sort_by_key(|row| {
         let group = row.profile.group;
         (retained.as_ref().is_none_or(|route| !route.has(group)), op.unreachable.contains(&group), row.buckets, group)
     });
-    let chosen = candidates.get(..usize::from(location.shards)).ok_or(GroupRefusal::Forming)?;
+    // A drain must not stop new buckets while the location has other groups.
+    let is_draining = |id: &&GroupId| all.iter().any(|row| row.profile.group == **id && row.is_draining);
+    let draining = location.groups.iter().filter(is_draining).count();
+    let shards = usize::from(location.shards).min((location.groups.len() - draining).max(1));
+    let chosen = candidates.get(..shards).ok_or(GroupRefusal::Forming)?;
     let mut chosen: Vec<GroupId> = chosen.iter().map(|row| row.profile.group).collect();
     if chosen.iter().any(|group| op.unreachable.contains(group)) {
         return Err(GroupRefusal::Unreachable.into());
@@ -57,7 +64,7 @@ pub(super) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<Route>, 
 /// A fork gets the route of its source, which must not take its name out of a retained one.
 pub(super) fn ensure_fork_stays(run: &Run<'_>, bucket: &str, source: Option<&Route>) -> Result<(), Stop> {
     match retained::route(run, bucket)? {
-        Some(route) if route != source.cloned().unwrap_or_default() => retained::ensure_may_move(run),
+        Some(route) if route != source.map(Route::fresh).unwrap_or_default() => retained::ensure_may_move(run),
         _ => Ok(()),
     }
 }
@@ -69,20 +76,27 @@ pub(super) fn assign(run: &mut Run<'_>, bucket: &str, route: Route, fact: &Fact)
         row.buckets += 1;
         run.draft.put_row(place::group(group), &row);
     }
-    let (principal, configuration) = (fact.detail.principal.clone(), minicbor::to_vec(&route).ok());
-    let recorded = Fact {
-        order: run.order(1),
-        kind: FactKind::BucketConfigure,
-        bucket: String::new(),
-        key: format!("route/{bucket}"),
-        detail: FactDetail { principal, configuration, ..FactDetail::default() },
-        ..fact.clone()
-    };
-    run.facts = vec![fact.clone(), recorded];
+    record(run, bucket, &route, fact);
     let hosting = Some(Box::new(Hosting { route, here: GroupId::ROOT, ..Hosting::default() }));
     let row = BucketRow { hosting, ..bucket_row(&run.draft, bucket)? };
     run.draft.put_row(key::bucket(bucket), &row);
     Ok(touch_map(run)?)
+}
+
+/// Records a route in a ledger entry after those that the command has so far.
+pub(super) fn record(run: &mut Run<'_>, bucket: &str, route: &Route, whole: &Fact) {
+    if run.facts.is_empty() {
+        run.facts.push(whole.clone());
+    }
+    let (principal, configuration) = (whole.detail.principal.clone(), minicbor::to_vec(route).ok());
+    run.facts.push(Fact {
+        order: run.order(run.facts.len()),
+        kind: FactKind::BucketConfigure,
+        bucket: String::new(),
+        key: format!("route/{bucket}"),
+        detail: FactDetail { principal, configuration, ..FactDetail::default() },
+        ..whole.clone()
+    });
 }
 
 /// Notes that a bucket is deleted. The ledgers of its groups still name its objects, so an erasure must find those groups.

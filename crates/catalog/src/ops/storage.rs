@@ -114,6 +114,32 @@ pub(crate) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
     Ok(Outcome::Done)
 }
 
+/// Gives an arriving bucket the rule that it has in its source, unless it has one here. Vaults are matched by name.
+pub(super) fn inherit_rule(run: &mut Run<'_>, bucket: &str, rule: &Rule) -> Result<(), Stop> {
+    if query::rule(&run.draft, bucket)?.is_some() {
+        return Ok(());
+    }
+    let mut storage = query::storage(&run.draft)?;
+    let op = ConfigureStorage::SetRule { bucket: Some(bucket.to_owned()), rule: Some(rule.clone()), force: true };
+    check(&op, run.command.logic)?;
+    check_rule(&storage, rule, true, "the placement")?;
+    if let Some(code) = rule.member_code().filter(|code| !storage.codes().contains(code)) {
+        storage.codes.get_or_insert_default().push(code);
+    }
+    storage.generation += 1;
+    run.draft.put_row(key::rule(bucket), &RuleRow { rule: rule.clone() });
+    run.draft.put_row(key::storage(), &storage);
+    Ok(())
+}
+
+/// Removes the rule of a bucket that has left this group.
+pub(super) fn forget_rule(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
+    if query::rule(&run.draft, bucket)?.is_some() {
+        configure(run, &ConfigureStorage::SetRule { bucket: Some(bucket.to_owned()), rule: None, force: false })?;
+    }
+    Ok(())
+}
+
 /// Begins or ends the quarantine of a restored copy. The command that ends it also leaves the source's folders, so no member
 /// ever takes those for its own.
 pub(super) fn set_quarantine(run: &mut Run<'_>, is_quarantined: bool) -> Result<(), Stop> {

@@ -64,6 +64,10 @@ pub fn is_write_kept(state: &dyn StateRead, bucket: &str, object: &str, order: O
     if !possible(bucket, object) {
         return Ok(false);
     }
+    // Only the group to which the key has moved could tell.
+    if super::buckets::bucket(state, bucket)?.is_some_and(|row| row.gate().is_some() && row.is_elsewhere(object)) {
+        return Ok(true);
+    }
     if scan::row::<ObjectRow>(state, &key::object(bucket, object))?.is_some_and(|row| row.order == order) {
         return Ok(true);
     }

@@ -9,6 +9,7 @@ use types::state::{ReadError, StateRead, Table};
 
 use super::buckets;
 use super::cursor::Cursor;
+use super::served::Served;
 use super::view::View;
 use crate::check;
 use crate::rows::{ObjectRow, Row, UploadRow, key};
@@ -76,7 +77,8 @@ pub fn visit_objects(
     visit: &mut dyn FnMut(Listed<'_>),
 ) -> Result<Option<String>, ReadError> {
     let bucket = buckets::bucket(state, list.bucket)?;
-    visit_stored_objects(&View::live(state, list.bucket, bucket.as_ref()), list, visit)
+    let served = Served::new(state, bucket.as_ref());
+    visit_stored_objects(&View::live(&served, list.bucket, bucket.as_ref()), list, visit)
 }
 
 /// Like [`visit_objects`], over the current rows as `state` shows them.
@@ -232,7 +234,9 @@ pub fn list_uploads(state: &dyn StateRead, list: &ListUploads<'_>) -> Result<Upl
     if max == 0 || !check::is_bucket_name(list.bucket) {
         return Ok(page);
     }
-    let mut cursor = Cursor::new(state, &key::uploads(list.bucket, list.prefix));
+    let bucket = buckets::bucket(state, list.bucket)?;
+    let served = Served::new(state, bucket.as_ref());
+    let mut cursor = Cursor::new(&served, &key::uploads(list.bucket, list.prefix));
     if let Some(after) = list.key_after {
         match list.upload_after {
             Some(upload) => {

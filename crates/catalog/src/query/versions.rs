@@ -7,6 +7,7 @@ use types::state::{ReadError, StateRead};
 
 use super::cursor::Cursor;
 use super::list::{self, ListObjects, ObjectsPage, common_prefix};
+use super::served::Served;
 use super::view::{self, View};
 use super::{buckets, objects};
 use crate::check;
@@ -231,7 +232,7 @@ fn list_live(state: &dyn StateRead, list: &ListVersions<'_>, repeats_ids: bool) 
     if rollback.is_some_and(|rollback| rollback.row.versioning == Versioning::Off) {
         return Ok(list::list_objects(state, &list.of_objects())?.into());
     }
-    list_merged(state, list, rollback)
+    list_merged(&Served::new(state, bucket.as_ref()), list, rollback)
 }
 
 fn list_merged(

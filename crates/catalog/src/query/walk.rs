@@ -24,14 +24,14 @@ pub fn body_referenced(state: &dyn StateRead, placement: PlacementId) -> Result<
 }
 
 /// Visits every reference to a placement, in order of placement: the placement, the write that refers to it,
-/// and its part number (0 for what is no part).
+/// and its part number (0 for what is no part). The pins of a move are left out, because no row has them.
 pub fn each_placement(
     state: &dyn StateRead,
     mut visit: impl FnMut(PlacementId, OrderKey, u16) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
     scan::visit_prefix(state, &key::all_references(), |place, _| {
         let (placement, order, number) = key::read_reference(place)?;
-        Ok(visit(placement, order, number))
+        Ok(if number == key::moves::PIN_NUMBER { ControlFlow::Continue(()) } else { visit(placement, order, number) })
     })
 }
 

@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 use types::attributes::{CannedAcl, Document, DocumentKind, LockRule, Ownership, Quota};
 use types::command::Versioning;
-use types::groups::{GroupRefusal, Route};
+use types::groups::{GroupRefusal, Plan, Route};
 use types::history::HistoryRefusal;
 use types::lifecycle::Lifecycle;
 use types::{OrderKey, Refusal};
@@ -11,6 +11,7 @@ use types::{OrderKey, Refusal};
 use super::codec::{Row, is_default};
 use super::groups::{Hosting, ShardState, Task};
 use super::history::{Base, History};
+use super::moves::Gate;
 
 /// A bucket (`b`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -91,6 +92,36 @@ impl BucketRow {
     #[must_use]
     pub fn route(&self) -> Option<&Route> {
         self.hosting.as_ref().map(|hosting| &hosting.route)
+    }
+
+    /// Its move in progress.
+    #[must_use]
+    pub fn plan(&self) -> Option<&Plan> {
+        self.hosting.as_ref()?.plan.as_ref()
+    }
+
+    /// What moves mean for the group that stores this row.
+    #[must_use]
+    pub fn gate(&self) -> Option<&Gate> {
+        self.hosting.as_ref()?.gate.as_ref()
+    }
+
+    /// Whether the group may have rows of keys that it does not serve.
+    #[must_use]
+    pub fn hides_rows(&self) -> bool {
+        self.gate().is_some_and(|gate| gate.hides)
+    }
+
+    /// Whether the route gives a key to another group than the one that stores this row.
+    #[must_use]
+    pub fn is_elsewhere(&self, key: &str) -> bool {
+        self.hosting.as_ref().is_some_and(|hosting| hosting.route.owner(key) != hosting.here)
+    }
+
+    /// Refuses while a move is planned, runs in this group, or has left rows here.
+    pub fn ensure_settled(&self) -> Result<(), Refusal> {
+        let is_busy = self.plan().is_some() || self.gate().is_some_and(|gate| gate.is_busy);
+        if is_busy { Err(GroupRefusal::Busy.into()) } else { Ok(()) }
     }
 
     /// Whether the group that stores this row serves a key of the bucket, or with `None` any part of the bucket.

@@ -3,14 +3,15 @@
 use minicbor::{Decode, Encode};
 use types::command::{PutNode, Versioning};
 use types::groups::{
-    Founding, Generation, GroupRefusal, GroupState, Location, OUTBOX_MAX, Position, Profile, Report, Route, Subject,
-    Term, Verdict,
+    Founding, Generation, GroupRefusal, GroupState, Location, OUTBOX_MAX, Plan, Position, Profile, Report, Route,
+    Subject, Term, Verdict,
 };
 use types::history::Point;
 use types::identity::Rotation;
 use types::{Epoch, GroupId, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
-use super::codec::Row;
+use super::codec::{Row, is_default};
+use super::moves::Gate;
 
 /// What the root knows about a group (`Xg`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -57,6 +58,9 @@ pub struct GroupRow {
     /// While a restored root waits for the profile and the buckets of this group, the command that first recorded it.
     #[n(13)]
     pub adoption: Option<OrderKey>,
+    /// Whether it gets no new buckets, so that it can be removed.
+    #[cbor(n(14), skip_if = "is_default")]
+    pub is_draining: bool,
 }
 
 impl GroupRow {
@@ -151,6 +155,18 @@ pub struct Hosting {
     /// Outside the root: [`super::BucketRow::access`] of the root's row. The history of a bucket changes the local one.
     #[n(5)]
     pub root_access: OrderKey,
+    /// The move in progress.
+    #[n(6)]
+    pub plan: Option<Plan>,
+    /// The groups that have taken part in a move, strictly rising. They keep getting the bucket's row.
+    #[cbor(n(7), skip_if = "Vec::is_empty")]
+    pub visited: Vec<GroupId>,
+    /// Why the last move was given up.
+    #[n(8)]
+    pub failure: Option<String>,
+    /// Present once a move has concerned the group that stores this row.
+    #[n(9)]
+    pub gate: Option<Gate>,
 }
 
 /// See [`Hosting::state`].
@@ -221,8 +237,13 @@ impl Hosting {
             _ if !is_owner() => Err(Refusal::WrongGroup),
             _ if self.is_stale => Err(GroupRefusal::Stale.into()),
             ShardState::Closed => Err(GroupRefusal::Closing.into()),
-            ShardState::Open => Ok(()),
+            ShardState::Open => self.gate.as_ref().map_or(Ok(()), |gate| gate.admits(key)),
         }
+    }
+
+    /// Whether a group keeps a copy of this row.
+    pub(crate) fn is_copied_by(&self, group: GroupId) -> bool {
+        self.here == group || self.route.has(group) || self.visited.contains(&group)
     }
 }
 
@@ -245,6 +266,9 @@ pub(crate) struct DirectoryRow {
     /// That of the last restore or rescue.
     #[n(5)]
     pub(crate) generation: Option<Generation>,
+    /// The last command that gave keys to another group.
+    #[n(6)]
+    pub(crate) handed_over: Option<OrderKey>,
 }
 
 /// An entry of an outbox (`Xo`).

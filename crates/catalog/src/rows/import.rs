@@ -18,7 +18,12 @@ pub(crate) struct TombstoneRow {
 row!(TombstoneRow, "import tombstone");
 
 pub(crate) fn tombstones(bucket: &BucketRow) -> Vec<u8> {
-    [TOMBSTONE, &bucket.created.to_bytes()].concat()
+    tombstones_since(bucket.created)
+}
+
+/// The same for the bucket that this command has created.
+pub(crate) fn tombstones_since(created: types::OrderKey) -> Vec<u8> {
+    [TOMBSTONE, &created.to_bytes()].concat()
 }
 
 /// The object key is hashed, because a tombstone outlives the erasure of its object.

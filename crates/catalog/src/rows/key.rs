@@ -5,6 +5,7 @@
 
 pub(crate) mod groups;
 pub(crate) mod history;
+pub(crate) mod moves;
 mod names;
 
 pub(crate) use names::{foreign, read_object, read_upload};

@@ -29,6 +29,8 @@ pub(super) struct Memory {
     /// A bucket has been given a placement without a code.
     pub(super) has_plain_placement: bool,
     pub(super) forks: usize,
+    /// The groups that have taken part in a move. Their ledgers have the receipts of objects that are now elsewhere.
+    pub(super) movers: BTreeSet<String>,
 }
 
 pub(super) struct Erasure {

@@ -14,13 +14,15 @@ pub(crate) enum GroupCommand {
     Add(GroupAddArgs),
     /// Print a join token for one more member of a group
     Token(GroupTokenArgs),
-    /// List the groups, their health, and the changes that they have not confirmed
+    /// List the groups with their health, size and load, and the moves in progress
     List(ClusterNodesArgs),
+    /// Move all buckets out of a group, so that it can be removed
+    Drain(super::GroupDrainArgs),
     /// Remove a group that has no bucket and is in no location, or one that is lost for good
     Remove(GroupRemoveArgs),
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),
-    /// Permanently delete the objects of an orphaned bucket, which a restore has left in a group
+    /// Permanently delete the objects of an orphaned bucket, which a restore has left in a group, or give up missing ones
     Purge(GroupPurgeArgs),
 }
 
@@ -74,6 +76,9 @@ pub(crate) struct GroupRemoveArgs {
     /// Continue even if the group holds orphaned buckets
     #[arg(long)]
     pub(crate) force: bool,
+    /// Continue even if its ledger has the receipts of objects that have moved away; no new proofs exist for them
+    #[arg(long, conflicts_with = "lost")]
+    pub(crate) discard_ledger: bool,
     /// The group is lost for good and has no backup: permanently delete its buckets, and take it out of its locations
     #[arg(long)]
     pub(crate) lost: bool,
@@ -150,7 +155,7 @@ pub(crate) struct LocationAddArgs {
 pub(crate) struct BucketCreateArgs {
     /// Bucket name
     pub(crate) bucket: String,
-    /// Location that holds its objects; cannot be changed later [default: the default location, or the root group]
+    /// Location that holds its objects [default: the default location, or the root group]
     #[arg(long, value_name = "NAME")]
     pub(crate) location: Option<String>,
     #[command(flatten)]

@@ -58,6 +58,10 @@ pub(crate) enum BucketCommand {
     LeadingSlash(BucketLeadingSlashArgs),
     /// Show or set where a bucket's bodies over its inline limit are stored
     Placement(super::PlacementArgs),
+    /// Move a bucket to another location, while clients use it
+    Move(super::BucketMoveArgs),
+    /// Spread a bucket over more groups, while clients use it
+    Split(super::BucketSplitArgs),
     /// Restore one bucket or prefix from a backup into the running cluster
     Restore(Box<super::BucketRestoreArgs>),
 }

@@ -27,6 +27,8 @@ pub(super) async fn run(
         }
         BucketCommand::Create(args) => create(args, environment).await,
         BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
+        BucketCommand::Move(args) => Box::pin(super::moves::run(args, None, console, environment)).await,
+        BucketCommand::Split(args) => Box::pin(super::moves::run(&args.moved, Some(args), console, environment)).await,
         BucketCommand::Restore(args) => Box::pin(super::restore_bucket::run(args, console, environment)).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
         BucketCommand::InlineLimit(args) => set_inline_limit(args, console, environment).await,

@@ -26,13 +26,30 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
         GroupCommand::Token(args) => token(args, console, environment).await,
         GroupCommand::Purge(args) => purge(args, console, environment).await,
         GroupCommand::List(args) => {
-            let listed = Remote::open(&args.remote, environment)?.request(|api| api.groups()).await?;
-            let text = describe(&listed.groups, console.style);
-            Ok(Report::done(listed.into_json(), text))
+            let remote = Remote::open(&args.remote, environment)?;
+            // Only the root knows of moves, and the list matters most while the root is away.
+            let (listed, moves) = tokio::join!(remote.request(|api| api.groups()), remote.request(|api| api.moves()));
+            let listed = listed?;
+            let mut text = describe(&listed.groups, console.style);
+            let mut json = listed.into_json();
+            match moves {
+                Ok(moves) => {
+                    text += &super::moves::describe(&moves, console.style);
+                    (json["moves"], json["loads"]) = (json!(moves.moves), json!(moves.groups));
+                }
+                Err(failure) => text += &format!("\n  sizes and moves are unknown: {failure}\n"),
+            }
+            Ok(Report::done(json, text))
         }
+        GroupCommand::Drain(args) => Box::pin(super::moves::drain(args, console, environment)).await,
         GroupCommand::Remove(args) if args.lost => Box::pin(remove_lost(args, console, environment)).await,
         GroupCommand::Remove(args) => {
-            Remote::open(&args.remote, environment)?.request(|api| api.remove_group(&args.name, args.force)).await?;
+            let remote = Remote::open(&args.remote, environment)?;
+            if args.discard_ledger {
+                remote.request(|api| api.remove_group_and_ledger(&args.name, args.force)).await?;
+            } else {
+                remote.request(|api| api.remove_group(&args.name, args.force)).await?;
+            }
             let text = format!(
                 "The group {} is removed. Stop its nodes and delete their directories, which hold the cluster's keys.",
                 escaped(&args.name)
@@ -114,7 +131,10 @@ async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environmen
     let (bucket, mut progress) = (escaped(&request.bucket), Progress::new(&console));
     progress.say(format!("deleting the objects of {bucket}"));
     while !remote.request(|api| api.purge_whole_orphan(&args.name, &request)).await?.done {}
-    let text = format!("The group {} no longer holds the orphaned bucket {bucket}.", escaped(&args.name));
+    let text = format!(
+        "The group {} no longer holds the orphaned bucket {bucket}, or waits for its missing objects.",
+        escaped(&args.name)
+    );
     Ok(Report::done(json!({ "group": args.name, "bucket": request.bucket }), text))
 }
 

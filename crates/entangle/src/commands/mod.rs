@@ -28,6 +28,7 @@ mod man;
 mod member_health;
 mod members;
 mod mesh;
+mod moves;
 mod operate;
 mod policy;
 mod qkd;

@@ -12,21 +12,20 @@ use s3s::{S3Error, S3Result, s3_error};
 use s3wire::error;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::groups::no_such_group;
-use types::groups::{GroupRefusal, GroupState, Map, Route, Shard};
+use types::groups::{GroupRefusal, GroupState, Map, Route};
 use types::limits::BUCKETS_MAX;
 use types::{GroupId, OrderKey, Refusal};
 
 use super::need::Need;
 
 /// The route of a bucket without a location.
-static IN_ROOT: LazyLock<Route> =
-    LazyLock::new(|| Route { shards: vec![Shard { first: 0, group: GroupId::ROOT }], ..Route::default() });
+static IN_ROOT: LazyLock<Route> = LazyLock::new(Route::in_root);
 
 /// What to do with a request.
 pub(super) enum Step {
     Here,
     Group(GroupId),
-    /// Its bucket is being created or deleted.
+    /// Its bucket is being created, handed over or deleted.
     Wait,
 }
 
@@ -142,7 +141,7 @@ impl Locator {
         }
     }
 
-    /// The row of a bucket, unless it only hides what a restore has left of an earlier bucket of its name.
+    /// The row of a bucket, unless it only hides what a restore or a move has left.
     fn row(&self, bucket: &str) -> S3Result<Option<Arc<BucketRow>>> {
         let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
         Ok(row.filter(|row| self.node.group_id() == GroupId::ROOT || !is_orphan(row)))
@@ -235,6 +234,12 @@ impl Locator {
             && need.bucket().is_some_and(|bucket| matches!(self.row(bucket), Ok(None)))
     }
 
+    /// Whether the key of a request has moved to another group, whose rows this one may have deleted while it served the request.
+    pub(super) fn has_given_away(&self, need: &Need) -> bool {
+        let Need::Object(bucket, key) = need else { return false };
+        self.node.bucket(bucket).is_ok_and(|row| row.is_some_and(|row| row.gate().is_some() && row.is_elsewhere(key)))
+    }
+
     /// Notes that a group has served a bucket.
     pub(super) fn confirm(&self, bucket: &str, group: GroupId) {
         if group != GroupId::ROOT {
@@ -303,7 +308,7 @@ impl Locator {
     }
 }
 
-/// Outside the root, a group refuses its part of a bucket only if that is an orphan, with or without a successor here.
+/// Outside the root, a group refuses its part of a bucket only if it has none, or that is an orphan.
 fn is_orphan(row: &BucketRow) -> bool {
     matches!(row.admits(None), Err(Refusal::WrongGroup | Refusal::Group(GroupRefusal::Orphaned)))
 }

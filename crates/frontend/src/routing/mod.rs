@@ -215,10 +215,13 @@ impl Router {
         {
             return Attempt::Refused(error, Some(Request::from_parts(head, body)));
         }
+        let is_read = head.method.is_safe();
         let mut response = self.run(head, body, arrival).await;
+        let has_failed = response.status() == StatusCode::NOT_FOUND || (is_read && response.status().as_u16() >= 400);
         // Only the root knows that a bucket does not exist.
         let is_misrouted = response.headers().contains_key(MISROUTED)
-            || (response.status() == StatusCode::NOT_FOUND && self.locator.has_lost(need));
+            || (response.status() == StatusCode::NOT_FOUND && self.locator.has_lost(need))
+            || (has_failed && self.locator.has_given_away(need));
         match copy {
             _ if !is_misrouted => Attempt::Done(response),
             _ if !need.is_reroutable() => {

@@ -67,7 +67,7 @@ fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
     // These routes take the last value of a repeated parameter. Another one would check the location of the wrong bucket.
     let last = |wanted: &str| query.pairs().filter(|(name, _)| *name == wanted).map(|(_, value)| value).last();
     let need = match (name, method.is_safe()) {
-        ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "leading-slashes" | "founding", _)
+        ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "leading-slashes" | "founding" | "moves", _)
         | ("groups" | "locations" | "targets", false) => Need::Root,
         ("tokens", _) if method == Method::DELETE => Need::Root,
         ("txn", false) => return Need::Here.peeking(Peek::Transaction),

@@ -13,6 +13,7 @@ mod ledger;
 pub mod links;
 mod manifest;
 mod membership;
+mod moves;
 mod notify;
 pub(crate) mod operate;
 mod peers;

@@ -9,6 +9,7 @@ pub(crate) mod fetch;
 mod grant;
 pub(crate) mod health;
 pub(crate) mod metadata;
+mod moved;
 pub(crate) mod observed;
 pub(crate) mod pins;
 pub(crate) mod released;

@@ -173,6 +173,11 @@ impl<'a> Named<'a> {
             }),
             _ => {}
         }
+        Self::new(blobs, bodies)
+    }
+
+    /// `bodies` have their buckets beside them.
+    pub(crate) fn new(blobs: &'a Blobs, bodies: Vec<(String, Placement)>) -> Self {
         if !bodies.is_empty() {
             let mut known = blobs.placed.0.lock();
             for (_, body) in &bodies {

@@ -162,7 +162,9 @@ async fn find(group: &Arc<Group>, bucket: String, rules: OrderKey, place: Place)
     let now = Timestamp(crate::host::clock::now().wall_ns);
     let looked = tokio::task::spawn_blocking(move || {
         let view = group.state.view();
-        match query::lifecycle(&view, &bucket)?.filter(|row| row.order == rules) {
+        // Pages would be read in vain while a move brings or deletes the bucket's rows.
+        let is_hidden = query::bucket(&view, &bucket)?.is_some_and(|row| row.hides_rows());
+        match query::lifecycle(&view, &bucket)?.filter(|row| row.order == rules && !is_hidden) {
             Some(row) => look(&view, &bucket, &row.lifecycle, place, now),
             None => Ok(Look::default()),
         }

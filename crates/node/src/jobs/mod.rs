@@ -19,6 +19,7 @@ mod housekeeping;
 pub(crate) mod key_usage;
 mod lifecycle;
 mod markers;
+pub(crate) mod moves;
 mod reclaim;
 mod repair;
 pub(crate) mod restored;
@@ -55,6 +56,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     tokio::spawn(health::run(Background::of(group)));
     tokio::spawn(seal::run(Background::of(group)));
     tokio::spawn(exchange::run(Background::of(group)));
+    tokio::spawn(moves::run(Background::of(group)));
     tokio::spawn(restored::run(Background::of(group)));
     fill::spawn(group);
     handovers::spawn(group);

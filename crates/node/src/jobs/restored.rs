@@ -3,6 +3,8 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use catalog::groups;
+use catalog::rows::GroupRow;
 use tokio::time::{Instant, sleep};
 use types::Outcome;
 use types::groups::GroupOp;
@@ -14,6 +16,8 @@ use crate::host::first_start::{self, ISOLATED, QUARANTINE, REJOIN};
 use crate::host::folder::RESTORED;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a restored root refuses clients while a running group has not reported.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Ends when the instructions are in the replicated state; at once, if the node was not restored.
@@ -64,8 +68,10 @@ async fn record(group: &Group) -> Result<(), WriteError> {
             let groups = minicbor::decode(&bytes).map_err(|error| unusable(REJOIN, &error))?;
             execute(group, "", GroupOp::Rejoin { founder: group.identity.replica, groups }).await?;
             remove(group, REJOIN)?;
+            await_reports(group).await;
         }
     }
+    group.cluster.standing.end_rejoin();
     if data.join(QUARANTINE).exists() {
         execute(group, "", GroupOp::Quarantine).await?;
         group.cluster.catch_up().await?;
@@ -79,6 +85,21 @@ async fn record(group: &Group) -> Result<(), WriteError> {
         );
     }
     Ok(())
+}
+
+/// A bucket that has left the root since its backup must not be served from the old rows. Its owner's report says so.
+async fn await_reports(group: &Group) {
+    let is_silent = |row: &GroupRow| row.is_following() && !row.outbox.is_term_confirmed;
+    let deadline = Instant::now() + REPORT_TIMEOUT;
+    while group.state.read_shared(groups::groups).is_ok_and(|rows| rows.iter().any(is_silent)) {
+        if Instant::now() >= deadline {
+            tracing::warn!(
+                "not every group has reported; a bucket that has moved to one since the backup is out of date"
+            );
+            return;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
 }
 
 async fn execute(group: &Group, principal: &str, op: GroupOp) -> Result<(), WriteError> {

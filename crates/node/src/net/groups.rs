@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::command::{AccessVersion, RequestToken};
-use types::groups::{Adoption, Founding, GroupInfo, Map, Reply, Report, Term};
+use types::groups::{Adoption, Founding, GroupInfo, Map, Pull, Reply, Report, Term};
 use types::identity::Rotation;
 use types::limits::COMMAND_LEN_MAX;
 use types::{GroupId, Op, OrderKey, Outcome};
@@ -88,6 +89,59 @@ pub(crate) enum Call {
     /// The health of the recipient's group or, at the root, of all groups. From cluster version 7 on.
     #[n(21)]
     Health,
+    /// From the target of a move, with its rate limit: [`Pulled`](types::groups::Pulled), and the source's time. This and the
+    /// following calls exist from cluster version 7 on.
+    #[n(30)]
+    Pull(#[n(0)] Box<Pull>, #[n(1)] Option<u64>),
+    /// The bytes of a chunk that a page refers to.
+    #[n(31)]
+    Chunk(#[n(0)] WireChunk),
+    /// Whether the recipient's group has sent the events of this bucket that precede this freeze.
+    #[n(32)]
+    EventsSent(#[n(0)] String, #[n(1)] OrderKey),
+    /// [`GroupMoves`]. If true, only from the member on duty.
+    #[n(33)]
+    Moves(#[n(0)] bool),
+    /// For each of these buckets that cannot move, or if true be split: its name and the reason.
+    #[n(34)]
+    Obstacles(#[n(0)] Vec<(String, bool)>),
+    /// The receipt file of an entry, if it exists and, where they are given, has this bucket and key.
+    #[n(35)]
+    Receipt(#[n(0)] OrderKey, #[n(1)] Option<(String, String)>),
+}
+
+/// The size and the load of a group, and its part in moves.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub struct GroupMoves {
+    /// Its object versions and their bytes; `None` while it counts.
+    #[n(0)]
+    pub size: Option<(u64, u64)>,
+    /// Its ledger entries a second, lately.
+    #[n(1)]
+    pub load: Option<f64>,
+    /// The buckets for which a move still has work there.
+    #[n(2)]
+    pub busy: Vec<BucketMove>,
+    /// The buckets of which a restore has lost keys that had moved there.
+    #[n(3)]
+    pub missing: Vec<String>,
+}
+
+/// See [`GroupMoves::busy`].
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub struct BucketMove {
+    /// The bucket.
+    #[n(0)]
+    pub bucket: String,
+    /// In a target: the versions that the first copy of the present transfer has stored, and their bytes.
+    #[n(1)]
+    pub copied: Option<(u64, u64)>,
+    /// Whether that copy is complete.
+    #[n(2)]
+    pub is_following: bool,
+    /// Why there is no progress.
+    #[n(3)]
+    pub trouble: Option<String>,
 }
 
 impl Call {

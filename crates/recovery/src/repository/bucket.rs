@@ -118,6 +118,16 @@ impl BackupBucket {
         let Some(settings) = settings.filter(|found| found.row.created == self.settings.row.created) else {
             return Ok(None);
         };
+        let owners = |row: &BucketRow| row.route().filter(|route| route.has_moved()).map(|route| route.shards.clone());
+        let is_missing = settings.row.gate().is_some_and(|gate| !gate.missing.is_empty());
+        // A target that has not yet learned of the handover already has every row.
+        let has_arrived =
+            settings.row.plan().is_some() && settings.row.hides_rows() && backup.created_ms <= self.backup.created_ms;
+        if is_missing || (owners(&settings.row) != owners(&self.settings.row) && !has_arrived) {
+            return Err(unverified(format_args!(
+                "the bucket moved between the backups of the root and of group {expected}"
+            )));
+        }
         self.settings.has_uploads |= settings.has_uploads;
         for setting in settings.others {
             if !self.settings.others.contains(&setting) {

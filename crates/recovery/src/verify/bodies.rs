@@ -123,7 +123,14 @@ impl Bodies<'_> {
             self.found.report.objects += 1;
             let kept = if place.is_history { " in the bucket's history" } else { "" };
             let name = format!("object {}/{}, version {}{kept}", place.bucket, place.key, row.version_text());
-            self.object(&name, &row);
+            // The parts of an object arrive over several commands of a move.
+            let is_arriving =
+                |bucket: catalog::rows::BucketRow| bucket.hides_rows() && bucket.admits(Some(&place.key)).is_err();
+            if !matches!(row.body, BodyAt::Parts(_))
+                || !query::bucket(state, &place.bucket).is_ok_and(|bucket| bucket.is_some_and(is_arriving))
+            {
+                self.object(&name, &row);
+            }
             ControlFlow::Continue(())
         })?;
         query::each_part(state, |holder, number, row| {

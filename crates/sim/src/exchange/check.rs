@@ -8,6 +8,12 @@ use types::attributes::DocumentKind;
 use super::clients::{ACCESS_KEYS, BUCKETS, Clients, OBJECTS, Revocation, Right};
 use super::site::{Site, Sites, read};
 
+pub(super) const CHANGED: &str = "is not as its last write has left it";
+pub(super) const ERASED: &str = "was erased, and is back";
+pub(super) const FOREIGN: &str = "lists a key of another group";
+pub(super) const MISSING: &str = "lacks keys, although it was not restored";
+pub(super) const NO_BODY: &str = "has lost a body";
+pub(super) const OUT_OF_ORDER: &str = "is ordered before an earlier write";
 pub(super) const REVOKED: &str = "ignores an acknowledged revocation";
 pub(super) const TWO_OWNERS: &str = "has two owners";
 pub(super) const DELETED: &str = "serves a deleted bucket";

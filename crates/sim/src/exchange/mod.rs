@@ -3,9 +3,12 @@
 //! Each group is one real catalog with a clock of its own; consensus inside a group is the subject of [`crate::group`]. The decisions
 //! are those of `catalog::groups`, which a node calls too. Messages are lost, repeated and reordered, outboxes overflow, and groups and
 //! the root are restored from backups while their old members keep running.
+//!
+//! With [`Options::moves`], a run moves and splits one bucket under the same faults.
 
 mod check;
 mod clients;
+mod moves;
 mod mutant;
 mod network;
 mod site;
@@ -13,6 +16,7 @@ mod world;
 
 use std::collections::BTreeMap;
 
+pub use moves::MOVE_COVERAGE;
 pub use mutant::Mutant;
 
 use crate::Failure;
@@ -52,6 +56,8 @@ pub struct Options {
     pub steps: u32,
     /// A check to take out.
     pub mutant: Option<Mutant>,
+    /// Whether the run is about moves.
+    pub moves: bool,
     /// Whether to keep the lines of the trace.
     pub trace: bool,
 }
@@ -60,7 +66,7 @@ impl Options {
     /// A run of the usual length.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self { seed, steps: 600, mutant: None, trace: false }
+        Self { seed, steps: 600, mutant: None, moves: false, trace: false }
     }
 }
 
@@ -75,14 +81,15 @@ pub struct Report {
 
 /// Runs one seed.
 pub fn run(options: Options) -> Result<Report, Box<Failure>> {
-    world::run(options)
+    if options.moves { moves::run(options) } else { world::run(options) }
 }
 
 /// The first seed that fails with a mutant, by the check that is meant to notice it, and passes without.
 #[must_use]
 pub fn catch(mutant: Mutant, seeds: impl IntoIterator<Item = u64>) -> Option<Box<Failure>> {
     seeds.into_iter().find_map(|seed| {
-        let failure = run(Options { mutant: Some(mutant), ..Options::new(seed) }).err()?;
-        (failure.reason.contains(mutant.shows_as()) && run(Options::new(seed)).is_ok()).then_some(failure)
+        let options = Options { moves: mutant.is_of_moves(), ..Options::new(seed) };
+        let failure = run(Options { mutant: Some(mutant), ..options }).err()?;
+        (failure.reason.contains(mutant.shows_as()) && run(options).is_ok()).then_some(failure)
     })
 }

@@ -7,6 +7,7 @@ use catalog::rows::{ShardState, StandingRow};
 use catalog::testing::{bucket_in, bucket_write, standing_write};
 use types::groups::{Delivery, Phase, Position, Report, Subject};
 
+use super::check::{CHANGED, ERASED, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
 use super::site::Site;
 
@@ -74,6 +75,30 @@ mutants! {
     CompareNamesOnly = "compare-names-only", OLD_OBJECT;
     /// The root's row of a bucket replaces the group's history.
     OverwriteHistory = "overwrite-history", SNAPSHOTS;
+    /// The source of a move does not queue changes.
+    SkipQueue = "move-skip-queue", CHANGED;
+    /// The source keeps serving a frozen span.
+    NoFreeze = "move-no-freeze", CHANGED;
+    /// The source gives a span away as of a freeze that has ended.
+    GiveAfterThaw = "move-give-after-thaw", CHANGED;
+    /// The target stores a page that does not follow its bookmark.
+    IgnoreBookmark = "move-ignore-bookmark", CHANGED;
+    /// The target serves as soon as its copy is complete.
+    ServeEarly = "move-serve-early", TWO_OWNERS;
+    /// The target serves before its clock has passed the freeze.
+    IgnoreClock = "move-ignore-clock", OUT_OF_ORDER;
+    /// A group does not tell a restored root of the routes that it has lost.
+    ForgetRoute = "move-forget-route", TWO_OWNERS;
+    /// A restored group serves keys whose rows it lacks.
+    ServeMissing = "move-serve-missing", CHANGED;
+    /// A group erases a key while it moves.
+    EraseDuringMove = "move-erase-meanwhile", ERASED;
+    /// The target drops a complete copy when the root cancels the move.
+    DropCompleteCopy = "move-drop-complete-copy", MISSING;
+    /// Listings show the rows that a move has brought or left.
+    ShowHidden = "move-show-hidden", FOREIGN;
+    /// Garbage collection ignores the bodies that a move has pinned.
+    IgnorePins = "move-ignore-pins", NO_BODY;
 }
 
 impl FromStr for Mutant {
@@ -88,6 +113,12 @@ impl FromStr for Mutant {
 }
 
 impl Mutant {
+    /// Whether only a run about moves shows it.
+    #[must_use]
+    pub fn is_of_moves(self) -> bool {
+        self.name().starts_with("move-")
+    }
+
     /// Changes a report before the root looks at it.
     pub(super) fn on_report(self, root: &Site, report: &mut Report) {
         let row = root.group_row(report.group);

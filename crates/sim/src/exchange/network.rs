@@ -136,6 +136,11 @@ impl Network {
     }
 
     fn at_root(&mut self, sites: &mut Sites, root: usize, mut report: Report, log: &mut Log) -> Reply {
+        if self.mutant == Some(Mutant::ForgetRoute)
+            && sites.all[root].buckets().iter().all(|(_, row)| row.plan().is_none())
+        {
+            report.claims.clear();
+        }
         let is_replaced = root != sites.index(GroupId::ROOT);
         let root = &mut sites.all[root];
         self.mutant.inspect(|mutant| mutant.on_report(root, &mut report));

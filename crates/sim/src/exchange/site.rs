@@ -24,8 +24,8 @@ pub(super) struct Site {
     pub(super) state: MemoryState,
     replica: ReplicaId,
     epoch: Epoch,
-    /// The timestamp of the last command.
-    now: Timestamp,
+    /// Its clock, which no command's timestamp is above.
+    pub(super) now: Timestamp,
     counter: u64,
     /// Its messages are lost.
     pub(super) is_cut_off: bool,

@@ -19,11 +19,15 @@ const ROUNDS_MAX: usize = 200;
 
 /// The counts and the trace of a run.
 pub(super) struct Log {
-    report: Report,
+    pub(super) report: Report,
     is_tracing: bool,
 }
 
 impl Log {
+    pub(super) fn new(is_tracing: bool) -> Self {
+        Self { report: Report::default(), is_tracing }
+    }
+
     pub(super) fn count(&mut self, situation: &'static str) {
         *self.report.counts.entry(situation).or_default() += 1;
         self.note(|| situation.to_owned());
@@ -70,7 +74,7 @@ impl World {
             sites: Sites { all: GROUPS.map(|group| Site::new(group, &mut random)).into() },
             network: Network::new(seed, mutant),
             clients: Clients::new(seed, mutant),
-            log: Log { report: Report::default(), is_tracing: options.trace },
+            log: Log::new(options.trace),
             backups: Vec::new(),
             old_root: None,
             restores: random.one_in(2),
@@ -221,7 +225,7 @@ impl World {
     }
 }
 
-fn add_locations(root: &mut Site) {
+pub(super) fn add_locations(root: &mut Site) {
     for (name, numbers) in LOCATIONS {
         let groups = numbers.iter().copied().map(GroupId).collect();
         let shards = u16::try_from(numbers.len()).expect("there are three groups");
@@ -231,6 +235,6 @@ fn add_locations(root: &mut Site) {
 }
 
 #[track_caller]
-fn done(site: &mut Site, op: impl Into<Op>) {
+pub(super) fn done(site: &mut Site, op: impl Into<Op>) {
     assert_eq!(site.execute(op), Outcome::Done, "group {} refuses a command of the simulation", site.group);
 }

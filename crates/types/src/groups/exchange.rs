@@ -1,11 +1,10 @@
 //! The messages between a group and the root: the group sends a [`Report`], and the root returns a [`Reply`].
 
-use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
+use super::moves::{Claim, Value};
 use crate::command::PutNode;
 use crate::identity::Rotation;
-use crate::object::cbor_bytes;
 use crate::{Epoch, GroupId, OrderKey, Outcome, ReplicaId, Timestamp};
 
 /// Rows of the root that are copied together. A full copy sends subjects in this order, so identities precede buckets.
@@ -124,6 +123,9 @@ pub struct Report {
     /// The stage of a key rotation that all its members have applied, if the sender knows one.
     #[n(11)]
     pub rotation: Option<Rotation>,
+    /// Routes that the root must record; at most [`CLAIMS_MAX`](super::CLAIMS_MAX). From cluster version 7 on.
+    #[cbor(n(12), skip_if = "Vec::is_empty")]
+    pub claims: Vec<Claim>,
 }
 
 /// A group's result of a task: closing a bucket, forking one, or changing its versioning.
@@ -236,11 +238,6 @@ pub struct Item {
     #[n(1)]
     pub rows: Vec<Value>,
 }
-
-/// The value of a row, as the root stores it.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
-#[cbor(transparent)]
-pub struct Value(#[cbor(n(0), with = "cbor_bytes")] pub Bytes);
 
 impl Item {
     /// Bytes of its rows.

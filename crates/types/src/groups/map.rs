@@ -113,7 +113,7 @@ pub struct Location {
 /// Where the keys of a bucket are.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Route {
-    /// The location in which the bucket was created.
+    /// The location in which the bucket was created, or to which it last moved. Empty for the root without a location.
     #[n(0)]
     pub location: String,
     /// See [`Location::strict`].
@@ -133,15 +133,138 @@ pub struct Shard {
     /// The group that holds it.
     #[n(1)]
     pub group: GroupId,
+    /// `None` unless it has moved. From cluster version 7 on.
+    #[n(2)]
+    pub since: Option<Tenure>,
+}
+
+impl Shard {
+    /// Whether the group got it as of this freeze.
+    #[must_use]
+    pub fn is_since(&self, freeze: OrderKey) -> bool {
+        self.since.is_some_and(|since| since.id == freeze)
+    }
+
+    /// Its group and that group's tenure.
+    #[must_use]
+    pub fn owner(self) -> (GroupId, Option<Tenure>) {
+        (self.group, self.since)
+    }
+}
+
+/// One group's time as the owner of some hashes. A later tenure compares greater, whatever was restored in between.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+pub struct Tenure {
+    /// How often the hashes have changed hands.
+    #[n(0)]
+    pub count: u32,
+    /// The freeze in the group before.
+    #[n(1)]
+    pub id: OrderKey,
+}
+
+impl Tenure {
+    /// The tenure that follows this one.
+    #[must_use]
+    pub fn next(self, id: OrderKey) -> Self {
+        Self { count: self.count.saturating_add(1), id }
+    }
+}
+
+/// An interval of hashes: see [`Route::hash`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Span {
+    /// The lowest.
+    #[n(0)]
+    pub first: u16,
+    /// One more than the highest.
+    #[n(1)]
+    pub end: u16,
+}
+
+impl Span {
+    /// A whole bucket.
+    pub const ALL: Self = Self { first: 0, end: NARROW_SLOTS };
+
+    /// The longest spans whose hashes all match, in order.
+    pub fn matching(matches: impl Fn(u16) -> bool) -> Vec<Self> {
+        let mut spans: Vec<Self> = Vec::new();
+        for hash in Self::ALL.hashes().filter(|hash| matches(*hash)) {
+            match spans.last_mut().filter(|last| last.end == hash) {
+                Some(last) => last.end += 1,
+                None => spans.push(Self { first: hash, end: hash + 1 }),
+            }
+        }
+        spans
+    }
+
+    /// Its hashes.
+    #[must_use]
+    pub fn hashes(self) -> core::ops::Range<u16> {
+        self.first..self.end
+    }
+
+    /// Whether it has a hash.
+    #[must_use]
+    pub fn contains(self, hash: u16) -> bool {
+        self.hashes().contains(&hash)
+    }
+
+    /// Whether it has the hash of a key.
+    #[must_use]
+    pub fn holds(self, key: &str) -> bool {
+        self == Self::ALL || self.contains(Route::hash(key))
+    }
 }
 
 impl Route {
+    /// The route of a bucket without a location.
+    #[must_use]
+    pub fn in_root() -> Self {
+        Self { shards: vec![Shard { first: 0, group: GroupId::ROOT, since: None }], ..Self::default() }
+    }
+
+    /// Its location, if it has one.
+    #[must_use]
+    pub fn location(&self) -> Option<&str> {
+        Some(self.location.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// The shard that has a hash.
+    #[must_use]
+    pub fn at(&self, hash: u16) -> Option<Shard> {
+        self.shards.iter().rfind(|shard| shard.first <= hash).copied()
+    }
+
+    /// The route in which each hash has the group and the tenure that `owner` returns for its present shard.
+    #[must_use]
+    pub fn rebuilt(&self, owner: impl Fn(u16, Shard) -> Shard) -> Self {
+        let each = |hash| self.at(hash).map(|shard| Shard { first: hash, ..owner(hash, shard) });
+        let mut shards: Vec<Shard> = Span::ALL.hashes().filter_map(each).collect();
+        shards.dedup_by_key(|shard| shard.owner());
+        shards.shrink_to_fit();
+        Self { location: self.location.clone(), strict: self.strict, shards }
+    }
+
+    /// Whether some of its keys have changed groups.
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        self.shards.iter().any(|shard| shard.since.is_some())
+    }
+
+    /// The same groups for a new bucket, which has never moved.
+    #[must_use]
+    pub fn fresh(&self) -> Self {
+        if self.has_moved() { self.rebuilt(|_, shard| Shard { since: None, ..shard }) } else { self.clone() }
+    }
+
     /// A route with one shard of equal size in each of these groups.
     #[must_use]
     pub fn over(location: &Location, groups: &[GroupId]) -> Self {
         let first =
             |index: usize| u16::try_from(index * usize::from(NARROW_SLOTS) / groups.len()).unwrap_or(NARROW_SLOTS);
-        let shards = groups.iter().enumerate().map(|(index, group)| Shard { first: first(index), group: *group });
+        let shards =
+            groups.iter().enumerate().map(|(index, group)| Shard { first: first(index), group: *group, since: None });
         Self { location: location.name.clone(), strict: location.strict, shards: shards.collect() }
     }
 
@@ -154,14 +277,15 @@ impl Route {
     /// The group that holds a key.
     #[must_use]
     pub fn owner(&self, key: &str) -> GroupId {
-        let hash = if self.is_sharded() { Self::hash(key) } else { 0 };
-        self.shards.iter().rfind(|shard| shard.first <= hash).map_or(GroupId::ROOT, |shard| shard.group)
+        let hash = if self.shards.len() > 1 { Self::hash(key) } else { 0 };
+        self.at(hash).map_or(GroupId::ROOT, |shard| shard.group)
     }
 
-    /// Whether the bucket has several shards.
+    /// Whether the bucket has several shards. Those that a move has brought together in one group count as one.
     #[must_use]
     pub fn is_sharded(&self) -> bool {
         self.shards.len() > 1
+            && (!self.has_moved() || self.shards.iter().any(|shard| shard.group != self.shards[0].group))
     }
 
     /// Whether a group holds a shard.

@@ -7,7 +7,7 @@ use s3wire::error;
 use types::history::HistoryRefusal;
 
 use super::Call;
-use crate::native::{proof, text};
+use crate::native::text;
 
 impl Call<'_> {
     pub(super) async fn receipt(&self, name: &str) -> S3Result<S3Response<Body>> {
@@ -17,8 +17,7 @@ impl Call<'_> {
         let row = row.ok_or_else(|| error::refusal(&HistoryRefusal::NoSuchSnapshot.into()))?;
         let sealed = row.seal.and_then(|seal| seal.proof);
         let order = sealed.ok_or_else(|| error::refusal(&HistoryRefusal::NoSuchSeal.into()))?.order;
-        self.routes.wait_for(order).await?;
-        self.routes.receipt_file(node.inclusion(order).map_err(|error| proof(&error))?)
+        self.routes.receipt_file(order, None).await
     }
 
     pub(super) async fn manifest(&self, name: &str, after: String) -> S3Result<S3Response<Body>> {

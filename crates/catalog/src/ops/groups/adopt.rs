@@ -10,8 +10,8 @@ use super::{directory, outbox};
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange, subject};
 use crate::ops::notify::copy_rules;
-use crate::ops::retained;
 use crate::ops::standing::touch_map;
+use crate::ops::{retained, routes};
 use crate::rows::key::{self, groups as place};
 use crate::rows::notify::RulesRow;
 use crate::rows::{BucketRow, GroupRow, Hosting, Row, ShardState};
@@ -56,7 +56,7 @@ pub(super) fn adopt(run: &mut Run<'_>, Adoption { report, profile, buckets }: &A
     row.members.clone_from(&report.members);
     let mut total = run.draft.count(&key::all_buckets(), BUCKETS_MAX)?;
     for item in buckets {
-        if total < BUCKETS_MAX && adopt_bucket(run, item)? {
+        if total < BUCKETS_MAX && adopt_bucket(run, report.group, item)? {
             (total, row.buckets) = (total + 1, row.buckets + 1);
         }
     }
@@ -69,7 +69,7 @@ pub(super) fn adopt(run: &mut Run<'_>, Adoption { report, profile, buckets }: &A
 
 /// Returns whether the root has the bucket now. Otherwise it becomes an orphan: its name is taken, or it is sharded, and the
 /// other shards may be gone.
-fn adopt_bucket(run: &mut Run<'_>, item: &Item) -> Result<bool, Stop> {
+fn adopt_bucket(run: &mut Run<'_>, group: GroupId, item: &Item) -> Result<bool, Stop> {
     let (Subject::Bucket(name), [bucket, settings @ .., rules]) = (&item.subject, &item.rows[..]) else {
         return Ok(false);
     };
@@ -77,11 +77,15 @@ fn adopt_bucket(run: &mut Run<'_>, item: &Item) -> Result<bool, Stop> {
         return Ok(false);
     }
     let row = BucketRow::from_value(&bucket.0)?;
-    let route = row.route().filter(|route| route.groups().len() == 1 && row.shard_state() == ShardState::Open);
+    let route = row.route().filter(|route| route.groups() == [group] && row.shard_state() == ShardState::Open);
     let Some(route) = route.cloned() else { return Ok(false) };
     // The bucket's creation has used up what an earlier bucket of the name had left.
     retained::take_quota(run, name)?;
-    let hosting = Some(Box::new(Hosting { route, here: GroupId::ROOT, ..Hosting::default() }));
+    let visited = row.hosting.as_ref().map(|hosting| hosting.visited.clone()).unwrap_or_default();
+    if !visited.is_empty() {
+        routes::remember_owners(run, name, &visited)?;
+    }
+    let hosting = Some(Box::new(Hosting { route, visited, here: GroupId::ROOT, ..Hosting::default() }));
     run.draft.put_row(key::bucket(name), &BucketRow { hosting, history: None, ..row });
     for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(settings) {
         store(&mut run.draft, place, value)?;

@@ -9,6 +9,7 @@ use types::groups::{
 use types::state::{ReadError, Table};
 use types::{GroupId, Refusal, ReplicaId};
 
+use super::moves::order;
 use super::{outbox, tasks};
 use crate::check::ensure;
 use crate::context::{Run, Stop};
@@ -18,7 +19,9 @@ use crate::ops::routes;
 use crate::ops::standing::{ensure_in_profile, load_group, touch_map};
 use crate::query;
 use crate::rows::key::groups as place;
-use crate::rows::{DirectoryRow, GroupRow};
+use crate::rows::{BucketRow, DirectoryRow, GroupRow};
+
+const RESTORED: &str = "one of its groups was restored";
 
 pub(super) fn add(run: &mut Run<'_>, name: &str, regions: &[String], size: u32) -> Result<GroupId, Stop> {
     enable(run)?;
@@ -72,6 +75,7 @@ pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> 
     (row.members, row.rotation) = (vec![founding.founder.clone()], None);
     row.founded = Some((run.order(0), founding.clone()));
     restart(run, row, Term::default())?;
+    order::cancel_all(run, Some(founding.group), RESTORED)?;
     Ok(touch_map(run)?)
 }
 
@@ -80,7 +84,17 @@ pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(
     let mut row = load_group(run, group)?;
     let name = &row.profile.name;
     if row.buckets > 0 {
-        return Err(invalid(format!("the group {name} holds buckets ({}); delete them first", row.buckets)));
+        return Err(invalid(format!(
+            "the group {name} holds buckets ({}); drain it, or delete them first",
+            row.buckets
+        )));
+    }
+    let is_target = |row: &BucketRow| row.plan().is_some_and(|plan| plan.goal.has(group));
+    if let Some((bucket, _)) = query::buckets(&run.draft)?.iter().find(|(_, row)| is_target(row)) {
+        return Err(invalid(format!("the bucket {bucket} is moving to the group {name}; cancel that first")));
+    }
+    if row.is_draining {
+        leave_locations(run, group)?;
     }
     if let Some(location) = groups::locations(&run.draft)?.iter().find(|location| location.groups.contains(&group)) {
         return Err(invalid(format!("the group {name} is in the location {}; remove that first", location.name)));
@@ -93,6 +107,19 @@ pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(
     let removed = GroupRow { state: GroupState::Removed, members: Vec::new(), orphans: Vec::new(), ..row };
     run.draft.put_row(place::group(group), &removed);
     Ok(touch_map(run)?)
+}
+
+/// A location stays even without groups. Without it, its buckets could be created in the root, outside its regions.
+pub(super) fn leave_locations(run: &mut Run<'_>, gone: GroupId) -> Result<(), Stop> {
+    for mut location in groups::locations(&run.draft)? {
+        if location.groups.contains(&gone) {
+            location.groups.retain(|group| *group != gone);
+            let left = u16::try_from(location.groups.len()).unwrap_or(u16::MAX);
+            location.shards = location.shards.min(left.max(1));
+            run.draft.put_row(place::location(&location.name), &location);
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn put_location(
@@ -109,15 +136,17 @@ pub(super) fn put_location(
         }
     }
     let place = place::location(&location.name);
-    if run.draft.row::<Location>(&place)?.is_none() {
+    let before = run.draft.row::<Location>(&place)?;
+    if before.is_none() {
         let has_space = run.draft.count(place::ALL_LOCATIONS, LOCATIONS_MAX)? < LOCATIONS_MAX;
         ensure(has_space, "a cluster has at most 256 locations")?;
     } else if !replaces {
         return Err(GroupRefusal::Exists.into());
     }
-    let fits = |route: &Route| {
-        route.strict == location.strict && route.shards.iter().all(|shard| location.groups.contains(&shard.group))
-    };
+    // A bucket that is halfway through a move also has shards in other groups.
+    let mut leaving = before.map(|before| before.groups).unwrap_or_default();
+    leaving.retain(|group| !location.groups.contains(group));
+    let fits = |route: &Route| route.strict == location.strict && !leaving.iter().any(|group| route.has(*group));
     if let Some(bucket) = find_bucket(run, &location.name, |route| !fits(route))? {
         return Err(invalid(format!("the bucket {bucket} needs the location's present groups and strictness")));
     }
@@ -134,7 +163,9 @@ pub(super) fn put_location(
 pub(super) fn remove_location(run: &mut Run<'_>, name: &str) -> Result<(), Stop> {
     run.draft.row::<Location>(&place::location(name))?.ok_or(GroupRefusal::NoSuchLocation)?;
     if let Some(bucket) = find_bucket(run, name, |_| true)? {
-        return Err(invalid(format!("the location {name} holds the bucket {bucket}; delete its buckets first")));
+        return Err(invalid(format!(
+            "the location {name} holds the bucket {bucket}; move or delete its buckets first"
+        )));
     }
     run.draft.delete(Table::Catalog, place::location(name));
     let mut directory = enable(run)?;
@@ -161,6 +192,7 @@ pub(super) fn begin_generation(run: &mut Run<'_>, founder: ReplicaId) -> Result<
         // Cancelling the closes of one group appends to the outboxes of others, so each row is read again.
         resync(run, row.profile.group)?;
     }
+    order::cancel_all(run, None, "the root group was restored")?;
     Ok(touch_map(run)?)
 }
 
@@ -185,7 +217,11 @@ pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result
     } else {
         run.draft.put_row(place::group(report.group), &next);
     }
-    tasks::record(run, report.group, &report.verdicts, fact)
+    if report.founder > row.fence {
+        order::cancel_all(run, Some(report.group), RESTORED)?;
+    }
+    tasks::record(run, report.group, &report.verdicts, fact)?;
+    report.claims.iter().try_for_each(|claim| order::record(run, claim, fact))
 }
 
 /// Stores the row with a new term. One side may have gone back in time, so a shard that was reported as closed may have objects.
@@ -208,10 +244,13 @@ pub(super) fn enable(run: &mut Run<'_>) -> Result<DirectoryRow, Stop> {
     Ok(directory)
 }
 
-/// The first bucket of a location whose route matches.
+/// The first bucket of a location whose route matches, or its goal.
 fn find_bucket(run: &Run<'_>, location: &str, matches: impl Fn(&Route) -> bool) -> Result<Option<String>, ReadError> {
     let mut buckets = query::buckets(&run.draft)?.into_iter();
-    let found = buckets.find(|(_, row)| row.route().is_some_and(|route| route.location == location && matches(route)));
+    let found = buckets.find(|(_, row)| {
+        let mut routes = row.route().into_iter().chain(row.plan().map(|plan| &plan.goal));
+        routes.any(|route| route.location == location && matches(route))
+    });
     Ok(found.map(|(name, _)| name))
 }
 

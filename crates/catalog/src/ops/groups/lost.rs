@@ -5,6 +5,7 @@ use types::history::Progress;
 use types::{GroupId, Outcome};
 
 use super::directory::{self, invalid};
+use super::moves::{clear, holding, order};
 use super::outbox;
 use super::tasks::{self, DELETIONS_MAX};
 use crate::check::ensure;
@@ -33,8 +34,14 @@ pub(super) fn remove(
         let name = &lost.profile.name;
         return Err(invalid(format!("the bucket {bucket} has a shard in {name}; accept its loss with --drop-shards")));
     }
-    leave_locations(run, group)?;
+    directory::leave_locations(run, group)?;
+    order::cancel_all(run, Some(group), "one of its groups is lost")?;
     run.facts.push(whole.clone());
+    for (bucket, _) in held.iter().filter(|(_, row)| heir(row, group).is_none()) {
+        if !clear::force(run, bucket)? {
+            return Ok(Outcome::Progress(Progress { handled: 1, written: 0, deleted: 0 }));
+        }
+    }
     for (bucket, row) in held.iter().take(DELETIONS_MAX) {
         match heir(row, group) {
             Some(heir) => drop_shards(run, bucket, group, heir)?,
@@ -68,19 +75,6 @@ fn heir(row: &BucketRow, lost: GroupId) -> Option<GroupId> {
     row.route()?.groups().into_iter().find(|group| *group != lost)
 }
 
-/// A location stays even without groups. Without it, its buckets could be created in the root, outside its regions.
-fn leave_locations(run: &mut Run<'_>, lost: GroupId) -> Result<(), Stop> {
-    for mut location in groups::locations(&run.draft)? {
-        if location.groups.contains(&lost) {
-            location.groups.retain(|group| *group != lost);
-            let left = u16::try_from(location.groups.len()).unwrap_or(u16::MAX);
-            location.shards = location.shards.min(left.max(1));
-            run.draft.put_row(place::location(&location.name), &location);
-        }
-    }
-    Ok(())
-}
-
 /// The number of shards stays, so a bucket with one group left is still sharded.
 fn drop_shards(run: &mut Run<'_>, bucket: &str, lost: GroupId, heir: GroupId) -> Result<(), Stop> {
     // The only task of a sharded bucket is a close.
@@ -90,10 +84,12 @@ fn drop_shards(run: &mut Run<'_>, bucket: &str, lost: GroupId, heir: GroupId) ->
     // While the route still names the lost group, which must give up its shard if it returns.
     outbox::publish_bucket(run, bucket)?;
     let mut row = bucket_row(&run.draft, bucket)?;
+    let before = row.route().cloned();
     if let Some(hosting) = &mut row.hosting {
         hosting.route.shards.iter_mut().filter(|shard| shard.group == lost).for_each(|shard| shard.group = heir);
     }
     run.draft.put_row(key::bucket(bucket), &row);
+    holding::follow(run, bucket, before)?;
     let mut counted = standing::load_group(run, lost)?;
     counted.buckets = counted.buckets.saturating_sub(1);
     run.draft.put_row(place::group(lost), &counted);

@@ -7,18 +7,32 @@ use types::limits::{COMMAND_ROWS_MAX, DELETE_ITEMS_MAX};
 use types::state::{ReadError, Table};
 use types::{Outcome, Refusal};
 
+use super::moves::clear;
 use super::{deliver, shard};
 use crate::context::{Run, Stop, bucket_row, versions};
 use crate::draft::Draft;
 use crate::lock::Removal;
 use crate::ops::{bucket, history};
 use crate::query::{self, Name};
-use crate::rows::{ShardState, StandingRow, key};
+use crate::rows::{BucketRow, ShardState, StandingRow, key};
 
-pub(super) fn purge(run: &mut Run<'_>, standing: StandingRow, name: &str) -> Result<Outcome, Stop> {
-    let state = query::bucket(&run.draft, name)?.map(|row| row.shard_state());
+pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str) -> Result<Outcome, Stop> {
+    let row = query::bucket(&run.draft, name)?;
+    let state = row.as_ref().map(BucketRow::shard_state);
+    if state == Some(ShardState::Open)
+        && row.as_ref().and_then(BucketRow::gate).is_some_and(|gate| !gate.missing.is_empty())
+    {
+        return Ok(if clear::give_up_missing(run, name)? { Outcome::Done } else { progress(0) });
+    }
+    let standing = standing.ok_or_else(|| Refusal::Invalid("the root has no orphaned buckets".to_owned()))?;
     if !matches!(state, Some(ShardState::Orphaned | ShardState::Blocking)) {
         return Err(Refusal::Invalid(format!("the group has no orphaned bucket {name}")).into());
+    }
+    if !clear::force(run, name)? {
+        return Ok(progress(0));
+    }
+    if query::bucket(&run.draft, name)?.is_none() {
+        return Ok(Outcome::Done);
     }
     history::discard(run, name)?;
     let row = bucket_row(&run.draft, name)?;

@@ -8,7 +8,8 @@ use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal};
 
-use crate::context::{Run, Stop};
+use super::moves::holding;
+use crate::context::{Run, Stop, bucket_row};
 use crate::draft::Draft;
 use crate::groups::subject;
 use crate::ops::{bucket, configure, history, notify, retained};
@@ -21,7 +22,8 @@ use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind};
 pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item) -> Result<(), Stop> {
     let value = item.rows.first().filter(|value| !value.0.is_empty());
     let sent = value.map(|value| BucketRow::from_value(&value.0)).transpose()?;
-    let task = sent.as_ref().and_then(BucketRow::task).cloned();
+    let owned = sent.as_ref().filter(|row| row.route().is_some_and(|route| route.has(group)));
+    let task = owned.and_then(BucketRow::task).cloned();
     // A task is decided once: the root may already have acted on the verdict.
     let stored = run.draft.row::<Verdict>(&place::verdict(name))?;
     let decided = stored.clone().filter(|verdict| task.as_ref().is_some_and(|task| task.order == verdict.task));
@@ -33,7 +35,7 @@ pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item) -
     let mut is_blocked = false;
     // The name alone does not identify a bucket: it may have been deleted and created again since this group last heard of it.
     if let Some(earlier) = local.take_if(|row| sent.as_ref().is_none_or(|sent| sent.created != row.created)) {
-        is_blocked = !retire(run, name, earlier, sent.is_some())?;
+        is_blocked = !retire(run, name, &earlier, sent.is_some())?;
     }
     let Some(sent) = sent else { return Ok(()) };
 
@@ -45,8 +47,9 @@ pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item) -
     let accepted = task.as_ref().filter(|_| !matches!(outcome, Some(Outcome::Refused(_)))).map(|task| &task.kind);
     let is_fork = matches!(task, Some(Task { kind: TaskKind::Fork { .. }, .. }));
     if !is_blocked && (accepted.is_some() || !is_fork) {
-        let is_new = local.is_none();
+        let (is_new, before) = (local.is_none(), local.as_ref().and_then(BucketRow::route).cloned());
         install(run, name, item, &merge(sent, local, group, accepted))?;
+        holding::follow(run, name, before)?;
         if let (Some(TaskKind::Fork { source, at, .. }), true) = (accepted, is_new) {
             outcome = Some(Outcome::Snapshot(history::attach_fork(run, name, source, at)?));
         }
@@ -67,8 +70,12 @@ pub(super) fn remove(run: &mut Run<'_>, name: &str, row: &BucketRow) -> Result<(
 }
 
 /// Deletes a bucket that the root no longer has here, or hides it if it has contents. Returns whether it is gone.
-fn retire(run: &mut Run<'_>, name: &str, mut row: BucketRow, has_successor: bool) -> Result<bool, Stop> {
-    if refusal(bucket::ensure_deletable(&run.draft, name, &row))?.is_none() {
+fn retire(run: &mut Run<'_>, name: &str, row: &BucketRow, has_successor: bool) -> Result<bool, Stop> {
+    // Even an empty share must be claimed, or a restored root would serve the objects that were deleted since the move.
+    let is_claimed = holding::lose(run, name, row)? && row.shard_state() != ShardState::Closed;
+    let mut row = bucket_row(&run.draft, name)?;
+    row.hosting.iter_mut().for_each(|hosting| hosting.plan = None);
+    if !is_claimed && refusal(bucket::ensure_deletable(&run.draft, name, &row))?.is_none() {
         return remove(run, name, &row).map(|()| true);
     }
     if let Some(hosting) = &mut row.hosting {
@@ -76,7 +83,10 @@ fn retire(run: &mut Run<'_>, name: &str, mut row: BucketRow, has_successor: bool
         hosting.task = None;
     }
     run.draft.put_row(key::bucket(name), &row);
-    run.draft.put(Table::Catalog, place::orphan(name), Bytes::new());
+    // What a move has left is deleted without an administrator.
+    if row.hosting.as_ref().is_some_and(|hosting| hosting.route.has(hosting.here)) {
+        run.draft.put(Table::Catalog, place::orphan(name), Bytes::new());
+    }
     // Without its lifecycle and its rules, an orphan neither loses objects nor sends events.
     configure::forget(run, name);
     notify::copy_rules(run, name, &[])?;
@@ -106,7 +116,8 @@ fn decide(
         (TaskKind::Fork { .. }, None) if is_blocked => Err(GroupRefusal::Orphaned.into()),
         (TaskKind::Fork { source, source_created, at }, None) => {
             let row = query::bucket(&run.draft, source)?.filter(|row| row.created == *source_created);
-            row.map_or(Err(Refusal::NoSuchBucket.into()), |_| history::ensure_forkable(run, source, at))
+            let settled = row.map_or(Err(Refusal::NoSuchBucket), |row| row.ensure_settled());
+            settled.map_err(Stop::from).and_then(|()| history::ensure_forkable(run, source, at))
         }
     };
     Ok(refusal(checked)?.map_or(Outcome::Done, Outcome::Refused))
@@ -134,6 +145,7 @@ fn merge(mut sent: BucketRow, local: Option<BucketRow>, group: GroupId, accepted
         let is_closed = matches!(accepted, Some(TaskKind::Close { .. }));
         hosting.state = if is_closed { ShardState::Closed } else { ShardState::Open };
         (hosting.here, hosting.is_stale, hosting.root_access) = (group, false, root_access);
+        hosting.gate = None;
     }
     sent
 }

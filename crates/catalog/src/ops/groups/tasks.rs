@@ -48,6 +48,22 @@ pub(super) fn cancel(run: &mut Run<'_>, task: OrderKey) -> Result<(), Stop> {
     Ok(())
 }
 
+/// Follows a new route: gives up a close, and waits for the present groups to change the versioning.
+pub(super) fn follow_route(run: &mut Run<'_>, bucket: &str, whole: &Fact) -> Result<(), Stop> {
+    let row = bucket_row(&run.draft, bucket)?;
+    let Some(task) = row.task() else { return Ok(()) };
+    if !matches!(task.kind, TaskKind::Versioning(_)) {
+        return cancel(run, task.order);
+    }
+    let waiting = remote_groups(&row);
+    let outcome = waiting.is_empty().then_some(Outcome::Done);
+    if outcome.is_some() {
+        finish(run, bucket, true, whole)?;
+    }
+    run.draft.put_row(place::task(task.order), &TaskRow { bucket: bucket.to_owned(), waiting, outcome });
+    Ok(())
+}
+
 /// Gives up the closes of all buckets that have a shard in a group.
 pub(super) fn cancel_closes(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
     for (order, task) in all_tasks(run)?.into_iter().filter(|(_, task)| task.outcome.is_none()) {

@@ -1,8 +1,8 @@
 //! The checks of group commands that need no state.
 
 use types::groups::{
-    Adoption, DELIVERY_ITEMS_MAX, Delivery, GROUP_ID_MAX, GROUPS_MAX, GroupInfo, GroupOp, GroupRefusal, Location,
-    ORPHANS_MAX, Phase, REGIONS_MAX, Report, TASKS_MAX, is_name,
+    Adoption, CLAIMS_MAX, Claim, DELIVERY_ITEMS_MAX, Delivery, GROUP_ID_MAX, GROUPS_MAX, GroupInfo, GroupOp,
+    GroupRefusal, Location, ORPHANS_MAX, Phase, REGIONS_MAX, Report, TASKS_MAX, is_name,
 };
 use types::history::is_snapshot_name;
 use types::limits::{MEMBERS_MAX, TEXT_LEN_MAX};
@@ -40,6 +40,8 @@ pub(crate) fn check(op: &GroupOp) -> Result<(), Refusal> {
         GroupOp::Rejoin { groups, .. } => check_running(groups),
         GroupOp::Adopt(adoption) => check_page(adoption),
         GroupOp::Deliver { delivery, .. } => check_delivery(delivery),
+        GroupOp::Move { bucket, step } => super::moves::check(bucket, step),
+        GroupOp::Drain { fallback: Some(wanted), .. } => super::moves::check_destination(wanted),
         GroupOp::Purge(bucket) => check::bucket_name(bucket),
         _ => Ok(()),
     }
@@ -62,6 +64,10 @@ fn check_report(report: &Report) -> Result<(), Refusal> {
     members.chain([report.founder, report.highest]).try_for_each(|replica| ensure_in_range(report.group, replica))?;
     let are_buckets = report.orphans.len() <= ORPHANS_MAX && report.orphans.iter().all(|name| is_bucket_name(name));
     ensure(are_buckets, "a report names at most 100 orphaned buckets")?;
+    let is_claim = |claim: &Claim| {
+        is_bucket_name(&claim.bucket) && claim.route.is_valid() && claim.route.location().is_none_or(is_name)
+    };
+    ensure(report.claims.len() <= CLAIMS_MAX && report.claims.iter().all(is_claim), "a report has a malformed route")?;
     let is_verdict = |outcome: &Outcome| match outcome {
         Outcome::Refused(Refusal::Invalid(text)) => text.len() <= TEXT_LEN_MAX,
         Outcome::Snapshot(taken) => is_snapshot_name(&taken.name),

@@ -36,6 +36,7 @@ pub(super) fn fork(
 ) -> Result<Outcome, Stop> {
     let from = bucket_row(&run.draft, source)?;
     from.ensure_unsharded()?;
+    from.ensure_settled()?;
     let create = CreateBucket {
         bucket: bucket.to_owned(),
         region: from.region.clone(),
@@ -45,7 +46,7 @@ pub(super) fn fork(
     new_bucket::insert(run, &create)?;
     routes::ensure_fork_stays(run, bucket, from.route())?;
     if let Some(route) = from.route() {
-        routes::assign(run, bucket, route.clone(), fact)?;
+        routes::assign(run, bucket, route.fresh(), fact)?;
     }
     let row = BucketRow {
         encrypted: from.encrypted,

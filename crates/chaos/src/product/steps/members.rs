@@ -118,6 +118,9 @@ pub(super) fn add_group(run: &mut Run, step: &Step) -> Result<()> {
 /// Removes the newest group, which must be refused while it holds a bucket.
 pub(super) fn remove_group(run: &mut Run, step: &Step) -> Result<()> {
     let name = run.live.groups().pop().context("there is no group")?;
+    if run.memory.movers.contains(&name) {
+        return Ok(());
+    }
     let is_in_layout = run.live.groups().len() <= run.layout.number("groups");
     let is_in_use = name == ROOT
         || (is_in_layout && run.layout.has("shards"))

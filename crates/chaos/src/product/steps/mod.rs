@@ -8,6 +8,7 @@ mod history;
 mod imports;
 mod keys;
 mod members;
+mod moves;
 mod objects;
 mod operate;
 mod storage;
@@ -119,6 +120,9 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "replace-member" => members::replace(run, step),
         "add-group" => members::add_group(run, step),
         "remove-group" => members::remove_group(run, step),
+        "move" => moves::relocate(run, step),
+        "split" => moves::split(run, step),
+        "drain-group" => moves::drain(run, step),
         "backup" => backups::back_up(run, step),
         "restore-bucket" => backups::restore_bucket(run, step),
         "restore-drill" => backups::drill(run, step),

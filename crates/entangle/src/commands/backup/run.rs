@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use recovery::repository::{self, GroupBackup, Repository, RepositoryError, Scope, TakeOptions};
+use recovery::repository::{self, GroupBackup, Repository, RepositoryError, Scope, Source, TakeOptions};
 
+use super::handover::Root;
 use super::outcome::{Deleted, Outcome};
 use super::retention::Retention;
 use super::{absolute_url, open_group};
@@ -14,6 +15,9 @@ use crate::console::{Console, Report};
 use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::remote::{GroupName, Remote};
+
+/// How often all groups are backed up while buckets change groups. A repetition stores only what is new.
+const ATTEMPTS_MAX: u32 = 8;
 
 pub(super) struct Run<'a> {
     pub(super) args: &'a BackupArgs,
@@ -66,14 +70,26 @@ impl<'a> Run<'a> {
         options: TakeOptions,
         others: &mut Vec<Result<Outcome, Failure>>,
     ) -> Result<(Outcome, Option<Retention<'a>>), Failure> {
-        let mut records = Vec::new();
-        for group in rest {
-            let result = async { self.take(group, self.open(group)?, (options, Vec::new())).await }.await;
-            let backup = result.as_ref().ok().map(|outcome| outcome.taken.backup.id.clone());
-            records.push(GroupBackup { backup, ..self.record(group) });
-            others.push(result);
-        }
-        let mut main = self.take(first, (self.args.to.clone(), self.repository.clone()), (options, records)).await?;
+        let mut attempts = 0;
+        let mut main = loop {
+            let root = if rest.is_empty() { None } else { Some(Root::new(self.remote).await) };
+            let mut records = Vec::new();
+            others.clear();
+            for group in rest {
+                let remote = self.remote.for_group(group.id)?;
+                let result = async { self.take(&remote, self.open(group)?, (options, Vec::new())).await }.await;
+                let backup = result.as_ref().ok().map(|outcome| outcome.taken.backup.id.clone());
+                records.push(GroupBackup { backup, ..self.record(group) });
+                others.push(result);
+            }
+            let (root, alone) = (root.transpose()?, self.remote.for_group(first.id)?);
+            let source = root.as_ref().map_or(&alone as &dyn Source, |root| root);
+            let main = self.take(source, (self.args.to.clone(), self.repository.clone()), (options, records)).await;
+            attempts += 1;
+            if attempts == ATTEMPTS_MAX || !root.is_some_and(|root| root.has_moved()) {
+                break main?;
+            }
+        };
         if !self.args.verify && self.args.keep.is_none() {
             return Ok((main, None));
         }
@@ -90,13 +106,13 @@ impl<'a> Run<'a> {
 
     async fn take(
         &self,
-        group: &GroupName,
+        source: &dyn Source,
         (url, repository): (PathBuf, Repository),
         options: (TakeOptions, Vec<GroupBackup>),
     ) -> Result<Outcome, Failure> {
-        let (remote, mut progress) = (self.remote.for_group(group.id)?, Progress::new(&self.console));
+        let mut progress = Progress::new(&self.console);
         let taken =
-            repository::take_with_groups(&repository, &remote, options, &mut |step| show(&mut progress, &step)).await;
+            repository::take_with_groups(&repository, source, options, &mut |step| show(&mut progress, &step)).await;
         Ok(Outcome::new(url, repository, taken.map_err(|error| Failure::from(&error))?))
     }
 

@@ -112,7 +112,7 @@ impl Destination {
         }
         let origin = format!("{id} {bucket}");
         // In the default location, the objects could leave the regions that they are held to.
-        let location = args.location.clone().or_else(|| row.route().map(|route| route.location.clone()));
+        let location = args.location.clone().or_else(|| row.route()?.location().map(str::to_owned));
         if let Some(location) = location.as_deref().filter(|_| !found.exists) {
             refuse_ignored_location(target, location).await?;
         }

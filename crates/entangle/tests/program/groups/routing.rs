@@ -6,6 +6,7 @@ mod erasure;
 pub(crate) mod events;
 mod listings;
 mod locations;
+mod moves;
 mod objects;
 mod parity;
 mod removals;

@@ -5,6 +5,7 @@
 //! | `standing.rs` | whether there are other groups, and whether this group's copy of the root's rows may be used |
 //! | `map.rs` | the map: built from the state in the root, and cached in a file elsewhere |
 //! | `confirm.rs` | in the root, waiting for other groups |
+//! | `moves.rs` | what this member knows of moves beside the state, and the group's load |
 //! | `shards.rs` | the usage of the other shards of buckets |
 //! | `version.rs` | the cluster version by which this group executes |
 //!
@@ -12,6 +13,7 @@
 
 mod confirm;
 mod map;
+mod moves;
 mod shards;
 mod standing;
 mod version;
@@ -31,11 +33,12 @@ use crate::group::members::Members;
 use crate::group::read::Reads;
 use crate::group::state::StateStore;
 use crate::host::Host;
-use crate::host::first_start::QUARANTINE;
+use crate::host::first_start::{QUARANTINE, REJOIN};
 use crate::net::groups::{Call, CallError, Failure, GroupLinks, Poll, Polled, RESPONSE_LEN_MAX, Response};
 use crate::net::requests::{decode, encode};
 pub(crate) use confirm::unconfirmed;
 use map::MapCache;
+use moves::MoveNotes;
 use shards::OtherShards;
 use standing::Standing;
 
@@ -60,6 +63,7 @@ pub(crate) struct Cluster {
     pub(crate) standing: Standing,
     pub(crate) maps: MapCache,
     pub(crate) shards: OtherShards,
+    pub(crate) moves: MoveNotes,
 }
 
 impl Cluster {
@@ -70,11 +74,12 @@ impl Cluster {
         reads: Arc<Reads>,
         replica: ReplicaId,
     ) -> Self {
-        let is_root = GroupId::of(replica) == GroupId::ROOT;
+        let (is_root, is_rejoining) = (GroupId::of(replica) == GroupId::ROOT, host.config.data.join(REJOIN).exists());
         Self {
-            standing: Standing::new(state.clone(), is_root, host.config.root_age_max),
+            standing: Standing::new(state.clone(), is_root, host.config.root_age_max, is_rejoining),
             maps: if is_root { MapCache::default() } else { MapCache::load(&host.config.data) },
             shards: OtherShards::default(),
+            moves: MoveNotes::default(),
             links: OnceLock::new(),
             common_version: AtomicU32::new(0),
             refreshed: tokio::sync::Mutex::default(),
@@ -117,6 +122,7 @@ impl Cluster {
             None if self.is_root() => Ok(()),
             Some(Err(Refusal::Group(GroupRefusal::Closing))) => Err(WriteError::Closing),
             Some(Err(Refusal::Group(GroupRefusal::Orphaned))) => Err(WriteError::Orphaned),
+            Some(Err(Refusal::Group(GroupRefusal::Missing))) => Err(WriteError::Missing),
             Some(Err(Refusal::Group(GroupRefusal::Stale))) => Err(standing::stale()),
             Some(Err(_)) | None => Err(WriteError::WrongGroup),
         }

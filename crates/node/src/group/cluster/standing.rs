@@ -23,12 +23,22 @@ pub(crate) struct Standing {
     /// When this node is last known to have had all of the root's changes, by the monotonic clock; 0 for never.
     current_ns: AtomicU64,
     is_dismissed: AtomicBool,
+    /// In a restored root: its groups have not yet said which of its buckets have moved since the backup.
+    is_rejoining: AtomicBool,
 }
 
 impl Standing {
-    pub(super) fn new(state: Arc<StateStore>, is_root: bool, age_max: Option<Duration>) -> Self {
+    pub(super) fn new(state: Arc<StateStore>, is_root: bool, age_max: Option<Duration>, is_rejoining: bool) -> Self {
         let (cached, current_ns) = (AtomicU64::new(UNKNOWN), AtomicU64::new(0));
-        Self { state, is_root, age_max, cached, current_ns, is_dismissed: AtomicBool::new(false) }
+        Self {
+            state,
+            is_root,
+            age_max,
+            cached,
+            current_ns,
+            is_dismissed: AtomicBool::new(false),
+            is_rejoining: is_rejoining.into(),
+        }
     }
 
     pub(super) fn has_groups(&self) -> bool {
@@ -37,6 +47,9 @@ impl Standing {
 
     /// Fails if clients must be refused, because keys and rules here may be out of date.
     pub(crate) fn check(&self) -> Result<(), WriteError> {
+        if self.is_rejoining.load(Ordering::Relaxed) {
+            return Err(WriteError::NotReady("it was restored, and is waiting for the running groups".to_owned()));
+        }
         if self.is_root {
             return Ok(());
         }
@@ -65,6 +78,11 @@ impl Standing {
     /// Records that the local state had everything that the root had acknowledged at `mono_ns`.
     pub(crate) fn set_current(&self, mono_ns: u64) {
         self.current_ns.fetch_max(mono_ns.max(1), Ordering::Relaxed);
+    }
+
+    /// Lets a restored root serve clients.
+    pub(crate) fn end_rejoin(&self) {
+        self.is_rejoining.store(false, Ordering::Relaxed);
     }
 
     /// Returns whether that is news.

@@ -11,6 +11,7 @@ pub(crate) mod handovers;
 mod heads;
 pub(crate) mod lookup;
 mod proofs;
+pub(crate) mod receipt;
 pub(crate) mod receipts;
 mod rounds;
 mod witnesses;

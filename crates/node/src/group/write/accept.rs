@@ -3,7 +3,7 @@
 use tokio::sync::oneshot;
 use types::attributes::BucketChange;
 use types::command::{AccessVersion, RequestToken};
-use types::groups::GroupOp;
+use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
 use types::transaction::Operation;
 use types::{Command, Op};
@@ -62,7 +62,13 @@ fn frees_space(op: &Op) -> bool {
         // So that a node with a larger disk can become a member, and the full one can leave.
         Op::PutNode(_) | Op::AdmitNode(_) | Op::Operate(_) => true,
         // A group with a full disk must still learn of revocations and deletions.
-        Op::Group(op) => !matches!(**op, GroupOp::Add { .. } | GroupOp::PutLocation { .. }),
+        Op::Group(op) => match &**op {
+            GroupOp::Add { .. } | GroupOp::PutLocation { .. } => false,
+            GroupOp::Move { step, .. } => {
+                !matches!(step, MoveStep::Open { .. } | MoveStep::Pin { .. } | MoveStep::Store(_))
+            }
+            _ => true,
+        },
         Op::ConfigureBucket(configure) => {
             configure.change.is_about_access() || matches!(configure.change, BucketChange::Lifecycle(_))
         }

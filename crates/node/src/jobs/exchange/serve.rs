@@ -9,6 +9,7 @@ use types::{GroupId, OrderKey, Outcome, ReplicaId};
 use super::{adopt, outbox, usage};
 use crate::group::cluster::failure_of;
 use crate::group::handle::Group;
+use crate::jobs::moves::{report, source};
 use crate::jobs::rotation;
 use crate::net::groups::{Call, Failure};
 use crate::net::requests::{decode, encode};
@@ -26,6 +27,17 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
     match decode(request).map_err(Failure::declined)? {
         Call::Usage(buckets) => ok(usage::serve(group, &buckets)?),
         Call::Health => ok(crate::jobs::health::groups::serve(group)?),
+        Call::Pull(pull, rate) if pull.transfer.to == from => ok(Box::pin(source::pull(group, *pull, rate)).await?),
+        Call::Chunk(chunk) => ok(Box::pin(source::chunk(group, chunk)).await?),
+        Call::EventsSent(bucket, freeze) => ok(source::has_sent_events(group, &bucket, freeze).await?),
+        Call::Moves(of_duty) if !of_duty || group.duty.is_mine() => {
+            ok(report::of(group).await.map_err(Failure::declined)?)
+        }
+        Call::Obstacles(buckets) => ok(report::obstacles(group, &buckets).await.map_err(Failure::declined)?),
+        Call::Receipt(order, names) => {
+            let names = names.as_ref().map(|(bucket, key)| (bucket.as_str(), key.as_str()));
+            ok(Box::pin(group.ledger.receipt_file(order, names)).await.map_err(Failure::declined)?)
+        }
         Call::Poll(poll) if at_root && poll.report.as_ref().is_none_or(|report| report.group == from) => {
             ok(outbox::serve(group, &poll).await?)
         }

@@ -1,0 +1,271 @@
+//! The decisions of a move (`docs/formats/moves.md`). A node adds the transport and the large bodies, and the simulator calls the
+//! same functions.
+//!
+//! ```text
+//! target: next ──▶ source: step_for, execute it, read barrier, respond ──▶ target: reaction, or pin, copy bodies and store
+//! ```
+
+pub(crate) mod kinds;
+mod page;
+mod plan;
+
+use core::ops::ControlFlow;
+
+use types::groups::{CLAIMS_MAX, Claim, MoveStep, Pull, Pulled, Route, RowPage, Shard, Span};
+use types::object::{Placement, PlacementId};
+use types::state::{ReadError, StateRead};
+use types::{GroupId, OrderKey, ReplicaId, Timestamp};
+
+pub use kinds::is_following;
+pub use page::PageLimits;
+pub use plan::{drain_goal, goal, obstacle};
+
+use super::lookup;
+use crate::rows::key::{self, moves as place};
+use crate::rows::{Holding, PinRow, Row};
+use crate::{history, notify, query};
+
+/// What a group holds of a bucket that is moving or has moved.
+pub fn holding(state: &dyn StateRead, bucket: &str) -> Result<Option<Holding>, ReadError> {
+    if crate::check::is_bucket_name(bucket) { query::row(state, &place::holding(bucket)) } else { Ok(None) }
+}
+
+/// The same for all such buckets, by name.
+pub fn holdings(state: &dyn StateRead) -> Result<Vec<(String, Holding)>, ReadError> {
+    let mut found = Vec::new();
+    query::visit_prefix(state, place::ALL_HOLDINGS, |place, value| {
+        found.push((key::read_named(&place[1..])?, Holding::from_value(value)?));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
+}
+
+/// In the root: the last command that gave keys to another group. Backups of several groups fit together if it stays the same.
+pub fn last_handover(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
+    Ok(lookup::directory(state)?.and_then(|directory| directory.handed_over))
+}
+
+/// The routes that the root must learn: spans that this group has given away, and routes that a restore has taken from the root.
+pub(super) fn claims(state: &dyn StateRead) -> Result<Vec<Claim>, ReadError> {
+    let claim = |(bucket, holding): (String, Holding)| {
+        let route = proposed(&holding).or_else(|| holding.is_ahead.then(|| holding.route.clone()))?;
+        Some(Claim { bucket, created: holding.created, route })
+    };
+    Ok(holdings(state)?.into_iter().filter_map(claim).take(CLAIMS_MAX).collect())
+}
+
+/// The route in which the target has the span that this group has given away.
+pub(crate) fn proposed(holding: &Holding) -> Option<Route> {
+    let outgoing = holding.outgoing.as_ref().filter(|outgoing| outgoing.given.is_some())?;
+    let given = Shard { first: 0, group: outgoing.transfer.to, since: outgoing.given };
+    Some(holding.route.rebuilt(|hash, shard| if outgoing.transfer.span.contains(hash) { given } else { shard }))
+}
+
+/// In the root: the route of a bucket after a group's claim; `None` if it stays as it is.
+pub(crate) fn after_claim(state: &dyn StateRead, claim: &Claim, now: OrderKey) -> Result<Option<Route>, ReadError> {
+    let Some(row) = query::bucket(state, &claim.bucket)?.filter(|row| row.created == claim.created) else {
+        return Ok(None);
+    };
+    let (known, groups) = (row.route().cloned().unwrap_or_else(Route::in_root), lookup::groups(state)?);
+    let state_of = |group| groups.iter().find(|row| row.profile.group == group).map(|row| row.state);
+    let mut route = known.rebuilt(|hash, own| {
+        let Some(claimed) = claim.route.at(hash).filter(|claimed| claimed.since > own.since) else { return own };
+        match state_of(claimed.group) {
+            // A restored root adopts the group first.
+            None => own,
+            // The newer tenure tells the source to keep the span.
+            Some(types::groups::GroupState::Removed) => {
+                Shard { since: claimed.since.map(|since| since.next(now)), ..own }
+            }
+            Some(_) => claimed,
+        }
+    });
+    if route.shards == known.shards || !route.is_valid() {
+        return Ok(None);
+    }
+    // A restored root has lost the plan, which would have set the location.
+    if row.plan().is_none() && route.shards == claim.route.shards {
+        (route.location, route.strict) = (claim.route.location.clone(), claim.route.strict);
+    }
+    Ok(Some(route))
+}
+
+/// What a group has to do for a bucket.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Work {
+    /// Ask the source, and act on its response.
+    Pull(Box<Pull>),
+    /// Execute this.
+    Step(MoveStep),
+    /// Ask this group whether it has [sent its events](has_sent_events), and then execute [`MoveStep::Settle`].
+    AwaitEvents(GroupId, OrderKey),
+    /// Wait until the group's clock has passed this time.
+    AwaitClock(Timestamp),
+}
+
+/// The next work for a bucket at the time `now`.
+#[must_use]
+pub fn next(bucket: &str, holding: &Holding, now: Timestamp) -> Option<Work> {
+    if let Some(outgoing) = &holding.outgoing {
+        let (freeze, _) = outgoing.frozen.filter(|(_, until)| *until <= now && outgoing.given.is_none())?;
+        return Some(Work::Step(MoveStep::Thaw(freeze)));
+    }
+    if let Some(OrderKey { timestamp, .. }) = holding.arrived() {
+        return Some(if timestamp < now { Work::Step(MoveStep::Activate) } else { Work::AwaitClock(timestamp) });
+    }
+    let pull = Pull { bucket: bucket.to_owned(), ..Pull::default() };
+    if let Some(incoming) = &holding.incoming {
+        let position = Some((incoming.step, incoming.bookmark.clone()));
+        let complete = incoming.complete.as_ref().map(|end| end.freeze);
+        return Some(Work::Pull(Box::new(Pull { transfer: incoming.transfer, position, complete, ..pull })));
+    }
+    if holding.is_busy() {
+        return Some(Work::Step(MoveStep::Clear));
+    }
+    if let Some((source, freeze)) = holding.awaits_events {
+        return Some(Work::AwaitEvents(source, freeze));
+    }
+    let transfer = holding.plan.as_ref().map(|plan| plan.transfer).filter(|transfer| transfer.to == holding.here)?;
+    Some(Work::Pull(Box::new(Pull { transfer, ..pull })))
+}
+
+/// The command that the source executes before it responds, if any.
+pub fn step_for(state: &dyn StateRead, pull: &Pull) -> Result<Option<MoveStep>, ReadError> {
+    let (id, Some(holding)) = (pull.transfer.id, holding(state, &pull.bucket)?) else { return Ok(None) };
+    if is_stale(state)? {
+        return Ok(None);
+    }
+    let Some(outgoing) = holding.outgoing.as_ref().filter(|outgoing| outgoing.transfer.id == id) else {
+        let may_begin = pull.position.is_none() && hindrance(state, &pull.bucket, &holding, id)?.is_none();
+        return Ok(may_begin.then_some(MoveStep::Begin(id)));
+    };
+    Ok(match outgoing.frozen {
+        Some((freeze, _)) if outgoing.given.is_none() && pull.complete == Some(freeze) => Some(MoveStep::Give(freeze)),
+        Some(_) => None,
+        None => pull.freeze_ms.map(|within_ms| MoveStep::Freeze { id, within_ms }),
+    })
+}
+
+/// The source's response. The group must have executed everything up to `executed` before `state` was read.
+///
+/// The state must be one instant after a linearizable barrier that began after the request arrived. An older state could undo
+/// a change that the target has already taken from the queue.
+pub fn respond(
+    state: &dyn StateRead,
+    pull: &Pull,
+    executed: Timestamp,
+    limits: PageLimits,
+) -> Result<Pulled, ReadError> {
+    if is_stale(state)? {
+        return Ok(Pulled::Wait("the source has no current copy of the root's rows".to_owned()));
+    }
+    let (id, founder) = (pull.transfer.id, founder(state)?);
+    let Some(holding) = holding(state, &pull.bucket)? else { return Ok(Pulled::Unknown(founder)) };
+    let route = proposed(&holding).unwrap_or_else(|| holding.route.clone());
+    if pull.complete.is_some_and(|freeze| route.shards.iter().any(|shard| shard.is_since(freeze))) {
+        return Ok(Pulled::Given);
+    }
+    let Some(outgoing) = holding.outgoing.as_ref().filter(|outgoing| outgoing.transfer.id == id) else {
+        let hindrance = hindrance(state, &pull.bucket, &holding, id)?.filter(|_| pull.position.is_none());
+        return Ok(hindrance.unwrap_or(Pulled::Unknown(founder)));
+    };
+    let Some((follows, bookmark)) = &pull.position else {
+        return Ok(Pulled::Begun(founder, query::rule(state, &pull.bucket)?));
+    };
+    let (page, is_current) = page::read(state, &pull.bucket, outgoing, (bookmark, executed), limits)?;
+    Ok(Pulled::Page(Box::new(RowPage { follows: *follows, ..page }), is_current))
+}
+
+/// The command that the target proposes for a response other than a page. The root executes [`MoveStep::Cancel`].
+#[must_use]
+pub fn reaction(holding: &Holding, pull: &Pull, pulled: Pulled) -> Option<MoveStep> {
+    let id = pull.transfer.id;
+    match pulled {
+        Pulled::Begun(founder, rule) => Some(MoveStep::Open { id, founder, rule }),
+        Pulled::Refused(reason) => Some(MoveStep::Cancel { id: Some(id), reason: Some(reason) }),
+        // Members that a restore had replaced before the transfer began know nothing of it.
+        Pulled::Unknown(founder) => {
+            let is_final = holding.incoming.as_ref().is_some_and(|incoming| incoming.founder <= founder);
+            (is_final && pull.complete.is_some()).then_some(MoveStep::Abandon(id))
+        }
+        Pulled::Page(..) | Pulled::Given | Pulled::Wait(_) => None,
+    }
+}
+
+/// Why a source does not begin a transfer; `None` if it does.
+pub(crate) fn hindrance(
+    state: &dyn StateRead,
+    bucket: &str,
+    holding: &Holding,
+    id: OrderKey,
+) -> Result<Option<Pulled>, ReadError> {
+    let planned = holding.plan.as_ref().map(|plan| plan.transfer);
+    let Some(transfer) = planned.filter(|transfer| transfer.id == id && transfer.from == holding.here) else {
+        return Ok(Some(Pulled::Unknown(founder(state)?)));
+    };
+    if holding.is_busy() {
+        return Ok(Some(Pulled::Wait("the source is deleting what an earlier transfer has left".to_owned())));
+    }
+    if holding.is_ahead || !transfer.span.hashes().all(|hash| holding.holds(hash)) {
+        return Ok(Some(Pulled::Wait("the source does not serve the keys".to_owned())));
+    }
+    let row = query::bucket(state, bucket)?.unwrap_or_default();
+    if row.base().is_some_and(|base| base.is_settling) {
+        return Ok(Some(Pulled::Wait("a rollback or a detach is running".to_owned())));
+    }
+    let forks = history::forks(state, bucket)?;
+    if forks.iter().any(|(_, base)| base.is_settling) {
+        return Ok(Some(Pulled::Wait("a fork is being detached".to_owned())));
+    }
+    Ok(obstacle(state, bucket, transfer.span != Span::ALL)?.map(Pulled::Refused))
+}
+
+/// The large bodies of a page, by their names in the source. Those of history rows belong to other rows.
+pub fn bodies_of(page: &RowPage) -> Result<Vec<Placement>, ReadError> {
+    let mut found = Vec::new();
+    for row in &page.rows {
+        found.extend(kinds::owned_placements(row)?);
+    }
+    found.sort_by_key(|body| body.id);
+    found.dedup_by_key(|body| body.id);
+    Ok(found)
+}
+
+/// The name of a pinned body in the target, unless a row there already has that body. It must then be stored before its page.
+pub fn to_store(state: &dyn StateRead, bucket: &str, body: &Placement) -> Result<Option<Placement>, ReadError> {
+    let pin = query::row::<PinRow>(state, &place::pin(bucket, body.id))?;
+    let PinRow { id, placed_at } = pin.ok_or_else(|| ReadError("the transfer has ended".to_owned()))?;
+    Ok((!is_owned(state, id)?).then(|| Placement { id, placed_at, chunks: body.chunks.clone() }))
+}
+
+/// Repair keeps a body whole only while a row has it. A pin alone says nothing of its chunks.
+fn is_owned(state: &dyn StateRead, body: PlacementId) -> Result<bool, ReadError> {
+    Ok(query::newest_reference(state, body)?.is_some_and(|order| order != OrderKey::default()))
+}
+
+/// Whether every notification target has the events that a source had before a freeze.
+pub fn has_sent_events(state: &dyn StateRead, bucket: &str, freeze: OrderKey) -> Result<bool, ReadError> {
+    let is_waiting = |holding: Holding| {
+        holding.awaits_events.is_some_and(|(_, earlier)| earlier < freeze)
+            || holding.outgoing.is_some_and(|outgoing| outgoing.given.is_some_and(|given| given.id == freeze))
+    };
+    if is_stale(state)? || holding(state, bucket)?.is_some_and(is_waiting) {
+        return Ok(false);
+    }
+    // A group that loses keys repeats its rules, so the sets before the repetition become obsolete.
+    let rules = notify::rules(state, bucket)?;
+    let needed = &rules.0[notify::obsolete(state, &rules)?..];
+    Ok(needed.len() < 2 || needed[0].0 > freeze)
+}
+
+pub(crate) fn is_stale(state: &dyn StateRead) -> Result<bool, ReadError> {
+    Ok(lookup::standing(state)?.is_some_and(|standing| standing.is_stale))
+}
+
+/// The node that started the group or last restored it; 0 in a root that was never restored.
+fn founder(state: &dyn StateRead) -> Result<ReplicaId, ReadError> {
+    Ok(match lookup::standing(state)? {
+        Some(standing) => standing.founder,
+        None => lookup::generation(state)?.map_or(ReplicaId(0), |generation| generation.founder),
+    })
+}

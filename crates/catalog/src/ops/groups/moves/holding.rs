@@ -1,0 +1,168 @@
+//! `*` What a group holds of a bucket: following the root's route without ever going back, and beginning to serve a span.
+
+use types::OrderKey;
+use types::command::Versioning;
+use types::groups::{Bookmark, Plan, Route, Shard, Span};
+use types::state::{ReadError, Table};
+
+use crate::context::{Run, Stop};
+use crate::groups::moves;
+use crate::ops::notify;
+use crate::query;
+use crate::rows::key::{self, moves as place};
+use crate::rows::{BucketRow, Holding, LeavingRow, Row};
+
+/// Follows the root's row of a bucket, which was just stored here. `before` is the route of the row that it has replaced.
+pub(in crate::ops::groups) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> Result<(), Stop> {
+    let Some(BucketRow { created, hosting: Some(sent), .. }) = query::bucket(&run.draft, bucket)? else {
+        return Ok(());
+    };
+    let mut held = match moves::holding(&run.draft, bucket)?.filter(|held| held.created == created) {
+        Some(held) => held,
+        None if sent.visited.is_empty() => return Ok(()),
+        None => Holding { created, here: sent.here, route: before.unwrap_or_default(), ..Holding::default() },
+    };
+    // A restored root has lost tenures. A group that lacks the rows of one has nothing to defend.
+    let known = |hash| held.route.at(hash).filter(|_| !held.lacks(hash));
+    let mut route =
+        sent.route.rebuilt(|hash, sent| known(hash).filter(|known| known.since > sent.since).unwrap_or(sent));
+    let is_ahead =
+        Span::ALL.hashes().any(|hash| route.at(hash).map(Shard::owner) != sent.route.at(hash).map(Shard::owner));
+    if is_ahead {
+        (route.location, route.strict) = (held.route.location.clone(), held.route.strict);
+    }
+    take_route(run, bucket, &mut held, route)?;
+    held.is_ahead = is_ahead;
+    take_plan(&mut held, sent.plan);
+    store(run, bucket, held)
+}
+
+/// The root no longer sends the bucket to this group. Returns whether the group has a share of it that must not be forgotten.
+pub(in crate::ops::groups) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<bool, Stop> {
+    let Some(mut held) = moves::holding(&run.draft, bucket)?.filter(|held| held.created == row.created) else {
+        return Ok(false);
+    };
+    held.is_ahead = held.route.has_moved() && Span::ALL.hashes().any(|hash| held.holds(hash));
+    let is_ahead = held.is_ahead;
+    take_plan(&mut held, None);
+    store(run, bucket, held).map(|()| is_ahead)
+}
+
+/// In a restored group: takes back the spans that it had given away. The root has either recorded that, and says so before the
+/// group serves again, or it has fenced the group's earlier members. The target may then have dropped its copy.
+pub(in crate::ops::groups) fn restored(run: &mut Run<'_>) -> Result<(), Stop> {
+    for (bucket, mut held) in moves::holdings(&run.draft)? {
+        if held.outgoing.is_some() {
+            end_outgoing(&mut held);
+            store(run, &bucket, held)?;
+        }
+    }
+    Ok(())
+}
+
+fn take_route(run: &mut Run<'_>, bucket: &str, held: &mut Holding, route: Route) -> Result<(), Stop> {
+    let (here, has_hidden_rows) = (held.here, held.incoming.is_some() || held.leftovers.is_some());
+    let owns = |route: &Route, hash| route.at(hash).is_some_and(|shard| shard.group == here);
+    let is_newer =
+        |hash| route.at(hash).and_then(|shard| shard.since) > held.route.at(hash).and_then(|shard| shard.since);
+    // Without a new tenure, the span is that of a new bucket or of a lost group, and begins empty.
+    let is_missing = |hash| if owns(&held.route, hash) { held.lacks(hash) } else { is_newer(hash) || has_hidden_rows };
+    let missing = Span::matching(|hash| owns(&route, hash) && is_missing(hash));
+    let has_lost = Span::ALL.hashes().any(|hash| held.holds(hash) && !owns(&route, hash));
+    let is_decided = held.outgoing.as_ref().is_some_and(|outgoing| {
+        let since = route.at(outgoing.transfer.span.first).and_then(|shard| shard.since);
+        outgoing.transfer.span.hashes().any(|hash| !owns(&route, hash))
+            || (outgoing.given.is_some() && since >= outgoing.given)
+    });
+    if Span::ALL.hashes().any(is_newer) {
+        held.changed = run.timestamp;
+    }
+    if is_decided {
+        end_outgoing(held);
+    }
+    if has_lost {
+        held.leftovers = Some(Bookmark::default());
+        notify::repeat_rules(run, bucket)?;
+    }
+    (held.route, held.missing) = (route, missing);
+    Ok(())
+}
+
+/// Ends the transfers that the root no longer wants, except where the span may already be given away.
+fn take_plan(held: &mut Holding, plan: Option<Plan>) {
+    let is_wanted = |id: OrderKey| plan.as_ref().is_some_and(|plan| plan.transfer.id == id);
+    if held.outgoing.as_ref().is_some_and(|outgoing| outgoing.given.is_none() && !is_wanted(outgoing.transfer.id)) {
+        end_outgoing(held);
+    }
+    if held.incoming.as_ref().is_some_and(|incoming| incoming.complete.is_none() && !is_wanted(incoming.transfer.id)) {
+        drop_incoming(held);
+    }
+    held.plan = plan;
+}
+
+pub(super) fn end_outgoing(held: &mut Holding) {
+    (held.outgoing, held.has_traces) = (None, true);
+}
+
+pub(super) fn drop_incoming(held: &mut Holding) {
+    (held.incoming, held.has_traces, held.leftovers) = (None, true, Some(Bookmark::default()));
+}
+
+/// Stores a holding, with all that is derived from it.
+pub(super) fn store(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Result<(), Stop> {
+    let Some(mut row) = query::bucket(&run.draft, bucket)?.filter(|row| row.created == held.created) else {
+        run.draft.delete(Table::Catalog, place::holding(bucket));
+        return Ok(());
+    };
+    // Versions and events are sorted by their order keys, so no write here may precede one in the source.
+    if let Some(freeze) = held.arrived().filter(|freeze| freeze.timestamp < run.timestamp) {
+        activate(run, &mut held, &mut row, freeze)?;
+    }
+    if !held.route.has(held.here) {
+        row.history = None;
+    }
+    if let Some(hosting) = &mut row.hosting {
+        (hosting.route, hosting.gate) = (held.route.clone(), Some(held.gate()));
+    }
+    run.draft.put_row(key::bucket(bucket), &row);
+    note_leaving(run, bucket, &held)?;
+    run.draft.put_row(place::holding(bucket), &held);
+    Ok(())
+}
+
+fn activate(run: &Run<'_>, held: &mut Holding, row: &mut BucketRow, freeze: OrderKey) -> Result<(), ReadError> {
+    let Some((transfer, Some(end))) = held.incoming.take().map(|incoming| (incoming.transfer, incoming.complete))
+    else {
+        return Ok(());
+    };
+    let has_arrived = |hash| held.route.at(hash).is_some_and(|shard| shard.is_since(freeze));
+    held.missing = Span::matching(|hash| held.lacks(hash) && !has_arrived(hash));
+    // After a restore, a part of the span may have moved on.
+    if !transfer.span.hashes().all(has_arrived) {
+        held.leftovers = Some(Bookmark::default());
+    }
+    (held.has_traces, held.awaits_events, held.changed) = (true, Some((transfer.from, freeze)), run.timestamp);
+    let source = BucketRow::from_value(&end.row.0)?;
+    // A restored root may predate versioning or Object Lock, which the source has kept on.
+    if row.versioning == Versioning::Off || source.lock.is_some() {
+        row.versioning = source.versioning;
+    }
+    row.lock = row.lock.or(source.lock);
+    if transfer.span == Span::ALL && source.history.is_some() {
+        (row.history, row.access_changed) = (source.history, Some(run.order(0)));
+    }
+    Ok(())
+}
+
+fn note_leaving(run: &mut Run<'_>, bucket: &str, held: &Holding) -> Result<(), ReadError> {
+    let before = run.draft.row::<LeavingRow>(place::LEAVING)?.unwrap_or_default();
+    let others = before.0.iter().filter(|(name, ..)| name != bucket).cloned();
+    let own = held.outgoing.as_ref().map(|outgoing| (bucket.to_owned(), held.created, outgoing.transfer.span));
+    let now = LeavingRow(others.chain(own).collect());
+    if !now.0.is_empty() {
+        run.draft.put_row(place::LEAVING, &now);
+    } else if now != before {
+        run.draft.delete(Table::Catalog, place::LEAVING);
+    }
+    Ok(())
+}

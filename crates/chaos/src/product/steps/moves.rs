@@ -1,0 +1,83 @@
+//! Moves, splits and drains. None of them may change what the model knows of any object.
+
+use anyhow::Result;
+
+use super::history::snapshots;
+use super::operate::{conclude, operate};
+use crate::product::deployment::ROOT;
+use crate::product::deployment::cli::{items, texts};
+use crate::product::model::verdict::{Check, Verdict};
+use crate::product::plan::Step;
+use crate::product::run::Run;
+
+/// Moves a bucket into the group of a node. With `cancel`, it first begins a move and gives it up.
+pub(super) fn relocate(run: &mut Run, step: &Step) -> Result<()> {
+    let Some(flags) = prepare(run)? else { return Ok(()) };
+    let (name, (_, group)) = (run.bucket(step.get("bucket")), run.member(step));
+    let line = format!("bucket move s3://{name} --location {group} {flags}");
+    if step.has("cancel") && run.live.cli(run.live.serving_in(ROOT)?, &format!("{line} --no-wait --rate 4KiB"))?.is_ok()
+    {
+        run.live.require(&format!("bucket move s3://{name} --cancel"))?;
+    }
+    let (expected, ran) = (Verdict::surely_if(run.memory.forks == 0), operate(run, step, &line)?);
+    settle(run)?;
+    let has_moved = run.model.buckets[&name].location.as_ref() == Some(&group);
+    conclude(run, step, &ran, expected, has_moved);
+    Ok(())
+}
+
+/// Spreads a bucket over all groups.
+pub(super) fn split(run: &mut Run, step: &Step) -> Result<()> {
+    let Some(flags) = prepare(run)? else { return Ok(()) };
+    let (name, groups) = (run.bucket(step.get("bucket")), run.live.groups());
+    let (count, has_history) =
+        (groups.len(), !snapshots(run, &name)?.is_empty() || run.model.buckets[&name].has_window);
+    let location = format!("all{count}");
+    run.live.require(&format!("location add {location} --groups {} --shards {count} --replace", groups.join(",")))?;
+    let ran = operate(run, step, &format!("bucket split s3://{name} --location {location} --yes {flags}"))?;
+    settle(run)?;
+    // History that was given up may not be pruned yet.
+    let is_plain = !run.operated.iter().any(|name| ["snapshot", "window", "fork"].contains(name));
+    let is_split = run.model.buckets[&name].location.as_ref() == Some(&location);
+    conclude(run, step, &ran, Verdict::only_if(!has_history).and(Verdict::surely_if(is_plain)), is_split);
+    Ok(())
+}
+
+/// Moves the buckets of a group to the root, and then lets the group get new ones again.
+pub(super) fn drain(run: &mut Run, step: &Step) -> Result<()> {
+    let (_, group) = run.member(step);
+    // The model has no name for a bucket that is in one group of a wider location.
+    let is_possible = group != ROOT && run.model.buckets.values().all(|bucket| !bucket.is_sharded);
+    let Some(flags) = prepare(run)?.filter(|_| is_possible) else { return Ok(()) };
+    let ran = operate(run, step, &format!("group drain {group} --location {ROOT} {flags}"))?;
+    settle(run)?;
+    let is_empty = run.model.buckets.values().all(|bucket| bucket.location.as_ref() != Some(&group));
+    conclude(run, step, &ran, Verdict::surely_if(run.memory.forks == 0), is_empty);
+    run.live.require(&format!("group drain {group} --cancel")).map(drop)
+}
+
+/// Gives the root a location of its name, as the other groups have. Returns the flags for a move; `None` with a single group.
+fn prepare(run: &mut Run) -> Result<Option<&'static str>> {
+    if run.live.groups().len() < 2 {
+        return Ok(None);
+    }
+    run.memory.movers.extend(run.live.groups());
+    run.live.require(&format!("location add {ROOT} --groups {ROOT} --replace"))?;
+    // Each group has vaults of its own.
+    Ok(Some(if run.layout.has("vaults") { "--default-placement" } else { "" }))
+}
+
+/// Waits until nothing moves, and tells the model where the buckets are.
+fn settle(run: &mut Run) -> Result<()> {
+    run.live.wait(|live| {
+        let listed = live.document("moves")?;
+        let has_ended = items(&listed["moves"]).iter().all(|found| found["state"] == "failed");
+        Ok(Check::Recovery.that(has_ended, "a move does not end", listed.to_string()))
+    })??;
+    for name in run.model.buckets.keys().cloned().collect::<Vec<_>>() {
+        let (found, bucket) = (run.live.document(&format!("bucket-groups/{name}"))?, run.model.bucket(&name));
+        bucket.location = found["location"].as_str().map(str::to_owned);
+        bucket.is_sharded = texts(&found["groups"], "name").len() > 1;
+    }
+    Ok(())
+}

@@ -1,0 +1,232 @@
+//! `entangle bucket move`, `entangle bucket split` and `entangle group drain`, and the moves in `entangle group list`.
+
+use std::time::{Duration, Instant};
+
+use api::groups::GroupName;
+use api::moves::{Drain, Move, MoveState, MoveTerms, Moves, NewMove, PlannedMove};
+use serde_json::json;
+
+use crate::bucket_path;
+use crate::cli::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
+use crate::console::{Align, Console, Report, Style, bytes, count, counted, escaped, table};
+use crate::exit::{Exit, Failure};
+use crate::progress::Progress;
+use crate::remote::Remote;
+use crate::settings::Environment;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a command that waits puts up with a node that does not respond.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const WEAKER: &str = "A bucket in several groups has weaker guarantees:
+  a listing is no longer one instant: each group's keys are read at their own time
+  a transaction is refused if its keys are in different groups
+  it has no snapshots, history window, rollbacks or forks
+  its quota can be exceeded by a few seconds of writes
+  its events and watches are in order only for each key";
+const CONTINUES: &str = "`entangle group list` shows the progress.";
+
+pub(super) async fn run(
+    args: &BucketMoveArgs,
+    split: Option<&BucketSplitArgs>,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let (bucket, common) = (bucket_path::name(&args.bucket), &args.common);
+    if bucket.is_empty() || bucket.contains('/') {
+        return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
+    }
+    crate::remote::refuse_group(&common.remote)?;
+    let remote = Remote::open(&common.remote, environment)?;
+    let Some(location) = args.location.clone() else { return cancel(&remote, bucket, common, console).await };
+    let shards = split.map(|split| split.shards.unwrap_or(0));
+    let mut request = NewMove { location, shards, terms: terms(common), dry_run: true };
+    let preview = remote.request(|api| api.move_bucket(bucket, &request)).await?;
+    let is_weakened = preview.from.len() == 1 && preview.to.len() > 1;
+    if common.dry_run {
+        let weaker = if is_weakened { format!("\n{WEAKER}") } else { String::new() };
+        let text = format!("{}{weaker}\nNothing was changed.", describe_plan(&preview, size_of(&remote, bucket).await));
+        return Ok(Report::done(preview.into_json(), text));
+    }
+    if is_weakened {
+        console.remark(WEAKER);
+        if !split.is_some_and(|split| split.yes) && !console.confirm(&format!("Split {}?", escaped(bucket))) {
+            let shown = if console.json { format!(". {WEAKER}") } else { String::new() };
+            return Err(Failure::usage(format!("nothing was changed; confirm with --yes{shown}")).into());
+        }
+    }
+    request.dry_run = false;
+    let plan = remote.request(|api| api.move_bucket(bucket, &request)).await?;
+    if common.no_wait {
+        let text = format!("{}\nThe move has begun. {CONTINUES}", describe_plan(&plan, size_of(&remote, bucket).await));
+        return Ok(Report::done(plan.into_json(), text));
+    }
+    wait(&remote, &[bucket.to_owned()], &plan.to, console).await?;
+    let found = remote.request(|api| api.bucket_groups(bucket)).await?;
+    if found.groups != plan.to {
+        return Err(Failure::failed(format!("the move was cancelled; {bucket} is in {}", names(&found.groups))).into());
+    }
+    let text =
+        format!("s3://{} is in the location {}, in {}.", escaped(bucket), escaped(&plan.location), names(&plan.to));
+    Ok(Report::done(plan.into_json(), text))
+}
+
+pub(super) async fn drain(
+    args: &GroupDrainArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    crate::remote::refuse_group(&args.common.remote)?;
+    let (remote, name) = (Remote::open(&args.common.remote, environment)?, escaped(&args.name));
+    let group = remote.group_named(&args.name).await?.id;
+    let has_group = |groups: &[GroupName]| groups.iter().any(|known| known.id == group);
+    if args.common.cancel {
+        remote.request(|api| api.cancel_drain(&args.name)).await?;
+        for leaving in &remote.request(|api| api.moves()).await?.moves {
+            if has_group(&leaving.from) && !has_group(&leaving.to) {
+                remote.request(|api| api.cancel_move(&leaving.bucket)).await?;
+            }
+        }
+        let text = format!("The group {name} gets new buckets again, and keeps those that it still has.");
+        return Ok(Report::done(json!({ "group": args.name }), text));
+    }
+    let request = Drain { location: args.location.clone(), terms: terms(&args.common), dry_run: args.common.dry_run };
+    let draining = remote.request(|api| api.drain_group(&args.name, &request)).await?;
+    let buckets = counted(draining.buckets.len() as u64, "bucket", "buckets");
+    let text = if args.common.dry_run {
+        let listed: String = draining.buckets.iter().map(|bucket| format!("\n  {}", escaped(bucket))).collect();
+        format!("{buckets} would leave the group {name}.{listed}\nNothing was changed.")
+    } else if args.common.no_wait {
+        format!("The group {name} gets no new buckets, and has begun to move {buckets}. {CONTINUES}")
+    } else {
+        wait(&remote, &draining.buckets, &[], console).await?;
+        let left = remote.request(|api| api.drain_group(&args.name, &DRY_RUN)).await?;
+        if let Some(bucket) = left.buckets.first() {
+            return Err(Failure::failed(format!("the group {name} still holds {bucket}; run the command again")).into());
+        }
+        format!(
+            "The group {name} holds no bucket. While it runs, its ledger serves the receipts of the objects that have left."
+        )
+    };
+    Ok(Report::done(draining.into_json(), text))
+}
+
+static DRY_RUN: Drain = Drain {
+    location: None,
+    terms: MoveTerms { rate: None, leave_strict: false, default_placement: false },
+    dry_run: true,
+};
+
+async fn cancel(remote: &Remote, bucket: &str, args: &MoveArgs, console: Console) -> anyhow::Result<Report> {
+    remote.request(|api| api.cancel_move(bucket)).await?;
+    if args.no_wait {
+        return Ok(Report::done(json!({ "bucket": bucket }), format!("The move is cancelled. {CONTINUES}")));
+    }
+    // A handover that the source has decided still takes place.
+    wait(remote, &[bucket.to_owned()], &[], console).await?;
+    let found = remote.request(|api| api.bucket_groups(bucket)).await?;
+    let text = format!("s3://{} is not moving. It is in {}.", escaped(bucket), names(&found.groups));
+    Ok(Report::done(json!({ "bucket": bucket, "groups": found.groups }), text))
+}
+
+/// Returns when no group has work for these buckets, and the groups in `needed` have said so.
+async fn wait(remote: &Remote, buckets: &[String], needed: &[GroupName], console: Console) -> Result<(), Failure> {
+    let (mut progress, mut heard, mut told) = (Progress::new(&console), Instant::now(), None);
+    loop {
+        match remote.request(|api| api.moves()).await {
+            Err(failure) if failure.exit == Exit::Unavailable && heard.elapsed() < SILENCE_MAX => {}
+            Err(failure) => return Err(Failure::new(failure.exit, format!("{failure}; the move continues by itself"))),
+            Ok(listed) => {
+                heard = Instant::now();
+                let running: Vec<&Move> = listed.moves.iter().filter(|it| buckets.contains(&it.bucket)).collect();
+                if let Some(failed) = running.iter().find(|it| it.state == MoveState::Failed) {
+                    let reason = failed.trouble.as_deref().unwrap_or_default();
+                    return Err(Failure::failed(format!("the move of {} was given up: {reason}", failed.bucket)));
+                }
+                let silent =
+                    listed.groups.iter().filter(|it| needed.contains(&it.group)).find_map(|it| it.trouble.clone());
+                let active = running.iter().find(|it| it.state != MoveState::Waiting).or(running.first());
+                if active.is_none() && silent.is_none() {
+                    return Ok(());
+                }
+                let trouble = running.iter().find_map(|it| it.trouble.clone()).or(silent);
+                if let Some(trouble) = trouble.filter(|_| told.is_none_or(|told: Instant| told.elapsed() > SILENCE_MAX))
+                {
+                    progress.above(|| console.remark(&format!("waiting: {trouble}")));
+                    told = Some(Instant::now());
+                }
+                progress.say(active.map(|it| describe_move(it)).unwrap_or_default());
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The lines below the table of `entangle group list`.
+pub(super) fn describe(listed: &Moves, style: Style) -> String {
+    let unknown = || "-".to_owned();
+    let (mut rows, mut notes) = (Vec::new(), String::new());
+    for load in &listed.groups {
+        let name = escaped(&load.group.name);
+        if load.draining {
+            notes += &format!("  {name} is draining, and gets no new buckets\n");
+        }
+        if !load.missing.is_empty() {
+            notes += &format!(
+                "  {} lacks objects that moved to it after its backup: {}; restore a later backup, or give them up with \
+                 `entangle group purge`\n",
+                style.bad(&name),
+                escaped(&load.missing.join(", "))
+            );
+        }
+        let writes = load.writes_per_s.map_or_else(unknown, |rate| format!("{rate:.0}"));
+        rows.push([name, load.objects.map_or_else(unknown, count), load.bytes.map_or_else(unknown, bytes), writes]);
+    }
+    for running in &listed.moves {
+        let trouble = running.trouble.as_ref().map(|trouble| format!("; {}", style.bad(&escaped(trouble))));
+        notes += &format!("  {}{}\n", describe_move(running), trouble.unwrap_or_default());
+    }
+    format!("\n{}{notes}", table(style, Align::Left, ["group", "objects", "size", "writes/s"], rows))
+}
+
+fn describe_move(running: &Move) -> String {
+    let bucket = escaped(&running.bucket);
+    if running.state == MoveState::Failed {
+        return format!("{bucket}: its move was given up, and it is in {}", names(&running.from));
+    }
+    let mut text = format!("{bucket} to {}: {}", names(&running.to), running.state);
+    if let Some((objects, len)) = running.copied_objects.zip(running.copied_bytes) {
+        text += &format!(", {} ({}) copied", counted(objects, "object", "objects"), bytes(len));
+    }
+    if running.to.len() > 1 && running.share_left > 0.0 {
+        text += &format!(", {:.0} % of the keys to go", running.share_left * 100.0);
+    }
+    text
+}
+
+fn describe_plan(plan: &PlannedMove, size: Option<(u64, u64)>) -> String {
+    let (bucket, location) = (escaped(&plan.bucket), escaped(&plan.location));
+    let size = size.map(|(objects, len)| format!(" of {} ({})", counted(objects, "object", "objects"), bytes(len)));
+    format!(
+        "s3://{bucket}: from {} to {}, in the location {location}. To copy: {:.0} %{}.",
+        names(&plan.from),
+        names(&plan.to),
+        plan.share * 100.0,
+        size.unwrap_or_default()
+    )
+}
+
+/// The objects and bytes of a bucket, if they are known.
+async fn size_of(remote: &Remote, bucket: &str) -> Option<(u64, u64)> {
+    let usage = remote.request(|api| api.usage()).await.ok()?;
+    let found = usage.buckets.iter().find(|found| found.name == bucket)?;
+    found.objects.zip(found.bytes)
+}
+
+fn names(groups: &[GroupName]) -> String {
+    let names: Vec<&str> = groups.iter().map(|group| group.name.as_str()).collect();
+    format!("the {} {}", if names.len() == 1 { "group" } else { "groups" }, escaped(&names.join(", ")))
+}
+
+fn terms(args: &MoveArgs) -> MoveTerms {
+    MoveTerms { rate: args.rate, leave_strict: args.leave_strict, default_placement: args.default_placement }
+}

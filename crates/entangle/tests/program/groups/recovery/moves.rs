@@ -1,0 +1,38 @@
+//! Restores from backups that predate a move.
+
+use testkit::wait::eventually;
+
+use super::{back_up, check, client_of, done, filled, restore, save_token, words};
+use crate::groups::refusal;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_root_learns_where_its_bucket_has_gone() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    cluster.client("root-1").put_object("plain", "changed", "old").await.unwrap();
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move plain --location europe"));
+    cluster.client("root-1").put_object("plain", "changed", "new").await.unwrap();
+    cluster.kill("root-1");
+    save_token(&cluster, "eu-1");
+    let root = restore(&cluster, "new-root", "--join @token");
+    let client = client_of(&root, &cluster.credentials());
+    assert_eq!(eventually(async || client.read_object("plain", "changed", 10).await).await, "new");
+    check(&client, "plain", "plain").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move plain --location europe"));
+    cluster.kill("eu-1");
+    save_token(&cluster, "root-1");
+    let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
+    let client = cluster.client("root-1");
+    check(&client, "placed", "placed").await;
+    let missing = refusal(client.read_object("plain", "key-0", 100).await);
+    assert!(missing.status == 503 && missing.message.contains("predates the move"), "{missing:?}");
+    assert_eq!(cluster.json("root-1", &words("group list"))["loads"][1]["missing"][0], "plain");
+    cluster.json("root-1", &words("group purge eu plain"));
+    assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).code, "NoSuchKey");
+}

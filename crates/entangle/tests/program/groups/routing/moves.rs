@@ -1,0 +1,205 @@
+//! Buckets that move, are split, or leave a draining group, while clients use them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use client::Client;
+use serde_json::{Value, json};
+use testkit::wait::{LIMIT, eventually};
+use tokio::time::timeout;
+
+use super::events::webhook;
+use super::{NODES, call, call_with, cluster, elements, enable_versioning, pattern, request, send};
+use crate::groups::{Groups, refusal};
+use crate::support::Ended;
+
+fn run(cluster: &Groups, line: &str) -> Ended {
+    cluster.run("us-1", &["--json"].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+}
+
+#[track_caller]
+fn done(cluster: &Groups, line: &str) -> Value {
+    let ended = run(cluster, line);
+    assert_eq!(ended.code, 0, "{ended:?}");
+    ended.json()
+}
+
+#[track_caller]
+fn refused(cluster: &Groups, line: &str, words: &str) {
+    let ended = run(cluster, line);
+    assert!(ended.code != 0 && format!("{ended:?}").contains(words), "{ended:?}");
+}
+
+async fn groups_of(client: &Client, bucket: &str) -> Vec<String> {
+    client.api().bucket_groups(bucket).await.unwrap().groups.iter().map(|group| group.name.clone()).collect()
+}
+
+async fn fill(client: &Client, bucket: &str) {
+    for number in 0..40 {
+        client
+            .put_object(bucket, &format!("key-{number}"), pattern(if number % 10 == 3 { 200_000 } else { 900 }))
+            .await
+            .unwrap();
+    }
+}
+
+async fn check(client: &Client, bucket: &str) {
+    assert_eq!(elements(call(client, &format!("GET /{bucket}?prefix=key-")).await.ok().text(), "Key").len(), 40);
+    for number in 0..40 {
+        let read = client.read_object(bucket, &format!("key-{number}"), 1 << 20).await.unwrap();
+        assert!(read == pattern(if number % 10 == 3 { 200_000 } else { 900 }), "key-{number}");
+    }
+}
+
+/// Writes rising numbers, and reads each back at another node. It repeats a request after a 503, as an SDK does.
+async fn count_up(clients: [Client; 3], bucket: &str, stop: Arc<AtomicBool>) -> usize {
+    let mut number = 0;
+    while !stop.load(Ordering::Relaxed) {
+        let (key, text) = (format!("busy-{}", number % 7), number.to_string());
+        let (writer, reader) = (&clients[number % 3], &clients[(number + 1) % 3]);
+        if let Err(error) = writer.put_object(bucket, &key, text.clone()).await {
+            assert!(error.is_retryable(), "{error}");
+            writer.put_object(bucket, &key, text.clone()).await.unwrap();
+        }
+        assert_eq!(reader.read_object(bucket, &key, 100).await.unwrap(), text);
+        number += 1;
+    }
+    number
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_busy_bucket_is_moved_split_and_joined_again_and_keeps_everything() {
+    let cluster = cluster().await;
+    let client = cluster.client("eu-1");
+    let (url, mut delivered) = webhook();
+    done(&cluster, &format!("target add hook {url}"));
+    enable_versioning(&client, "plain").await;
+    fill(&client, "plain").await;
+    send(&client, request("PUT /plain/key-0", &[("x-amz-tagging", "a=b")]).body(pattern(900))).await.ok();
+    client.delete_object("plain", "key-gone").await.unwrap();
+    let upload = client.create_multipart_upload("plain", "parts", http::HeaderMap::new()).await.unwrap();
+    let first = client.upload_part(&upload, 1, pattern(5 << 20)).await.unwrap();
+    let versions = async || call(&client, "GET /plain?versions&prefix=key-").await.ok().text().to_owned();
+    let (before, position) = (versions().await, {
+        let mut watching = client.watch("plain", "", None).await.unwrap();
+        client.put_object("plain", "watched", "x").await.unwrap();
+        loop {
+            let changes = watching.next().await.unwrap().unwrap().into_iter();
+            if let Some(position) = changes
+                .filter_map(
+                    |heard| if let client::Heard::Change { position, .. } = heard { Some(position) } else { None },
+                )
+                .next_back()
+            {
+                break position;
+            }
+        }
+    });
+    let rules = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue>\
+                 <Event>s3:ObjectCreated:*</Event><Filter><S3Key><FilterRule><Name>prefix</Name><Value>busy-0</Value>\
+                 </FilterRule></S3Key></Filter></QueueConfiguration></NotificationConfiguration>";
+    call_with(&client, "PUT /plain?notification", rules).await.ok();
+    let stop = Arc::new(AtomicBool::new(false));
+    let load = tokio::spawn(count_up(NODES.map(|node| cluster.client(node)), "plain", stop.clone()));
+
+    assert_eq!(done(&cluster, "bucket move plain --location europe --dry-run")["to"][0]["name"], "eu");
+    assert_eq!(groups_of(&client, "plain").await, ["root"]);
+    done(&cluster, "bucket move s3://plain --location europe");
+    assert_eq!((groups_of(&client, "plain").await, versions().await), (vec!["eu".to_owned()], before.clone()));
+    assert_eq!(refusal(client.watch("plain", "", Some(&position)).await).code, "PositionGone");
+    refused(&cluster, "bucket split plain --location world", "weaker guarantees");
+    done(&cluster, "bucket split plain --location world --yes");
+    assert_eq!((groups_of(&client, "plain").await.len(), versions().await), (3, before.clone()));
+    check(&client, "plain").await;
+    done(&cluster, "bucket move plain --location america");
+    stop.store(true, Ordering::Relaxed);
+    let written = load.await.unwrap();
+
+    assert_eq!((groups_of(&client, "plain").await, versions().await), (vec!["us".to_owned()], before));
+    check(&client, "plain").await;
+    assert_eq!(call(&client, "GET /plain/key-0?tagging").await.element("Value"), "b");
+    let second = client.upload_part(&upload, 2, pattern(10)).await.unwrap();
+    client.complete_multipart_upload(&upload, &[first, second], http::HeaderMap::new()).await.unwrap();
+    assert!(client.read_object("plain", "parts", 6 << 20).await.unwrap()[..5 << 20] == pattern(5 << 20));
+    client.receipt("plain", "key-1", None).await.unwrap();
+    let loads = done(&cluster, "group list")["loads"].take();
+    assert_eq!((&loads[0]["objects"], &loads[1]["objects"]), (&json!(0), &json!(0)), "{loads}");
+
+    let mut sequencers: Vec<String> = Vec::new();
+    while sequencers.len() < written.div_ceil(7) {
+        let event = timeout(LIMIT, delivered.recv()).await.unwrap().unwrap();
+        sequencers.push(event["Records"][0]["s3"]["object"]["sequencer"].as_str().unwrap().to_owned());
+    }
+    assert!(sequencers.is_sorted(), "{sequencers:?}");
+    client.erase("plain", "key-3").await.unwrap();
+    call(&client, "GET /plain/key-3").await.fails(404, "NoSuchKey");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_can_be_cancelled_and_survives_crashes() {
+    let mut cluster = cluster().await;
+    let client = cluster.client("root-1");
+    fill(&client, "paris").await;
+    call_with(&client, "POST /_entangle/v1/snapshots/paris", json!({ "create": { "name": "v1" } }).to_string())
+        .await
+        .ok();
+    client.put_object("paris", "key-1", pattern(900)).await.unwrap();
+    refused(&cluster, "bucket split paris --location world --yes", "cannot be split");
+    let fork = json!({ "fork": { "source": "paris", "at": { "snapshot": "v1" } } });
+    call_with(&client, "POST /_entangle/v1/snapshots/trial", fork.to_string()).await.ok();
+    refused(&cluster, "bucket move paris --location america", "the fork trial");
+    refused(&cluster, "bucket move trial --location america", "detach it first");
+    call(&client, "DELETE /trial").await.ok();
+
+    let begin = async |cluster: &Groups| {
+        eventually(async || {
+            Some(run(cluster, "bucket move paris --location america --rate 2KiB --no-wait"))
+                .filter(|it| it.code == 0)
+                .ok_or("refused")
+        })
+        .await;
+        eventually(async || {
+            let listed = client.api().moves().await.unwrap().into_json();
+            if listed["moves"][0]["copied_objects"].as_u64() > Some(0) { Ok(()) } else { Err(listed) }
+        })
+        .await;
+    };
+    begin(&cluster).await;
+    assert_eq!(refusal(client.erase("paris", "key-0").await).code, "ServiceUnavailable");
+    done(&cluster, "bucket move paris --cancel");
+    assert_eq!(groups_of(&client, "paris").await, ["eu"]);
+    assert_eq!(done(&cluster, "group list")["loads"][2]["objects"], 0);
+
+    begin(&cluster).await;
+    for node in ["us-1", "eu-1"] {
+        cluster.kill(node);
+        cluster.restart(node, &[]).await;
+    }
+    eventually(async || {
+        Some(run(&cluster, "bucket move paris --location america")).filter(|it| it.code == 0).ok_or("refused")
+    })
+    .await;
+    assert_eq!(groups_of(&client, "paris").await, ["us"]);
+    check(&client, "paris").await;
+    check(&client, "paris--v1-s3alias").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_group_serves_its_receipts_until_it_is_removed() {
+    let cluster = cluster().await;
+    let client = cluster.client("root-1");
+    for bucket in ["paris", "wide"] {
+        fill(&client, bucket).await;
+    }
+    refused(&cluster, "group remove eu", "drain it");
+    refused(&cluster, "group drain eu", "--location");
+    assert_eq!(done(&cluster, "group drain eu --location america")["buckets"], json!(["paris", "wide"]));
+    assert_eq!(groups_of(&client, "wide").await, ["root", "us"]);
+    client.receipt("paris", "key-1", None).await.unwrap();
+    refused(&cluster, "group remove eu", "--discard-ledger");
+    done(&cluster, "group remove eu --discard-ledger");
+    for bucket in ["paris", "wide"] {
+        check(&client, bucket).await;
+    }
+    assert_eq!(refusal(client.receipt("paris", "key-1", None).await).status, 404);
+}

@@ -1,0 +1,48 @@
+//! What a group says of its size, its load and its moves.
+
+use catalog::groups::moves::{self, is_following};
+use catalog::query;
+use types::state::{ReadError, StateRead};
+
+use crate::error::WriteError;
+use crate::group::handle::Group;
+use crate::net::groups::{BucketMove, GroupMoves};
+
+/// The report after a barrier.
+pub(crate) async fn of(group: &Group) -> Result<GroupMoves, WriteError> {
+    group.cluster.catch_up().await?;
+    local(group).map_err(WriteError::unreadable)
+}
+
+/// The report by the local state.
+pub(crate) fn local(group: &Group) -> Result<GroupMoves, ReadError> {
+    let (view, usage) = (group.state.view(), group.state.overlay.usage());
+    let mut report = GroupMoves { size: Some((0, 0)), load: group.cluster.moves.load(), ..GroupMoves::default() };
+    for (bucket, row) in query::buckets(&view)? {
+        let sum = report.size.zip(usage.of(&bucket));
+        report.size = sum.map(|((objects, bytes), more)| (objects + more.objects, bytes + more.bytes));
+        report.missing.extend(row.gate().is_some_and(|gate| !gate.missing.is_empty()).then_some(bucket));
+    }
+    for (bucket, holding) in moves::holdings(&view)? {
+        let trouble = group.cluster.moves.trouble(&bucket);
+        if holding.is_busy() || (trouble.is_some() && holding.plan.is_some()) {
+            let copied = holding.incoming.as_ref().map(|incoming| incoming.copied);
+            let is_following = holding.incoming.is_some_and(|incoming| is_following(&incoming.bookmark));
+            report.busy.push(BucketMove { bucket, copied, is_following, trouble });
+        }
+    }
+    Ok(report)
+}
+
+/// The buckets that cannot move, or where that is asked be split, each with the reason.
+pub(crate) async fn obstacles(group: &Group, buckets: &[(String, bool)]) -> Result<Vec<(String, String)>, WriteError> {
+    group.cluster.catch_up().await?;
+    let find = |rows: &dyn StateRead| {
+        let mut found = Vec::new();
+        for (bucket, is_split) in buckets {
+            found.extend(moves::obstacle(rows, bucket, *is_split)?.map(|reason| (bucket.clone(), reason)));
+        }
+        Ok(found)
+    };
+    find(&group.state.view()).map_err(WriteError::unreadable)
+}

@@ -1,0 +1,285 @@
+//! A run in which one bucket is moved, split and drained again and again, while clients use it.
+//!
+//! The decisions are those of `catalog::groups::moves`. A crash of the member that drives a move is the loss of its messages,
+//! because it keeps nothing else.
+
+mod clients;
+mod driver;
+mod oracle;
+
+use catalog::groups::{self, moves};
+use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
+use types::groups::{Destination, GroupOp, Location, MoveStep};
+use types::{ClusterId, GroupId, Op, Outcome};
+
+use super::check::Checked;
+use super::clients::LOCATIONS;
+use super::network::Network;
+use super::site::{GROUPS, Site, Sites, read};
+use super::world::{Log, add_locations, done};
+use super::{Options, Report};
+use crate::Failure;
+use crate::random::Random;
+use clients::Clients;
+use driver::{Bodies, Driver};
+use oracle::{BUCKET, Floors, Oracle};
+
+/// Situations that a batch of seeds must reach.
+pub const MOVE_COVERAGE: [&str; 21] = [
+    "written",
+    "written while leaving",
+    "refused while frozen",
+    "upload completed",
+    "snapshot taken",
+    "erased",
+    "erasure refused",
+    "page repeated",
+    "body copied",
+    "thawed",
+    "handed over",
+    "split",
+    "move refused",
+    "copy abandoned",
+    "clock awaited",
+    "source restored",
+    "target restored",
+    "restored while frozen",
+    "root restored in a move",
+    "route claimed again",
+    "missing keys given up",
+];
+
+/// Steps of a run for each of [`Options::steps`]. A transfer takes many messages.
+const LENGTH: u32 = 3;
+const ROUNDS_MAX: usize = 2000;
+const SECOND_NS: u64 = 1_000_000_000;
+
+pub(super) fn run(options: Options) -> Result<Report, Box<Failure>> {
+    let mut world = World::new(options);
+    match (0..options.steps * LENGTH).try_for_each(|_| world.step()).and_then(|()| world.repair()) {
+        Ok(()) => Ok(world.log.report),
+        Err(reason) => Err(Box::new(Failure { seed: options.seed, reason, lines: world.log.report.lines })),
+    }
+}
+
+struct World {
+    random: Random,
+    sites: Sites,
+    network: Network,
+    driver: Driver,
+    clients: Clients,
+    oracle: Oracle,
+    log: Log,
+    backups: Vec<(Site, Bodies, Floors)>,
+    /// Half of the runs restore nothing, and may then lose nothing.
+    restores: bool,
+}
+
+impl World {
+    fn new(options: Options) -> Self {
+        let Options { seed, mutant, .. } = options;
+        let mut random = Random::new(seed, "moves");
+        let mut world = Self {
+            sites: Sites { all: GROUPS.map(|group| Site::new(group, &mut random)).into() },
+            network: Network::new(seed, mutant),
+            driver: Driver::new(seed, mutant),
+            clients: Clients::new(seed, mutant),
+            oracle: Oracle::new(),
+            log: Log::new(options.trace),
+            backups: Vec::new(),
+            restores: random.one_in(2),
+            random,
+        };
+        world.bootstrap();
+        world
+    }
+
+    fn bootstrap(&mut self) {
+        for site in &mut self.sites.all {
+            let (origin, members) = (format!("cluster/{}", site.group), vec![site.node().member]);
+            done(site, Op::Genesis(Genesis { cluster: ClusterId::default(), origin, members, quorum: 1 }));
+        }
+        for group in &GROUPS[1..] {
+            let founding = self.sites.of(*group).founding();
+            self.sites.root_mut().execute(GroupOp::Add {
+                name: format!("group-{group}"),
+                regions: Vec::new(),
+                size: 1,
+            });
+            done(self.sites.root_mut(), founding);
+        }
+        self.exchange();
+        add_locations(self.sites.root_mut());
+        let location = Location { name: "first".to_owned(), groups: vec![GroupId::ROOT], shards: 1, strict: false };
+        let put = GroupOp::PutLocation { location, is_default: false, replaces: false, s3_region: String::new() };
+        done(self.sites.root_mut(), put);
+        let region = LOCATIONS.get(self.random.index(2 * LOCATIONS.len())).map(|(name, _)| (*name).to_owned());
+        self.sites.root_mut().execute(Op::CreateBucket(CreateBucket {
+            bucket: BUCKET.to_owned(),
+            region,
+            ..CreateBucket::default()
+        }));
+        if self.random.one_in(2) {
+            let enable = SetVersioning { bucket: BUCKET.to_owned(), versioning: Versioning::Enabled };
+            self.sites.root_mut().execute(Op::SetVersioning(enable));
+        }
+        self.exchange();
+    }
+
+    /// Brings every group up to date with the root, and the root with them.
+    fn exchange(&mut self) {
+        for group in GROUPS[1..].iter().chain(&GROUPS[1..]) {
+            let sender = self.sites.index(*group);
+            while self.network.round(&mut self.sites, sender, &mut self.log) {}
+        }
+    }
+
+    fn step(&mut self) -> Checked {
+        let (group, restores) = (*self.random.pick(&GROUPS), u64::from(self.restores));
+        let (index, other) = (self.sites.index(group), GROUPS[1 + self.random.index(GROUPS.len() - 1)]);
+        let senders: Vec<usize> = (0..self.sites.all.len()).filter(|at| self.sites.all[*at].group == other).collect();
+        let sender = if self.random.one_in(2) { self.sites.index(other) } else { *self.random.pick(&senders) };
+        let (sites, log) = (&mut self.sites, &mut self.log);
+        match self.random.weighted(&[
+            110,
+            100,
+            200,
+            130,
+            50,
+            20,
+            30,
+            10,
+            5,
+            6,
+            12,
+            10,
+            10 * restores,
+            3 * restores,
+            restores,
+        ]) {
+            0 => self.clients.request(sites, &mut self.driver, &mut self.oracle, log)?,
+            1 => self.driver.work(sites, index, log),
+            2 => self.driver.advance(sites, log),
+            3 if sites.all[index].is_reachable() => self.driver.round(sites, index, log),
+            4 => self.network.advance(sites, log),
+            5 => self.network.poll(sites, sender, sites.index(GroupId::ROOT)),
+            6 if sites.all[sender].is_reachable() => _ = self.network.round(sites, sender, log),
+            7 => self.order(),
+            8 => self.cancel(),
+            9 => sites.all[sender].is_cut_off = self.random.one_in(4),
+            10 => sites.all[index].now = sites.all[index].now.plus_ns(self.random.below(4 * SECOND_NS)),
+            11 => self.driver.collect(&mut sites.all[index]),
+            12 => {
+                self.backups.push((sites.all[index].clone(), self.driver.bodies(group).clone(), self.oracle.floors()))
+            }
+            13 => self.restore(),
+            14 => self.give_up_missing(group),
+            _ => {}
+        }
+        self.observe()
+    }
+
+    fn observe(&mut self) -> Checked {
+        self.driver.undo_checks(&mut self.sites);
+        self.oracle.check(&self.sites, &self.driver)
+    }
+
+    fn order(&mut self) {
+        let location = LOCATIONS.get(self.random.index(LOCATIONS.len() + 1)).map_or("first", |(name, _)| name);
+        let wanted = Destination { location: location.to_owned(), ..Destination::default() };
+        let (bucket, group) = (BUCKET.to_owned(), *self.random.pick(&GROUPS));
+        let root = self.sites.root_mut();
+        if self.random.one_in(5) {
+            root.execute(GroupOp::Drain { group, fallback: Some(wanted) });
+            root.execute(GroupOp::Drain { group, fallback: None });
+        } else {
+            let shards = self.random.one_in(2).then_some(0);
+            root.execute(GroupOp::Move { bucket, step: MoveStep::Start(Destination { shards, ..wanted }) });
+        }
+        self.log.note(|| format!("plan: {:?}", root.bucket(BUCKET).as_ref().and_then(|row| row.plan())));
+    }
+
+    /// Most often at the worst moment.
+    fn cancel(&mut self) {
+        if self.sites.current().into_iter().any(is_frozen) || self.random.one_in(8) {
+            let step = MoveStep::Cancel { id: None, reason: None };
+            done(self.sites.root_mut(), GroupOp::Move { bucket: BUCKET.to_owned(), step });
+            self.log.note(|| "cancelled".to_owned());
+        }
+    }
+
+    fn restore(&mut self) {
+        if self.backups.is_empty() {
+            return;
+        }
+        // A recent backup is more often from the same transfer.
+        let recent = self.backups.len().min(if self.random.one_in(2) { 3 } else { usize::MAX });
+        let (backup, bodies, floors) = &self.backups[self.backups.len() - 1 - self.random.index(recent)];
+        let (group, replaced) = (backup.group, self.sites.index(backup.group));
+        self.log.note(|| format!("site {} replaces site {replaced}", self.sites.all.len()));
+        if let Some(plan) = self.sites.root().bucket(BUCKET).and_then(|row| row.plan().cloned()) {
+            for (situation, occurs) in [
+                ("source restored", plan.transfer.from == group),
+                ("target restored", plan.transfer.to == group),
+                ("root restored in a move", group == GroupId::ROOT),
+                ("restored while frozen", self.sites.current().into_iter().any(is_frozen)),
+            ] {
+                occurs.then(|| self.log.count(situation));
+            }
+        }
+        self.oracle.restore(&self.sites, group, floors);
+        self.driver.restore(replaced, group, bodies.clone());
+        let mut site = backup.restored(&self.sites.all[replaced], &mut self.random);
+        let (node, founding) = (site.node(), site.founding());
+        done(&mut site, GroupOp::Restored { founder: node.member.replica });
+        done(&mut site, Op::PutNode(node));
+        self.sites.all.push(site);
+        if group != GroupId::ROOT {
+            return done(self.sites.root_mut(), founding);
+        }
+        // A restored root refuses clients until its groups have reported, and the manual asks to stop replaced members.
+        self.sites.stop_replaced();
+        let before = read(groups::route(&self.sites.root().state, BUCKET));
+        self.exchange();
+        if read(groups::route(&self.sites.root().state, BUCKET)) != before {
+            self.log.count("route claimed again");
+        }
+    }
+
+    fn give_up_missing(&mut self, group: GroupId) {
+        let site = self.sites.of_mut(group);
+        let missing = site.bucket(BUCKET).and_then(|row| Some(row.gate()?.missing.clone())).unwrap_or_default();
+        if !missing.is_empty() && site.execute(GroupOp::Purge(BUCKET.to_owned())) == Outcome::Done {
+            self.oracle.give_up(&missing);
+            self.log.count("missing keys given up");
+        }
+    }
+
+    /// Runs without faults until nothing changes.
+    fn repair(&mut self) -> Checked {
+        self.sites.stop_replaced();
+        self.sites.all.iter_mut().for_each(|site| site.is_cut_off = false);
+        let mut idle = 0;
+        for _ in 0..ROUNDS_MAX {
+            let before = self.sites.current().map(Site::last_order);
+            self.exchange();
+            for group in GROUPS {
+                let index = self.sites.index(group);
+                self.driver.round(&mut self.sites, index, &mut self.log);
+                self.observe()?;
+                self.give_up_missing(group);
+            }
+            idle = if before == self.sites.current().map(Site::last_order) { idle + 1 } else { 0 };
+            if idle == 32 {
+                return self.oracle.check_end(&self.sites);
+            }
+        }
+        Err("the move does not end".to_owned())
+    }
+}
+
+fn is_frozen(site: &Site) -> bool {
+    read(moves::holding(&site.state, BUCKET))
+        .and_then(|held| held.outgoing)
+        .is_some_and(|outgoing| outgoing.frozen.is_some())
+}
