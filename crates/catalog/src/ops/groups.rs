@@ -1,11 +1,12 @@
 //! `*` The commands for several groups.
 //!
 //! The root executes `adopt`, `directory`, `lost`, `outbox` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
-//! All of them execute `moves`.
+//! All of them execute `holding` and `moves`.
 
 mod adopt;
 mod deliver;
 mod directory;
+mod holding;
 mod lost;
 mod moves;
 mod outbox;
@@ -59,7 +60,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (None, GroupOp::Restored { founder }) => directory::begin_generation(run, *founder)?,
         (Some(standing), GroupOp::Restored { founder }) => {
             ensure_in_range(standing.group, *founder)?;
-            moves::holding::restored(run)?;
+            holding::restored(run)?;
             // The backup may be of a term that the present root never had.
             deliver::suspend(run, StandingRow { founder: *founder, position: Position::default(), ..standing })?;
         }

@@ -35,7 +35,8 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
             match moves {
                 Ok(moves) => {
                     text += &super::moves::describe(&moves, console.style);
-                    (json["moves"], json["loads"]) = (json!(moves.moves), json!(moves.groups));
+                    json["moves"] = json!(moves.moves);
+                    json["loads"] = json!(moves.groups);
                 }
                 Err(failure) => text += &format!("\n  sizes and moves are unknown: {failure}\n"),
             }

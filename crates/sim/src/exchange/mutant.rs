@@ -7,7 +7,7 @@ use catalog::rows::{ShardState, StandingRow};
 use catalog::testing::{bucket_in, bucket_write, standing_write};
 use types::groups::{Delivery, Phase, Position, Report, Subject};
 
-use super::check::{CHANGED, ERASED, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
+use super::check::{CHANGED, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
 use super::site::Site;
 
@@ -82,17 +82,17 @@ mutants! {
     /// The source gives a span away as of a freeze that has ended.
     GiveAfterThaw = "move-give-after-thaw", CHANGED;
     /// The target stores a page that does not follow its bookmark.
-    IgnoreBookmark = "move-ignore-bookmark", CHANGED;
+    IgnoreBookmark = "move-ignore-bookmark", MISSING;
     /// The target serves as soon as its copy is complete.
     ServeEarly = "move-serve-early", TWO_OWNERS;
     /// The target serves before its clock has passed the freeze.
     IgnoreClock = "move-ignore-clock", OUT_OF_ORDER;
     /// A group does not tell a restored root of the routes that it has lost.
-    ForgetRoute = "move-forget-route", TWO_OWNERS;
+    ForgetRoute = "move-forget-route", CHANGED;
     /// A restored group serves keys whose rows it lacks.
     ServeMissing = "move-serve-missing", CHANGED;
     /// A group erases a key while it moves.
-    EraseDuringMove = "move-erase-meanwhile", ERASED;
+    EraseDuringMove = "move-erase-meanwhile", CHANGED;
     /// The target drops a complete copy when the root cancels the move.
     DropCompleteCopy = "move-drop-complete-copy", MISSING;
     /// Listings show the rows that a move has brought or left.

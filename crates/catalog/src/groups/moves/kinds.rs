@@ -2,7 +2,7 @@
 
 use types::OrderKey;
 use types::groups::{Bookmark, MovedRow, Span};
-use types::object::Placement;
+use types::object::{Placement, PlacementId};
 use types::state::{ReadError, Table};
 
 use crate::rows::import::tombstones_since;
@@ -38,6 +38,11 @@ pub(crate) fn table(tag: u8) -> Table {
 
 pub(crate) fn prefix(tag: u8, (bucket, created): (&str, OrderKey)) -> Vec<u8> {
     if tag == TOMBSTONE { tombstones_since(created) } else { place::rows_of(tag, bucket) }
+}
+
+/// The key of the reference that keeps a pinned body.
+pub(crate) fn pin_reference(body: PlacementId) -> Vec<u8> {
+    key::reference(body, OrderKey::default(), place::PIN_NUMBER)
 }
 
 /// The object key in the key of a row; `None` for a row of the whole bucket.

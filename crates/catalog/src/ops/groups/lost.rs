@@ -5,9 +5,9 @@ use types::history::Progress;
 use types::{GroupId, Outcome};
 
 use super::directory::{self, invalid};
-use super::moves::{clear, holding, order};
-use super::outbox;
+use super::moves::{clear, order};
 use super::tasks::{self, DELETIONS_MAX};
+use super::{holding, outbox};
 use crate::check::ensure;
 use crate::context::{Run, Stop, bucket_row};
 use crate::ops::standing::{self, touch_map};

@@ -8,7 +8,7 @@ use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal};
 
-use super::moves::holding;
+use super::holding;
 use crate::context::{Run, Stop, bucket_row};
 use crate::draft::Draft;
 use crate::groups::subject;

@@ -33,11 +33,6 @@ pub(crate) fn pin(bucket: &str, body: PlacementId) -> Vec<u8> {
     [pins(bucket), body.0.to_vec()].concat()
 }
 
-/// The reference that keeps a pinned body.
-pub(crate) fn pin_reference(body: PlacementId) -> Vec<u8> {
-    super::reference(body, OrderKey::default(), PIN_NUMBER)
-}
-
 /// The rows of one kind that a bucket has.
 pub(crate) fn rows_of(tag: u8, bucket: &str) -> Vec<u8> {
     in_bucket(tag, bucket, 0)

@@ -130,7 +130,8 @@ impl Driver {
             Work::Step(step) => Some(Stage::Proposed(step)),
             Work::Pull(mut pull) => {
                 let is_following = pull.position.as_ref().is_some_and(|(_, bookmark)| is_following(bookmark));
-                pull.freeze_ms = Some(2000).filter(|_| self.random.one_in(if is_following { 2 } else { 20 }));
+                pull.freeze_ms = Some(*self.random.pick(&[0, 2000]))
+                    .filter(|_| self.random.one_in(if is_following { 2 } else { 20 }));
                 Some(Stage::Pull(pull))
             }
             Work::AwaitClock(time) => {
@@ -172,6 +173,9 @@ impl Driver {
                         self.has(source, body.id).then(|| self.bodies(site.group).insert(new.id))?;
                         log.count("body copied");
                     }
+                }
+                if self.random.one_in(4) {
+                    self.collect(site);
                 }
                 Some(Stage::Proposed(MoveStep::Store(page)))
             }

@@ -152,7 +152,7 @@ impl World {
             5,
             6,
             12,
-            10,
+            60,
             10 * restores,
             3 * restores,
             restores,

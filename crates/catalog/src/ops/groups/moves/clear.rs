@@ -7,12 +7,11 @@ use bytes::Bytes;
 use types::groups::{Bookmark, Route, Span, Value};
 use types::state::{ReadError, StateRead, Table};
 
-use super::holding;
 use crate::context::{Run, Stop, bodies};
 use crate::draft::Draft;
 use crate::groups::moves::kinds::{self, CLEARED_STAGES, SNAPSHOT, STAGES, UPLOAD};
 use crate::groups::{self, moves};
-use crate::ops::groups::{deliver, shard};
+use crate::ops::groups::{deliver, holding, shard};
 use crate::ops::{bucket, storage};
 use crate::query;
 use crate::rows::key::{self, moves as place};
@@ -80,7 +79,7 @@ fn clear_traces(draft: &mut Draft<'_>, bucket: &str) -> Result<bool, ReadError> 
     let (queued, pins) =
         (first_rows(draft, &place::queue(bucket), b"")?, first_rows(draft, &place::pins(bucket), b"")?);
     for (_, pin) in &pins {
-        draft.delete(Table::Catalog, place::pin_reference(PinRow::from_value(pin)?.id));
+        draft.delete(Table::Catalog, kinds::pin_reference(PinRow::from_value(pin)?.id));
     }
     queued.iter().chain(&pins).for_each(|(place, _)| draft.delete(Table::Catalog, place));
     Ok(queued.len().max(pins.len()) == VISITS_MAX)

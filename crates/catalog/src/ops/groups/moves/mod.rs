@@ -3,14 +3,12 @@
 //! | file | executed by | purpose |
 //! | --- | --- | --- |
 //! | `order.rs` | the root | plans, cancels and drains, and records the routes that groups claim |
-//! | `holding.rs` | any | follows the root's row of a bucket |
 //! | `source.rs` | the source | freezes a span and gives it away |
 //! | `queue.rs` | the source | notes the rows that other commands change |
 //! | `target.rs` | the target | stores pages |
 //! | `clear.rs` | both | deletes what a transfer has left |
 
 pub(super) mod clear;
-pub(super) mod holding;
 pub(super) mod order;
 pub(crate) mod queue;
 mod source;
@@ -20,6 +18,7 @@ use types::fact::Fact;
 use types::groups::{Destination, FREEZE_MS_MAX, GroupRefusal, MoveStep, REASON_LEN_MAX, is_name};
 use types::{Outcome, Refusal};
 
+use super::holding;
 use crate::check::{self, ensure};
 use crate::context::{Run, Stop};
 use crate::groups::moves;

@@ -5,11 +5,10 @@ use types::groups::{Claim, Destination, GroupRefusal, Plan, Route, Span, Terms, 
 use types::history::Progress;
 use types::{GroupId, OrderKey, Outcome, Refusal};
 
-use super::holding;
 use crate::check::ensure;
 use crate::context::{Run, Stop, bucket_row};
 use crate::groups::{self, moves};
-use crate::ops::groups::{outbox, tasks};
+use crate::ops::groups::{holding, outbox, tasks};
 use crate::ops::routes;
 use crate::ops::standing::{load_group, touch_map};
 use crate::query;

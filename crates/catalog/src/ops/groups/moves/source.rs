@@ -4,9 +4,10 @@ use types::fact::Fact;
 use types::groups::{Claim, GroupRefusal, Tenure};
 use types::{GroupId, OrderKey};
 
-use super::{holding, order};
+use super::order;
 use crate::context::{Run, Stop};
 use crate::groups::moves;
+use crate::ops::groups::holding;
 use crate::rows::{Holding, Outgoing};
 
 pub(super) fn begin(run: &Run<'_>, bucket: &str, held: &mut Holding, id: OrderKey) -> Result<(), Stop> {

@@ -10,13 +10,14 @@ use types::state::{ReadError, StateRead, Table};
 use types::storage::Rule;
 use types::{OrderKey, Refusal, ReplicaId, Timestamp};
 
-use super::{clear, holding};
+use super::clear;
 use crate::check::{self, ensure};
 use crate::context::{Run, Stop, bodies};
 use crate::groups::moves::is_following;
 use crate::groups::moves::kinds::{
     self, COMPLETION, CURRENT, HOLD, PAST, SETTINGS, SNAPSHOT, TOMBSTONE, UPLOAD, VERSION, WINDOW,
 };
+use crate::ops::groups::holding;
 use crate::ops::storage;
 use crate::query;
 use crate::retry::WindowRow;
@@ -262,7 +263,7 @@ impl Writer<'_, '_> {
         let (mut id, placed_at) = (PlacementId([0; 16]), self.run.timestamp);
         hasher.finalize_xof().fill(&mut id.0);
         self.run.draft.put_row(place, &PinRow { id, placed_at });
-        self.run.draft.put(Table::Catalog, place::pin_reference(id), Bytes::new());
+        self.run.draft.put(Table::Catalog, kinds::pin_reference(id), Bytes::new());
         Ok((id, placed_at))
     }
 }

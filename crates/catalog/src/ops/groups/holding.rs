@@ -13,7 +13,7 @@ use crate::rows::key::{self, moves as place};
 use crate::rows::{BucketRow, Holding, LeavingRow, Row};
 
 /// Follows the root's row of a bucket, which was just stored here. `before` is the route of the row that it has replaced.
-pub(in crate::ops::groups) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> Result<(), Stop> {
+pub(super) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> Result<(), Stop> {
     let Some(BucketRow { created, hosting: Some(sent), .. }) = query::bucket(&run.draft, bucket)? else {
         return Ok(());
     };
@@ -38,7 +38,7 @@ pub(in crate::ops::groups) fn follow(run: &mut Run<'_>, bucket: &str, before: Op
 }
 
 /// The root no longer sends the bucket to this group. Returns whether the group has a share of it that must not be forgotten.
-pub(in crate::ops::groups) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<bool, Stop> {
+pub(super) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<bool, Stop> {
     let Some(mut held) = moves::holding(&run.draft, bucket)?.filter(|held| held.created == row.created) else {
         return Ok(false);
     };
@@ -50,7 +50,7 @@ pub(in crate::ops::groups) fn lose(run: &mut Run<'_>, bucket: &str, row: &Bucket
 
 /// In a restored group: takes back the spans that it had given away. The root has either recorded that, and says so before the
 /// group serves again, or it has fenced the group's earlier members. The target may then have dropped its copy.
-pub(in crate::ops::groups) fn restored(run: &mut Run<'_>) -> Result<(), Stop> {
+pub(super) fn restored(run: &mut Run<'_>) -> Result<(), Stop> {
     for (bucket, mut held) in moves::holdings(&run.draft)? {
         if held.outgoing.is_some() {
             end_outgoing(&mut held);
