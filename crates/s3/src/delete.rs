@@ -193,7 +193,7 @@ async fn delete_in_shards(
         for part in join_all(owned.into_iter().map(delete)).await {
             match part {
                 (indices, Err(error)) if attempt < HANDOVER_ATTEMPTS_MAX && error::is_wrong_group(&error) => {
-                    left.extend(indices)
+                    left.extend(indices);
                 }
                 part => parts.push(part),
             }

@@ -82,6 +82,9 @@ impl BackupBucket {
     ) -> Result<Self, RepositoryError> {
         let (shard, backup, settings) = Shard::open(repository, backup, (bucket, prefix), spool).await?;
         let settings = settings.ok_or_else(|| RepositoryError::NoSuchBucket(backup.id.clone(), bucket.to_owned()))?;
+        if lacks_moved_keys(&settings.row) {
+            return Err(unverified(format_args!("the backup {} lacks objects that had moved to its group", backup.id)));
+        }
         let mut opened =
             Self { backup, settings, bucket: bucket.to_owned(), prefix: prefix.to_owned(), shards: Vec::new() };
         if opened.absent_groups().contains(&shard.group) {
@@ -119,11 +122,7 @@ impl BackupBucket {
             return Ok(None);
         };
         let owners = |row: &BucketRow| row.route().filter(|route| route.has_moved()).map(|route| route.shards.clone());
-        let is_missing = settings.row.gate().is_some_and(|gate| !gate.missing.is_empty());
-        // A target that has not yet learned of the handover already has every row.
-        let has_arrived =
-            settings.row.plan().is_some() && settings.row.hides_rows() && backup.created_ms <= self.backup.created_ms;
-        if is_missing || (owners(&settings.row) != owners(&self.settings.row) && !has_arrived) {
+        if lacks_moved_keys(&settings.row) || owners(&settings.row) != owners(&self.settings.row) {
             return Err(unverified(format_args!(
                 "the bucket moved between the backups of the root and of group {expected}"
             )));
@@ -345,4 +344,8 @@ fn settings(rows: &dyn StateRead, bucket: &str, prefix: &str) -> Result<Option<B
         has_uploads: !query::list_uploads(rows, &uploads)?.uploads.is_empty(),
         row,
     }))
+}
+
+fn lacks_moved_keys(row: &BucketRow) -> bool {
+    row.gate().is_some_and(|gate| !gate.missing.is_empty())
 }

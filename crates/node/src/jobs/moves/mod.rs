@@ -134,7 +134,7 @@ async fn step(group: &Arc<Group>, bucket: &str, target: &mut Target<'_>) -> Resu
         Work::Pull(pull) => Box::pin(target.round(&holding, *pull)).await?,
         Work::Step(step) => execute(group, bucket, step).await?,
         Work::AwaitClock(time) => {
-            sleep(Duration::from_nanos(time.0.saturating_sub(now.0) + 1).min(IDLE_INTERVAL)).await
+            sleep(Duration::from_nanos(time.0.saturating_sub(now.0) + 1).min(IDLE_INTERVAL)).await;
         }
         Work::AwaitEvents(source, freeze) => await_events(group, bucket, source, freeze).await?,
     }

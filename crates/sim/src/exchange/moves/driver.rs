@@ -235,10 +235,10 @@ impl Driver {
             };
             match (mutant, held.incoming) {
                 (Mutant::SkipQueue, _) => {
-                    site.state.rows.entry(Table::Catalog).or_default().retain(|key, _| !key.starts_with(b"Yq"))
+                    site.state.rows.entry(Table::Catalog).or_default().retain(|key, _| !key.starts_with(b"Yq"));
                 }
                 (Mutant::NoFreeze, _) if held.outgoing.is_some_and(|outgoing| outgoing.given.is_none()) => {
-                    gate.closed = None
+                    gate.closed = None;
                 }
                 (Mutant::ServeMissing, _) => gate.missing.clear(),
                 (Mutant::ShowHidden, _) => gate.hides = false,

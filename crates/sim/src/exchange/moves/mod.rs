@@ -170,7 +170,7 @@ impl World {
             10 => sites.all[index].now = sites.all[index].now.plus_ns(self.random.below(4 * SECOND_NS)),
             11 => self.driver.collect(&mut sites.all[index]),
             12 => {
-                self.backups.push((sites.all[index].clone(), self.driver.bodies(group).clone(), self.oracle.floors()))
+                self.backups.push((sites.all[index].clone(), self.driver.bodies(group).clone(), self.oracle.floors()));
             }
             13 => self.restore(),
             14 => self.give_up_missing(group),
