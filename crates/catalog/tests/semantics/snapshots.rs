@@ -103,9 +103,10 @@ fn a_bucket_without_history_pays_nothing_even_after_it_had_some() {
     let rows = world.state.rows[&Table::Catalog].clone();
     assert_eq!(rows.values().next().unwrap()[1], 0x84, "the bucket row has no field for history");
     for _ in 0..2 {
-        // The bucket and the current row are read. The current row and the inline bodies are written.
-        assert_eq!(cost(&mut world, put("key", "one")), (2, 0, 2));
-        assert_eq!(cost(&mut world, put("key", "two")), (2, 0, 3));
+        // The bucket and the current row are read, and by a new state machine the list of leaving buckets.
+        // The current row and the inline bodies are written.
+        assert_eq!(cost(&mut world, put("key", "one")), (3, 0, 2));
+        assert_eq!(cost(&mut world, put("key", "two")), (3, 0, 3));
         taken(&mut world, create("v1"));
         world.delete("key", None);
         assert_eq!(world.run(remove("v1")), Outcome::Done);
