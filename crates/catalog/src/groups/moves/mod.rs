@@ -186,7 +186,8 @@ pub fn reaction(holding: &Holding, pull: &Pull, pulled: Pulled) -> Option<MoveSt
         // Members that a restore had replaced before the transfer began know nothing of it.
         Pulled::Unknown(founder) => {
             let is_final = holding.incoming.as_ref().is_some_and(|incoming| incoming.founder <= founder);
-            (is_final && pull.complete.is_some()).then_some(MoveStep::Abandon(id))
+            // The response may be late, and says nothing of a copy as of a later freeze.
+            pull.complete.filter(|_| is_final).map(MoveStep::Abandon)
         }
         Pulled::Page(..) | Pulled::Given | Pulled::Wait(_) => None,
     }

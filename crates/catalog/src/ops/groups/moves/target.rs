@@ -84,8 +84,10 @@ pub(super) fn open(
 }
 
 pub(super) fn abandon(held: &mut Holding, id: OrderKey) -> Result<(), Stop> {
-    let is_meant =
-        held.incoming.as_ref().is_some_and(|incoming| incoming.transfer.id == id) && held.arrived().is_none();
+    let has_id = |incoming: &Incoming| {
+        incoming.transfer.id == id || incoming.complete.as_ref().is_some_and(|end| end.freeze == id)
+    };
+    let is_meant = held.incoming.as_ref().is_some_and(has_id) && held.arrived().is_none();
     is_meant.then(|| holding::drop_incoming(held)).ok_or(GroupRefusal::OutOfOrder.into())
 }
 
