@@ -157,7 +157,7 @@ pub enum MoveStep {
     /// The target begins to serve a span that the root has given it, once its clock has passed the freeze.
     #[n(23)]
     Activate,
-    /// The target gives up the complete copy of this transfer, which the source has ended.
+    /// The target gives up its copy as of this freeze, which the source will never give, or any copy of this transfer.
     #[n(24)]
     Abandon(#[n(0)] OrderKey),
     /// The target may send events, because the source has sent those before this freeze.
