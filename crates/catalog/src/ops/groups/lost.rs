@@ -75,7 +75,7 @@ fn heir(row: &BucketRow, lost: GroupId) -> Option<GroupId> {
     row.route()?.groups().into_iter().find(|group| *group != lost)
 }
 
-/// The number of shards stays, so a bucket with one group left is still sharded.
+/// The number of shards stays, so a bucket with one group left is still sharded, unless it has ever moved.
 fn drop_shards(run: &mut Run<'_>, bucket: &str, lost: GroupId, heir: GroupId) -> Result<(), Stop> {
     // The only task of a sharded bucket is a close.
     if let Some(task) = bucket_row(&run.draft, bucket)?.task().map(|task| task.order) {
