@@ -33,7 +33,9 @@ pub use storage::{
     BodyOwner, InlineBody, body_of_reference, each_body, each_inline_body, newest_reference, rule, rules, storage,
 };
 pub(crate) use versions::list_stored_versions;
-pub use versions::{ListVersions, VersionEntry, VersionMarker, VersionsPage, list_settled_versions, list_versions};
+pub use versions::{
+    ListVersions, VersionEntry, VersionMarker, VersionsPage, list_routed_versions, list_settled_versions, list_versions,
+};
 pub use walk::{ObjectPlace, body_referenced, each_object, each_part, each_placement, each_retry_row};
 
 use core::ops::ControlFlow;

@@ -147,7 +147,7 @@ impl Sender {
         let node = &self.shared.node;
         let row = node.has_groups().then(|| node.bucket(&change.bucket).ok()).flatten().flatten();
         let gate = row.as_ref().and_then(|row| row.gate());
-        gate.is_some_and(|gate| gate.awaits_events && gate.changed <= change.order.timestamp)
+        gate.is_some_and(|gate| gate.delays_event(change.order.timestamp))
     }
 
     /// Sends events once the former group has sent its own. The wait is limited, because two groups may wait for each other.

@@ -178,6 +178,8 @@ pub(crate) fn updated(row: &GroupRow, report: &Report) -> GroupRow {
     if position.term == row.outbox.term && position.phase == Phase::Complete && position.sequence <= row.outbox.head {
         next.outbox.confirmed = row.outbox.confirmed.max(position.sequence);
         (next.outbox.is_term_confirmed, next.outbox.may_outbid) = (true, false);
+        // A full report may have left out claims.
+        next.is_unheard &= report.claims.len() >= CLAIMS_MAX;
     }
     // A later founder means that the group was restored after this root's backup, perhaps to an earlier epoch.
     if (report.founder, report.epoch) >= (row.fence, row.epoch) {

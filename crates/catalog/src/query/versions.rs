@@ -2,6 +2,7 @@
 
 use types::OrderKey;
 use types::command::{VersionSelector, Versioning};
+use types::groups::Route;
 use types::limits::{LIST_PAGE_MAX, LIST_VISITS_MAX};
 use types::state::{ReadError, StateRead};
 
@@ -11,7 +12,7 @@ use super::served::Served;
 use super::view::{self, View};
 use super::{buckets, objects};
 use crate::check;
-use crate::rows::{BucketRow, ObjectRow, Row, key};
+use crate::rows::{BucketRow, Gate, ObjectRow, Row, key};
 
 /// What to list.
 #[derive(Clone, Copy, Debug, Default)]
@@ -199,6 +200,21 @@ pub fn list_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<V
 /// Like [`list_versions`], with every version that the bucket will have after its rollback. Two versions of a key may share an ID.
 pub fn list_settled_versions(state: &dyn StateRead, list: &ListVersions<'_>) -> Result<VersionsPage, ReadError> {
     list_live(state, list, true)
+}
+
+/// Like [`list_settled_versions`], for the keys that `route` gives to this group. Its own route may be older.
+pub fn list_routed_versions(
+    state: &dyn StateRead,
+    list: &ListVersions<'_>,
+    route: Option<&Route>,
+) -> Result<VersionsPage, ReadError> {
+    let mut row = buckets::bucket(state, list.bucket)?.filter(|row| row.base().is_none());
+    let hosting = row.as_mut().and_then(|row| row.hosting.as_mut());
+    let Some((hosting, route)) = hosting.zip(route.filter(|route| route.has_moved())) else {
+        return list_settled_versions(state, list);
+    };
+    (hosting.route, hosting.gate) = (route.clone(), Some(Gate { hides: true, ..Gate::default() }));
+    list_merged(&Served::new(state, row.as_ref()), list, None)
 }
 
 impl<'a> ListVersions<'a> {

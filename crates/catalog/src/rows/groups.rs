@@ -61,6 +61,9 @@ pub struct GroupRow {
     /// Whether it gets no new buckets, so that it can be removed.
     #[cbor(n(14), skip_if = "is_default")]
     pub is_draining: bool,
+    /// Whether a restored root has yet to learn which keys have moved to it since the backup.
+    #[cbor(n(15), skip_if = "is_default")]
+    pub is_unheard: bool,
 }
 
 impl GroupRow {

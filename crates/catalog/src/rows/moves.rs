@@ -103,12 +103,20 @@ pub struct Gate {
     /// See [`Holding::is_busy`].
     #[n(4)]
     pub is_busy: bool,
-    /// Whether the bucket's events must wait.
+    /// The time of the freeze after which the bucket's events must wait.
     #[n(5)]
-    pub awaits_events: bool,
+    pub awaits_events: Option<Timestamp>,
     /// See [`Holding::changed`].
     #[n(6)]
     pub changed: Timestamp,
+}
+
+impl Gate {
+    /// Whether the event of a write at this time must wait until the former group has sent its own.
+    #[must_use]
+    pub fn delays_event(&self, written: Timestamp) -> bool {
+        self.awaits_events.is_some_and(|freeze| freeze < written)
+    }
 }
 
 impl Holding {
@@ -145,7 +153,7 @@ impl Holding {
             leaving: self.outgoing.as_ref().map(|outgoing| outgoing.transfer.span),
             hides: self.incoming.is_some() || self.leftovers.is_some(),
             is_busy: self.is_busy(),
-            awaits_events: self.awaits_events.is_some(),
+            awaits_events: self.awaits_events.map(|(_, freeze)| freeze.timestamp),
             changed: self.changed,
         }
     }

@@ -3,8 +3,6 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use catalog::groups;
-use catalog::rows::GroupRow;
 use tokio::time::{Instant, sleep};
 use types::Outcome;
 use types::groups::GroupOp;
@@ -16,7 +14,7 @@ use crate::host::first_start::{self, ISOLATED, QUARANTINE, REJOIN};
 use crate::host::folder::RESTORED;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long a restored root refuses clients while a running group has not reported.
+/// How long a restored root refuses all clients while a running group has not reported.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -67,6 +65,7 @@ async fn record(group: &Group) -> Result<(), WriteError> {
             let bytes = read.map_err(|error| unusable(REJOIN, &error))?;
             let groups = minicbor::decode(&bytes).map_err(|error| unusable(REJOIN, &error))?;
             execute(group, "", GroupOp::Rejoin { founder: group.identity.replica, groups }).await?;
+            group.cluster.catch_up().await?;
             remove(group, REJOIN)?;
             await_reports(group).await;
         }
@@ -87,14 +86,13 @@ async fn record(group: &Group) -> Result<(), WriteError> {
     Ok(())
 }
 
-/// A bucket that has left the root since its backup must not be served from the old rows. Its owner's report says so.
+/// A bucket that has left the root since its backup should not be read from the old rows. Its owner's report says so.
 async fn await_reports(group: &Group) {
-    let is_silent = |row: &GroupRow| row.is_following() && !row.outbox.is_term_confirmed;
     let deadline = Instant::now() + REPORT_TIMEOUT;
-    while group.state.read_shared(groups::groups).is_ok_and(|rows| rows.iter().any(is_silent)) {
+    while group.cluster.standing.has_unheard_groups() {
         if Instant::now() >= deadline {
             tracing::warn!(
-                "not every group has reported; a bucket that has moved to one since the backup is out of date"
+                "not every group has reported; until then, the objects that the root has restored are read-only"
             );
             return;
         }

@@ -8,6 +8,7 @@ use bodies::chunk::content_digest;
 use bodies::keys::{BodyKey, ClusterKey};
 use bodies::task::blocking;
 use bytes::{Bytes, BytesMut};
+use catalog::groups::moves;
 use catalog::query::{self, ListUploads, ListVersions, VersionEntry, VersionMarker};
 use catalog::rows::{BodyAt, BucketRow, ObjectRow, PartRow, body_key};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -82,7 +83,7 @@ impl BackupBucket {
     ) -> Result<Self, RepositoryError> {
         let (shard, backup, settings) = Shard::open(repository, backup, (bucket, prefix), spool).await?;
         let settings = settings.ok_or_else(|| RepositoryError::NoSuchBucket(backup.id.clone(), bucket.to_owned()))?;
-        if lacks_moved_keys(&settings.row) {
+        if settings.row.gate().is_some_and(|gate| !gate.missing.is_empty()) {
             return Err(unverified(format_args!("the backup {} lacks objects that had moved to its group", backup.id)));
         }
         let mut opened =
@@ -121,8 +122,8 @@ impl BackupBucket {
         let Some(settings) = settings.filter(|found| found.row.created == self.settings.row.created) else {
             return Ok(None);
         };
-        let owners = |row: &BucketRow| row.route().filter(|route| route.has_moved()).map(|route| route.shards.clone());
-        if lacks_moved_keys(&settings.row) || owners(&settings.row) != owners(&self.settings.row) {
+        let (bucket, route) = (self.bucket.clone(), self.settings.row.route().cloned().unwrap_or_else(Route::in_root));
+        if !shard.catalog.query(move |rows| moves::has_keys(rows, &bucket, expected, &route)).await? {
             return Err(unverified(format_args!(
                 "the bucket moved between the backups of the root and of group {expected}"
             )));
@@ -283,6 +284,7 @@ impl Cursor<'_> {
 
     async fn read_page(&mut self, source: &BackupBucket) -> Result<(), RepositoryError> {
         let (bucket, prefix, after) = (source.bucket.clone(), source.prefix.clone(), self.next.clone());
+        let route = source.settings.row.route().cloned();
         let page = self.shard.catalog.query(move |rows| {
             let list = ListVersions {
                 bucket: &bucket,
@@ -292,7 +294,7 @@ impl Cursor<'_> {
                 version_after: after.as_ref().and_then(|after| after.version),
                 max: LIST_PAGE_MAX,
             };
-            query::list_settled_versions(rows, &list)
+            query::list_routed_versions(rows, &list, route.as_ref())
         });
         let page = page.await?;
         (self.page, self.is_exhausted) = (page.versions.into_iter().peekable(), page.next.is_none());
@@ -344,8 +346,4 @@ fn settings(rows: &dyn StateRead, bucket: &str, prefix: &str) -> Result<Option<B
         has_uploads: !query::list_uploads(rows, &uploads)?.uploads.is_empty(),
         row,
     }))
-}
-
-fn lacks_moved_keys(row: &BucketRow) -> bool {
-    row.gate().is_some_and(|gate| !gate.missing.is_empty())
 }

@@ -9,6 +9,7 @@ use super::clients::{ACCESS_KEYS, BUCKETS, Clients, OBJECTS, Revocation, Right};
 use super::site::{Site, Sites, read};
 
 pub(super) const CHANGED: &str = "is not as its last write has left it";
+pub(super) const EARLY_EVENT: &str = "has overtaken an earlier event";
 pub(super) const ERASED: &str = "was erased, and is back";
 pub(super) const FOREIGN: &str = "lists a key of another group";
 pub(super) const MISSING: &str = "lacks keys, although it was not restored";

@@ -7,7 +7,7 @@ use catalog::rows::{ShardState, StandingRow};
 use catalog::testing::{bucket_in, bucket_write, standing_write};
 use types::groups::{Delivery, Phase, Position, Report, Subject};
 
-use super::check::{CHANGED, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
+use super::check::{CHANGED, EARLY_EVENT, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
 use super::site::Site;
 
@@ -99,6 +99,12 @@ mutants! {
     ShowHidden = "move-show-hidden", FOREIGN;
     /// Garbage collection ignores the bodies that a move has pinned.
     IgnorePins = "move-ignore-pins", NO_BODY;
+    /// A restored root takes writes before every group has reported.
+    WriteUnheard = "move-write-unheard", TWO_OWNERS;
+    /// A restored source still claims the handover that it had decided before its backup.
+    KeepGiven = "move-keep-given", MISSING;
+    /// The target sends its events without waiting for those of the source.
+    SettleEarly = "move-settle-early", EARLY_EVENT;
 }
 
 impl FromStr for Mutant {

@@ -45,6 +45,35 @@ pub fn last_handover(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadErro
     Ok(lookup::directory(state)?.and_then(|directory| directory.handed_over))
 }
 
+/// In a restored root: the names of the groups that have yet to say which keys have moved to them since its backup.
+pub fn unheard_groups(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
+    let unheard = lookup::groups(state)?.into_iter().filter(|row| row.is_following() && row.is_unheard);
+    Ok(unheard.map(|row| row.profile.name).collect())
+}
+
+/// One of those, if it may have keys of this bucket. The root then must not change, give away or erase its own copy.
+pub fn possible_owner(state: &dyn StateRead, bucket: &str) -> Result<Option<String>, ReadError> {
+    let Some(name) = unheard_groups(state)?.into_iter().next() else { return Ok(None) };
+    let restored = lookup::generation(state)?.map(|generation| generation.since);
+    let is_in_backup = query::bucket(state, bucket)?.is_some_and(|row| Some(row.created.timestamp) <= restored);
+    Ok(is_in_backup.then_some(name))
+}
+
+/// Whether a group's backup has every key that the route in the root's backup gives to it. The group may not have heard of the
+/// last handover yet.
+pub fn has_keys(state: &dyn StateRead, bucket: &str, group: GroupId, route: &Route) -> Result<bool, ReadError> {
+    let mut shares = Span::ALL.hashes().filter_map(|hash| Some((hash, route.at(hash).filter(|it| it.group == group)?)));
+    let created = query::bucket(state, bucket)?.map(|row| row.created);
+    let Some(held) = holding(state, bucket)?.filter(|held| Some(held.created) == created) else {
+        return Ok(shares.all(|(_, shard)| shard.since.is_none()));
+    };
+    let copy = held.incoming.as_ref().and_then(|it| Some((it.transfer.span, it.complete.as_ref()?.freeze)));
+    Ok(shares.all(|(hash, shard)| {
+        let is_served = held.holds(hash) && held.route.at(hash).is_some_and(|own| own.since >= shard.since);
+        is_served || copy.is_some_and(|(span, freeze)| span.contains(hash) && shard.is_since(freeze))
+    }))
+}
+
 /// The routes that the root must learn: spans that this group has given away, and routes that a restore has taken from the root.
 pub(super) fn claims(state: &dyn StateRead) -> Result<Vec<Claim>, ReadError> {
     let claim = |(bucket, holding): (String, Holding)| {
@@ -209,6 +238,9 @@ pub(crate) fn hindrance(
     }
     if holding.is_ahead || !transfer.span.hashes().all(|hash| holding.holds(hash)) {
         return Ok(Some(Pulled::Wait("the source does not serve the keys".to_owned())));
+    }
+    if let Some(group) = possible_owner(state, bucket)? {
+        return Ok(Some(Pulled::Wait(format!("the group {group} has not reported since the root was restored"))));
     }
     let row = query::bucket(state, bucket)?.unwrap_or_default();
     if row.base().is_some_and(|base| base.is_settling) {

@@ -38,6 +38,9 @@ pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo
         row.highest = info.members.iter().map(|node| node.member.replica).fold(row.highest, ReplicaId::max);
         run.draft.put_row(place::group(info.id), &row);
     }
+    for row in groups::groups(&run.draft)?.into_iter().filter(GroupRow::is_following) {
+        run.draft.put_row(place::group(row.profile.group), &GroupRow { is_unheard: true, ..row });
+    }
     directory::begin_generation(run, founder)
 }
 
@@ -54,6 +57,7 @@ pub(super) fn adopt(run: &mut Run<'_>, Adoption { report, profile, buckets }: &A
     }
     (row.fence, row.highest) = (report.founder, row.highest.max(report.highest));
     row.members.clone_from(&report.members);
+    row.is_unheard = true;
     let mut total = run.draft.count(&key::all_buckets(), BUCKETS_MAX)?;
     for item in buckets {
         if total < BUCKETS_MAX && adopt_bucket(run, report.group, item)? {

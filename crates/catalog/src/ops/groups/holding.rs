@@ -42,7 +42,9 @@ pub(super) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<b
     let Some(mut held) = moves::holding(&run.draft, bucket)?.filter(|held| held.created == row.created) else {
         return Ok(false);
     };
-    held.is_ahead = held.route.has_moved() && Span::ALL.hashes().any(|hash| held.holds(hash));
+    // A span that has arrived is served as soon as the clock allows.
+    let has_share = held.arrived().is_some() || Span::ALL.hashes().any(|hash| held.holds(hash));
+    held.is_ahead = held.route.has_moved() && has_share;
     let is_ahead = held.is_ahead;
     take_plan(&mut held, None);
     store(run, bucket, held).map(|()| is_ahead)

@@ -128,6 +128,20 @@ impl Cluster {
         }
     }
 
+    /// Refuses to change a bucket of a restored root while it may have moved to a group that has not reported.
+    pub(crate) fn ensure_unmoved(&self, bucket: &str) -> Result<(), WriteError> {
+        if !self.standing.has_unheard_groups() {
+            return Ok(());
+        }
+        let owner = self.state.read_shared(|rows| catalog::groups::moves::possible_owner(rows, bucket));
+        owner.map_err(WriteError::unreadable)?.map_or(Ok(()), |group| {
+            Err(WriteError::NotReady(format!(
+                "the root group was restored, and the bucket may since have moved to the group {group}, which has not \
+                 reported; start or restore that group, or remove it with `entangle group remove --lost`"
+            )))
+        })
+    }
+
     /// Waits until the local state has every delivery that was confirmed before the call.
     pub(crate) async fn catch_up(&self) -> Result<(), WriteError> {
         self.reads.catch_up_shared().await

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::groups;
+use types::state::{ReadError, StateRead};
 
 use crate::error::WriteError;
 use crate::group::state::StateStore;
@@ -20,6 +21,8 @@ pub(crate) struct Standing {
     age_max: Option<Duration>,
     /// The generation of the shared rows, and in the lowest bit what [`Standing::flag`] found under it.
     cached: AtomicU64,
+    /// The same for [`Standing::has_unheard_groups`].
+    cached_unheard: AtomicU64,
     /// When this node is last known to have had all of the root's changes, by the monotonic clock; 0 for never.
     current_ns: AtomicU64,
     is_dismissed: AtomicBool,
@@ -35,6 +38,7 @@ impl Standing {
             is_root,
             age_max,
             cached,
+            cached_unheard: AtomicU64::new(UNKNOWN),
             current_ns,
             is_dismissed: AtomicBool::new(false),
             is_rejoining: is_rejoining.into(),
@@ -93,20 +97,30 @@ impl Standing {
     /// In the root, whether groups are in use. Elsewhere, whether the copy is stale. A row that cannot be read counts as
     /// yes, which causes more checks in the root and refusals elsewhere.
     fn flag(&self) -> bool {
-        let generation = self.state.overlay.shared_generation();
-        let cached = self.cached.load(Ordering::Acquire);
-        if cached >> 1 == generation.number() {
-            return cached & 1 == 1;
-        }
-        let found = self.state.read(|rows| {
+        self.read_cached(&self.cached, |rows| {
             if self.is_root {
                 return groups::is_enabled(rows);
             }
             Ok(groups::standing(rows)?.is_none_or(|row| row.is_stale))
-        });
-        let Ok(flag) = found else { return true };
+        })
+    }
+
+    /// Whether this is a restored root to which a running group has not reported. A row that cannot be read counts as yes.
+    pub(crate) fn has_unheard_groups(&self) -> bool {
+        self.is_root
+            && self.read_cached(&self.cached_unheard, |rows| Ok(!groups::moves::unheard_groups(rows)?.is_empty()))
+    }
+
+    #[inline]
+    fn read_cached(&self, cache: &AtomicU64, read: impl Fn(&dyn StateRead) -> Result<bool, ReadError>) -> bool {
+        let generation = self.state.overlay.shared_generation();
+        let cached = cache.load(Ordering::Acquire);
+        if cached >> 1 == generation.number() {
+            return cached & 1 == 1;
+        }
+        let Ok(flag) = self.state.read(|rows| read(rows)) else { return true };
         if generation.is_settled() && self.state.overlay.shared_generation() == generation {
-            self.cached.store((generation.number() << 1) | u64::from(flag), Ordering::Release);
+            cache.store((generation.number() << 1) | u64::from(flag), Ordering::Release);
         }
         flag
     }

@@ -21,12 +21,16 @@ impl Writes {
     /// Whether this group holds the keys that a client writes. The catalog checks that too, but by then the keys and the
     /// body are in this group's journals.
     pub(super) fn holds_keys(&self, op: &Op) -> Result<(), WriteError> {
-        let holds = |(bucket, key): (&str, &str)| self.cluster.admits(bucket, Some(key));
+        let holds = |(bucket, key): (&str, &str)| {
+            self.cluster.admits(bucket, Some(key))?;
+            self.cluster.ensure_unmoved(bucket)
+        };
         match op {
             Op::DeleteObjects(delete) => delete.items.iter().try_for_each(|item| holds((&delete.bucket, &item.key))),
             Op::Transact(transact) => transact.operations.iter().try_for_each(|operation| holds(operation.key())),
             // An erasure also runs in former owners, and the jobs of a bucket's history name no client's key.
-            Op::Erase(_) | Op::History(_) => Ok(()),
+            Op::Erase(_) => Ok(()),
+            Op::History(history) => self.cluster.ensure_unmoved(&history.bucket),
             _ => op.first_key().map_or(Ok(()), holds),
         }
     }
@@ -44,6 +48,9 @@ impl Writes {
         }
         if !matches!(&request.op, Op::Group(op) if matches!(**op, GroupOp::Rejoin { .. })) {
             self.cluster.await_rejoin().await?;
+        }
+        if let Op::DeleteBucket(delete) = &request.op {
+            self.cluster.ensure_unmoved(&delete.bucket)?;
         }
         // Even without groups: one may be added before the command is executed.
         let op = request.op.clone();

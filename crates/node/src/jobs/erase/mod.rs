@@ -106,6 +106,7 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
 
 /// In the root: the groups whose ledgers may name objects of a bucket with this name, by the local state.
 pub(crate) async fn groups_of(group: &Group, bucket: &str) -> Result<Vec<GroupId>, WriteError> {
+    group.cluster.ensure_unmoved(bucket)?;
     let recorded = group.state.read_shared(|rows| groups::erasure_groups(rows, bucket));
     let mut owners = recorded.map_err(WriteError::unreadable)?;
     let rows = group.state.read_shared(|rows| groups::groups(rows)).map_err(WriteError::unreadable)?;

@@ -17,7 +17,8 @@ use super::super::check::Checked;
 use super::super::site::{GROUPS, Site, Sites, read};
 use super::super::world::Log;
 use super::driver::Driver;
-use super::oracle::{BUCKET, KEYS, Oracle, serves, uploads, versions};
+use super::events::Events;
+use super::oracle::{BUCKET, KEYS, Oracle, is_unsure, serves, uploads, versions};
 use crate::random::Random;
 
 /// An erasure that has yet to reach some groups.
@@ -50,7 +51,7 @@ impl Clients {
         &mut self,
         sites: &mut Sites,
         driver: &mut Driver,
-        oracle: &mut Oracle,
+        (oracle, events): (&mut Oracle, &mut Events),
         log: &mut Log,
     ) -> Checked {
         let key = *self.random.pick(&KEYS);
@@ -60,6 +61,10 @@ impl Clients {
         }
         let owner = GROUPS.into_iter().find(|group| serves(sites.of(*group), key)).filter(|_| !self.random.one_in(4));
         let site = sites.of_mut(owner.unwrap_or_else(|| *self.random.pick(&GROUPS)));
+        if is_unsure(site) {
+            log.count("refused by a restored root");
+            return Ok(());
+        }
         let op = self.op(site, key, driver);
         let situation = match &op {
             Op::CompleteUpload(_) => "upload completed",
@@ -77,6 +82,7 @@ impl Clients {
                 log.count(situation);
                 oracle.record_order(site, key)?;
                 oracle.record(site);
+                events.record(site, key);
             }
         }
         Ok(())
@@ -150,6 +156,9 @@ impl Clients {
 
     /// One step of an erasure, as the route `erasures` takes them.
     fn erase(&mut self, key: &'static str, sites: &mut Sites, oracle: &mut Oracle, log: &mut Log) {
+        if is_unsure(sites.root()) {
+            return log.count("erasure refused");
+        }
         let route = |sites: &Sites| read(groups::route(&sites.root().state, BUCKET));
         let mut erasing = self.erasing.take().unwrap_or_else(|| Erasing {
             key,

@@ -145,7 +145,8 @@ impl Driver {
             }
             Work::AwaitEvents(source, freeze) => {
                 let has_sent = read(moves::has_sent_events(&sites.of(source).state, BUCKET, freeze));
-                has_sent.then_some(Stage::Proposed(MoveStep::Settle(freeze)))
+                (has_sent || self.mutant == Some(Mutant::SettleEarly))
+                    .then_some(Stage::Proposed(MoveStep::Settle(freeze)))
             }
         }
     }

@@ -5,9 +5,11 @@
 
 mod clients;
 mod driver;
+mod events;
 mod oracle;
 
 use catalog::groups::{self, moves};
+use catalog::testing::holding_write;
 use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
 use types::groups::{Destination, GroupOp, Location, MoveStep};
 use types::{ClusterId, GroupId, Op, Outcome};
@@ -17,15 +19,16 @@ use super::clients::LOCATIONS;
 use super::network::Network;
 use super::site::{GROUPS, Site, Sites, read};
 use super::world::{Log, add_locations, done};
-use super::{Options, Report};
+use super::{Mutant, Options, Report};
 use crate::Failure;
 use crate::random::Random;
 use clients::Clients;
 use driver::{Bodies, Driver};
+use events::Events;
 use oracle::{BUCKET, Floors, Oracle};
 
 /// Situations that a batch of seeds must reach.
-pub const MOVE_COVERAGE: [&str; 21] = [
+pub const MOVE_COVERAGE: [&str; 23] = [
     "written",
     "written while leaving",
     "refused while frozen",
@@ -46,6 +49,8 @@ pub const MOVE_COVERAGE: [&str; 21] = [
     "restored while frozen",
     "root restored in a move",
     "route claimed again",
+    "refused by a restored root",
+    "backed up in a handover",
     "missing keys given up",
 ];
 
@@ -68,7 +73,9 @@ struct World {
     network: Network,
     driver: Driver,
     clients: Clients,
+    events: Events,
     oracle: Oracle,
+    mutant: Option<Mutant>,
     log: Log,
     backups: Vec<(Site, Bodies, Floors)>,
     /// Half of the runs restore nothing, and may then lose nothing.
@@ -84,7 +91,9 @@ impl World {
             network: Network::new(seed, mutant),
             driver: Driver::new(seed, mutant),
             clients: Clients::new(seed, mutant),
+            events: Events::default(),
             oracle: Oracle::new(),
+            mutant,
             log: Log::new(options.trace),
             backups: Vec::new(),
             restores: random.one_in(2),
@@ -123,6 +132,7 @@ impl World {
             let enable = SetVersioning { bucket: BUCKET.to_owned(), versioning: Versioning::Enabled };
             self.sites.root_mut().execute(Op::SetVersioning(enable));
         }
+        Events::subscribe(self.sites.root_mut());
         self.exchange();
     }
 
@@ -156,8 +166,10 @@ impl World {
             10 * restores,
             3 * restores,
             restores,
+            30,
+            10,
         ]) {
-            0 => self.clients.request(sites, &mut self.driver, &mut self.oracle, log)?,
+            0 => self.clients.request(sites, &mut self.driver, (&mut self.oracle, &mut self.events), log)?,
             1 => self.driver.work(sites, index, log),
             2 => self.driver.advance(sites, log),
             3 if sites.all[index].is_reachable() => self.driver.round(sites, index, log),
@@ -169,14 +181,38 @@ impl World {
             9 => sites.all[sender].is_cut_off = self.random.one_in(4),
             10 => sites.all[index].now = sites.all[index].now.plus_ns(self.random.below(4 * SECOND_NS)),
             11 => self.driver.collect(&mut sites.all[index]),
-            12 => {
-                self.backups.push((sites.all[index].clone(), self.driver.bodies(group).clone(), self.oracle.floors()));
-            }
+            12 => self.back_up(group),
             13 => self.restore(),
             14 => self.give_up_missing(group),
+            15 => self.events.send(&mut sites.all[index])?,
+            16 => self.oracle.check_backup(sites, log)?,
             _ => {}
         }
-        self.observe()
+        self.observe()?;
+        self.undo_handover()
+    }
+
+    fn back_up(&mut self, group: GroupId) {
+        self.backups.push((self.sites.of(group).clone(), self.driver.bodies(group).clone(), self.oracle.floors()));
+    }
+
+    /// Chance seldom restores a source to a time before a handover that the root has not recorded, and then to a time after it.
+    fn undo_handover(&mut self) -> Checked {
+        let Some(source) = GROUPS.into_iter().find(|group| has_given(self.sites.of(*group))) else { return Ok(()) };
+        let earlier = self.backups.iter().rposition(|(site, ..)| site.group == source && !has_given(site));
+        let Some(earlier) = earlier.filter(|_| self.random.one_in(16)) else { return Ok(()) };
+        self.back_up(source);
+        for backup in [earlier, self.backups.len() - 1] {
+            self.restore_from(backup);
+            self.exchange();
+            self.observe()?;
+            for group in GROUPS {
+                let index = self.sites.index(group);
+                self.driver.round(&mut self.sites, index, &mut self.log);
+                self.observe()?;
+            }
+        }
+        Ok(())
     }
 
     fn observe(&mut self) -> Checked {
@@ -214,7 +250,12 @@ impl World {
         }
         // A recent backup is more often from the same transfer.
         let recent = self.backups.len().min(if self.random.one_in(2) { 3 } else { usize::MAX });
-        let (backup, bodies, floors) = &self.backups[self.backups.len() - 1 - self.random.index(recent)];
+        let chosen = self.backups.len() - 1 - self.random.index(recent);
+        self.restore_from(chosen);
+    }
+
+    fn restore_from(&mut self, chosen: usize) {
+        let (backup, bodies, floors) = &self.backups[chosen];
         let (group, replaced) = (backup.group, self.sites.index(backup.group));
         self.log.note(|| format!("site {} replaces site {replaced}", self.sites.all.len()));
         if let Some(plan) = self.sites.root().bucket(BUCKET).and_then(|row| row.plan().cloned()) {
@@ -231,14 +272,30 @@ impl World {
         self.driver.restore(replaced, group, bodies.clone());
         let mut site = backup.restored(&self.sites.all[replaced], &mut self.random);
         let (node, founding) = (site.node(), site.founding());
-        done(&mut site, GroupOp::Restored { founder: node.member.replica });
+        let founder = node.member.replica;
+        if group == GroupId::ROOT && self.mutant != Some(Mutant::WriteUnheard) {
+            let groups = GROUPS[1..].iter().map(|group| self.sites.of(*group).info()).collect();
+            done(&mut site, GroupOp::Rejoin { founder, groups });
+        } else {
+            done(&mut site, GroupOp::Restored { founder });
+        }
+        if let Some(held) = read(moves::holding(&backup.state, BUCKET))
+            && has_given(backup)
+            && self.mutant == Some(Mutant::KeepGiven)
+        {
+            site.write(holding_write(BUCKET, &held));
+        }
         done(&mut site, Op::PutNode(node));
         self.sites.all.push(site);
+        self.events.restore(group);
         if group != GroupId::ROOT {
             return done(self.sites.root_mut(), founding);
         }
-        // A restored root refuses clients until its groups have reported, and the manual asks to stop replaced members.
+        // The manual asks to stop replaced members.
         self.sites.stop_replaced();
+        if self.random.one_in(2) {
+            return;
+        }
         let before = read(groups::route(&self.sites.root().state, BUCKET));
         self.exchange();
         if read(groups::route(&self.sites.root().state, BUCKET)) != before {
@@ -266,6 +323,7 @@ impl World {
             for group in GROUPS {
                 let index = self.sites.index(group);
                 self.driver.round(&mut self.sites, index, &mut self.log);
+                self.events.send(&mut self.sites.all[index])?;
                 self.observe()?;
                 self.give_up_missing(group);
             }
@@ -282,4 +340,8 @@ fn is_frozen(site: &Site) -> bool {
     read(moves::holding(&site.state, BUCKET))
         .and_then(|held| held.outgoing)
         .is_some_and(|outgoing| outgoing.frozen.is_some())
+}
+
+fn has_given(site: &Site) -> bool {
+    read(moves::holding(&site.state, BUCKET)).and_then(|held| held.outgoing).is_some_and(|it| it.given.is_some())
 }

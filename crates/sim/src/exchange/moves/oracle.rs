@@ -10,13 +10,14 @@ use catalog::groups::{self, moves};
 use catalog::history;
 use catalog::query::{self, ListObjects, ListUploads, ListVersions, SegmentAt};
 use catalog::rows::{BodyAt, ObjectRow, body_key};
-use types::groups::Span;
+use types::groups::{Route, Span};
 use types::object::PlacementId;
 use types::state::Table;
 use types::{GroupId, OrderKey};
 
 use super::super::check::{CHANGED, Checked, ERASED, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER, TWO_OWNERS};
 use super::super::site::{Site, Sites, read};
+use super::super::world::Log;
 
 pub(super) const BUCKET: &str = "moving";
 pub(super) const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
@@ -46,18 +47,20 @@ struct Past {
     last_write: OrderKey,
     /// The group that has last served it.
     server: GroupId,
+    /// The floors of the groups that were restored and have not served it since. A restored root may return it to one of them.
+    restored_floors: BTreeMap<GroupId, usize>,
 }
 
 pub(super) struct Oracle {
     keys: BTreeMap<&'static str, Past>,
     erased: BTreeSet<OrderKey>,
-    has_restored: bool,
+    restored: BTreeSet<GroupId>,
 }
 
 impl Oracle {
     pub(super) fn new() -> Self {
         let keys = KEYS.map(|key| (key, Past { states: vec![Seen::default()], ..Past::default() })).into();
-        Self { keys, erased: BTreeSet::new(), has_restored: false }
+        Self { keys, erased: BTreeSet::new(), restored: BTreeSet::new() }
     }
 
     /// Notes the keys of a site after a client's command.
@@ -92,8 +95,10 @@ impl Oracle {
     /// A group is about to be replaced by its backup.
     pub(super) fn restore(&mut self, sites: &Sites, group: GroupId, floors: &Floors) {
         // A backup has what was erased since.
-        (self.has_restored, self.erased) = (true, BTreeSet::new());
+        self.erased.clear();
+        self.restored.insert(group);
         for (key, past) in &mut self.keys {
+            past.restored_floors.insert(group, floors[key]);
             let is_given = |site: &&Site| {
                 let outgoing = read(moves::holding(&site.state, BUCKET)).and_then(|held| held.outgoing);
                 outgoing.is_some_and(|it| it.given.is_some() && it.transfer.to == group && it.transfer.span.holds(key))
@@ -126,7 +131,7 @@ impl Oracle {
                         row.gate().is_some_and(|gate| gate.missing.iter().any(|span| span.holds(key)))
                     })
                 };
-                match sites.current().into_iter().find(lacks).filter(|_| !self.has_restored) {
+                match sites.current().into_iter().filter(lacks).find(|site| !self.restored.contains(&site.group)) {
                     Some(site) => return Err(format!("group {} {MISSING}", site.group)),
                     None => continue,
                 }
@@ -135,6 +140,8 @@ impl Oracle {
                 return Err(format!("{key} {TWO_OWNERS}: groups {} and {}", site.group, other.group));
             }
             past.server = site.group;
+            let own_floor = past.restored_floors.remove(&site.group).filter(|_| self.restored.contains(&GroupId::ROOT));
+            past.floor = past.floor.into_iter().chain(own_floor).min();
             let (seen, last) = (seen(site, key), past.states.len() - 1);
             if seen.versions.iter().any(|(order, ..)| self.erased.contains(order)) {
                 return Err(format!("{key} {ERASED} in group {}", site.group));
@@ -151,6 +158,28 @@ impl Oracle {
             }
         }
         sites.current().into_iter().try_for_each(check_listing)
+    }
+
+    /// Backups of all groups from this instant have each version once, when they are read by the root's route.
+    pub(super) fn check_backup(&self, sites: &Sites, log: &mut Log) -> Checked {
+        if !self.restored.is_empty() {
+            return Ok(());
+        }
+        let route = read(groups::route(&sites.root().state, BUCKET)).unwrap_or_else(Route::in_root);
+        let (list, mut found) = (ListVersions { bucket: BUCKET, max: 1000, ..ListVersions::default() }, Vec::new());
+        for site in route.groups().into_iter().map(|group| sites.of(group)) {
+            if !read(moves::has_keys(&site.state, BUCKET, site.group, &route)) {
+                return Err(format!("the backup of group {} {MISSING}", site.group));
+            }
+            for entry in read(query::list_routed_versions(&site.state, &list, Some(&route))).versions {
+                (!serves(site, &entry.key)).then(|| log.count("backed up in a handover"));
+                found.push(entry.row.order);
+            }
+        }
+        let mut expected: Vec<OrderKey> = KEYS.iter().flat_map(|key| self.versions(key)).collect();
+        found.sort();
+        expected.sort();
+        if found == expected { Ok(()) } else { Err(format!("a backup has {found:?} instead of {expected:?}")) }
     }
 
     /// Once all is quiet, every key is served, and no group has anything else.
@@ -194,7 +223,12 @@ impl Oracle {
 }
 
 pub(super) fn serves(site: &Site, key: &str) -> bool {
-    site.bucket(BUCKET).is_some_and(|row| row.admits(Some(key)).is_ok())
+    site.bucket(BUCKET).is_some_and(|row| row.admits(Some(key)).is_ok()) && !is_unsure(site)
+}
+
+/// Whether this is a restored root that only serves reads of its backup, because the bucket may have moved since.
+pub(super) fn is_unsure(site: &Site) -> bool {
+    site.group == GroupId::ROOT && read(moves::possible_owner(&site.state, BUCKET)).is_some()
 }
 
 /// Newest first.
@@ -261,7 +295,7 @@ fn has_bodies(site: &Site, key: &str, stored: &dyn Stored) -> bool {
 }
 
 fn check_listing(site: &Site) -> Checked {
-    if site.bucket(BUCKET).is_none_or(|row| row.admits(None).is_err()) {
+    if site.bucket(BUCKET).is_none_or(|row| row.admits(None).is_err()) || is_unsure(site) {
         return Ok(());
     }
     let page =

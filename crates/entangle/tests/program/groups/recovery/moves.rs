@@ -36,3 +36,25 @@ async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
     cluster.json("root-1", &words("group purge eu plain"));
     assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).code, "NoSuchKey");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_root_takes_no_write_while_the_bucket_may_be_in_a_silent_group() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1), ("us", 1)]).await;
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move plain --location europe"));
+    cluster.client("root-1").put_object("plain", "changed", "new").await.unwrap();
+    cluster.kill("root-1");
+    cluster.kill("eu-1");
+    save_token(&cluster, "us-1");
+    let root = restore(&cluster, "new-root", "--join @token");
+    let client = client_of(&root, &cluster.credentials());
+    check(&client, "plain", "plain").await;
+    let refused = refusal(client.put_object("plain", "changed", "lost").await);
+    assert!(refused.status == 503 && refused.message.contains("moved to the group eu"), "{refused:?}");
+    client.create_bucket("later").await.unwrap();
+    client.put_object("later", "key", "body").await.unwrap();
+
+    cluster.restart("eu-1", &[]).await;
+    assert_eq!(eventually(async || client.read_object("plain", "changed", 10).await).await, "new");
+    eventually(async || client.put_object("plain", "changed", "newer").await).await;
+}
