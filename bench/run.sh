@@ -31,6 +31,7 @@ saturation          etcd,garage     throughput of three local nodes, with CPU ti
 small-requests      -               rate and CPU time of 1 KiB requests, through a gateway or against another build
 idle                etcd            the CPU share of an idle member
 groups              -               one group against four that share a bucket
+moves               checker,sdk     a million objects moved and split under load, against rclone sync
 qkd                 -               write throughput with and without QKD keys
 minio               minio           small objects at one node, against MinIO
 peers               garage          one and three nodes by object size, against Garage
@@ -65,9 +66,9 @@ provide() {
         cargo_here build --locked --profile "$profile" -p entangle
         export NODE_BINARY=$target/$profile/entangle
         ;;
-    hashes)
+    hashes | checker)
         if [[ $NODE_BINARY != "$target/$profile/entangle" ]]; then return; fi
-        cargo_here build --locked --profile "$profile" -p entangle -p chaos --bin hashes
+        cargo_here build --locked --profile "$profile" -p entangle -p chaos --bin "${1/checker/cluster}"
         ;;
     wan)
         if [[ -v ENTANGLE_WAN ]]; then return; fi
@@ -77,6 +78,7 @@ provide() {
     etcd) find_etcd && export ENTANGLE_ETCD=$etcd ;;
     minio) find_minio && export ENTANGLE_MINIO=$minio ;;
     apps) bash "$bench/../tests/clients/install.sh" restic rclone tables ;;
+    sdk) bash "$bench/../tests/clients/install.sh" boto3 rclone ;;
     garage) find_garage && export ENTANGLE_GARAGE=$garage ;;
     plots)
         if [[ -x $tools/plots/bin/python ]] || { python3 -m venv "$tools/plots" && "$tools/plots/bin/pip" install --quiet matplotlib==3.11.2; }; then

@@ -64,7 +64,15 @@ class Cluster(nodes.Cluster):
         self.await_ready()
         eventually("all groups are active", lambda: all(group["state"] == "active" for group in self.json("group", "list")["groups"]), 120)
         self.json("location", "add", "all", "--groups", ",".join(self.groups), "--shards", len(self.groups))
-        self.json("bucket", "create", BUCKET, "--location", "all")
+        if not self.options.split:
+            self.json("bucket", "create", BUCKET, "--location", "all")
+            return
+        self.json("bucket", "create", BUCKET)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            busy = pool.submit(self.load, self.options.rate)
+            time.sleep(self.options.warm_up)
+            self.json("bucket", "split", BUCKET, "--location", "all", "--yes")
+            busy.result()
 
     def add_node(self, name: str, *flags: str) -> None:
         self.admins.append(f"127.0.0.1:{free_port()}")
@@ -196,6 +204,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--clients", type=int, default=768, help="in total, for either cluster")
     parser.add_argument("--rate", type=float, default=1000, help="writes a second in the first part, which both clusters must sustain")
     parser.add_argument("--cap", type=float, default=0.125, help="cores for each node, from 0.1; 0 leaves the capped part out")
+    parser.add_argument("--split", action="store_true", help="create the bucket in one of the four groups, and split it under load")
     parser.add_argument("--memory", default="1GiB", help="the budget of each node")
     parser.set_defaults(folder="/dev/shm")
     options = parser.parse_args()

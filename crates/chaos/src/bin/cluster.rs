@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chaos::cluster::{BlockUdp, Code, Defect, Gaps, Options, Unfounded, Watching};
-use chaos::cluster::{beside, has_hooks, lose_shards, measure, run, three_groups, watch};
+use chaos::cluster::{attach, beside, has_hooks, lose_shards, measure, run, three_groups, watch};
 use chaos::start;
 use clap::Parser;
 
@@ -90,6 +90,9 @@ struct Arguments {
     /// Instead of faults: run this program beside the clients, as `tests/vaults/run.sh` does.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
+    /// Start no nodes: use the bucket `cluster` at these endpoints until standard input ends, and print the result as JSON.
+    #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with_all = ["gaps", "watch", "beside", "groups", "disks"])]
+    attach: Vec<String>,
     /// The binary of the nodes; the default is `entangle` beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -130,6 +133,20 @@ fn main() -> anyhow::Result<ExitCode> {
         disks: arguments.disks.unwrap_or(0).into(),
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    if !arguments.attach.is_empty() {
+        let (summary, longest) =
+            runtime.block_on(attach(&options, &arguments.attach, &mut |line| eprintln!("{line}")))?;
+        let result = serde_json::json!({
+            "calls": summary.calls(),
+            "failed_calls": summary.failed_calls(),
+            "longest_s": longest.as_secs_f64(),
+            "keys": summary.keys,
+            "undecided": summary.undecided,
+            "violations": summary.violations,
+        });
+        println!("{result}");
+        return Ok(if summary.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+    }
     if let Some(rounds) = arguments.gaps {
         println!("cluster: {} nodes, gaps, {rounds} rounds", options.nodes);
         let measured = runtime.block_on(measure(&options, rounds, &mut |line| println!("{line}")));

@@ -7,6 +7,7 @@
 //! history of every key must be linearizable (`check`); in the end all members must have one log (`settle`). A build with the feature
 //! `faults` also slows its own flushes down, jumps with its clock, and does without a rule whose absence must be noticed.
 
+mod attach;
 mod check;
 mod clone;
 mod coded;
@@ -38,6 +39,7 @@ use world::World;
 
 pub use crate::rig::node::has_hooks;
 pub use crate::rig::relay::BlockUdp;
+pub use attach::attach;
 pub use coded::lose_shards;
 pub use gaps::{Gaps, measure};
 pub use groups::{Defect, GroupsReport, three_groups};

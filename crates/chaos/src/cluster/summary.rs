@@ -69,6 +69,16 @@ impl Summary {
     pub fn calls(&self) -> u64 {
         self.tally.values().sum()
     }
+
+    /// The calls that were declined, or got no response.
+    #[must_use]
+    pub fn failed_calls(&self) -> u64 {
+        self.tally
+            .iter()
+            .filter(|((_, outcome), _)| ["declined", "unknown"].contains(outcome))
+            .map(|(_, count)| count)
+            .sum()
+    }
 }
 
 /// The longest span without any of these.

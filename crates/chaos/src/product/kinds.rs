@@ -54,6 +54,9 @@ const MS: Argument = ("ms", "interruptions", "10 5 15 25 60 200");
 /// So many of the next application steps run during the command.
 const OVERLAP: Argument = ("overlap", "", "0 2 4");
 
+/// Backups begin so many milliseconds into a move. `slow` limits its rate instead.
+const BACKUP: Argument = ("backup", "backups", "no no no no 0 50 150 400 slow");
+
 const fn kind(
     name: &'static str,
     class: Class,
@@ -130,8 +133,8 @@ pub(super) static KINDS: &[Kind] = {
         kind("replace-member", Operator, "membership", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("add-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
         kind("remove-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
-        kind("move", CalmOperator, "regrouping", 6, &[BUCKET, NODE, RUN, MS, OVERLAP, ("cancel", "", "no no no yes")]),
-        kind("split", CalmOperator, "regrouping", 3, &[BUCKET, RUN, MS, OVERLAP]),
+        kind("move", CalmOperator, "regrouping", 6, &[BUCKET, NODE, RUN, MS, OVERLAP, BACKUP, ("cancel", "", "no no no yes")]),
+        kind("split", CalmOperator, "regrouping", 3, &[BUCKET, RUN, MS, OVERLAP, BACKUP]),
         kind("drain-group", CalmOperator, "regrouping", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("backup", Operator, "backups", 5, &[RUN, MS, OVERLAP, ("keep", "", "2 1 3"), ("verify", "", "no yes")]),
         kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS]),

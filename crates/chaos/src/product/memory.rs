@@ -61,4 +61,6 @@ pub(super) struct Backup {
     pub(super) groups: Vec<String>,
     /// Every state from its start to its end.
     pub(super) states: Vec<Model>,
+    /// Whether a bucket was moving, so that the states do not know its location.
+    pub(super) is_of_move: bool,
 }

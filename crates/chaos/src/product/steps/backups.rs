@@ -35,13 +35,27 @@ pub(super) fn back_up(run: &mut Run, step: &Step) -> Result<()> {
     let known = backups.len();
     for id in &kept {
         if backups.iter().all(|backup| backup.id != *id) {
-            backups.push(Backup { id: id.clone(), groups: groups.clone(), states: states.clone() });
+            backups.push(Backup { id: id.clone(), groups: groups.clone(), states: states.clone(), is_of_move: false });
         }
     }
     let has_newest = backups.len() > known && backups.iter().rev().take(keep).all(|backup| kept.contains(&backup.id));
     backups.retain(|backup| kept.contains(&backup.id));
     run.note("", Check::Backup.that(has_newest, "a backup that must be kept is not listed", listing.to_string()));
     Ok(())
+}
+
+/// Backs up while a bucket moves. [`check_taken_in_move`] restores the result.
+pub(super) fn take_in_move(run: &mut Run) -> Result<Backup> {
+    back_up(run, &"backup keep=3 verify=yes".parse()?)?;
+    let backup = run.memory.backups.last_mut().context("no backup is listed")?;
+    backup.is_of_move = true;
+    Ok(backup.clone())
+}
+
+/// Restores the bucket that was moving, and all groups as a second cluster.
+pub(super) fn check_taken_in_move(run: &mut Run, backup: &Backup, bucket: &str) -> Result<()> {
+    restore_into_live(run, backup, bucket, |run, line| run.live.cli(0, line))?;
+    restore_beside(run, &"restore-drill".parse()?, backup)
 }
 
 /// Restores a bucket into the live cluster, compares it and deletes it.
@@ -66,10 +80,14 @@ pub(super) fn check_all(run: &mut Run) -> Result<()> {
 /// Restores all groups as a second cluster, which must leave the live one alone.
 pub(super) fn drill(run: &mut Run, step: &Step) -> Result<()> {
     let backup = choose(run, step)?;
+    restore_beside(run, step, &backup)
+}
+
+fn restore_beside(run: &mut Run, step: &Step, backup: &Backup) -> Result<()> {
     let mut copy = run.live.beside(&format!("drill{}", run.model.serial()))?;
     for group in &backup.groups {
         let (mut node, token) = (copy.new_node()?, copy.members.first().map(|root| root.node.token()).transpose()?);
-        restore_node(run, step, &backup, group, &node, token.as_deref())?;
+        restore_node(run, step, backup, group, &node, token.as_deref())?;
         node.start(None)?;
         copy.members.push(Member { node, group: group.clone() });
         if group == ROOT {
@@ -80,7 +98,7 @@ pub(super) fn drill(run: &mut Run, step: &Step) -> Result<()> {
     for (name, bucket) in &backup.states[0].buckets {
         // The copy applies the lifecycle rules of its backup, which may be due by now.
         let is_expiring = bucket.settings.rule.is_some_and(|rule| rule.day < run.model.day);
-        let checked = compare(&mut copy, &backup, (name, name), |key| !is_expiring || !key.starts_with(EXPIRING))?;
+        let checked = compare(&mut copy, backup, (name, name), |key| !is_expiring || !key.starts_with(EXPIRING))?;
         run.note(name, checked);
     }
     audit::everything(run, Depth::Sample)
@@ -127,7 +145,8 @@ fn restore_into_live(
 ) -> Result<()> {
     let (into, bucket) = (format!("restored{}", run.model.serial()), &backup.states[0].buckets[name]);
     let mut line = format!("bucket restore s3://{name} --from {REPOSITORY} --backup {} --into {into}", backup.id);
-    if !bucket.is_sharded && bucket.location.as_ref().is_some_and(|group| run.live.size(group) == 0) {
+    let is_gone = !bucket.is_sharded && bucket.location.as_ref().is_some_and(|group| run.live.size(group) == 0);
+    if is_gone || backup.is_of_move {
         run.live.require(&format!("location add spare --groups {ROOT} --replace"))?;
         line += " --location spare";
     }

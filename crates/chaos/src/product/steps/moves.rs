@@ -1,14 +1,21 @@
 //! Moves, splits and drains. None of them may change what the model knows of any object.
 
+use std::time::Duration;
+
 use anyhow::Result;
 
+use super::backups;
 use super::history::snapshots;
 use super::operate::{conclude, operate};
 use crate::product::deployment::ROOT;
 use crate::product::deployment::cli::{items, texts};
+use crate::product::memory::Backup;
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
+
+/// The most backups during one move. The repository keeps as many.
+const BACKUPS_MAX: usize = 3;
 
 /// Moves a bucket into the group of a node. With `cancel`, it first begins a move and gives it up.
 pub(super) fn relocate(run: &mut Run, step: &Step) -> Result<()> {
@@ -19,6 +26,7 @@ pub(super) fn relocate(run: &mut Run, step: &Step) -> Result<()> {
     {
         run.live.require(&format!("bucket move s3://{name} --cancel"))?;
     }
+    back_up_meanwhile(run, step, &line, &name)?;
     let (expected, ran) = (Verdict::surely_if(run.memory.forks == 0), operate(run, step, &line)?);
     settle(run)?;
     let has_moved = run.model.buckets[&name].location.as_ref() == Some(&group);
@@ -34,7 +42,9 @@ pub(super) fn split(run: &mut Run, step: &Step) -> Result<()> {
         (groups.len(), !snapshots(run, &name)?.is_empty() || run.model.buckets[&name].has_window);
     let location = format!("all{count}");
     run.live.require(&format!("location add {location} --groups {} --shards {count} --replace", groups.join(",")))?;
-    let ran = operate(run, step, &format!("bucket split s3://{name} --location {location} --yes {flags}"))?;
+    let line = format!("bucket split s3://{name} --location {location} --yes {flags}");
+    back_up_meanwhile(run, step, &line, &name)?;
+    let ran = operate(run, step, &line)?;
     settle(run)?;
     // History that was given up may not be pruned yet.
     let is_plain = !run.operated.iter().any(|name| ["snapshot", "window", "fork"].contains(name));
@@ -54,6 +64,23 @@ pub(super) fn drain(run: &mut Run, step: &Step) -> Result<()> {
     let is_empty = run.model.buckets.values().all(|bucket| bucket.location.as_ref() != Some(&group));
     conclude(run, step, &ran, Verdict::surely_if(run.memory.forks == 0), is_empty);
     run.live.require(&format!("group drain {group} --cancel")).map(drop)
+}
+
+/// If the step asks for it: begins a move, backs up again and again while it runs, and restores each backup.
+fn back_up_meanwhile(run: &mut Run, step: &Step, line: &str, bucket: &str) -> Result<()> {
+    let (root, rate) = (run.live.serving_in(ROOT)?, if step.get("backup") == "slow" { "--rate 128KiB" } else { "" });
+    if step.get("backup") == "no" || !run.live.cli(root, &format!("{line} --no-wait {rate}"))?.is_ok() {
+        return Ok(());
+    }
+    std::thread::sleep(Duration::from_millis(step.number("backup") as u64));
+    let mut taken: Vec<Backup> = Vec::new();
+    while taken.len() < BACKUPS_MAX {
+        let listed = run.live.document("moves")?;
+        let Some(state) = texts(&listed["moves"], "state").into_iter().find(|state| state != "failed") else { break };
+        run.coverage.meet("backup", &format!("move-{state}"));
+        taken.push(backups::take_in_move(run)?);
+    }
+    taken.iter().try_for_each(|backup| backups::check_taken_in_move(run, backup, bucket))
 }
 
 /// Gives the root a location of its name, as the other groups have. Returns the flags for a move; `None` with a single group.
