@@ -36,6 +36,13 @@ pub enum Error {
     OtherVault(String),
     #[error("the Secret {secret} is an invitation to the group {group}; create the resource with that spec.group")]
     OtherGroup { secret: String, group: String },
+    #[error("the resource is kept while the group {0} holds buckets; run `entangle group drain {0}`")]
+    HoldsBuckets(String),
+    #[error(
+        "the resource is kept, because the store cannot say whether the group {group} holds buckets; to delete it anyway, \
+         remove its finalizer: {cause}"
+    )]
+    UnknownBuckets { group: String, cause: String },
     #[error("the store has no location {0}; ask its owner, or create the resource with another location")]
     NoLocation(String),
     #[error("the store does not report the field `{0}`; run release 0.2.0 or later")]

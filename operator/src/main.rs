@@ -4,6 +4,7 @@ mod cluster;
 mod controllers;
 mod crd;
 mod error;
+mod finalizer;
 mod kubernetes;
 mod metrics;
 mod plan;

@@ -26,6 +26,7 @@ impl Problem {
             Error::ClusterNotReady(_) | Error::BucketNotReady(_) => return None,
             Error::NotAllowed { .. } => "NotAllowed",
             Error::ForeignBucket(_) | Error::ForeignKey(_) | Error::ForeignSecret(_) => "NameTaken",
+            Error::HoldsBuckets(_) | Error::UnknownBuckets { .. } => "DeletionRefused",
             _ => STEP_FAILED,
         };
         Some(Self { reason, message: error.to_string() })

@@ -89,7 +89,7 @@ fn change_for(wanted: &Location, known: &[groups::Location]) -> Option<NewLocati
 }
 
 /// A connection to the store that has issued an invitation.
-fn connect(site: &Site<'_>, invitation: &Secret) -> Result<Client, Error> {
+pub fn connect(site: &Site<'_>, invitation: &Secret) -> Result<Client, Error> {
     let mut options = Options::new(secret_text(invitation, ENDPOINT)?.parse()?);
     (options.credentials, options.timeout) = (Some(site.credentials.clone()), SHORT);
     let mut ca_file = None;

@@ -1,6 +1,7 @@
 //! The controller of EntangleClusters: observe, plan one step, perform it, report.
 
 mod backup;
+mod deletion;
 mod disks;
 pub mod drain;
 mod groups;
@@ -22,6 +23,7 @@ use kube::runtime::events::EventType;
 
 use crate::crd::{ClusterStatus, EntangleCluster};
 use crate::error::Error;
+use crate::finalizer::{FINALIZER, set_finalizer};
 use crate::kubernetes::Context;
 use crate::plan::{self, Step};
 use crate::problems::{self, Problem};
@@ -38,8 +40,16 @@ pub async fn reconcile(cluster: Arc<EntangleCluster>, context: Arc<Context>) -> 
     let Some(cluster) = namespace.get::<EntangleCluster>(&cluster.name_any()).await? else {
         return Ok(Action::await_change());
     };
-    if cluster.metadata.deletion_timestamp.is_some() {
+    let mut refusal = None;
+    if cluster.metadata.deletion_timestamp.is_none() {
+        set_finalizer(&context, &cluster, cluster.spec.group.is_some()).await?;
+    } else if !cluster.finalizers().iter().any(|name| name == FINALIZER) {
         return Ok(Action::await_change());
+    } else if let Err(error) = deletion::check(&context, &cluster).await {
+        // The members are managed as before, so that the group can be drained.
+        refusal = Problem::of_error(&error);
+    } else {
+        return set_finalizer(&context, &cluster, false).await.map(|()| Action::await_change());
     }
     let before = cluster.status.clone().unwrap_or_default();
     let mut status = before.clone();
@@ -48,7 +58,8 @@ pub async fn reconcile(cluster: Arc<EntangleCluster>, context: Arc<Context>) -> 
     if cluster.spec.backup.is_some() {
         pods.extend(namespace.list(&pods::selector("backup", &cluster.name_any())).await?);
     }
-    let problem = outcome.as_ref().err().and_then(Problem::of_error).or_else(|| Problem::of_pods(&pods));
+    let problem =
+        refusal.or_else(|| outcome.as_ref().err().and_then(Problem::of_error)).or_else(|| Problem::of_pods(&pods));
     status.conditions.retain(|old| old.type_ != "Stalled");
     status.conditions.push(problems::stalled(&context, &cluster, &before.conditions, problem).await);
     if status != before {

@@ -8,9 +8,10 @@ use kube::runtime::controller::Action;
 
 use super::crd::{BucketStatus, DeletionPolicy, EntangleBucket};
 use super::s3::{self, Ownership};
-use super::{conclude, find_cluster, is_allowed, not_allowed, set_finalizer, stored};
+use super::{conclude, find_cluster, is_allowed, not_allowed, stored};
 use crate::cluster::site::{SHORT, Site};
 use crate::error::Error;
+use crate::finalizer::set_finalizer;
 use crate::kubernetes::Context;
 
 pub async fn reconcile(bucket: Arc<EntangleBucket>, context: Arc<Context>) -> Result<Action, Error> {

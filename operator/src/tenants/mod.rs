@@ -15,7 +15,6 @@ use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt as _};
-use serde_json::json;
 
 use crate::crd::EntangleCluster;
 use crate::error::Error;
@@ -23,7 +22,6 @@ use crate::kubernetes::{Context, Kind, condition};
 use crate::problems::{self, Problem};
 use crd::{ClusterReference, Tenants};
 
-const FINALIZER: &str = "entangle.io/cleanup";
 /// Changes in the store and of a namespace's labels send no event, and are noticed within this time.
 const INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,18 +53,6 @@ fn not_allowed(resource: &impl Kind, reference: &ClusterReference) -> Error {
     Error::NotAllowed { cluster: format!("{}/{}", reference.namespace_for(resource), reference.name) }
 }
 
-async fn set_finalizer<K: Kind>(context: &Context, resource: &K, is_wanted: bool) -> Result<(), Error> {
-    let mut finalizers = resource.finalizers().to_vec();
-    if finalizers.iter().any(|name| name == FINALIZER) == is_wanted {
-        return Ok(());
-    }
-    finalizers.retain(|name| name != FINALIZER);
-    finalizers.extend(is_wanted.then(|| FINALIZER.to_owned()));
-    // The version makes the patch fail if another controller has changed the list.
-    let patch = json!({ "metadata": { "finalizers": finalizers, "resourceVersion": resource.resource_version() } });
-    context.namespace(resource).merge::<K>(&resource.name_any(), patch).await
-}
-
 /// The conditions `Ready` and `Stalled`, and when to look again.
 async fn conclude(
     context: &Context,
@@ -86,7 +72,7 @@ async fn conclude(
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use serde_json::{Value, from_value};
+    use serde_json::{Value, from_value, json};
 
     use super::*;
 

@@ -1,4 +1,4 @@
-"""A store of two groups, each of them a resource."""
+"""A store of several groups, each of them a resource."""
 
 from api import call
 from steps import (
@@ -26,7 +26,7 @@ COMMON = {"pod": SMALL, "storage": {"deleteWithCluster": True}}
 def second_group():
     """The example of the manual."""
     locations = [{"name": "europe", "groups": ["eu"]}]
-    create(CLUSTERS, "hub", COMMON | {"members": 1, "invitations": ["eu"], "locations": locations, "tenants": {"namespaces": ["default"]}})
+    create(CLUSTERS, "hub", COMMON | {"members": 1, "invitations": ["eu", "us"], "locations": locations, "tenants": {"namespaces": ["default"]}})
     try:
         administrator = secret("hub-credentials")
         secret("hub-invite-eu")
@@ -48,11 +48,20 @@ def second_group():
         change("hub", members=3)
         wait("the root has grown, and the other group has not", lambda: settled(3, "hub") and settled(3, "hub-eu"))
         assert far.get_object(Bucket=bucket, Key="record")["Body"].read() == bytes(1 << 20)
-        call("DELETE", f"{BUCKETS}/patients")
-        wait("the bucket is deleted", lambda: not call("GET", f"{BUCKETS}/patients"))
-        assert not near.list_buckets()["Buckets"]
+
+        secret("hub-invite-us")
+        create(CLUSTERS, "hub-us", COMMON | {"members": 1, "join": {"name": "hub-invite-us"}, "group": "us"})
+        wait("a third group", lambda: settled(1, "hub-us") and entangle(administrator, "group", "list")["groups"][2]["state"] == "active")
+        entangle(administrator, "location", "add", "america", "--groups", "us")
+        call("DELETE", f"{CLUSTERS}/hub-eu")
+        wait("the group is kept for its bucket", lambda: because(f"{CLUSTERS}/hub-eu", "Stalled", "DeletionRefused"))
+        assert near.get_object(Bucket=bucket, Key="record")["Body"].read() == bytes(1 << 20)
+        entangle(administrator, "group", "drain", "eu", "--location", "america", "--no-wait")
+        wait("the drained group is deleted", lambda: not call("GET", f"{CLUSTERS}/hub-eu"))
+        assert far.get_object(Bucket=bucket, Key="record")["Body"].read() == bytes(1 << 20)
     finally:
-        for name in ("hub-eu", "hub"):
+        # A group with buckets goes with the root.
+        for name in ("hub-eu", "hub-us", "hub"):
             if call("GET", f"{CLUSTERS}/{name}"):
                 call("DELETE", f"{CLUSTERS}/{name}")
-        wait("the volumes are deleted", lambda: not claims("hub") and not claims("hub-eu"))
+        wait("the volumes are deleted", lambda: not any(map(claims, ("hub", "hub-eu", "hub-us"))))

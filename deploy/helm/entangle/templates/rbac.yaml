@@ -8,9 +8,9 @@ kind: ClusterRole
 metadata:
   name: {{ .Release.Name }}-operator
 rules:
-  - { apiGroups: [entangle.io], resources: [entangleclusters, entanglegatewaypools], verbs: [get, list, watch] }
+  - { apiGroups: [entangle.io], resources: [entanglegatewaypools], verbs: [get, list, watch] }
   # Patched for their finalizers.
-  - { apiGroups: [entangle.io], resources: [entanglebuckets, entangleaccesskeys], verbs: [get, list, watch, patch] }
+  - { apiGroups: [entangle.io], resources: [entangleclusters, entanglebuckets, entangleaccesskeys], verbs: [get, list, watch, patch] }
   - apiGroups: [entangle.io]
     resources: [entangleclusters/status, entanglegatewaypools/status, entanglebuckets/status, entangleaccesskeys/status]
     verbs: [patch]
