@@ -63,6 +63,16 @@ test("adds a group and a location, creates a bucket there, and shows that group"
   await expect(page.getByText("Replica 200001")).toBeVisible();
   await inspect("members-of-group");
   await page.getByLabel("Group to show").selectOption("root");
+
+  await cluster.run("bucket", "create", "scans");
+  await cluster.put("scans", "large", "x".repeat(1 << 20));
+  await cluster.run("bucket", "move", "scans", "--location", "europe", "--rate", "1KiB", "--no-wait");
+  await visit(page, "groups");
+  await expect(row("scans")).toContainText("Copying");
+  await expect(page.getByRole("table").filter({ hasText: "Load of" })).toContainText(/1(\.0+)? Mi?B/);
+  await inspect("move");
+  await cluster.run("bucket", "move", "scans", "--location", "europe");
+  await expect(row("scans")).toHaveCount(0);
   expect(errors).toEqual([]);
 
   member.process.kill("SIGKILL");

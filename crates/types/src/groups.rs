@@ -311,7 +311,7 @@ impl fmt::Display for GroupRefusal {
             }
             Self::Sharded => "a bucket that is sharded across groups has no snapshots, history window or forks",
             Self::UnknownLocation => "the location constraint is neither a location of this cluster nor its S3 region",
-            Self::Forming => "a group of the location is still waiting for its members",
+            Self::Forming => "the location has no group left, or one that is still waiting for its members",
             Self::Unreachable => "the bucket was not created, because a group that it needs does not respond",
             Self::LocationRetained => {
                 "this name keeps the location of a deleted bucket; create it without a location, or ask an administrator"

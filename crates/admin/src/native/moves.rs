@@ -1,6 +1,7 @@
 //! The routes that move buckets, drain groups, and show both. The root serves them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use access::RequestContext;
 use api::groups::GroupName;
@@ -13,12 +14,16 @@ use http::StatusCode;
 use node::{GroupMoves, WriteError};
 use s3s::{Body, S3Response, S3Result, s3_error};
 use s3wire::error;
+use tokio::time::{Instant, sleep};
 use types::groups::{Destination, GroupOp, GroupState, Map, MoveStep, Route, Span, Terms};
 use types::{GroupId, OrderKey, Outcome, Refusal};
 
 use super::{NativeRoutes, document, json};
 use crate::groups::name_of;
 use crate::limits::{GROUP_REPORT_TIMEOUT, SMALL_DOCUMENT_LEN_MAX};
+
+/// How long the removal of a group waits for its last events.
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Reports = BTreeMap<GroupId, Result<GroupMoves, String>>;
 
@@ -98,8 +103,12 @@ impl NativeRoutes {
         if !buckets.is_empty() {
             self.refuse_obstacles(group, buckets.iter().map(|bucket| (bucket.clone(), false)).collect()).await?;
         }
-        let fallback =
-            Some(Destination { location: location.unwrap_or_default(), shards: None, terms: terms_of(terms) });
+        let fallback = Destination { location: location.unwrap_or_default(), shards: None, terms: terms_of(terms) };
+        for bucket in &buckets {
+            let goal = moves::drain_goal(&self.node.read(), bucket, group, &fallback);
+            goal.map_err(|error| error::read(&error))?.map_err(|refusal| error::refusal(&refusal))?;
+        }
+        let fallback = Some(fallback);
         // This ends: each command plans moves for more buckets, and the group gets no new ones.
         while !dry_run
             && self.change_groups(context, GroupOp::Drain { group, fallback: fallback.clone() }).await? != Outcome::Done
@@ -108,7 +117,7 @@ impl NativeRoutes {
         Ok(Draining { buckets })
     }
 
-    /// Refuses to remove a group whose ledger has the receipts of buckets that have moved away, or that is still handing them over.
+    /// Refuses to remove a group whose ledger has the receipts of buckets that have moved away, or that has yet to send their events.
     pub(super) async fn check_removal(&self, group: GroupId, discards_ledger: bool) -> S3Result<()> {
         if group == GroupId::ROOT || self.node.group_id() != GroupId::ROOT {
             return Ok(());
@@ -117,14 +126,34 @@ impl NativeRoutes {
             let hosting = row.hosting.as_ref();
             hosting.is_some_and(|hosting| hosting.visited.contains(&group) && !hosting.route.has(group))
         };
-        let left = self.root_buckets().await?.into_iter().find(|(_, row)| has_left(row));
-        match left {
-            Some((bucket, _)) if !discards_ledger => Err(s3_error!(
+        let left: Vec<_> = self.root_buckets().await?.into_iter().filter(|(_, row)| has_left(row)).collect();
+        if let Some((bucket, _)) = left.first().filter(|_| !discards_ledger) {
+            return Err(s3_error!(
                 InvalidArgument,
                 "The group's ledger may have the receipts of objects that have moved away, for example in {bucket}. Keep the \
                  group running, or give up new proofs for them with --discard-ledger."
-            )),
-            _ => Ok(()),
+            ));
+        }
+        let heirs: BTreeSet<GroupId> = left.iter().flat_map(|(_, row)| route_of(row).groups()).collect();
+        for heir in heirs {
+            self.await_events(group, heir).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns once `former` has sent the events of the buckets that `heir` has taken over.
+    async fn await_events(&self, former: GroupId, heir: GroupId) -> S3Result<()> {
+        let deadline = Instant::now() + EVENTS_TIMEOUT;
+        loop {
+            let report = self.node.moves_in(heir).await.map_err(|error| error::write(&error))?;
+            let Some((bucket, _)) = report.awaited.iter().find(|(_, source)| *source == former) else { return Ok(()) };
+            if Instant::now() >= deadline {
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "The group has not sent all events of {bucket}; see `entangle target list`. If it is gone, use --lost."
+                ));
+            }
+            sleep(EVENTS_TIMEOUT / 50).await;
         }
     }
 

@@ -9,6 +9,7 @@ use types::state::Table;
 
 use super::retained;
 use super::standing::{self, touch_map};
+use crate::check::ensure;
 use crate::context::{Run, Stop, bucket_row};
 use crate::groups;
 use crate::rows::key::{self, groups as place};
@@ -34,7 +35,11 @@ pub(super) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<Route>, 
         }
         None => None,
     };
-    let Some(location) = location else { return Ok(None) };
+    let Some(location) = location else {
+        let is_draining = groups::group(&run.draft, GroupId::ROOT)?.is_some_and(|root| root.is_draining);
+        ensure(!is_draining, "the root group is draining; name a location, or make one the default")?;
+        return Ok(None);
+    };
     if retained.as_ref().is_some_and(|route| route.location != location.name) {
         retained::ensure_may_move(run)?;
     }
@@ -51,6 +56,7 @@ pub(super) fn choose(run: &Run<'_>, op: &CreateBucket) -> Result<Option<Route>, 
     // A drain must not stop new buckets while the location has other groups.
     let is_draining = |id: &&GroupId| all.iter().any(|row| row.profile.group == **id && row.is_draining);
     let draining = location.groups.iter().filter(is_draining).count();
+    ensure(draining == 0 || draining < location.groups.len(), "every group of the location is draining")?;
     let shards = usize::from(location.shards).min((location.groups.len() - draining).max(1));
     let chosen = candidates.get(..shards).ok_or(GroupRefusal::Forming)?;
     let mut chosen: Vec<GroupId> = chosen.iter().map(|row| row.profile.group).collect();

@@ -136,6 +136,11 @@ pub(super) fn inherit_rule(run: &mut Run<'_>, bucket: &str, rule: &Rule) -> Resu
 pub(super) fn forget_rule(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
     if query::rule(&run.draft, bucket)?.is_some() {
         configure(run, &ConfigureStorage::SetRule { bucket: Some(bucket.to_owned()), rule: None, force: false })?;
+    } else {
+        // This begins a repair pass. Otherwise the group's health would still count the bucket's objects.
+        let mut storage = query::storage(&run.draft)?;
+        storage.generation += 1;
+        run.draft.put_row(key::storage(), &storage);
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ pub(crate) enum GroupCommand {
     List(ClusterNodesArgs),
     /// Move all buckets out of a group, so that it can be removed
     Drain(super::GroupDrainArgs),
-    /// Remove a group that has no bucket and is in no location, or one that is lost for good
+    /// Remove a group that is drained, unused, or lost for good
     Remove(GroupRemoveArgs),
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),

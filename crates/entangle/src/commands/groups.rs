@@ -132,10 +132,8 @@ async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environmen
     let (bucket, mut progress) = (escaped(&request.bucket), Progress::new(&console));
     progress.say(format!("deleting the objects of {bucket}"));
     while !remote.request(|api| api.purge_whole_orphan(&args.name, &request)).await?.done {}
-    let text = format!(
-        "The group {} no longer holds the orphaned bucket {bucket}, or waits for its missing objects.",
-        escaped(&args.name)
-    );
+    let text =
+        format!("The group {} has given up what was orphaned or missing of the bucket {bucket}.", escaped(&args.name));
     Ok(Report::done(json!({ "group": args.name, "bucket": request.bucket }), text))
 }
 

@@ -63,6 +63,9 @@ pub(super) async fn run(
     wait(&remote, &[bucket.to_owned()], &plan.to, console).await?;
     let found = remote.request(|api| api.bucket_groups(bucket)).await?;
     if found.groups != plan.to {
+        if !remote.client.has_bucket(bucket).await.map_err(|error| remote.failure(&error))? {
+            return Err(Failure::failed(format!("the bucket {bucket} was deleted during the move")).into());
+        }
         return Err(Failure::failed(format!("the move was cancelled; {bucket} is in {}", names(&found.groups))).into());
     }
     let text =
@@ -99,9 +102,13 @@ pub(super) async fn drain(
         format!("The group {name} gets no new buckets, and has begun to move {buckets}. {CONTINUES}")
     } else {
         wait(&remote, &draining.buckets, &[], console).await?;
-        let left = remote.request(|api| api.drain_group(&args.name, &DRY_RUN)).await?;
+        let preview = Drain { dry_run: true, ..request.clone() };
+        let left = remote.request(|api| api.drain_group(&args.name, &preview)).await?;
         if let Some(bucket) = left.buckets.first() {
-            return Err(Failure::failed(format!("the group {name} still holds {bucket}; run the command again")).into());
+            return Err(Failure::failed(format!(
+                "a move was cancelled, so the group {name} still holds the bucket {bucket}"
+            ))
+            .into());
         }
         format!(
             "The group {name} holds no bucket. While it runs, its ledger serves the receipts of the objects that have left."
@@ -109,12 +116,6 @@ pub(super) async fn drain(
     };
     Ok(Report::done(draining.into_json(), text))
 }
-
-static DRY_RUN: Drain = Drain {
-    location: None,
-    terms: MoveTerms { rate: None, leave_strict: false, default_placement: false },
-    dry_run: true,
-};
 
 async fn cancel(remote: &Remote, bucket: &str, args: &MoveArgs, console: Console) -> anyhow::Result<Report> {
     remote.request(|api| api.cancel_move(bucket)).await?;

@@ -52,6 +52,10 @@ impl Sections {
     pub(super) fn losses(&self, has_bodies: bool) -> Result<Losses, ExportError> {
         let names = self.lost.lock().iter().map(|index| format!("the details of ledger entry {index}")).collect();
         let mut losses = Losses { names, inline: 0 };
+        let incomplete = catalog::groups::moves::incomplete_buckets(self.state.as_ref())?;
+        losses
+            .names
+            .extend(incomplete.iter().map(|bucket| format!("the objects of {bucket} that had moved to this group")));
         let damaged = if has_bodies { damaged_bodies(self.state.as_ref(), &mut |_| true)? } else { Vec::new() };
         for damaged in
             damaged.into_iter().filter(|damaged| damaged.is_missing || self.spares.inline_body(damaged.body).is_none())

@@ -125,6 +125,9 @@ pub struct GroupMoves {
     /// The buckets of which a restore has lost keys that had moved there.
     #[n(3)]
     pub missing: Vec<String>,
+    /// The buckets whose former group has yet to send events, each with that group.
+    #[n(4)]
+    pub awaited: Vec<(String, GroupId)>,
 }
 
 /// See [`GroupMoves::busy`].

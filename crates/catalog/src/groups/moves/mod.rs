@@ -40,6 +40,12 @@ pub fn holdings(state: &dyn StateRead) -> Result<Vec<(String, Holding)>, ReadErr
     Ok(found)
 }
 
+/// The buckets of which a restore has lost keys that had moved to this group.
+pub fn incomplete_buckets(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
+    let incomplete = holdings(state)?.into_iter().filter(|(_, held)| !held.gate().missing.is_empty());
+    Ok(incomplete.map(|(bucket, _)| bucket).collect())
+}
+
 /// In the root: the last command that gave keys to another group. Backups of several groups fit together if it stays the same.
 pub fn last_handover(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
     Ok(lookup::directory(state)?.and_then(|directory| directory.handed_over))

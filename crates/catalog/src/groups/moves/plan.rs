@@ -14,33 +14,48 @@ use crate::{history, query};
 
 /// In the root: the route that a bucket has at the end of a move. Groups that already hold a part keep as much as they can.
 pub fn goal(state: &dyn StateRead, bucket: &str, wanted: &Destination) -> Result<Result<Route, Refusal>, ReadError> {
+    goal_among(state, bucket, wanted, lookup::groups(state)?)
+}
+
+fn goal_among(
+    state: &dyn StateRead,
+    bucket: &str,
+    wanted: &Destination,
+    groups: Vec<GroupRow>,
+) -> Result<Result<Route, Refusal>, ReadError> {
     let Some(row) = query::bucket(state, bucket)? else { return Ok(Err(Refusal::NoSuchBucket)) };
     let name = Some(wanted.location.as_str()).filter(|name| is_name(name));
     let Some(location) = name.map_or(Ok(None), |name| query::row::<Location>(state, &place::location(name)))? else {
         return Ok(Err(GroupRefusal::NoSuchLocation.into()));
     };
     let route = row.route().cloned().unwrap_or_else(Route::in_root);
-    Ok(choose(&route, &location, lookup::groups(state)?, wanted).map_err(Refusal::Invalid))
+    Ok(choose(&route, &location, groups, wanted).map_err(Refusal::Invalid))
 }
 
-/// The same for a bucket that must leave a draining group. It stays in its location if that has another group.
+/// Like [`goal`], for a bucket that must leave a group. It stays in its location if that has another group.
 pub fn drain_goal(
     state: &dyn StateRead,
     bucket: &str,
+    leaving: GroupId,
     fallback: &Destination,
 ) -> Result<Result<Route, Refusal>, ReadError> {
-    let row = query::bucket(state, bucket)?.unwrap_or_default();
-    if let Some(location) = row.plan().map(|plan| &plan.goal).or(row.route()).and_then(Route::location)
-        && let Ok(goal) = goal(state, bucket, &Destination { location: location.to_owned(), ..fallback.clone() })?
-    {
-        return Ok(Ok(goal));
+    let (row, mut others) = (query::bucket(state, bucket)?.unwrap_or_default(), lookup::groups(state)?);
+    others.retain(|row| row.profile.group != leaving);
+    if let Some(location) = row.plan().map(|plan| &plan.goal).or(row.route()).and_then(Route::location) {
+        let wanted = Destination { location: location.to_owned(), ..fallback.clone() };
+        if let Ok(goal) = goal_among(state, bucket, &wanted, others.clone())? {
+            return Ok(Ok(goal));
+        }
     }
-    if fallback.location.is_empty() {
-        return Ok(Err(Refusal::Invalid(
-            "its location has no other group; choose a location with --location".to_owned(),
-        )));
-    }
-    goal(state, bucket, fallback)
+    let goal = if fallback.location.is_empty() {
+        Err(Refusal::Invalid("its location has no other group; choose a location with --location".to_owned()))
+    } else {
+        goal_among(state, bucket, fallback, others)?
+    };
+    Ok(goal.map_err(|refusal| match refusal {
+        Refusal::Invalid(reason) => Refusal::Invalid(format!("{bucket}: {reason}")),
+        other => other,
+    }))
 }
 
 fn choose(route: &Route, location: &Location, mut rows: Vec<GroupRow>, wanted: &Destination) -> Result<Route, String> {

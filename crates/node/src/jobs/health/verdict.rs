@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bodies::survival::domains_within;
+use catalog::groups::moves;
 use catalog::rows::NodeRow;
 use dace::Membership;
 use types::ReplicaId;
 use types::command::PutNode;
-use types::state::ReadError;
+use types::state::{ReadError, StateRead};
 
 use super::promise::Promise;
 use crate::blobs::vaults::Vaults;
@@ -37,6 +38,14 @@ pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     }
 }
 
+/// What a restore has left of the buckets that have moved.
+fn move_problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)>, ReadError> {
+    let lacks = |bucket| (Unavailable, format!("objects of {bucket} that moved here after the backup are missing"));
+    let waits = |name| (Degraded, format!("restored objects are read-only until the group {name} has reported"));
+    let incomplete = moves::incomplete_buckets(rows)?.into_iter().map(lacks);
+    Ok(incomplete.chain(moves::unheard_groups(rows)?.into_iter().map(waits)).collect())
+}
+
 /// Everything that the health of a group follows from.
 pub(super) struct Facts {
     pub(super) membership: Arc<Membership>,
@@ -45,6 +54,7 @@ pub(super) struct Facts {
     nodes: Vec<NodeRow>,
     vaults: Arc<Vaults>,
     report: Report,
+    move_problems: Vec<(HealthState, String)>,
 }
 
 impl Facts {
@@ -56,6 +66,7 @@ impl Facts {
             nodes: group.members.nodes()?,
             vaults: group.blobs.vaults()?,
             report: report.unwrap_or_default(),
+            move_problems: group.state.read_shared(move_problems)?,
         })
     }
 
@@ -151,6 +162,7 @@ impl Facts {
             let objects = if count == 1 { "object is" } else { "objects are" };
             problems.extend((count > 0).then(|| (state, format!("{count} {objects} {condition}"))));
         }
+        problems.extend(self.move_problems.iter().cloned());
         let Promise { intact, present, unapplied, .. } = self.promise;
         problems.extend(unapplied.map(|problem| (Degraded, problem.to_owned())));
         let (state, problem) = match (self.margins(), self.exact_census()) {

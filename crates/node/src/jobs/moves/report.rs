@@ -18,12 +18,13 @@ pub(crate) async fn of(group: &Group) -> Result<GroupMoves, WriteError> {
 pub(crate) fn local(group: &Group) -> Result<GroupMoves, ReadError> {
     let (view, usage) = (group.state.view(), group.state.overlay.usage());
     let mut report = GroupMoves { size: Some((0, 0)), load: group.cluster.moves.load(), ..GroupMoves::default() };
-    for (bucket, row) in query::buckets(&view)? {
+    for (bucket, _) in query::buckets(&view)? {
         let sum = report.size.zip(usage.of(&bucket));
         report.size = sum.map(|((objects, bytes), more)| (objects + more.objects, bytes + more.bytes));
-        report.missing.extend(row.gate().is_some_and(|gate| !gate.missing.is_empty()).then_some(bucket));
     }
+    report.missing = moves::incomplete_buckets(&view)?;
     for (bucket, holding) in moves::holdings(&view)? {
+        report.awaited.extend(holding.awaits_events.map(|(source, _)| (bucket.clone(), source)));
         let trouble = group.cluster.moves.trouble(&bucket);
         if holding.is_busy() || (trouble.is_some() && holding.plan.is_some()) {
             let copied = holding.incoming.as_ref().map(|incoming| incoming.copied);

@@ -11,7 +11,7 @@ mod oracle;
 use catalog::groups::{self, moves};
 use catalog::testing::holding_write;
 use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
-use types::groups::{Destination, GroupOp, Location, MoveStep};
+use types::groups::{Destination, GroupOp, Location, MoveStep, Route, Span};
 use types::{ClusterId, GroupId, Op, Outcome};
 
 use super::check::Checked;
@@ -193,7 +193,7 @@ impl World {
     }
 
     fn back_up(&mut self, group: GroupId) {
-        self.backups.push((self.sites.of(group).clone(), self.driver.bodies(group).clone(), self.oracle.floors()));
+        self.backups.push((self.sites.of(group).clone(), self.driver.bodies(group).clone(), self.oracle.floors(group)));
     }
 
     /// Chance seldom restores a source to a time before a handover that the root has not recorded, and then to a time after it.
@@ -256,6 +256,9 @@ impl World {
 
     fn restore_from(&mut self, chosen: usize) {
         let (backup, bodies, floors) = &self.backups[chosen];
+        if self.is_of_lost_timeline(backup) {
+            return;
+        }
         let (group, replaced) = (backup.group, self.sites.index(backup.group));
         self.log.note(|| format!("site {} replaces site {replaced}", self.sites.all.len()));
         if let Some(plan) = self.sites.root().bucket(BUCKET).and_then(|row| row.plan().cloned()) {
@@ -301,6 +304,16 @@ impl World {
         if read(groups::route(&self.sites.root().state, BUCKET)) != before {
             self.log.count("route claimed again");
         }
+    }
+
+    /// Whether a backup has keys from a move that earlier restores have undone in all groups. The manual rules such a mix out.
+    fn is_of_lost_timeline(&self, backup: &Site) -> bool {
+        let Some(held) = read(moves::holding(&backup.state, BUCKET)) else { return false };
+        let root = self.sites.root();
+        let route = read(groups::route(&root.state, BUCKET)).unwrap_or_else(Route::in_root);
+        let since = |route: &Route, hash| route.at(hash).and_then(|shard| shard.since);
+        let is_newer = |hash| since(&held.route, hash) > since(&route, hash);
+        backup.group != GroupId::ROOT && !root.group_row(backup.group).is_unheard && Span::ALL.hashes().any(is_newer)
     }
 
     fn give_up_missing(&mut self, group: GroupId) {

@@ -88,8 +88,11 @@ impl Oracle {
         self.erased.extend(versions);
     }
 
-    pub(super) fn floors(&self) -> Floors {
-        self.keys.iter().map(|(key, past)| (*key, past.floor.unwrap_or(past.states.len() - 1))).collect()
+    pub(super) fn floors(&self, group: GroupId) -> Floors {
+        let own =
+            |past: &Past| past.restored_floors.get(&group).copied().filter(|_| self.restored.contains(&GroupId::ROOT));
+        let floor = |past: &Past| past.floor.into_iter().chain(own(past)).min().unwrap_or(past.states.len() - 1);
+        self.keys.iter().map(|(key, past)| (*key, floor(past))).collect()
     }
 
     /// A group is about to be replaced by its backup.

@@ -107,10 +107,7 @@ pub(in crate::ops::groups) fn drain(
         if row.task().is_some_and(|task| !matches!(task.kind, TaskKind::Versioning(_))) {
             return Err(GroupRefusal::Busy.into());
         }
-        let goal = moves::drain_goal(&run.draft, bucket, fallback)?.map_err(|refusal| match refusal {
-            Refusal::Invalid(reason) => Refusal::Invalid(format!("{bucket}: {reason}")),
-            other => other,
-        })?;
+        let goal = moves::drain_goal(&run.draft, bucket, group, fallback)??;
         set_goal(run, bucket, (goal, fallback.terms), whole)?;
     }
     let progress = Progress { handled: DRAINED_MAX as u32, written: 0, deleted: 0 };

@@ -192,14 +192,25 @@ async fn a_drained_group_serves_its_receipts_until_it_is_removed() {
         fill(&client, bucket).await;
     }
     refused(&cluster, "group remove eu", "drain it");
-    refused(&cluster, "group drain eu", "--location");
+    refused(&cluster, "group drain eu --dry-run", "--location");
+    done(&cluster, &format!("target add hook {}/no/hook", cluster.endpoint("root-1")));
+    let rules = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue>\
+                 <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>";
+    let subscribe = request("PUT /paris?notification", &[("x-amz-skip-destination-validation", "true")]);
+    send(&client, subscribe.body(rules)).await.ok();
+    client.put_object("paris", "unreported", "x").await.unwrap();
     assert_eq!(done(&cluster, "group drain eu --location america")["buckets"], json!(["paris", "wide"]));
     assert_eq!(groups_of(&client, "wide").await, ["root", "us"]);
     client.receipt("paris", "key-1", None).await.unwrap();
     refused(&cluster, "group remove eu", "--discard-ledger");
+    refused(&cluster, "bucket create late --location europe", "draining");
+    refused(&cluster, "group remove eu --discard-ledger", "events of paris");
+    done(&cluster, "target remove hook --force");
     done(&cluster, "group remove eu --discard-ledger");
     for bucket in ["paris", "wide"] {
         check(&client, bucket).await;
     }
     assert_eq!(refusal(client.receipt("paris", "key-1", None).await).status, 404);
+    done(&cluster, "group drain root --location america");
+    refused(&cluster, "bucket create late", "root group is draining");
 }
