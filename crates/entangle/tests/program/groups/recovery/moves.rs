@@ -35,7 +35,7 @@ async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
     assert_eq!(cluster.json("root-1", &words("group list"))["loads"][1]["missing"][0], "plain");
     let lacking = back_up(&cluster, "--keep 1");
     assert!(lacking.code == 3 && lacking.json().to_string().contains("objects of plain"), "{lacking:?}");
-    let restored = cluster.json("root-1", &words("restore --list --from repository --key-file backup.key"));
+    let restored = done(&cluster.place.run(&words("--json restore --list --from repository --key-file backup.key")));
     assert_eq!(restored["backups"].as_array().unwrap().len(), 2, "the only backup with the bucket must stay");
     let status = cluster.run("root-1", &words("--json status --group eu")).json();
     assert!(status["health"].to_string().contains("objects of plain"), "{status}");
