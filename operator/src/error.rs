@@ -8,6 +8,8 @@ pub enum Error {
     Store(#[from] client::Error),
     #[error("no member is ready; check the pods and their logs")]
     NoMember,
+    #[error("the root group does not respond")]
+    NoRoot,
     #[error("the EntangleCluster {0} does not exist in this namespace; create it")]
     NoCluster(String),
     #[error("waiting for the EntangleCluster {0} to become available")]

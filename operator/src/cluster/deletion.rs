@@ -1,6 +1,7 @@
 //! Keeps the resource of a group that holds buckets.
 
 use api::groups::Group;
+use client::Client;
 use k8s_openapi::api::core::v1::Secret;
 
 use super::groups;
@@ -8,6 +9,9 @@ use super::site::{SHORT, Site, state_name};
 use crate::crd::EntangleCluster;
 use crate::error::Error;
 use crate::kubernetes::Context;
+
+/// The number of the root group.
+const ROOT: u32 = 1;
 
 /// Fails unless the resource's members may go. Where that is unknown, it fails too.
 pub async fn check(context: &Context, cluster: &EntangleCluster) -> Result<(), Error> {
@@ -18,21 +22,28 @@ pub async fn check(context: &Context, cluster: &EntangleCluster) -> Result<(), E
         return Ok(());
     }
     let (site, invitation) = (Site::open(context, cluster).await?, namespace.get::<Secret>(&join.name).await?);
-    let at_members = async { Ok::<_, Error>(site.connect_any(None, SHORT).await?.api().groups().await?) };
-    let listed = match (at_members.await, invitation) {
-        (Ok(listed), _) => Ok(listed),
+    let at_members = async { find(&site.connect_any(None, SHORT).await?, name).await };
+    let found = match (at_members.await, invitation) {
+        (Ok(found), _) => Ok(found),
         // The members of a removed group refuse every request.
-        (Err(_), Some(invitation)) => async { Ok(groups::connect(&site, &invitation)?.api().groups().await?) }.await,
+        (Err(_), Some(invitation)) => async { find(&groups::connect(&site, &invitation)?, name).await }.await,
         // The invitation is deleted with the root's resource, and so with the whole store.
         (Err(_), None) => return Ok(()),
     };
-    let listed =
-        listed.map_err(|cause: Error| Error::UnknownBuckets { group: name.clone(), cause: cause.to_string() })?;
-    let group = listed.groups.iter().find(|group| group.name == *name);
-    if group.is_some_and(|group| would_lose_buckets(group, |member| site.serial(member).is_some())) {
+    let group = found.map_err(|cause| Error::UnknownBuckets { group: name.clone(), cause: cause.to_string() })?;
+    if group.is_some_and(|group| would_lose_buckets(&group, |member| site.serial(member).is_some())) {
         return Err(Error::HoldsBuckets(name.clone()));
     }
     Ok(())
+}
+
+/// The group as the root knows it. A member that cannot reach the root lists the groups from an old map.
+async fn find(client: &Client, name: &str) -> Result<Option<Group>, Error> {
+    let groups = client.api().groups().await?.into_inner().groups;
+    if !groups.iter().any(|group| group.id == ROOT && group.health.is_some()) {
+        return Err(Error::NoRoot);
+    }
+    Ok(groups.into_iter().find(|group| group.name == name))
 }
 
 /// A resource with a minority of the members only extends a group of another Kubernetes cluster.

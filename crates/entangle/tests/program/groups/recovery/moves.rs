@@ -38,7 +38,7 @@ async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
     let restored = done(&cluster.place.run(&words("--json restore --list --from repository --key-file backup.key")));
     assert_eq!(restored["backups"].as_array().unwrap().len(), 2, "the only backup with the bucket must stay");
     let status = cluster.run("root-1", &words("--json status --group eu")).json();
-    assert!(status["health"].to_string().contains("objects of plain"), "{status}");
+    assert!(status["status"]["health"].to_string().contains("objects of plain"), "{status}");
     cluster.json("root-1", &words("group purge eu plain"));
     assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).code, "NoSuchKey");
 }
