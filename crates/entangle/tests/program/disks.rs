@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 use testkit::disk::files;
-use testkit::wait::until;
+use testkit::wait::{ensure, eventually, until};
 
 use crate::support::{Ended, Place, Serving};
 
@@ -24,6 +24,11 @@ fn ask(place: &Place, serving: &Serving, arguments: &[&str]) -> Ended {
 
 fn disks(place: &Place, serving: &Serving) -> Value {
     ask(place, serving, &["disk", "list", "--json"]).json()["disks"].take()
+}
+
+fn is_healthy(place: &Place, serving: &Serving, spare_disks: u32) -> Result<(), Value> {
+    let health = ask(place, serving, &["status", "--json"]).json()["status"]["health"]["cluster"].take();
+    ensure(health["state"] == "healthy" && health["tolerates"]["disks"] == spare_disks, health)
 }
 
 async fn fill(serving: &Serving) {
@@ -82,6 +87,41 @@ async fn a_disk_that_a_code_needs_is_drained_only_with_force() {
     assert_eq!(disks(&place, &serving)[0]["draining"], false);
     assert_eq!(ask(&place, &serving, &["disk", "drain", "a", "--force"]).code, 0);
     assert_eq!(disks(&place, &serving)[0]["draining"], true);
+}
+
+#[tokio::test]
+async fn a_deleted_bucket_no_longer_counts_towards_the_health() {
+    let place = Place::new();
+    let serving = place.serve(&["--disk", "a", "--disk", "b", "--disk", "c"]);
+    let client = serving.client();
+    for bucket in ["plain", "coded"] {
+        client.create_bucket(bucket).await.unwrap();
+    }
+    client.put_object("plain", "key", body(0)).await.unwrap();
+    assert_eq!(ask(&place, &serving, &["bucket", "placement", "coded", "--members", "--code", "2+1"]).code, 0);
+    until(async || client.api().storage().await.unwrap().health.repair_is_current).await;
+    eventually(async || is_healthy(&place, &serving, 0)).await;
+
+    client.delete_object("plain", "key").await.unwrap();
+    client.send_ok(client::Request::new(http::Method::DELETE, "/plain")).await.unwrap();
+    eventually(async || is_healthy(&place, &serving, 1)).await;
+    assert_eq!(["coded", "plain"].map(|name| ask(&place, &serving, &["bucket", "placement", name]).code), [0, 4]);
+}
+
+#[tokio::test]
+async fn the_archive_is_judged_by_the_default_placement() {
+    let place = Place::new();
+    let serving = place.serve(&["--disk", "a", "--disk", "b", "--disk", "c", "--ledger-segment", "256"]);
+    let client = serving.client();
+    let storage = async || client.api().storage().await.unwrap().into_json()["health"].take();
+    client.create_bucket("coded").await.unwrap();
+    for index in 0..256 {
+        client.put_object("coded", &index.to_string(), "small").await.unwrap();
+    }
+    until(async || storage().await["archive"]["entries"] == 256).await;
+    assert_eq!(ask(&place, &serving, &["bucket", "placement", "coded", "--members", "--code", "2+1"]).code, 0);
+    until(async || storage().await["repair_is_current"] == true).await;
+    eventually(async || is_healthy(&place, &serving, 0)).await;
 }
 
 #[tokio::test]

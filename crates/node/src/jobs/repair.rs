@@ -10,6 +10,8 @@ use types::{Epoch, Op, Outcome, ReplicaId};
 
 use super::background::Background;
 use super::disks::DiskSituation;
+use super::health::promise::rules_in_use;
+use crate::blobs::observed::RulesInUse;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose, while_running};
 use crate::host::clock::poll_pause;
@@ -114,6 +116,7 @@ async fn run_passes(background: Background) -> Option<()> {
     let (mut known, mut due, mut earliest) = (None, Instant::now(), Instant::now());
     let (mut followed_at, mut known_disks) = (Instant::now(), DiskSituation::default());
     let (mut known_uncounted, mut disk_passes_left) = (Vec::new(), 0_u32);
+    let mut known_rules = RulesInUse::default();
     loop {
         poll_pause(TICK).await;
         let group = background.begin()?;
@@ -156,6 +159,13 @@ async fn run_passes(background: Background) -> Option<()> {
             continue;
         }
         let began = Instant::now();
+        // The census still counts the objects of a placement that no bucket has any more.
+        if let Ok(rules) = rules_in_use(&group) {
+            if known_rules.iter().any(|(known, _)| rules.iter().all(|(rule, _)| rule != known)) {
+                due = began;
+            }
+            known_rules = rules;
+        }
         // A member that has restarted counts as a failure until a pass has listed it.
         let uncounted = repair::census::uncounted(&group);
         known_uncounted.retain(|member| uncounted.contains(member));

@@ -14,7 +14,7 @@
 pub(crate) mod groups;
 pub(crate) mod guards;
 pub(crate) mod permit;
-mod promise;
+pub(super) mod promise;
 mod verdict;
 
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! What the placements of a group's buckets guarantee. This covers the objects that no pass has seen yet.
+//! What the placements in use in a group guarantee. This covers the objects that no pass has seen yet.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,8 +38,11 @@ impl Promise {
         let disks = blobs.vault.disks();
         let online =
             disks.iter().filter(|disk| disk.condition == DiskCondition::Online && disk.drain.is_none()).count();
+        // The ledger's archive has the default placement, even if no bucket does.
+        let has_archive = group.state.read(|rows| query::archive(rows))?.end > 0;
+        let default = (blobs.vaults()?.row.default.clone().unwrap_or(Rule::MEMBERS), String::new());
         let mut all = Self::default();
-        for (rule, bucket) in rules_in_use(group)?.iter() {
+        for (rule, bucket) in has_archive.then_some(&default).into_iter().chain(rules_in_use(group)?.iter()) {
             let (intact, present) = match (blobs.stripe(bucket)?, roster.layout(rule)) {
                 (Some(stripe), _) => {
                     let failing = stripe.vaults.iter().filter(|vault| vault.trouble().is_some()).count();
@@ -78,7 +81,7 @@ pub(super) fn of_stripe(stripe: &Stripe) -> Margins {
     in_vaults(&stripe.assign(PlacementId([0; 16])).0).unwrap_or(nothing)
 }
 
-pub(super) fn rules_in_use(group: &Group) -> Result<RulesInUse, ReadError> {
+pub(crate) fn rules_in_use(group: &Group) -> Result<RulesInUse, ReadError> {
     let (cache, vaults) = (&group.blobs.health.observed.rules, group.blobs.vaults()?);
     let key = (group.state.overlay.shared_generation(), vaults.row.generation);
     if let Some((_, rules)) = cache.lock().as_ref().filter(|(known, _)| *known == key && key.0.is_settled()) {
