@@ -7,7 +7,7 @@ mod profile;
 use std::time::Duration;
 
 pub(crate) use api::groups::GroupName;
-use client::{Api, Client, Error, Options};
+use client::{Api, Client, Error, List, Options};
 use types::GroupId;
 use types::groups::ROOT_NAME;
 
@@ -124,6 +124,14 @@ impl Remote {
         found.ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("the cluster has no group {text:?}; `entangle group list` shows them"))
         })
+    }
+
+    /// Refuses a bucket that is known not to exist. The key need not have a right to it, and its group may be down.
+    pub(crate) async fn expect_bucket(&self, name: &str) -> Result<(), Failure> {
+        match self.client.list(&List::objects(name).page_len(1)).await {
+            Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => Err(self.refusal(&refused)),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses a name that is not a location. A cluster without locations accepts every `LocationConstraint`, and ignores it.

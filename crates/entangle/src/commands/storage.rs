@@ -85,7 +85,12 @@ pub(super) async fn run_placement(
     let change = (args.members || args.reset || !args.vaults.is_empty()).then_some(StorageChange::Placement(change));
     let remote = Remote::open(&args.remote, environment)?;
     let place = async |remote: &Remote| {
-        ask(remote, change.clone()).await.map(|storage| placement_report(args, bucket, storage, console))
+        let storage = ask(remote, change.clone()).await?;
+        // A misspelt name would be shown with the default placement.
+        if change.is_none() && !bucket.is_empty() && !storage.buckets.contains_key(bucket) {
+            remote.expect_bucket(bucket).await?;
+        }
+        Ok::<_, Failure>(placement_report(args, bucket, storage, console))
     };
     // The default placement belongs to one group, as its vaults do.
     if bucket.is_empty() {

@@ -7,8 +7,8 @@ use async_recursion::async_recursion as boxed;
 use ledger::Entry;
 use ledger::side::{Readable, SideRecord, names, opens};
 use store::log::LogFiles;
-use types::OrderKey;
 use types::fact::FactKind;
+use types::{OrderKey, Timestamp};
 
 use super::Node;
 use crate::error::ProofError;
@@ -71,7 +71,9 @@ impl Node {
     pub async fn catch_up_checkpoint(&self) {
         let group = self.group();
         if group.host.config.ledger {
-            let order = OrderKey { timestamp: group.state.overlay.newest_timestamp(), ..OrderKey::default() };
+            // A member that has just started has executed nothing, and has no checkpoint until its peers' signatures arrive.
+            let timestamp = group.state.overlay.newest_timestamp().max(Timestamp(1));
+            let order = OrderKey { timestamp, ..OrderKey::default() };
             let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, group.ledger.wait_included(order)).await;
         }
     }

@@ -210,7 +210,8 @@ async fn a_drained_group_serves_its_receipts_until_it_is_removed() {
     for bucket in ["paris", "wide"] {
         check(&client, bucket).await;
     }
-    assert_eq!(refusal(client.receipt("paris", "key-1", None).await).status, 404);
+    let gone = refusal(client.receipt("paris", "key-1", None).await);
+    assert!(gone.status == 404 && gone.message.contains("its group removed"), "{gone:?}");
     done(&cluster, "group drain root --location america");
     refused(&cluster, "bucket create late", "root group is draining");
 }
