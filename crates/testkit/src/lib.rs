@@ -4,6 +4,8 @@
 #[cfg(feature = "nodes")]
 pub mod cluster;
 pub mod disk;
+#[cfg(feature = "issuer")]
+pub mod issuer;
 pub mod linearizability;
 pub mod ports;
 #[cfg(feature = "nodes")]

@@ -120,6 +120,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("import", Operator, "import", 5, &[("bucket", "", "moved moved moved main side fork"), KEY, SIZE, RUN, MS, ("source", "", "0 0 1"), ("change", "", "put put delete"), ("public", "policies", "no yes"), ("delete", "", "no yes")]),
         kind("policy", Operator, "policies", 6, &[BUCKET, ("public", "", "no yes"), ("deny", "", "nothing tag tag prefix")]),
         kind("revoke", Operator, "keys", 3, &[RUN, MS, ("who", "", "reader writer owner"), ("how", "", "disable remove rotate")]),
+        kind("sign-in", Operator, "sign-on", 3, &[BUCKET, RUN, MS, ("remove", "", "no yes")]),
         kind("rotate-keys", CalmOperator, "rotation", 2, &[RUN, MS, OVERLAP]),
         kind("placement", Operator, "storage", 3, &[BUCKET, RUN, MS, OVERLAP, ("to", "", "copies code vault-copies vault-code")]),
         kind("leases", Operator, "leases", 3, &[BUCKET, RUN, MS, OVERLAP]),

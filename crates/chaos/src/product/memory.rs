@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use client::{MultipartUpload, Part, Request};
 use serde_json::Value as Json;
+use testkit::issuer::Issuer;
 
 use super::deployment::Deployment;
 use super::deployment::s3::Reply;
@@ -31,6 +32,8 @@ pub(super) struct Memory {
     pub(super) forks: usize,
     /// The groups that have taken part in a move. Their ledgers have the receipts of objects that are now elsewhere.
     pub(super) movers: BTreeSet<String>,
+    /// The OpenID provider of the consoles.
+    pub(super) issuer: Option<Issuer>,
 }
 
 pub(super) struct Erasure {

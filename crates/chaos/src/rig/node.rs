@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -37,6 +40,8 @@ pub(crate) struct Make {
     /// Variables of every process.
     pub(crate) environment: BTreeMap<&'static str, String>,
     pub(crate) disks: usize,
+    /// The OpenID provider of the console. Without one, the admin port is off.
+    pub(crate) issuer: Option<String>,
 }
 
 /// Whether a build has faults of its own (the feature `faults`).
@@ -50,6 +55,7 @@ pub fn has_hooks(binary: &Path) -> anyhow::Result<bool> {
 pub(crate) struct Node {
     pub(crate) number: u32,
     pub(crate) s3_port: u16,
+    pub(crate) admin_port: u16,
     make: Make,
     mesh_port: u16,
     relay_port: u16,
@@ -66,6 +72,7 @@ impl Node {
         Self {
             number,
             s3_port: free_tcp_port(u64::from(mesh_port)),
+            admin_port: free_tcp_port(u64::from(mesh_port)),
             make,
             mesh_port,
             relay_port,
@@ -158,7 +165,16 @@ impl Node {
         ensure!(self.child.is_none(), "{} runs already", self.name());
         let log = File::options().create(true).append(true).open(self.log()).context("the log")?;
         let mut command = self.command();
-        command.args(["serve", "--data", &self.name(), "--name", &self.name(), "--admin", "off"]);
+        command.args(["serve", "--data", &self.name(), "--name", &self.name()]);
+        match &self.make.issuer {
+            None => command.args(["--admin", "off"]),
+            Some(issuer) => command.args(["--admin", &format!("127.0.0.1:{}", self.admin_port)]).args([
+                "--admin-oidc-issuer",
+                issuer,
+                "--admin-oidc-client-id",
+                testkit::issuer::AUDIENCE,
+            ]),
+        };
         command.args(["--s3", &format!("127.0.0.1:{}", self.s3_port)]);
         command.args(["--mesh", &format!("127.0.0.1:{}", self.mesh_port)]);
         command.args(["--mesh-advertise", &self.relay_address()]);
@@ -358,8 +374,20 @@ fn free_port(seed: u64, is_free: impl Fn(u16) -> bool) -> u16 {
     let mut random = Random::new(seed ^ u64::from(std::process::id()) << 20);
     loop {
         let port = u16::try_from(PORTS.start + random.below(PORTS.end - PORTS.start)).unwrap_or(0);
-        if port != 0 && is_free(port) {
+        if port != 0 && reserve(port) && is_free(port) {
             return port;
         }
+    }
+}
+
+/// Keeps this run and all others from choosing the port again while its node is down. The system frees the name at exit.
+fn reserve(port: u16) -> bool {
+    let name = SocketAddr::from_abstract_name(format!("entangle-test-port-{port}"));
+    match name.and_then(|name| UnixDatagram::bind_addr(&name)) {
+        Ok(socket) => {
+            std::mem::forget(socket);
+            true
+        }
+        Err(error) => error.kind() != ErrorKind::AddrInUse,
     }
 }

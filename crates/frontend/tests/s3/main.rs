@@ -23,7 +23,6 @@ mod habits;
 mod hosts;
 mod identities;
 mod inline_limit;
-mod issuer;
 mod key_lifecycle;
 mod leading_slash;
 mod lifecycle;

@@ -1,6 +1,7 @@
 //! Makes access keys, roles and sessions through the API, for other tests.
 
 use serde_json::{Value, json};
+use testkit::issuer::{AUDIENCE, Issuer};
 
 use crate::client::{Answer, Client, Request, encode};
 
@@ -52,4 +53,13 @@ pub(crate) fn session(client: &Client, answer: Answer) -> Client {
     let answer = answer.expect_status(200);
     let client = client.with_credentials(&answer.element("AccessKeyId"), &answer.element("SecretAccessKey"));
     client.with_token(&answer.element("SessionToken"))
+}
+
+pub(crate) fn role_of_subjects(issuer: &Issuer) -> Value {
+    let trust = json!({ "issuer": issuer.url, "audience": AUDIENCE, "subjects": ["repo:shop/*"] });
+    json!({ "rights": allow("write:s3://bkt"), "web_identity": trust })
+}
+
+pub(crate) fn role_of_claims(issuer: &Issuer, grant: &str, claims: &Value) -> Value {
+    json!({ "rights": allow(grant), "web_identity": { "issuer": issuer.url, "audience": AUDIENCE, "claims": claims } })
 }

@@ -2,11 +2,11 @@
 
 use frontend::SignOnConfig;
 use serde_json::{Value, json};
+use testkit::issuer::Issuer;
 
 use crate::client::Answer;
 use crate::console::Browser;
-use crate::issuer::Issuer;
-use crate::principals::{parse, put_role};
+use crate::principals::{parse, put_role, role_of_claims};
 use crate::server::Server;
 
 async fn start() -> (Server, Issuer) {
@@ -40,7 +40,7 @@ async fn a_sign_on_is_refused_unless_every_check_passes() {
     let (server, issuer) = start().await;
     let browser = Browser::new(&server);
     assert!(sign_on(&browser, &issuer, &json!({})).await.expect_status(403).text().contains("No role has"));
-    put_role(&server.client(), "dev", issuer.role_of_claims("write:s3://bkt", &json!({ "groups": ["dev"] }))).await;
+    put_role(&server.client(), "dev", role_of_claims(&issuer, "write:s3://bkt", &json!({ "groups": ["dev"] }))).await;
     browser.with("origin", "https://other.example").post("/sign-on/begin", Value::Null).await.expect_status(403);
     sign_on(&browser, &issuer, &json!({})).await.expect_status(200);
     for (changes, reason) in [
@@ -63,7 +63,7 @@ async fn a_sign_on_is_refused_unless_every_check_passes() {
 async fn a_person_has_one_role_at_a_time_while_that_role_trusts_them() {
     let (server, issuer) = start().await;
     let (admin, browser) = (server.client(), Browser::new(&server));
-    let role = |claims: Value| issuer.role_of_claims("write:s3://bkt", &claims);
+    let role = |claims: Value| role_of_claims(&issuer, "write:s3://bkt", &claims);
     let mut administrator = role(json!({ "teams": ["ops"] }));
     administrator["rights"] = json!({ "admin": true });
     put_role(&admin, "admins", administrator).await;

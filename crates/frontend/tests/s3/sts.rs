@@ -5,11 +5,13 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde_json::{Value, json};
+use testkit::issuer::Issuer;
 use testkit::wait::within;
 
 use crate::client::{Answer, Client, unix_now};
-use crate::issuer::Issuer;
-use crate::principals::{add_key, allow, assume, iam, native, parse, put_role, session, sts};
+use crate::principals::{
+    add_key, allow, assume, iam, native, parse, put_role, role_of_claims, role_of_subjects, session, sts,
+};
 use crate::server::{ACCESS_KEY, Server};
 
 #[track_caller]
@@ -27,8 +29,8 @@ async fn exchange(client: &Client, role: &str, token: &str) -> Answer {
 async fn only_a_valid_token_of_a_trusted_subject_gets_credentials() {
     let (server, admin) = Server::with_bucket().await;
     let (issuer, down, valid) = (Issuer::start(&[1]).await, Issuer::start(&[]).await, json!({}));
-    put_role(&admin, "ci", issuer.role()).await;
-    put_role(&admin, "down", down.role()).await;
+    put_role(&admin, "ci", role_of_subjects(&issuer)).await;
+    put_role(&admin, "down", role_of_subjects(&down)).await;
     let first = ("EdDSA", 1, 1);
     expect_error(exchange(&admin, "down", &down.token(first, &valid)).await, 400, "IDPCommunicationError");
     let job = session(&admin, exchange(&admin, "ci", &issuer.token(first, &valid)).await);
@@ -61,7 +63,7 @@ async fn only_a_valid_token_of_a_trusted_subject_gets_credentials() {
     issuer.keys.lock().clear();
     exchange(&admin, "ci", &rotated).await.expect_status(200);
 
-    let mut plain = issuer.role();
+    let mut plain = role_of_subjects(&issuer);
     plain["web_identity"]["issuer"] = json!("http://issuer.example");
     native(&admin, "PUT", "roles/plain", &plain).send().await.expect_error(400, "InvalidArgument");
     server.stop().await;
@@ -71,7 +73,7 @@ async fn only_a_valid_token_of_a_trusted_subject_gets_credentials() {
 async fn an_oidc_session_ends_with_the_trust_in_its_subject_issuer_or_audience() {
     let (server, admin) = Server::with_bucket().await;
     let issuer = Issuer::start(&[1]).await;
-    put_role(&admin, "ci", issuer.role()).await;
+    put_role(&admin, "ci", role_of_subjects(&issuer)).await;
     let job = session(&admin, exchange(&admin, "ci", &issuer.token(("EdDSA", 1, 1), &json!({}))).await);
     for (field, value, status) in [
         ("subjects", json!(["repo:other/*", "repo:shop/web"]), 200),
@@ -79,7 +81,7 @@ async fn an_oidc_session_ends_with_the_trust_in_its_subject_issuer_or_audience()
         ("issuer", json!(format!("{}/other", issuer.url)), 400),
         ("audience", json!("other"), 400),
     ] {
-        let mut role = issuer.role();
+        let mut role = role_of_subjects(&issuer);
         role["web_identity"][field] = value;
         put_role(&admin, "ci", role).await;
         job.put("/bkt/k").send().await.expect_status(status);
@@ -95,7 +97,7 @@ async fn a_role_can_trust_claims_and_its_sessions_follow_that_trust() {
     let (server, admin) = Server::with_bucket().await;
     let issuer = Issuer::start(&[1]).await;
     let required = json!({ "groups": ["ops", "dev-*"], "realm.verified": ["true"] });
-    put_role(&admin, "ci", issuer.role_of_claims("write:s3://bkt", &required)).await;
+    put_role(&admin, "ci", role_of_claims(&issuer, "write:s3://bkt", &required)).await;
     let token = |claims: Value| issuer.token(("EdDSA", 1, 1), &claims);
     for claims in [
         json!({}),
@@ -116,18 +118,18 @@ async fn a_role_can_trust_claims_and_its_sessions_follow_that_trust() {
         (json!({ "team": ["dev-web"] }), 400),
         (json!({ "groups": ["dev-web"], "team": ["*"] }), 400),
     ] {
-        put_role(&admin, "ci", issuer.role_of_claims("write:s3://bkt", &claims)).await;
+        put_role(&admin, "ci", role_of_claims(&issuer, "write:s3://bkt", &claims)).await;
         job.put("/bkt/k").send().await.expect_status(status);
     }
 
     // A client that does not know claims must not open the role by writing it back without them.
     let shown = parse(&native(&admin, "GET", "roles/ci", &Value::Null).send().await)["web_identity"].take();
     assert_eq!((&shown["claims"]["team"], &shown["subjects"]), (&json!(["*"]), &json!([])));
-    let mut both = issuer.role();
+    let mut both = role_of_subjects(&issuer);
     both["web_identity"]["claims"] = required;
     let many = json!({ "a": ["1"], "b": ["1"], "c": ["1"], "d": ["1"], "e": ["1"] });
     let wrong =
-        [json!({}), json!({ "groups": [] }), many].map(|claims| issuer.role_of_claims("read:s3://bkt", &claims));
+        [json!({}), json!({ "groups": [] }), many].map(|claims| role_of_claims(&issuer, "read:s3://bkt", &claims));
     for role in wrong.iter().chain([&both]) {
         native(&admin, "PUT", "roles/ci", role).send().await.expect_error(400, "InvalidArgument");
     }

@@ -10,6 +10,9 @@ pub(crate) const ANONYMOUS: &str = "anonymous";
 /// The limited keys, with their level and prefix in every bucket.
 pub(crate) const GRANTS: [(&str, &str, &str); 3] =
     [("reader", "read", "doc/"), ("writer", "write", ""), ("owner", "owner", "")];
+/// Signs in to the console, with a role that may read a prefix of one bucket.
+pub(crate) const PERSON: &str = "person";
+pub(crate) const PERSON_PREFIX: &str = "doc/";
 /// See [`Policy::denies_prefix`].
 pub(crate) const DENIED_PREFIX: &str = "doc/b";
 
@@ -61,7 +64,8 @@ impl Model {
 }
 
 fn has_grant(actor: &str, key: &str) -> bool {
-    actor == ADMIN || GRANTS.iter().any(|(name, _, prefix)| *name == actor && key.starts_with(prefix))
+    let mut grants = GRANTS.into_iter().chain([(PERSON, "read", PERSON_PREFIX)]);
+    actor == ADMIN || grants.any(|(name, _, prefix)| name == actor && key.starts_with(prefix))
 }
 
 fn denies(policy: Policy, key: &str, is_tagged: bool) -> bool {

@@ -11,6 +11,7 @@ mod members;
 mod moves;
 mod objects;
 mod operate;
+mod sign_on;
 mod storage;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -57,6 +58,7 @@ fn set_up(run: &mut Run) -> Result<()> {
     let has_single_node = layout.number("members") == 1 || layout.number("groups") > 1;
     run.live.make.disks =
         if layout.has("code") && has_single_node { storage::CODE_DISKS } else { layout.number("disks") };
+    sign_on::set_up(run);
     run.live.bootstrap()?;
     (1..layout.number("members")).try_for_each(|_| run.live.add_member(ROOT))?;
     storage::set_up(run, ROOT)?;
@@ -107,6 +109,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "erase" => history::erase(run, step),
         "import" => imports::import(run, step),
         "revoke" => keys::revoke(run, step),
+        "sign-in" => sign_on::visit(run, step),
         "rotate-keys" => keys::rotate(run, step),
         "placement" => storage::place(run, step),
         "leases" => storage::lease(run, step),

@@ -1,6 +1,7 @@
 //! An OIDC issuer on a loopback port that says what a test tells it to, including what no real provider would.
 
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
@@ -10,15 +11,18 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use crate::client::unix_now;
-use crate::principals::allow;
+/// The audience of its tokens.
+pub const AUDIENCE: &str = "entangle";
 
-pub(crate) struct Issuer {
-    pub(crate) url: String,
+/// Serves until its runtime ends.
+#[derive(Clone)]
+pub struct Issuer {
+    /// As roles name it.
+    pub url: String,
     /// Without keys the issuer responds with 503.
-    pub(crate) keys: Arc<Mutex<Vec<u8>>>,
+    pub keys: Arc<Mutex<Vec<u8>>>,
     /// More fields of the one document with which the issuer responds to every request.
-    pub(crate) fields: Arc<Mutex<Value>>,
+    pub fields: Arc<Mutex<Value>>,
 }
 
 fn signing_key(id: u8) -> Ed25519KeyPair {
@@ -26,7 +30,8 @@ fn signing_key(id: u8) -> Ed25519KeyPair {
 }
 
 impl Issuer {
-    pub(crate) async fn start(keys: &[u8]) -> Self {
+    /// Publishes the signing keys with these IDs.
+    pub async fn start(keys: &[u8]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = Self {
             url: format!("http://{}", listener.local_addr().unwrap()),
@@ -58,19 +63,11 @@ impl Issuer {
         issuer
     }
 
-    pub(crate) fn role(&self) -> Value {
-        let trust = json!({ "issuer": self.url, "audience": "entangle", "subjects": ["repo:shop/*"] });
-        json!({ "rights": allow("write:s3://bkt"), "web_identity": trust })
-    }
-
-    pub(crate) fn role_of_claims(&self, grant: &str, claims: &Value) -> Value {
-        json!({ "rights": allow(grant), "web_identity": { "issuer": self.url, "audience": "entangle", "claims": claims } })
-    }
-
     /// A token that names the key `id` and is signed with `signer`. `changed` replaces claims of a valid one.
-    pub(crate) fn token(&self, (algorithm, id, signer): (&str, u8, u8), changed: &Value) -> String {
-        let mut claims =
-            json!({ "iss": self.url, "aud": ["entangle"], "sub": "repo:shop/web", "exp": unix_now() + 600 });
+    #[must_use]
+    pub fn token(&self, (algorithm, id, signer): (&str, u8, u8), changed: &Value) -> String {
+        let expiry = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 600;
+        let mut claims = json!({ "iss": self.url, "aud": [AUDIENCE], "sub": "repo:shop/web", "exp": expiry });
         claims.as_object_mut().unwrap().extend(changed.as_object().unwrap().clone());
         let header = json!({ "alg": algorithm, "kid": id.to_string() });
         let signed = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
