@@ -58,23 +58,27 @@ def send(arguments: list[str], urls: list[str]) -> None:
 
 
 def measure(server: nodes.Server, work: Path, arguments: list[str], urls: list[str], tasks: int) -> tuple[int, int]:
-    """The instructions of the busiest `tasks` types of task in one round, and the allocations, on the thread that serves requests."""
+    """The instructions of the busiest `tasks` types of task in one round, and the allocations, on the threads that serve requests.
+
+    The runtime has one worker, but it moves to another thread whenever a background job blocks.
+    """
     callgrind.control(server, "--zero")
     send(arguments, urls)
     callgrind.control(server, "--dump")
-    threads = []
+    costs: Counter[str] = Counter()
+    allocations = 0
     for dump in work.glob("counted.*"):
         if SERVING in dump.read_text():
-            threads.append(read_dump(dump, tasks))
+            allocations += read_dump(dump, costs)
         dump.unlink()
-    instructions, allocations = max(threads, default=(0, 0))
+    instructions = sum(cost for _, cost in costs.most_common(tasks))
     if not instructions:
         raise SystemExit("callgrind saw no tokio task: is the binary stripped?")
     return instructions, allocations
 
 
-def read_dump(dump: Path, counted: int) -> tuple[int, int]:
-    tasks: Counter[str] = Counter()
+def read_dump(dump: Path, tasks: Counter[str]) -> int:
+    """Adds the instructions of each type of task to `tasks`, and returns the allocations."""
     function, callee, allocations = "", "", 0
     for line in dump.read_text().splitlines():
         if line.startswith("fn="):
@@ -87,7 +91,7 @@ def read_dump(dump: Path, counted: int) -> tuple[int, int]:
         elif line[:1].isdigit() and TASK.search(function):
             # Either the function's own cost on a line, or the whole cost of a call from it.
             tasks[function] += sum(map(int, line.split()[1:2]))
-    return sum(cost for _, cost in tasks.most_common(counted)), allocations
+    return allocations
 
 
 if __name__ == "__main__":
