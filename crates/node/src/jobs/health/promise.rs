@@ -25,7 +25,7 @@ pub(super) struct Promise {
     pub(super) intact: Margins,
     /// With the disks and vaults that take writes now.
     pub(super) present: Margins,
-    /// A bucket whose new objects may survive the loss of no member or disk.
+    /// A bucket whose new objects may survive the loss of no member or disk; empty for the ledger's archive.
     pub(super) unprotected_bucket: Option<String>,
     /// Why a placement with redundancy gives a single copy instead.
     pub(super) unapplied: Option<&'static str>,
