@@ -122,6 +122,10 @@ async fn a_vault_that_takes_a_region_with_it_leaves_only_with_force() {
     node.drain_vault("", "e", false).await.unwrap();
     let refused = node.remove_vault("", "a", false).await;
     assert!(matches!(&refused, Err(StorageError::Invalid(reason)) if reason.contains("2 regions")), "{refused:?}");
+    // The ledger's archive has the default placement even if no bucket does.
+    node.set_placement("", Some("photos".to_owned()), rule(&["b", "c"], 1, 1), false).await.unwrap();
+    let refused = node.drain_vault("", "a", false).await.unwrap_err().to_string();
+    assert!(refused.contains("the default placement survives the loss of 2 regions"), "{refused}");
     node.drain_vault("", "a", true).await.unwrap();
     group.stop().await;
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use store::vault::DiskStatus;
 use types::ReplicaId;
 use types::state::ReadError;
+use types::storage::Rule;
 
 use super::promise::{of_stripe, on_disks, rules_in_use};
 use super::verdict::Facts;
@@ -19,14 +20,12 @@ pub(crate) fn disk_drain(group: &Group, path: &Path) -> Result<Option<String>, R
         return Ok(None);
     }
     let left = active.iter().filter(|disk| disk.path != path && disk.problem.is_none()).count();
-    let (rules, vaults) = (rules_in_use(group)?, group.blobs.vaults()?);
-    let of_buckets = rules.iter().map(|(rule, bucket)| (rule, format!("s3://{bucket}")));
-    let default = vaults.row.default.iter().map(|rule| (rule, "the default placement".to_owned()));
-    Ok(of_buckets.chain(default).find_map(|(rule, owner)| {
+    Ok(guarded_rules(group)?.iter().find_map(|(rule, bucket)| {
         let (data, parity) = rule.member_code().filter(|code| on_disks(*code, left) < usize::from(code.1))?;
         Some(format!(
-            "the code {data}+{parity} of {owner} needs {} working disks, and the drain would leave {left}; add a disk or \
+            "the code {data}+{parity} of {} needs {} working disks, and the drain would leave {left}; add a disk or \
              choose a narrower code first, or use --force",
+            owner(bucket),
             rule.width()
         ))
     }))
@@ -34,7 +33,7 @@ pub(crate) fn disk_drain(group: &Group, path: &Path) -> Result<Option<String>, R
 
 /// The catalog refuses a drain that leaves a placement too few vaults, or unable to lose any region.
 pub(crate) fn vault_drain(group: &Group, name: &str) -> Result<Option<String>, ReadError> {
-    for (rule, bucket) in rules_in_use(group)?.iter() {
+    for (rule, bucket) in &guarded_rules(group)? {
         let Some(stripe) = group.blobs.stripe(bucket)? else { continue };
         let rest = stripe.without(name);
         if rest.vaults.len() >= rule.width()
@@ -42,8 +41,9 @@ pub(crate) fn vault_drain(group: &Group, name: &str) -> Result<Option<String>, R
             && (1..before).contains(&after)
         {
             return Ok(Some(format!(
-                "s3://{bucket} survives the loss of {before} regions, and without {name} only that of {after}; add a \
-                 vault to its placement first, or use --force"
+                "{} survives the loss of {before} regions, and without {name} only that of {after}; add a \
+                 vault to the placement first, or use --force",
+                owner(bucket)
             )));
         }
     }
@@ -68,4 +68,14 @@ pub(crate) fn replacement(group: &Group, old: ReplicaId, new: ReplicaId) -> Resu
             facts.label(old)
         )
     }))
+}
+
+/// Each placement with one of its buckets. The default, which the ledger's archive and new buckets get, has an empty name.
+fn guarded_rules(group: &Group) -> Result<Vec<(Rule, String)>, ReadError> {
+    let default = group.blobs.vaults()?.row.default.clone().map(|rule| (rule, String::new()));
+    Ok(rules_in_use(group)?.iter().cloned().chain(default).collect())
+}
+
+fn owner(bucket: &str) -> String {
+    if bucket.is_empty() { "the default placement".to_owned() } else { format!("s3://{bucket}") }
 }
