@@ -44,4 +44,6 @@ pub use logic::{
     LOGIC_WITH_STORED_USAGE, LOGIC_WITH_TOKENS, LOGIC_WITH_VAULT_REPORTS, LOGIC_WITH_VAULTS, LOGIC_WITH_ZONES,
     logic_needed, logic_told,
 };
-pub use retry::{expiry as retry_expiry, is_expired as retry_is_expired, transactions as retry_transactions};
+pub use retry::{
+    expiry as retry_expiry, is_expired as retry_is_expired, with_unlisted_keys as retry_with_unlisted_keys,
+};

@@ -10,7 +10,7 @@ use types::groups::GroupOp;
 use types::limits::{RETRY_WINDOW_ITEMS, RETRY_WINDOW_LEN_MAX, RETRY_WINDOW_NS};
 use types::outcome::Aborted;
 use types::state::{ReadError, StateRead, Table};
-use types::{OrderKey, Outcome, Refusal, Timestamp};
+use types::{GroupId, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::check;
 use crate::draft::Draft;
@@ -107,11 +107,14 @@ pub fn expiry(value: &[u8]) -> Option<Timestamp> {
     row.items.iter().map(|item| item.order.timestamp.plus_ns(RETRY_WINDOW_NS)).max()
 }
 
-/// The transactions whose outcomes a row of [`Table::Retry`] keeps. The digest of what one asked for is over all the keys that it named,
-/// and the row is that of the first.
-pub fn transactions(value: &[u8]) -> Result<impl Iterator<Item = OrderKey>, ReadError> {
-    let items = WindowRow::from_value(value)?.items;
-    Ok(items.into_iter().filter(|item| item.operation == TRANSACT).map(|item| item.order))
+/// The requests in a row of [`Table::Retry`] whose digests may cover keys that the ledger of the group `here` does not list for them:
+/// transactions, and multi-key deletions that a move has brought from another group. The row is that of a request's first key.
+pub fn with_unlisted_keys(value: &[u8], here: GroupId) -> Result<impl Iterator<Item = OrderKey>, ReadError> {
+    let has_unlisted_keys = move |item: &WindowItem| {
+        let deletes_several = matches!(&item.outcome, Outcome::Deleted(results) if results.len() > 1);
+        item.operation == TRANSACT || (deletes_several && GroupId::of(item.order.id.replica) != here)
+    };
+    Ok(WindowRow::from_value(value)?.items.into_iter().filter(has_unlisted_keys).map(|item| item.order))
 }
 
 /// What the window of a command's key says of it.

@@ -18,7 +18,7 @@ use types::command::{Erase, Told};
 use types::fact::FactKind;
 use types::limits::{ERASE_ENTRIES_MAX, RETRY_WINDOW_NS};
 use types::state::{ReadError, StateRead as _, Table};
-use types::{Op, OrderKey, Outcome, Timestamp};
+use types::{GroupId, Op, OrderKey, Outcome, Timestamp};
 
 use super::Progress;
 use super::error::EraseError;
@@ -67,7 +67,7 @@ async fn pass(group: &Arc<Group>) -> Result<(), EraseError> {
     if objects.is_empty() {
         return Ok(());
     }
-    let transactions = transactions(state.as_ref())?;
+    let unlisted = with_unlisted_keys(state.as_ref(), group.identity.group)?;
     drop(state);
     let (searching, wanted) = (group.clone(), objects.clone());
     let goes_on = move || searching.host.running().is_ok();
@@ -75,7 +75,7 @@ async fn pass(group: &Arc<Group>) -> Result<(), EraseError> {
     let found = tokio::task::spawn_blocking(move || search(&log, &wanted, head.size, &goes_on)).await;
     let found = found.map_err(|_| EraseError::Stopping)??;
     for (object, mut found) in objects.into_iter().zip(found) {
-        if let Some(newest) = transactions.iter().filter(|order| **order < object.erasure).max() {
+        if let Some(newest) = unlisted.iter().filter(|order| **order < object.erasure).max() {
             found.outcomes_until = found.outcomes_until.max(newest.timestamp.plus_ns(RETRY_WINDOW_NS));
         }
         // Another member may have been first: then the name is not to be told once more.
@@ -88,11 +88,11 @@ async fn pass(group: &Arc<Group>) -> Result<(), EraseError> {
     Ok(())
 }
 
-/// The transactions whose outcomes are kept for retries. Any of them may have named an object that is erased, and no entry says so: one
-/// that came to nothing has a single entry, and one that only compared has none of that object. What it asked for is kept as a hash.
-fn transactions(state: &FjallState) -> Result<Vec<OrderKey>, ReadError> {
+/// The requests whose hashes are kept for retries, and may cover an erased key although no entry says so. An aborted transaction has
+/// a single entry, a compared key has none, and the entries of a request from before a move are in another group's ledger.
+fn with_unlisted_keys(state: &FjallState, here: GroupId) -> Result<Vec<OrderKey>, ReadError> {
     let (mut found, mut failed) = (Vec::new(), None);
-    state.scan(Table::Retry, b"", b"", &mut |_, value| match catalog::retry_transactions(value) {
+    state.scan(Table::Retry, b"", b"", &mut |_, value| match catalog::retry_with_unlisted_keys(value, here) {
         Ok(kept) => {
             found.extend(kept);
             ControlFlow::Continue(())
@@ -129,7 +129,7 @@ fn search(
         let Some(places) = by_name.get(bucket).and_then(|keys| keys.get(key)) else { return Ok(()) };
         let entry = entry_at(log, index)?;
         let has_outcome_elsewhere = match u64::from(entry.order.item) {
-            // A put in a batch keeps its outcome under its own key, and `transactions` finds those of transactions.
+            // A put in a batch keeps its outcome under its own key, and `with_unlisted_keys` finds those of transactions.
             _ if entry.kind == FactKind::Put => false,
             0 => index + 1 < size && entry_at(log, index + 1)?.order.id == entry.order.id,
             item => entry_at(log, index.saturating_sub(item))?.kind != FactKind::Erase,

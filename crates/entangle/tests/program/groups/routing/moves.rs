@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use client::Client;
 use serde_json::{Value, json};
-use testkit::wait::{LIMIT, eventually};
+use testkit::wait::{LIMIT, ensure, eventually};
 use tokio::time::timeout;
 
 use super::events::webhook;
@@ -133,6 +133,26 @@ async fn a_busy_bucket_is_moved_split_and_joined_again_and_keeps_everything() {
     assert!(sequencers.is_sorted(), "{sequencers:?}");
     client.erase("plain", "key-3").await.unwrap();
     call(&client, "GET /plain/key-3").await.fails(404, "NoSuchKey");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_waits_for_the_hash_of_a_deletion_that_has_moved() {
+    let cluster = cluster().await;
+    let client = cluster.client("eu-1");
+    // The outcome moves with the first key, and the ledger entries stay. So the old and the new group must both wait.
+    let both = "<Delete><Object><Key>first</Key></Object><Object><Key>second</Key></Object></Delete>";
+    client.put_object("plain", "second", "x").await.unwrap();
+    send(&client, request("POST /plain?delete", &[("x-entangle-request-id", "both")]).body(both)).await.ok();
+    done(&cluster, "bucket move plain --location europe");
+    let begun = eventually(async || client.erase("plain", "second").await).await;
+    for (node, erasure) in [("eu-1", &begun["erasure"]), ("root-1", &begun["others"][0])] {
+        eventually(async || {
+            let progress = cluster.client(node).erasure(erasure.as_str().unwrap()).await.unwrap();
+            assert_eq!(progress["final"], false, "{node}");
+            ensure(progress["members"].to_string().contains("15 minutes"), progress)
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
