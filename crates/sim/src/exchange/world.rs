@@ -1,8 +1,9 @@
 //! One run: the cluster, the choice of each step, the faults, and their repair.
 
-use catalog::groups;
+use catalog::{groups, history};
 use types::command::{Genesis, PutAccessKey};
 use types::groups::{GroupOp, Location, OUTBOX_MAX, Phase};
+use types::history::Change;
 use types::identity::{IdentityChange, Role};
 use types::{ClusterId, GroupId, Op, Outcome};
 
@@ -207,6 +208,17 @@ impl World {
         }
     }
 
+    /// A fork that is no orphan itself blocks the purge of its source until an administrator detaches it.
+    fn detach_forks_of_orphans(&mut self, group: GroupId) {
+        let site = self.sites.of_mut(group);
+        for orphan in read(groups::orphans(&site.state)) {
+            for (fork, _) in read(history::forks(&site.state, &orphan)) {
+                let outcome = site.execute(Change::Drop.of(&fork));
+                self.log.note(|| format!("detaching {fork} from the orphan {orphan} gives {outcome:?}"));
+            }
+        }
+    }
+
     /// Runs the exchange without faults until nothing changes.
     fn repair(&mut self) -> Checked {
         for _ in 0..ROUNDS_MAX {
@@ -216,6 +228,7 @@ impl World {
                 self.network.round(&mut self.sites, sender, &mut self.log);
                 self.observe()?;
                 self.purge(*group);
+                self.detach_forks_of_orphans(*group);
             }
             if before == self.sites.current().map(Site::last_order) {
                 return check::convergence(&self.sites, &self.clients);
