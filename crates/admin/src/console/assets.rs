@@ -1,11 +1,14 @@
 //! The console's pages, styles and scripts, embedded in the binary.
 
-use std::sync::LazyLock;
+use std::io::Read as _;
+use std::sync::{LazyLock, OnceLock};
 
 use aws_lc_rs::digest;
 use bytes::Bytes;
+use flate2::Compression;
+use flate2::bufread::GzEncoder;
 use http::request::Parts;
-use http::{HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use s3s::Body;
 
 use super::ROOT;
@@ -72,11 +75,14 @@ const FILES: &[(&str, &str)] = embed![
     "pages/targets.js",
 ];
 
-/// One tag for all files: they change together, with the binary.
+/// Each of [`FILES`] in gzip, from its first request on.
+static COMPRESSED: [OnceLock<Vec<u8>>; FILES.len()] = [const { OnceLock::new() }; FILES.len()];
+
+/// One tag for all files: they change together, with the binary. It is weak, because it covers both encodings.
 static ETAG: LazyLock<String> = LazyLock::new(|| {
     let mut hash = digest::Context::new(&digest::SHA256);
     FILES.iter().for_each(|(_, text)| hash.update(text.as_bytes()));
-    format!("\"{}\"", hex::encode(&hash.finish().as_ref()[..12]))
+    format!("W/\"{}\"", hex::encode(&hash.finish().as_ref()[..12]))
 });
 
 /// Responds if the request is for one of the files.
@@ -86,10 +92,14 @@ pub(super) fn respond(head: &Parts) -> Option<Response<Body>> {
         path => path.strip_prefix("/assets/")?,
     };
     let is_read = matches!(head.method, Method::GET | Method::HEAD);
-    let (name, text) = FILES.iter().find(|(name, _)| is_read && *name == wanted)?;
+    let index = FILES.iter().position(|(name, _)| is_read && *name == wanted)?;
+    let (name, text) = FILES[index];
     let mut response = Response::new(Body::from(Bytes::from_static(text.as_bytes())));
     if head.headers.get(header::IF_NONE_MATCH).is_some_and(|tag| tag == ETAG.as_str()) {
         (*response.status_mut(), *response.body_mut()) = (StatusCode::NOT_MODIFIED, Body::empty());
+    } else if accepts_gzip(&head.headers) {
+        *response.body_mut() = Body::from(Bytes::from_static(COMPRESSED[index].get_or_init(|| gzip(text))));
+        response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     let content_type = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
@@ -105,9 +115,56 @@ pub(super) fn respond(head: &Parts) -> Option<Response<Body>> {
         ("cross-origin-opener-policy", "same-origin"),
         ("cross-origin-resource-policy", "same-origin"),
         ("cache-control", "no-cache"),
+        ("vary", "accept-encoding"),
         ("etag", ETAG.as_str()),
     ] {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     Some(response)
+}
+
+/// Browsers send no weights. A client that does gets plain text, because `gzip;q=0` is a refusal.
+fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let lists = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    lists.flat_map(|list| list.split(',')).any(|coding| coding.trim().eq_ignore_ascii_case("gzip"))
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let (mut encoder, mut compressed) = (GzEncoder::new(text.as_bytes(), Compression::default()), Vec::new());
+    encoder.read_to_end(&mut compressed).expect("reading from memory cannot fail");
+    compressed
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::bufread::GzDecoder;
+
+    use super::*;
+
+    fn get(name: &str, codings: &str) -> Response<Body> {
+        let request = http::Request::get(format!("{ROOT}/assets/{name}")).header(header::ACCEPT_ENCODING, codings);
+        respond(&request.body(()).expect("a valid request").into_parts().0).expect("an embedded file")
+    }
+
+    #[test]
+    fn a_browser_gets_all_files_in_less_than_200_kb() {
+        let mut total_len = 0;
+        for (name, text) in FILES {
+            let response = get(name, "deflate, gzip, br");
+            assert_eq!(response.headers()[header::CONTENT_ENCODING], "gzip");
+            let body = response.body().bytes().expect("a whole body");
+            assert_eq!(std::io::read_to_string(GzDecoder::new(&body[..])).expect("valid gzip"), *text);
+            total_len += body.len();
+        }
+        assert!(total_len < 200_000, "{total_len}");
+    }
+
+    #[test]
+    fn other_clients_get_plain_text() {
+        for codings in ["", "identity", "br", "gzip;q=0"] {
+            let response = get(FILES[0].0, codings);
+            assert_eq!(response.headers().get(header::CONTENT_ENCODING), None);
+            assert_eq!(response.body().bytes().expect("a whole body"), FILES[0].1);
+        }
+    }
 }
