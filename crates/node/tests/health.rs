@@ -131,6 +131,27 @@ async fn a_vault_that_takes_a_region_with_it_leaves_only_with_force() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_working_vault_is_not_drained_while_another_of_its_placement_fails() {
+    let group = start_with_disks(1, 1, 0, eager()).await;
+    let node = group.node(1);
+    for name in ["a", "b", "c", "unused"] {
+        node.add_vault("", spec(group.folder(), name)).await.unwrap();
+    }
+    node.set_placement("", None, rule(&["a", "b", "c"], 1, 1), false).await.unwrap();
+    put(node, "photos", "key", &bytes(0, LEN)).await;
+    fs::rename(group.folder().join("cloud-c"), group.folder().join("away")).unwrap();
+    scrub(node).await;
+    within(TIMEOUT, async || node.health().vaults.into_iter().find_map(|vault| vault.trouble)).await;
+
+    let refused = node.drain_vault("", "b", false).await.unwrap_err().to_string();
+    assert!(refused.contains("the vault c of s3://photos is failing"), "{refused}");
+    node.drain_vault("", "unused", false).await.unwrap();
+    node.drain_vault("", "c", false).await.unwrap();
+    put(node, "photos", "key", &bytes(1, LEN)).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_running_member_is_not_replaced_by_one_that_crowds_a_region() {
     let mut group = shards::start(3, 4, StorageConfig::default()).await;
     for (node, region) in (1..).zip(["x", "y", "z", "x"]) {

@@ -368,8 +368,12 @@ impl Node {
     #[boxed]
     pub async fn drain_vault(&self, principal: &str, name: &str, force: bool) -> Result<(), StorageError> {
         self.catch_up_shared().await?;
-        match self.group().blobs.vaults()?.named(name).map(|vault| vault.row.state) {
+        let vaults = self.group().blobs.vaults()?;
+        match vaults.row.vault(name).map(|vault| vault.state) {
             None => Err(StorageError::NoSuchVault(name.to_owned())),
+            Some(VaultState::Active) if vaults.is_restored => Err(StorageError::Invalid(
+                "this cluster is a restored copy, and drains no vault until `entangle cluster release`".to_owned(),
+            )),
             Some(VaultState::Active) => {
                 if !force && let Some(reason) = guards::vault_drain(self.group(), name)? {
                     return Err(StorageError::Invalid(reason));

@@ -36,6 +36,16 @@ pub(crate) fn vault_drain(group: &Group, name: &str) -> Result<Option<String>, R
     for (rule, bucket) in &guarded_rules(group)? {
         let Some(stripe) = group.blobs.stripe(bucket)? else { continue };
         let rest = stripe.without(name);
+        // The catalog and the count below take every vault for working.
+        if stripe.vaults.iter().any(|vault| vault.name() == name && vault.trouble().is_none())
+            && let Some(failing) = rest.vaults.iter().find(|vault| vault.trouble().is_some())
+        {
+            return Ok(Some(format!(
+                "the vault {} of {} is failing; repair or drain it before {name}, or use --force",
+                failing.name(),
+                owner(bucket)
+            )));
+        }
         if rest.vaults.len() >= rule.width()
             && let (Some(before), Some(after)) = (of_stripe(&stripe).vault_regions, of_stripe(&rest).vault_regions)
             && (1..before).contains(&after)

@@ -108,6 +108,8 @@ async fn a_drill_changes_nothing_in_the_live_cluster_and_a_released_copy_takes_o
     done(&run_at(&cluster, &root, "scrub"));
     let pruned = run_at(&cluster, &root, "backup --to repository --key-file backup.key --keep 1");
     assert_ne!(pruned.code, 0, "{pruned:?}");
+    let drained = run_at(&cluster, &root, "vault drain nas");
+    assert!(drained.code != 0 && format!("{drained:?}").contains("restored copy"), "{drained:?}");
 
     drop(stop);
     let written = load.await.unwrap();
