@@ -56,6 +56,29 @@ async fn a_body_is_read_back_chunk_by_chunk() {
 }
 
 #[tokio::test]
+async fn no_file_changes_after_a_vault_is_closed() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("vault");
+    let vault = Vault::local(&path).unwrap();
+    let placement = place(&vault, 0, Timestamp(7), &[b"kept"]).await;
+    let mut writes = tokio::task::JoinSet::new();
+    for id in 1..=4 {
+        let (vault, body) = (vault.clone(), Bytes::from(vec![id; 1 << 20]));
+        writes.spawn(async move { vault.put_chunk(PlacementId([id; 16]), Timestamp(7), 0, body).await });
+    }
+    while files(&path).len() == 1 {
+        tokio::task::yield_now().await;
+    }
+    vault.close();
+    let closed = files(&path);
+    writes.join_all().await;
+    let late = vault.put_chunk(PlacementId([9; 16]), Timestamp(7), 0, Bytes::from_static(b"late")).await;
+    let _ = vault.delete(&placement).await;
+    assert_eq!(files(&path), closed);
+    assert!(late.is_err());
+}
+
+#[tokio::test]
 async fn chunks_of_impossible_lengths_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let vault = Vault::local(folder.path().join("vault")).unwrap();

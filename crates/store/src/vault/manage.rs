@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use types::limits::CHUNK_LEN;
 
@@ -105,9 +106,10 @@ impl Vault {
         }
     }
 
-    /// Unlocks the disks, for the next process.
+    /// Ends all writes and removals, and unlocks the disks for the next process. Blocks for up to five seconds.
     pub fn close(&self) {
-        self.volumes.all().iter().filter_map(|volume| volume.disk.as_ref()).for_each(|disk| disk.close());
+        let deadline = Instant::now() + Duration::from_secs(5);
+        self.volumes.all().iter().for_each(|volume| volume.close(deadline));
     }
 
     /// Empties the disks of a vault that is about to be deleted, so that another one can use them.

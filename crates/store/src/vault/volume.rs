@@ -2,9 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use types::limits::CHUNK_LEN;
 use types::object::Chunk;
 
@@ -28,11 +30,27 @@ pub(super) struct Volume {
     /// The hash of the path, for ranking.
     pub(super) seed: u64,
     flushes: Arc<SharedFlushes>,
+    changes: Arc<Changes>,
+}
+
+/// Writes and removals run on threads, and so outlive a caller that stops waiting.
+#[derive(Default)]
+struct Changes {
+    is_closed: AtomicBool,
+    /// Each change holds a read lock.
+    running: RwLock<()>,
 }
 
 impl Volume {
     pub(super) fn data_directory(folder: &Path) -> Arc<Self> {
-        Arc::new(Self { folder: folder.into(), disk: None, drain: Mutex::default(), seed: 0, flushes: Arc::default() })
+        Arc::new(Self {
+            folder: folder.into(),
+            disk: None,
+            drain: Mutex::default(),
+            seed: 0,
+            flushes: Arc::default(),
+            changes: Arc::default(),
+        })
     }
 
     pub(super) fn on_disk(disk: Arc<Disk>, is_draining: bool) -> Arc<Self> {
@@ -42,6 +60,7 @@ impl Volume {
             disk: Some(disk),
             drain: Mutex::new(is_draining.then(DrainStatus::default)),
             flushes: Arc::default(),
+            changes: Arc::default(),
         })
     }
 
@@ -71,7 +90,7 @@ impl Volume {
     ) -> Result<(), VaultError> {
         let (len, contents) = (contents.total_len() as u64, Arc::new(contents));
         let (borrowed, flushes) = (Arc::downgrade(&contents), self.flushes.clone());
-        let written = self.run(Kind::Write(len.min(nominal_len(name))), move |folder, disk, call| {
+        let written = self.change(Kind::Write(len.min(nominal_len(name))), move |folder, disk, call| {
             check_mounted(folder, disk)?;
             let free = disk.map_or_else(|| crate::disk::usable_len(folder), Disk::measure);
             check_free(folder, free.map_err(|error| io_failed(folder, &error))?, len, reserve_len)?;
@@ -142,7 +161,7 @@ impl Volume {
     }
 
     pub(super) async fn remove(&self, names: Arc<[Name]>) -> Result<(), VaultError> {
-        let removed = self.run(Kind::Bulk, move |folder, disk, call| {
+        let removed = self.change(Kind::Bulk, move |folder, disk, call| {
             disk.map_or(Ok(()), Disk::check_mounted)?;
             for name in names.iter() {
                 call.progress();
@@ -166,6 +185,32 @@ impl Volume {
     pub(super) async fn identity(&self) -> Result<(u64, u64), VaultError> {
         self.run(Kind::Lookup, |folder, _, _| directory::identity(folder).map_err(|error| io_failed(folder, &error)))
             .await
+    }
+
+    /// Refuses further changes, waits for the running ones unless the disk is faulty, and unlocks the disk. Blocks.
+    pub(super) fn close(&self, deadline: Instant) {
+        self.changes.is_closed.store(true, Ordering::SeqCst);
+        if self.is_healthy() {
+            drop(self.changes.running.try_write_until(deadline));
+        }
+        if let Some(disk) = &self.disk {
+            disk.close();
+        }
+    }
+
+    fn change(
+        &self,
+        kind: Kind,
+        act: impl FnOnce(&Path, Option<&Disk>, &Call) -> Result<(), VaultError> + Send + 'static,
+    ) -> impl Future<Output = Result<(), VaultError>> {
+        let changes = self.changes.clone();
+        self.run(kind, move |folder, disk, call| {
+            let _running = changes.running.read();
+            if changes.is_closed.load(Ordering::SeqCst) {
+                return Err(VaultError::Offline(format!("{} has been closed", folder.display())));
+            }
+            act(folder, disk, call)
+        })
     }
 
     async fn run<T: Send + 'static>(
