@@ -1,31 +1,32 @@
 """The Kubernetes API of the test's control plane."""
 
-import http.client
+import functools
 import json
 import ssl
-import threading
 
-_local = threading.local()
+import urllib3
 
 
 class ApiError(Exception):
     pass
 
 
+@functools.cache
+def connections():
+    """The pool replaces connections that the server has closed while they were idle."""
+    context = ssl.create_default_context(cafile="ca.crt")
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return urllib3.HTTPSConnectionPool("node", 6443, ssl_context=context, timeout=60, maxsize=16, retries=False)
+
+
 def call(method, path, body=None):
     kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
     headers = {"Authorization": "Bearer test-token", "Content-Type": kind}
-    if not hasattr(_local, "connection"):
-        context = ssl.create_default_context(cafile="ca.crt")
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        _local.connection = http.client.HTTPSConnection("node", 6443, context=context, timeout=60)
     try:
-        _local.connection.request(method, path, None if body is None else json.dumps(body), headers)
-        response = _local.connection.getresponse()
-        text = response.read()
-    except (OSError, http.client.HTTPException) as error:
-        del _local.connection
+        response = connections().urlopen(method, path, None if body is None else json.dumps(body), headers)
+    except urllib3.exceptions.HTTPError as error:
         raise ApiError(str(error)) from error
+    text = response.data
     if response.status == 404 and method == "GET":
         return None
     if response.status >= 300:

@@ -79,12 +79,14 @@ class Workload:
         self.outcomes.append((time.monotonic() - began, failure))
 
     def pace(self):
-        began = time.monotonic()
+        """Skips a round while the maximum is in flight. A round that hangs fails by its timeout."""
+        began, slots = time.monotonic(), threading.Semaphore(ROUNDS_IN_FLIGHT_MAX)
         with concurrent.futures.ThreadPoolExecutor(ROUNDS_IN_FLIGHT_MAX) as rounds:
             for number in itertools.count():
                 if self.stopping.wait(began + number / ROUNDS_PER_SECOND - time.monotonic()):
                     return
-                rounds.submit(self.round, number)
+                if slots.acquire(blocking=False):
+                    rounds.submit(self.round, number).add_done_callback(lambda _: slots.release())
 
     def take_failures(self):
         """Prints the outcomes since the last call, and returns the failures among them."""
