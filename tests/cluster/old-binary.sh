@@ -13,7 +13,8 @@ if [[ ! -x "$program" ]]; then
   echo "building $revision" >&2
   source="$(mktemp -d)"
   trap 'rm -rf "$source"' EXIT
-  git archive "$revision" | tar -x -C "$source"
+  # With the commit's times, cargo would reuse the crates of the revision that it built before.
+  git archive "$revision" | tar -xm -C "$source"
   (cd "$source" && CARGO_TARGET_DIR="$build" cargo build --release -p entangle >&2)
   cp "$build/release/entangle" "$program"
 fi
