@@ -12,6 +12,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import subprocess
 import sys
 import threading
@@ -183,7 +184,8 @@ def flips(cluster):
         is_stopped = dice.random() < 0.5
         if is_stopped:
             cluster.stop("n2") if dice.random() < 0.7 else cluster.kill("n2")
-        part = [path for directory in victim.glob(dice.choice(["state*", "ledger"])) for path in ([directory] if directory.is_file() else files(directory))]
+        # A damaged state.current needs an operator; the case `single` covers it.
+        part = [path for directory in victim.glob(dice.choice(["state*", "ledger"])) if directory.is_dir() for path in files(directory)]
         try:
             path = dice.choice([path for path in part if path.read_bytes()[:1 << 16].strip(b"\0")])
             # The zeros at the end of a write-ahead log hold nothing.
@@ -242,6 +244,13 @@ def single(cluster):
     cluster.run("backup", "--to", *REPOSITORY)
     cluster.stop("n0")
     cluster.run("ledger", "verify", "--data", "n0")
+    (data / "state.current").write_text("77\n")
+    code, text = exit_code(cluster, "serve", "--data", "n0", "--s3", "127.0.0.1:0", "--admin", "off")
+    advice = re.search(r"write (\d+) into that file", text)
+    assert code != 0 and advice, text
+    (data / "state.current").write_text(advice[1])
+    serve()
+    reads_all(cluster, "n0", objects)
     return "three kinds of damage were named, and repaired from a backup"
 
 

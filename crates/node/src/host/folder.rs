@@ -9,6 +9,8 @@ use types::GroupId;
 
 use super::first_start::{ISOLATED, QUARANTINE, REJOIN};
 use super::keys::NODE_KEY;
+pub(crate) use super::state_folder::StateFolder;
+use super::state_folder::state_number;
 use crate::config::KEYS_INSIDE;
 use crate::error::StartError;
 
@@ -61,8 +63,7 @@ pub fn is_own_entry(name: &str) -> bool {
     const OTHERS: [&str; 10] =
         [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, MAP, MARKED, SCRUB];
     let name = name.strip_suffix(".new").unwrap_or(name);
-    let is_state = name.strip_prefix("state-").is_some_and(|number| number.parse::<u32>().is_ok());
-    is_state || [&PARTS[..], &FIXED, &MARKERS, &OTHERS].iter().any(|names| names.contains(&name))
+    state_number(name).is_some() || [&PARTS[..], &FIXED, &MARKERS, &OTHERS].iter().any(|names| names.contains(&name))
 }
 
 /// An opened data folder; the lock is held until it is dropped.
@@ -280,90 +281,7 @@ impl DataFolder {
     }
 }
 
-/// Where the stored state lies: `state`, or `state-<number>` once a state of another member was installed. The file
-/// `state.current` names the latter; the change from one to the next is the change of that file.
-#[derive(Clone, Debug)]
-pub(crate) struct StateFolder {
-    root: PathBuf,
-    number: u32,
-}
-
-impl StateFolder {
-    fn current(root: &Path) -> Result<Self, StartError> {
-        let path = root.join("state.current");
-        let number = match fs::read_to_string(&path) {
-            Err(missing) if missing.kind() == ErrorKind::NotFound => 0,
-            text => text.map_err(|source| io(&path, source))?.trim_end().parse().map_err(|_| {
-                StartError::State(format!(
-                    "{} does not hold a number; restore it from a copy of this directory",
-                    path.display()
-                ))
-            })?,
-        };
-        Ok(Self { root: root.to_owned(), number })
-    }
-
-    pub(crate) fn path(&self) -> PathBuf {
-        self.root.join(if self.number == 0 { "state".to_owned() } else { format!("state-{}", self.number) })
-    }
-
-    pub(crate) fn number(&self) -> u32 {
-        self.number
-    }
-
-    /// The one that an installed state goes to. The two can be written at the same time: their numbers are odd and even.
-    pub(crate) fn next(&self) -> Self {
-        Self { root: self.root.clone(), number: (self.number + 1) | 1 }
-    }
-
-    /// The one that a copy of the state goes to.
-    pub(crate) fn next_copy(&self) -> Self {
-        Self { root: self.root.clone(), number: (self.number + 2) & !1 }
-    }
-
-    /// Removes what is in it.
-    pub(crate) fn clear(&self) -> std::io::Result<()> {
-        match fs::remove_dir_all(self.path()) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => DirBuilder::new().mode(0o700).create(self.path()),
-        }
-    }
-
-    /// From now on, and after a crash, this is the stored state.
-    pub(crate) fn take_over(&self) -> std::io::Result<()> {
-        File::open(self.path())?.sync_all()?;
-        File::open(&self.root)?.sync_all()?;
-        write_durably(&self.root.join("state.current"), format!("{}\n", self.number).as_bytes())
-    }
-
-    /// Removes the states that were given up for this one, and what is left of one that never took over.
-    pub(crate) fn remove_others(&self) -> std::io::Result<()> {
-        self.remove_unused(|_| false).map(|_| ())
-    }
-
-    /// The same while the node runs. Whether all of them are gone: those that `is_used` are left.
-    pub(crate) fn remove_unused(&self, is_used: impl Fn(&Path) -> bool) -> std::io::Result<bool> {
-        let mut are_gone = true;
-        let own = self.path();
-        for entry in fs::read_dir(&self.root)? {
-            let path = entry?.path();
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let is_state =
-                name == "state" || name.strip_prefix("state-").is_some_and(|number| number.parse::<u32>().is_ok());
-            if !is_state || path == own {
-                continue;
-            }
-            if is_used(&path) {
-                are_gone = false;
-            } else {
-                fs::remove_dir_all(&path)?;
-            }
-        }
-        Ok(are_gone)
-    }
-}
-
-fn io(path: &Path, source: std::io::Error) -> StartError {
+pub(super) fn io(path: &Path, source: std::io::Error) -> StartError {
     StartError::Io { path: path.to_owned(), source }
 }
 
@@ -465,17 +383,6 @@ mod tests {
         for name in PARTS {
             let mode = fs::metadata(root.path().join(name)).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o700, "{name}");
-        }
-    }
-
-    #[test]
-    fn no_state_is_written_where_another_one_is() {
-        let mut folder = StateFolder { root: PathBuf::new(), number: 0 };
-        for _ in 0..4 {
-            let (installed, copy) = (folder.next(), folder.next_copy());
-            assert!(installed.number > folder.number && copy.number > folder.number);
-            assert_ne!(installed.number, copy.number);
-            folder = if folder.number.is_multiple_of(2) { installed } else { copy };
         }
     }
 

@@ -14,6 +14,7 @@ mod last_backup;
 pub(crate) mod lifetime;
 pub mod memory;
 mod space;
+mod state_folder;
 mod writers;
 
 use parking_lot::Mutex;
