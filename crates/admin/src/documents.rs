@@ -299,7 +299,7 @@ fn affected_object(object: node::Affected) -> storage::AffectedObject {
             node::Condition::Healthy => storage::Condition::Healthy,
             node::Condition::Moving => storage::Condition::Moving,
             node::Condition::UnderReplicated => storage::Condition::UnderReplicated,
-            node::Condition::Restoring => storage::Condition::Restoring,
+            node::Condition::Restoring => storage::Condition::from("restoring"),
             node::Condition::Unavailable => storage::Condition::Unavailable,
             node::Condition::Lost => storage::Condition::Lost,
         },

@@ -6,6 +6,7 @@
 //! - A field that an older release lacks is an `Option`, and its comment names the release that added it. Every new
 //!   field of an existing response is such an `Option`.
 //! - Responses may have unknown fields, and their enums keep unknown values in a variant `Other`.
+//! - A released enum gains no variant, because programs match on it exhaustively.
 //! - Requests refuse unknown fields, so that an older node never ignores a limit. A new field of a request is
 //!   therefore sent only when it is set.
 //!

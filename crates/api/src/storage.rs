@@ -42,8 +42,14 @@ pub enum StorageChange {
     Adopt(VaultName),
     /// Sets or resets a placement.
     Placement(PlacementChange),
-    /// Sets or removes the retention of the group's ledger. Since 0.4.0.
-    Retention(RetentionChange),
+}
+
+/// The body of a `POST storage` that sets or removes the retention of the group's ledger. Since 0.4.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RetentionRequest {
+    /// The new retention.
+    pub retention: RetentionChange,
 }
 
 /// For how long the ledger keeps the details of writes whose versions are gone.
@@ -379,6 +385,7 @@ pub struct AffectedObject {
 
 open_enum! {
     /// The redundancy of an object.
+    /// `Other("restoring")` means that it is read from the repository of a restore.
     Condition {
         /// It is where its placement says.
         Healthy = "healthy",
@@ -386,8 +393,6 @@ open_enum! {
         Moving = "moving",
         /// It is readable, with too little redundancy.
         UnderReplicated = "under_replicated",
-        /// It is read from the repository of a restore.
-        Restoring = "restoring",
         /// No good copy is on the members and vaults that could be reached.
         Unavailable = "unavailable",
         /// No good copy is anywhere.

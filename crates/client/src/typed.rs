@@ -17,7 +17,7 @@ use api::identity::{
 use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
 use api::status::{Activity, Status};
-use api::storage::{Scrub, ScrubScope, Storage, StorageChange};
+use api::storage::{RetentionRequest, Scrub, ScrubScope, Storage, StorageChange};
 use api::targets::{TargetChange, Targets};
 use api::transaction::{Committed, Transaction};
 use http::header::CONTENT_TYPE;
@@ -205,6 +205,11 @@ impl Api<'_> {
 
     /// Changes a vault or a placement.
     pub async fn change_storage(self, request: &StorageChange) -> Result<Parsed<Storage>, Error> {
+        self.send(Method::POST, "storage", request).await
+    }
+
+    /// Sets or removes the retention of the group's ledger.
+    pub async fn set_ledger_retention(self, request: &RetentionRequest) -> Result<Parsed<Storage>, Error> {
         self.send(Method::POST, "storage", request).await
     }
 

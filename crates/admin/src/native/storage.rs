@@ -4,7 +4,9 @@ use std::collections::{BTreeSet, HashSet};
 
 use access::RequestContext;
 use api::buckets::Usage;
-use api::storage::{NewVault, Placement, PlacementChange, ScrubScope, Storage, StorageChange, VaultChange, VaultName};
+use api::storage::{
+    NewVault, Placement, PlacementChange, RetentionRequest, ScrubScope, Storage, StorageChange, VaultChange, VaultName,
+};
 use http::StatusCode;
 use node::StorageError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
@@ -68,7 +70,13 @@ impl NativeRoutes {
         others: Option<&Others<'_>>,
     ) -> S3Result<S3Response<Body>> {
         let (node, principal) = (&self.node, context.caller.name());
-        let change: StorageChange = document(context, ("change of storage", SMALL_DOCUMENT_LEN_MAX))?;
+        let expected = ("change of storage", SMALL_DOCUMENT_LEN_MAX);
+        if document::<serde_json::Value>(context, expected)?.get("retention").is_some() {
+            let RetentionRequest { retention } = document(context, expected)?;
+            node.set_retention(principal, retention.seconds).await.map_err(|error| refused(&error))?;
+            return self.storage().await;
+        }
+        let change: StorageChange = document(context, expected)?;
         // Each group that holds a bucket has its own placement for it.
         if let (Some(others), StorageChange::Placement(PlacementChange { bucket: Some(bucket), .. })) =
             (others, &change)
@@ -90,7 +98,6 @@ impl NativeRoutes {
                 Box::pin(node.remove_vault(principal, &name, force == Some(true))).await
             }
             StorageChange::Adopt(VaultName { name }) => Box::pin(node.adopt_vault(&name)).await,
-            StorageChange::Retention(change) => node.set_retention(principal, change.seconds).await,
             StorageChange::Placement(PlacementChange { bucket, vaults, data, parity, force }) => {
                 let rule = vaults.map(|vaults| {
                     let data = data.unwrap_or(1);

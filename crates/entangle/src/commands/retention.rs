@@ -1,6 +1,6 @@
 //! `entangle ledger retention`
 
-use api::storage::{RetentionChange, StorageChange};
+use api::storage::{RetentionChange, RetentionRequest};
 use serde_json::json;
 
 use super::every_group;
@@ -17,10 +17,13 @@ pub(super) async fn run(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let seconds = args.keep.map(|keep| keep.as_secs());
-    let change = (args.off || seconds.is_some()).then_some(StorageChange::Retention(RetentionChange { seconds }));
+    let change = (args.off || seconds.is_some()).then_some(RetentionRequest { retention: RetentionChange { seconds } });
     let remote = Remote::open(&args.remote, environment)?;
     let show = async |remote: &Remote| {
-        let storage = ask(remote, change.clone()).await?;
+        let storage = match &change {
+            Some(change) => remote.request(|api| api.set_ledger_retention(change)).await?,
+            None => ask(remote, None).await?,
+        };
         let state =
             storage.health.archive.as_ref().ok_or_else(|| Failure::failed("this node has no archive; upgrade it"))?;
         let rows = [
