@@ -245,7 +245,7 @@ def single(cluster):
     cluster.stop("n0")
     cluster.run("ledger", "verify", "--data", "n0")
     (data / "state.current").write_text("77\n")
-    code, text = exit_code(cluster, "serve", "--data", "n0", "--s3", "127.0.0.1:0", "--admin", "off")
+    code, text = exit_code(cluster, *nodes.serve_command(sys.argv[1], "n0", "--s3", "127.0.0.1:0", "--admin", "off")[1:])
     advice = re.search(r"write (\d+) into that file", text)
     assert code != 0 and advice, text
     (data / "state.current").write_text(advice[1])
