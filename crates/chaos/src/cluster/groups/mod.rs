@@ -18,7 +18,7 @@ use client::Client;
 use client::api::groups::{GroupState, NewLocation};
 use tokio::task::JoinSet;
 
-use super::history::Key;
+use super::history::{Action, Key, Outcome};
 use super::settle::{self, Roots};
 use super::worker::{BUCKET, Shared};
 use super::world::World;
@@ -45,7 +45,7 @@ const READ_STRIDE: usize = 5;
 /// A defect that the run imitates, to show that its checks notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Defect {
-    /// Objects of the sharded bucket are deleted without a record in the history.
+    /// An object of the sharded bucket is deleted without a record in the history.
     LostWrite,
     /// A revocation counts as acknowledged after half a second, whether or not all groups have it.
     EarlyAcknowledgement,
@@ -76,6 +76,9 @@ pub async fn three_groups(
     let mut run = Run::start(options, &world, defect)?;
     let mut outcome = run.suffer_all(options, &mut world, say).await;
     run.stop_clients().await?;
+    if outcome.is_ok() && defect == Some(Defect::LostWrite) {
+        outcome = lose_write(&run.buckets[GROUPS.len()]).await;
+    }
     if outcome.is_ok() {
         outcome = run.settle(&mut world).await.context("at the end");
     }
@@ -127,9 +130,6 @@ impl Run {
         run.revocations.spawn(Revocations::new(probe(2)).of_policies());
         run.incarnations.spawn(Incarnations::new(probe(3), "again-one").run());
         run.incarnations.spawn(Incarnations::new(probe(4), "again-two").run());
-        if defect == Some(Defect::LostWrite) {
-            run.workers.spawn(lose_writes(run.buckets[GROUPS.len()].clone()));
-        }
         Ok(run)
     }
 
@@ -280,13 +280,17 @@ async fn exchange_ends(root: &Client) -> anyhow::Result<()> {
     }
 }
 
-/// See [`Defect::LostWrite`].
-async fn lose_writes(shared: Arc<Shared>) {
-    while !shared.ending.load(Ordering::Relaxed) {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        if let Some(key) = shared.history.by_key().into_keys().next_back() {
-            // The next attempt does as well.
-            let _ = shared.client(0).delete_object(shared.bucket, &key.to_string()).await;
+/// See [`Defect::LostWrite`]. Runs after the clients have stopped, because their writes could hide the loss.
+async fn lose_write(shared: &Shared) -> anyhow::Result<()> {
+    for (key, calls) in shared.history.by_key() {
+        // A delete with an unknown outcome may take effect at any time, and would explain the loss.
+        let may_vanish = calls.iter().any(|call| call.action == Action::Delete && call.outcome == Outcome::Unknown);
+        if !may_vanish
+            && matches!(shared.get(0, key).await, Outcome::Saw(Some(_)))
+            && shared.client(0).delete_object(shared.bucket, &key.to_string()).await.is_ok()
+        {
+            return Ok(());
         }
     }
+    bail!("no object could be deleted to imitate a lost write")
 }
