@@ -45,6 +45,17 @@ impl Admission {
         Porter::from_fn(move |newcomer| self.admit(newcomer, &runtime))
     }
 
+    /// A restored root has no other way to find this group. A node that is new or has moved records its address only a
+    /// moment after it is ready, so the restore must wait for that.
+    fn running_groups(&self, node: &Node) -> Result<Vec<u8>, Rejection> {
+        let own = node.replica();
+        let mesh = self.record.lock().node(own).and_then(|known| known.mesh.clone()).unwrap_or_default();
+        if !node.nodes().map_err(busy)?.iter().any(|row| row.node.member.replica == own && row.node.mesh == mesh) {
+            return Err(busy("the contacted node has not advertised its address yet"));
+        }
+        node.running_groups().map_err(busy)
+    }
+
     fn admit(&self, newcomer: &Newcomer, runtime: &Handle) -> Result<Admitted, Rejection> {
         let introduction = Introduction::parse(&newcomer.introduction)
             .map_err(|reason| other(format!("the join request {reason}; use the same version on all nodes")))?;
@@ -58,9 +69,9 @@ impl Admission {
             return Err((RefusalKind::TokenUsed, RefusalKind::TokenUsed.to_string()));
         }
         if let Some(replica) = introduction.restores {
-            let origin = runtime.block_on(founding::admit_restored(node, newcomer, replica, &introduction.region))?;
             let is_root = GroupId::of(replica) == GroupId::ROOT;
-            let running_groups = if is_root { node.running_groups().map_err(busy)? } else { Vec::new() };
+            let running_groups = if is_root { self.running_groups(node)? } else { Vec::new() };
+            let origin = runtime.block_on(founding::admit_restored(node, newcomer, replica, &introduction.region))?;
             // A group that joins a copy is part of that copy.
             let first_start = FirstStart { is_quarantined: node.is_quarantined(), is_isolated: false, running_groups };
             // Every welcome lists its recipient. The other nodes of its group are in its backup.

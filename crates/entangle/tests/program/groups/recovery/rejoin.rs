@@ -68,6 +68,20 @@ async fn a_root_adopts_a_group_that_its_backup_predates_and_the_old_root_is_refu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restored_root_finds_a_group_that_has_only_just_started_at_another_address() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    done(&back_up(&cluster, ""));
+    cluster.kill("root-1");
+    cluster.stop("eu-1");
+    let mesh = free_address();
+    cluster.nodes.get_mut("eu-1").unwrap().mesh.clone_from(&mesh);
+    cluster.spawn("eu-1", &["--mesh-advertise", &mesh]);
+    save_token(&cluster, "eu-1");
+    let root = restore(&cluster, "new-root", "--join @token");
+    check(&client_of(&root, &cluster.credentials()), "placed", "placed").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "starts several groups and waits for timeouts; .ci/long runs it"]
 async fn the_root_and_a_group_find_each_other_after_both_have_moved() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
