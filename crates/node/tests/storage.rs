@@ -427,6 +427,31 @@ async fn garbage_in_a_vault_goes_at_its_second_sighting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_killed_writer_leaves_in_a_vault_is_no_piece_and_is_collected_and_erased() {
+    let folder = tempfile::tempdir().unwrap();
+    let storage = StorageConfig { grace: Duration::from_millis(200), ..eager() };
+    let node = Node::start(node::NodeConfig { storage, ..requests::config(&folder) }).unwrap();
+    create_bucket(&node, "photos").await;
+    code_over_clouds(&node, folder.path()).await;
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    let piece = stored(&folder.path().join("cloud-a")).remove(0);
+    let (unfinished, foreign) = (piece.with_extension("v1#1"), piece.with_file_name("notes#1"));
+    fs::rename(&piece, &unfinished).unwrap();
+    fs::write(&foreign, "").unwrap();
+    let abandoned = piece.ancestors().nth(3).unwrap().join("ab").join("ab".repeat(16));
+    fs::create_dir_all(&abandoned).unwrap();
+    fs::write(abandoned.join("0000000000000001-00000000-1-0-0.v1#2"), "half").unwrap();
+
+    scrub(&node).await;
+    within(TIMEOUT, async || (piece.exists() && !abandoned.exists()).then_some(())).await;
+    assert!(unfinished.exists(), "another member may still be writing it");
+    let erasure = requests::write(&node, erase("o0")).await.order;
+    within(TIMEOUT, async || node.erasure(erasure).await.unwrap().filter(node::Erasure::is_final)).await;
+    assert_eq!([&piece, &unfinished, &foreign].map(|file| file.exists()), [false, false, true]);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_surplus_piece_is_reported_once() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(requests::config(&folder)).unwrap();

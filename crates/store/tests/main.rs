@@ -6,6 +6,7 @@ mod support;
 
 // Tests.
 mod disks;
+mod external;
 mod journal;
 mod journal_crash;
 mod journal_damage;

@@ -231,3 +231,24 @@ async fn verify_names_a_backup_with_a_damaged_manifest_and_nothing_is_deleted() 
     let healthy = back_up(&["--verify", "--keep", "1", "--json"]);
     assert!(healthy.code == 0 && healthy.json()["pruned"]["backups"].as_array().unwrap().len() == 2, "{healthy:?}");
 }
+
+#[test]
+fn pruning_deletes_what_a_killed_backup_has_left_in_a_directory() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    let flags =
+        ["--to", "repository", "--key-file", "backup.key", "--endpoint", node.endpoint(), "--keys", "data-keys"];
+    let back_up = |more: &[&str]| place.run(&[&["--json", "backup"], &flags[..], more].concat());
+    assert_eq!(back_up(&[]).code, 0);
+    let first = |directory| files(&place.path("repository").join(directory)).remove(0);
+    let left = [first("blobs"), first("backups"), place.path("repository/blobs/notes")];
+    let left = left.map(|file| format!("{}#1", file.display()));
+    for file in &left {
+        fs::write(file, "half").unwrap();
+    }
+
+    let pruned = back_up(&["--verify", "--keep", "2"]);
+    assert!(pruned.code == 0 && pruned.json()["pruned"]["bytes"] == 8, "{pruned:?}");
+    assert_eq!(left.map(|file| fs::exists(file).unwrap()), [false, false, true]);
+}

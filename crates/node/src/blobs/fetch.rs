@@ -386,8 +386,8 @@ impl Blobs {
 async fn listed(vault: Arc<Handle>, chunk: WireChunk, failures: &Failures) -> Vec<Piece> {
     let mut found = Vec::new();
     let plan = [Listing::Body(chunk.placement)];
-    let listing = vault.list(&plan, |name, _| {
-        if name.index == chunk.index {
+    let listing = vault.list(&plan, |name, len| {
+        if name.index == chunk.index && len.is_some() {
             found.push((vault.clone(), name.shape));
         }
     });

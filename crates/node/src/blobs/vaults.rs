@@ -286,18 +286,18 @@ impl Handle {
         }
     }
 
-    /// Visits the names and stored lengths of pieces as the pages arrive.
+    /// Visits the names and stored lengths of pieces as the pages arrive. An unfinished write has no length.
     pub(crate) async fn list(
         &self,
         plan: &[Listing],
-        mut visit: impl FnMut(PieceName, u64),
+        mut visit: impl FnMut(PieceName, Option<u64>),
     ) -> Result<(), VaultFailure> {
         if plan.is_empty() {
             return Ok(());
         }
         self.recognise().await?;
         for listing in plan {
-            let mut pieces = self.call(|client| async move { Ok(client.list(*listing).await) }).await?;
+            let mut pieces = self.call(|client| async move { Ok(client.list(*listing)) }).await?;
             let progress = self.shared.connection.progress();
             let listed = async {
                 while let Some((name, len)) = pieces.next().await.transpose()? {
@@ -330,7 +330,7 @@ impl Handle {
                 client.check_probe(&token).await?;
                 client.delete_probe(&token).await?;
             }
-            client.list(Listing::Body(types::object::PlacementId(token))).await.next().await.transpose()?;
+            client.list(Listing::Body(types::object::PlacementId(token))).next().await.transpose()?;
             let Some(shared) = shared else { return Ok(()) };
             client.remove_probe_folder().await;
             client.check_probe(&shared).await.map_err(|error| match error {

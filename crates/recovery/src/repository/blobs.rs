@@ -118,10 +118,8 @@ impl Repository {
     /// The IDs of the backups, with the lengths of their manifests.
     pub(super) async fn backups(&self) -> Result<BTreeMap<String, u64>, RepositoryError> {
         let mut backups = BTreeMap::new();
-        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         for object in self.store.list("backups").await? {
-            let id = object.name.strip_prefix("backups/").unwrap_or_default();
-            if id.split_once('-').is_some_and(|(time, size)| time.len() == 13 && is_number(time) && is_number(size)) {
+            if let Some(id) = backup_at(&object.name) {
                 backups.insert(id.to_owned(), object.len);
             }
         }
@@ -164,8 +162,7 @@ impl Repository {
     pub(super) async fn blobs(&self) -> Result<HashMap<u128, u32>, RepositoryError> {
         let mut blobs = HashMap::new();
         let visit = |object: Listed| {
-            let name = object.name.rsplit('/').next().and_then(|digits| u128::from_str_radix(digits, 16).ok());
-            if let Some(name) = name.filter(|name| path_of(*name) == object.name) {
+            if let Some(name) = blob_at(&object.name) {
                 blobs.insert(name, u32::try_from(object.len.saturating_sub(OVERHEAD_LEN as u64)).unwrap_or(0));
             }
         };
@@ -223,4 +220,17 @@ impl Repository {
 
 pub(super) fn manifest_path(id: &str) -> String {
     format!("backups/{id}")
+}
+
+/// The inverse of [`manifest_path`].
+pub(super) fn backup_at(path: &str) -> Option<&str> {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let id = path.strip_prefix("backups/")?;
+    let (time, size) = id.split_once('-')?;
+    (time.len() == 13 && is_number(time) && is_number(size)).then_some(id)
+}
+
+/// The inverse of [`path_of`].
+pub(super) fn blob_at(path: &str) -> Option<u128> {
+    u128::from_str_radix(path.rsplit('/').next()?, 16).ok().filter(|name| path_of(*name) == path)
 }

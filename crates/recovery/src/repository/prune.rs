@@ -73,5 +73,7 @@ async fn delete(
         lock.check()?;
         repository.store.delete(&batch.iter().copied().map(path_of).collect::<Vec<_>>()).await?;
     }
+    lock.check()?;
+    pruned.bytes += repository.store.delete_unfinished().await?;
     Ok(pruned)
 }

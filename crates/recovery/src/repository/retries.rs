@@ -13,6 +13,8 @@ use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use store::external::{External, ExternalError, Listed, Progress};
 
+use super::blobs::{backup_at, blob_at};
+
 /// How long a request is repeated.
 const RETRY_FOR: Duration = Duration::from_secs(300);
 /// The same until the service has responded once, when a wrong endpoint or bucket name is the likelier cause.
@@ -58,6 +60,12 @@ impl Store {
 
     pub(super) async fn delete(&self, names: &[String]) -> Result<(), ExternalError> {
         self.retries.run(|| self.external.delete_objects(names)).await
+    }
+
+    /// Deletes what killed backups have left in a directory, and returns its bytes. No backup may be running.
+    pub(super) async fn delete_unfinished(&self) -> Result<u64, ExternalError> {
+        let blobs_len = self.external.delete_unfinished("blobs", |path| blob_at(path).is_some()).await?;
+        Ok(blobs_len + self.external.delete_unfinished("backups", |path| backup_at(path).is_some()).await?)
     }
 
     /// Lists a directory. A failure starts the listing again, so it should have few pages.

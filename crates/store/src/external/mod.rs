@@ -8,13 +8,14 @@ mod name;
 mod objects;
 mod progress;
 mod settings;
+mod unfinished;
 
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::stream::{BoxStream, StreamExt as _};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutPayload};
 use types::object::PlacementId;
@@ -71,6 +72,9 @@ pub enum ExternalError {
     Failed(String),
 }
 
+/// A piece and its length. The length is `None` for an unfinished write, which can be deleted but not read.
+pub type ListedPiece = (PieceName, Option<u64>);
+
 /// Which pieces to list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Listing {
@@ -104,36 +108,31 @@ impl External {
     }
 
     /// Streams names and lengths of pieces, in no particular order. Foreign objects are skipped.
-    pub async fn list(&self, what: Listing) -> BoxStream<'static, Result<(PieceName, u64), ExternalError>> {
-        if let Err(error) = self.check_mounted().await {
-            return stream::iter([Err(error)]).boxed();
-        }
-        let prefix = match what {
-            Listing::All => self.folder.clone(),
-            Listing::Prefix(byte) => self.path(&format!("{byte:02x}")),
-            Listing::Body(id) => self.path(&name::body_folder(id)),
+    pub fn list(&self, what: Listing) -> BoxStream<'static, Result<ListedPiece, ExternalError>> {
+        let directory = match what {
+            Listing::All => String::new(),
+            Listing::Prefix(byte) => format!("{byte:02x}"),
+            Listing::Body(id) => name::body_folder(id),
         };
+        if let Some(root) = &self.directory {
+            return self.list_directory(root, &directory);
+        }
+        let prefix = self.path(&directory);
         let this = self.clone();
         let piece = move |listed: object_store::Result<object_store::ObjectMeta>| match listed {
             Ok(meta) => {
                 let rest = meta.location.as_ref().strip_prefix(this.folder.as_ref())?.strip_prefix('/')?;
-                Some(Ok((PieceName::parse(rest)?, meta.size)))
+                Some(Ok((PieceName::parse(rest)?, Some(meta.size))))
             }
             Err(error) => Some(Err(this.failed(&error))),
         };
         self.store.list(Some(&prefix)).filter_map(move |listed| std::future::ready(piece(listed))).boxed()
     }
 
-    /// Deletes pieces, in batches where the provider has them. A missing piece is no error.
+    /// Deletes pieces and their unfinished writes, in batches where the provider has them. A missing piece is no error.
     pub async fn delete(&self, names: &[PieceName]) -> Result<(), ExternalError> {
         self.delete_objects(&names.iter().map(ToString::to_string).collect::<Vec<_>>()).await?;
-        if let Some(root) = &self.directory {
-            for name in names {
-                // Fails, as intended, while the body has other pieces.
-                let _ = tokio::fs::remove_dir(root.join(self.path(&name::body_folder(name.placement)).as_ref())).await;
-            }
-        }
-        Ok(())
+        if self.is_directory() { self.clean_up_after(names).await } else { Ok(()) }
     }
 
     /// Writes a small test object that holds its own token.

@@ -105,7 +105,7 @@ impl Search<'_> {
         let listed = vault.list(plan, |name, len| match bodies.lock().get_mut(&name.placement) {
             Some(body) => {
                 if let Some(chunk) = body.chunk(name.index)
-                    && (chunk.piece(name.shape), stored_len(chunk, name.shape) as u64) == (name, len)
+                    && (chunk.piece(name.shape), Some(stored_len(chunk, name.shape) as u64)) == (name, len)
                 {
                     body.found[name.index as usize].pieces.push((vault.clone(), name.shape));
                 }
