@@ -129,7 +129,7 @@ impl Node {
         while self.group().ledger.head().cut < time {
             self.wait_for_time(time).await?;
             // Concurrent readers share one barrier.
-            let mut barrier = self.0.last_barrier.lock().await;
+            let mut barrier = self.running().last_barrier.lock().await;
             if *barrier <= time {
                 *barrier = self.propose(&Author::default(), Op::Barrier).await?.order.timestamp;
             }

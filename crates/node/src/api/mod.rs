@@ -73,7 +73,10 @@ pub use storage::{HealthStatus, ScrubStatus, StorageError, VaultStatus};
 
 /// A running node. Cheap to clone; the node lives until [`Node::shutdown`] or the end of the process.
 #[derive(Clone)]
-pub struct Node(Arc<Running>);
+pub struct Node(
+    // Without the trait object, the compiler proves `Send` for every part of a node again in each boxed future that holds one.
+    Arc<dyn std::borrow::Borrow<Running> + Send + Sync>,
+);
 
 struct Running {
     group: Arc<Group>,
@@ -115,8 +118,12 @@ impl Node {
         }))
     }
 
+    fn running(&self) -> &Running {
+        (*self.0).borrow()
+    }
+
     pub(crate) fn group(&self) -> &Arc<Group> {
-        &self.0.group
+        &self.running().group
     }
 
     /// Rejects new writes, completes those in flight, makes everything durable and unlocks the data directory.
@@ -125,7 +132,7 @@ impl Node {
         let (group, runtime) = (self.group().clone(), tokio::runtime::Handle::current());
         group.host.lifetime.begin_shutdown();
         group.watchers.close();
-        self.0.peers.exports.close();
+        self.running().peers.exports.close();
         group.inbox.tell(Event::Stop);
         let ended = tokio::task::spawn_blocking(move || {
             group.host.lifetime.join(&runtime);
@@ -143,8 +150,8 @@ impl Node {
     #[boxed]
     pub async fn export(&self, principal: &str, request: &[u8]) -> Result<Bytes, ExportError> {
         let lost_chunks =
-            || self.0.scrub.lock().iter().flat_map(|scrub| scrub.findings.lock().lost_chunks.clone()).collect();
-        Box::pin(self.0.peers.exports.serve(self.group(), principal, request, &lost_chunks)).await
+            || self.running().scrub.lock().iter().flat_map(|scrub| scrub.findings.lock().lost_chunks.clone()).collect();
+        Box::pin(self.running().peers.exports.serve(self.group(), principal, request, &lost_chunks)).await
     }
 
     /// Waits until the node stops by itself, and returns why. Never returns otherwise.
@@ -160,7 +167,7 @@ impl Node {
     /// Where the links to the other members bring what they have.
     #[must_use]
     pub fn peers(&self) -> &Peers {
-        &self.0.peers
+        &self.running().peers
     }
 
     /// Returns when what this node answers from its own state has every write of this key, and of its bucket, that anyone was
@@ -343,7 +350,7 @@ impl Node {
     /// How far the members are with an erasure, by the order key of the command that began it. `None`: that began none.
     #[boxed]
     pub async fn erasure(&self, order: OrderKey) -> Result<Option<Erasure>, ReadError> {
-        erase::status(self.group(), &self.0.erasure, order).await
+        erase::status(self.group(), &self.running().erasure, order).await
     }
 
     /// The secret of an access key.

@@ -235,7 +235,7 @@ impl Node {
             self.bucket(bucket)?.ok_or(StorageError::NoSuchBucket)?;
         }
         let group = Background::of(self.group()).begin().ok_or(WriteError::Stopping)?;
-        let mut current = self.0.scrub.lock();
+        let mut current = self.running().scrub.lock();
         if let Some(running) = current.as_ref().filter(|scrub| scrub.ended.lock().is_none()) {
             return if running.scope == scope { Ok(()) } else { Err(StorageError::Busy) };
         }
@@ -266,7 +266,7 @@ impl Node {
     /// The newest scrub that was started on this node.
     #[must_use]
     pub fn scrub_status(&self) -> Option<ScrubStatus> {
-        let scrub = self.0.scrub.lock().clone()?;
+        let scrub = self.running().scrub.lock().clone()?;
         let ended = scrub.ended.lock().clone();
         let findings = scrub.findings.lock().clone();
         let (done, error) = (ended.is_some(), ended.and_then(Result::err));
