@@ -27,7 +27,8 @@ use types::transaction::Operation;
 /// | 5 | `Batch`, `ChangeIdentity`, quotas; storage classes, customer-provided keys, the ACLs `authenticated-read` and (of objects) `public-read-write`; gateways read more of the policy language |
 /// | 6 | the rules and messages of release 0.3.0 (docs/upgrading.md lists them) |
 /// | 7 | the rules and messages of release 0.4.0 (docs/upgrading.md lists them) |
-pub const LOGIC_VERSION: u32 = 7;
+/// | 8 | the rules and messages of release 0.5.0 (docs/upgrading.md lists them) |
+pub const LOGIC_VERSION: u32 = 8;
 /// The cluster version that knows [`Op::Autopilot`] commands and the autopilot's requests between nodes.
 pub const LOGIC_WITH_AUTOPILOT: u32 = 5;
 /// The cluster version in which members report measured latencies, and keep lessons for the next pilot.
