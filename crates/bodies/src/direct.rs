@@ -187,7 +187,7 @@ impl DirectVaults {
         match self.connection(vault)?.call(request).await {
             Ok(value) => Some(value),
             // The body may not have moved here yet. Only a member can look elsewhere, and repair.
-            Err(ExternalError::Missing | ExternalError::Damaged) => None,
+            Err(ExternalError::Missing | ExternalError::Damaged | ExternalError::Archived(_)) => None,
             Err(error) => {
                 self.pause(vault, &error);
                 None

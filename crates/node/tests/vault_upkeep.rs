@@ -157,6 +157,26 @@ async fn the_background_scrub_finds_a_deleted_piece() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn archived_pieces_are_written_again_and_never_count_as_lost() {
+    let (group, clouds) = start(StorageConfig { scrub_period: NEVER, cache_len: 0, ..eager() }, 1).await;
+    has_pieces(&clouds, 1).await;
+    for cloud in &clouds {
+        let pieces = cloud.pieces();
+        cloud.state().archived = pieces;
+    }
+    let report = scrub(group.node(1)).await.findings.report;
+    assert_eq!((report.unavailable, report.lost), (1, 0));
+
+    clouds[1..].iter().for_each(|cloud| cloud.state().archived.clear());
+    within(TIMEOUT, async || {
+        scrub(group.node(1)).await;
+        clouds[0].state().archived.is_empty().then_some(())
+    })
+    .await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_nearest_member_reads_a_vault_for_the_scrub() {
     let (group, clouds) = start(StorageConfig { scrub_period: NEVER, ..StorageConfig::default() }, 0).await;
     put(group.node(1), "photos", "o0", &bytes(0, LEN)).await;

@@ -374,6 +374,10 @@ impl Blobs {
                     self.health.suspect(chunk);
                     failures.reasons.lock().push(failure.to_string());
                 }
+                ExternalError::Archived(_) => {
+                    self.health.suspect(chunk);
+                    failures.outages.lock().push(failure.to_string());
+                }
                 _ => failures.outages.lock().push(failure.to_string()),
             }
             None

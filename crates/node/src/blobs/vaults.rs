@@ -356,9 +356,9 @@ impl Handle {
         match self.shared.connection.call(request).await {
             Ok(value) => Ok(value),
             Err(ExternalError::Missing) => Err(self.failure(ExternalError::Missing)),
-            Err(ExternalError::Damaged) => {
+            Err(error @ (ExternalError::Damaged | ExternalError::Archived(_))) => {
                 self.shared.seen.lock().traffic.errors += 1;
-                Err(self.failure(ExternalError::Damaged))
+                Err(self.failure(error))
             }
             Err(error) => Err(self.note_down(error)),
         }

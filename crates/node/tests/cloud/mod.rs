@@ -28,6 +28,8 @@ pub struct Cloud(Arc<Mutex<State>>);
 #[derive(Default)]
 pub struct State {
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// These keys are listed, but cannot be read until they are written again.
+    pub archived: Vec<String>,
     pub requests: Vec<Seen>,
     /// It accepts connections, reads no body and sends nothing.
     pub is_hung: bool,
@@ -161,7 +163,13 @@ impl State {
 
     fn respond(&mut self, kind: &str, key: String, body: Vec<u8>, after: &str) -> (u16, Vec<u8>) {
         match kind {
-            "PUT" => drop(self.objects.insert(key, body)),
+            "PUT" => {
+                self.archived.retain(|archived| *archived != key);
+                self.objects.insert(key, body);
+            }
+            "GET" if self.archived.contains(&key) => {
+                return (403, "<Error><Code>InvalidObjectState</Code></Error>".into());
+            }
             "DELETE" => drop(self.objects.remove(&key)),
             "LIST" => return (200, self.list(&key, after).into()),
             "POST" => {

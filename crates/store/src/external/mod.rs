@@ -30,6 +30,8 @@ use crate::marker::MarkerError;
 
 /// Characters of a provider's error text that are kept.
 const REASON_CHARS_MAX: usize = 400;
+/// The error codes of S3 and Azure for an object in an archive tier.
+const ARCHIVED_CODES: [&str; 3] = ["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"];
 /// Threads that may wait for one directory to respond.
 const DIRECTORY_THREADS_MAX: usize = 16;
 
@@ -55,6 +57,12 @@ pub enum ExternalError {
     /// The object does not hold the bytes that were written.
     #[error("it returned other bytes than were written")]
     Damaged,
+    /// The provider has moved the object to a tier from which it cannot be read. Holds the provider's error code.
+    #[error(
+        "the provider has moved the object to an archive tier ({0}); remove the lifecycle rule that does this, and \
+         restore the archived objects there"
+    )]
+    Archived(String),
     /// The URL, the endpoint or the credentials cannot be used.
     #[error("{0}")]
     Config(String),
@@ -205,6 +213,11 @@ impl External {
 
     fn failed(&self, error: &object_store::Error) -> ExternalError {
         use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
+        // `object_store` offers the provider's error document only as part of its text.
+        let text = error.to_string();
+        if let Some(code) = ARCHIVED_CODES.iter().find(|code| text.contains(&format!("<Code>{code}</Code>"))) {
+            return ExternalError::Archived((*code).to_owned());
+        }
         match error {
             NotFound { .. } => ExternalError::Missing,
             PermissionDenied { .. } | Unauthenticated { .. } => ExternalError::Denied(describe(error, &self.secrets)),

@@ -232,6 +232,11 @@ impl<'a> Mender<'a> {
                     tracing::warn!(%failure, piece = %chunk.piece(piece.1), "found a damaged piece");
                     found.damaged.push(piece.clone());
                 }
+                // It is written again like a damaged piece, but its object is not lost: the provider can restore it.
+                ExternalError::Archived(_) => {
+                    is_sure = false;
+                    found.damaged.push(piece.clone());
+                }
                 _ => is_sure = false,
             }
             self.findings.lock().problem(&failure);
