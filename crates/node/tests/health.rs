@@ -83,6 +83,23 @@ async fn only_the_member_with_the_lost_disk_may_be_stopped_until_it_is_rebuilt()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn beside_a_full_member_no_other_may_be_stopped() {
+    let mut group = shards::start(3, 3, eager()).await;
+    group.stop_node(3).await;
+    group.full = Some(3);
+    group.start_node(3);
+    let node = group.node(1);
+    has_problem(node, "is full").await;
+    within(TIMEOUT, async || {
+        let refusal = node.begin_maintenance("", ReplicaId(2), false).await.unwrap_err();
+        matches!(refusal, OperateError::Degraded(StopRefusal::Unwritable(_))).then_some(())
+    })
+    .await;
+    assert!(may_stop(node, 3, false).await && may_stop(node, 2, true).await);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_permit_sees_files_that_no_repair_pass_has_missed_yet() {
     let group = shards::start(3, 3, StorageConfig::default()).await;
     set_code(group.node(1), "photos", 2, 1).await;

@@ -76,6 +76,12 @@ pub(crate) struct Pulse {
 }
 
 impl Pulse {
+    /// Whether its data directory has free space, and so has one of its disks for bodies, if it has any.
+    pub(crate) fn takes_writes(&self) -> bool {
+        let has_disk = self.disks.is_none_or(|disks| disks == 0 || self.disk_states.len() < disks as usize);
+        has_disk && self.disk_free >= self.disk_reserve
+    }
+
     pub(crate) fn mark(&self) -> DiskMark {
         let readable = [DiskCondition::Full.name(), DiskCondition::Failing.name()];
         let offline = self.disk_states.values().filter(|state| !readable.contains(&state.as_str())).count() as u32;

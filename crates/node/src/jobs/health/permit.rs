@@ -1,4 +1,4 @@
-//! Decides whether a member may be stopped: the others must keep a quorum, and be able to read every object.
+//! Decides whether a member may be stopped: the others must keep a quorum, read every object, and take writes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,6 +29,9 @@ pub enum StopRefusal {
     /// Objects depend on the member.
     #[error("some objects cannot be read without {0}; run `entangle scrub` and correct what it shows, or use --force")]
     Indispensable(String),
+    /// Too few of the others could store a write.
+    #[error("{0} has no working disk with free space, so writes would fail; correct that first, or use --force")]
+    Unwritable(String),
     /// A placement survives no failure.
     #[error(
         "s3://{0} has a forced erasure code, so its objects may need every member; give it a placement that does not \
@@ -81,6 +84,23 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
     if force || facts.membership.f == 0 {
         return Ok(());
     }
+    check_reads(facts, member)?;
+    // Stopping a full member costs no write, and may be the only way to give it more space.
+    if facts.pulses.get(&member).is_none_or(|pulse| !pulse.takes_writes()) {
+        return Ok(());
+    }
+    let others = facts.pulses.iter().filter(|(other, _)| **other != member && !down.contains(other));
+    let full: Vec<_> = others.filter(|(_, pulse)| !pulse.takes_writes()).map(|(other, _)| *other).collect();
+    match full.first() {
+        Some(first) if down.len() + full.len() >= facts.membership.f as usize => {
+            Err(StopRefusal::Unwritable(facts.label(*first)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Every object must be readable without the member.
+fn check_reads(facts: &Facts, member: ReplicaId) -> Result<(), StopRefusal> {
     if let Some(bucket) = &facts.promise.unprotected_bucket {
         return Err(StopRefusal::WeakCode(bucket.clone()));
     }
