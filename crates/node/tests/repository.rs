@@ -17,7 +17,7 @@ use testkit::requests::{self, bytes, create_bucket, delete, put, put_encrypted, 
 use testkit::wait::within;
 use types::ReplicaId;
 
-use crate::storage::{chunks, code_over_clouds, rot, start, stored, sweep};
+use crate::storage::{TIMEOUT, chunks, code_over_clouds, eager, rot, start, stored};
 
 const LEN: usize = 140_000;
 
@@ -110,32 +110,15 @@ async fn a_backup_is_the_state_at_its_start_and_outlives_members_and_vaults() {
     put_encrypted(group.node(3), "plain", "secret", &bytes(7, LEN)).await;
     code_over_clouds(node, group.folder()).await;
     put(node, "photos", "coded", &bytes(8, LEN)).await;
-    // Garbage that is old enough to be collected, at a member that does not serve the backup.
-    let garbage =
-        group.folder().join(format!("3/vault/ab/{:016x}-{}-{:08x}-{}", 1, "ab".repeat(16), 0, "0".repeat(64)));
     let meanwhile = async {
         put(group.node(2), "plain", "small", b"after").await;
         put(node, "plain", "later", b"after").await;
         delete(node, "photos", "coded").await;
-        fs::write(&garbage, bytes(0, 2000)).unwrap();
-        // The member that holds the snapshot cannot finish an erasure, so only the third one is awaited.
-        let erase = types::command::Erase {
-            bucket: "photos".to_owned(),
-            key: "nothing".to_owned(),
-            told: None,
-            spans_forks: false,
-        };
-        requests::write(node, types::Op::Erase(erase)).await;
-        let is_swept = async || group.folder().join("3/erased").exists().then_some(());
-        within(std::time::Duration::from_secs(120), is_swept).await;
-        assert!(garbage.exists(), "collection pauses during a backup");
     };
     let balancer = Balancer::of(&[group.node(1), group.node(2), group.node(3)], meanwhile);
     let taken = repository::take(&repository, &balancer, TakeOptions::default(), &mut |_| {}).await.unwrap();
     drop(balancer);
     assert_eq!(hex::encode(node.root_at(taken.backup.tree_size).unwrap()), taken.backup.root);
-    sweep(node).await;
-    assert!(!chunks(&group, 3).contains(&garbage), "collection resumes after a backup");
     let policy = ledger::policy::Policy::from_bytes(node.policy().as_bytes()).ok();
     group.stop().await;
 
@@ -153,6 +136,29 @@ async fn a_backup_is_the_state_at_its_start_and_outlives_members_and_vaults() {
     }
     assert_eq!(put(&node, "plain", "new", b"x").await.order.id.replica, ReplicaId(4));
     node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_collection_keeps_the_bodies_of_a_running_backup_and_no_others() {
+    let (group, safe) = (start(3, eager(), 1).await, tempfile::tempdir().unwrap());
+    let (node, repository) = (group.node(1), open(safe.path(), "k"));
+    let names = || -> std::collections::BTreeSet<_> {
+        (1..=3).flat_map(|node| chunks(&group, node)).map(|path| path.file_name().unwrap().to_owned()).collect()
+    };
+    let needed = names();
+    let meanwhile = async {
+        for seed in 1..=2 {
+            put(group.node(2), "photos", "o0", &bytes(seed, LEN)).await;
+            delete(group.node(3), "photos", "o0").await;
+            within(TIMEOUT, async || names().is_subset(&needed).then_some(())).await;
+        }
+        assert_eq!((names().len(), needed.len()), (1, 1));
+    };
+    let balancer = Balancer::of(&[node], meanwhile);
+    repository::take(&repository, &balancer, TakeOptions::default(), &mut |_| {}).await.unwrap();
+    drop(balancer);
+    within(TIMEOUT, async || names().is_empty().then_some(())).await;
+    group.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

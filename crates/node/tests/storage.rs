@@ -472,3 +472,16 @@ async fn a_damaged_surplus_piece_is_reported_once() {
     assert_eq!(first.report.vault_bytes, second.report.vault_bytes);
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_collection_waits_for_a_member_that_has_just_gone_silent() {
+    let repair_after = Duration::from_secs(12);
+    // A member can also count as silent while it starts.
+    let silent_since = std::time::Instant::now();
+    let mut group = start(3, StorageConfig { repair_after, ..eager() }, 1).await;
+    group.stop_node(3).await;
+    requests::delete(group.node(1), "photos", "o0").await;
+    within(TIMEOUT, async || (1..=2).all(|node| chunks(&group, node).is_empty()).then_some(())).await;
+    assert!(silent_since.elapsed() >= repair_after);
+    group.stop().await;
+}

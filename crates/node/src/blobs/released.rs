@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use types::ReplicaId;
 use types::object::PlacementId;
 
 /// Bodies that are remembered; about 10 MiB. Others are collected two hours after their upload.
@@ -22,6 +23,8 @@ struct State {
     is_changed: bool,
     /// For each first byte of IDs, the bytes of the released bodies and of other unreferenced ones.
     waiting_len: BTreeMap<u8, (u64, u64)>,
+    /// Since when garbage collection has been unable to ask each member what it reads.
+    silent: BTreeMap<ReplicaId, Instant>,
 }
 
 impl Released {
@@ -67,6 +70,13 @@ impl Released {
         let mut state = self.0.lock();
         let known = state.waiting_len.entry(prefix).or_default();
         *known = (released, others.unwrap_or(known.1));
+    }
+
+    /// Records which members are silent now, and returns the shortest of their silences.
+    pub(crate) fn note_silent(&self, members: &[ReplicaId]) -> Option<Duration> {
+        let silent = &mut self.0.lock().silent;
+        silent.retain(|member, _| members.contains(member));
+        members.iter().map(|member| silent.entry(*member).or_insert_with(Instant::now).elapsed()).min()
     }
 
     pub(crate) fn waiting_len(&self) -> u64 {

@@ -1,4 +1,4 @@
-//! The member's side of a backup: sessions that hold a snapshot, and keep garbage collection paused on all members.
+//! The member's side of a backup: sessions that hold a snapshot, and keep its bodies from being collected.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -32,6 +32,8 @@ use crate::replica::SealMarker;
 
 /// The cluster version whose members pause garbage collection and forward the requests of a session.
 const LOGIC_WITH_BACKUPS: u32 = 5;
+/// From this cluster version on, the pause ends once the snapshot is pinned. Older members ignore the pins of a suspected peer.
+const LOGIC_WITH_PINNED_SNAPSHOTS: u32 = 8;
 const SESSIONS_MAX: usize = 4;
 /// Segments and chunks that a member reads at once, for all sessions.
 const READS_MAX: usize = 8;
@@ -148,6 +150,8 @@ impl Exports {
         let begun = self.freeze(group, principal, id, public).await;
         if begun.is_err() {
             self.end(group, id).await;
+        } else if group.cluster.logic() >= LOGIC_WITH_PINNED_SNAPSHOTS {
+            pause_collection(group, pause, false).await;
         }
         begun
     }
@@ -160,6 +164,7 @@ impl Exports {
             .write(WriteRequest { principal, request: None, op: Op::Barrier, wait, judged: Vec::new() })
             .await?;
         let (state, marker) = group.state.stored().frozen().map_err(damaged)?;
+        group.blobs.pins.pin_snapshot(&state);
         let marker = SealMarker::from_bytes(&marker.unwrap_or_default()).map_err(damaged)?;
         let snapshot = prove(group, &marker).await?;
         // After the snapshot, so that they include every key that has sealed one of its rows.
@@ -217,7 +222,7 @@ impl Exports {
     }
 }
 
-/// Renews the pause of a session until the session ends or is idle.
+/// Ends a session once it is idle. Until then, renews its pause if it needs one.
 async fn keep(background: Background, exports: Weak<Exports>, id: SessionId) -> Option<()> {
     loop {
         tokio::time::sleep(PAUSE_RENEWAL).await;
@@ -228,11 +233,11 @@ async fn keep(background: Background, exports: Weak<Exports>, id: SessionId) -> 
             .iter()
             .find(|session| session.id == id)
             .map(|session| (session.pause, session.used))?;
-        if used.elapsed() < IDLE_TIMEOUT {
-            pause_collection(&group, pause, true).await;
-        } else {
+        if used.elapsed() >= IDLE_TIMEOUT {
             tracing::warn!("a backup was abandoned by its client");
             exports.end(&group, id).await;
+        } else if group.cluster.logic() < LOGIC_WITH_PINNED_SNAPSHOTS {
+            pause_collection(&group, pause, true).await;
         }
     }
 }

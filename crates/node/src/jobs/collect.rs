@@ -159,7 +159,10 @@ enum Scope {
 
 async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept) -> Result<(), VaultError> {
     let (blobs, failed) = (&group.blobs, |error: &dyn core::fmt::Display| VaultError::Reference(error.to_string()));
-    let delay = if is_full(group) { RELEASE_DELAY_FULL } else { RELEASE_DELAY }.min(group.host.config.storage.grace);
+    let (storage, is_full) = (&group.host.config.storage, is_full(group));
+    let delay = if is_full { RELEASE_DELAY_FULL } else { RELEASE_DELAY }.min(storage.grace);
+    // On a full disk, waiting for a silent member's download would fail every write.
+    let silence_max = if is_full { delay } else { storage.repair_after };
     // Both before the references are read: a body that is old enough or released, and unreferenced then, stays unreferenced.
     let (watermark, listed) = (group.ledger.head().cut, blobs.released.with_prefix(prefix, delay));
     let (mut unreferenced, mut listing) = (Vec::new(), Swept::default());
@@ -186,11 +189,11 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
         unreferenced.iter().filter(|body| is_due(&body.placement, body.placed_at)).map(|body| body.placement).collect();
     // After the references were read: a backup that begins later needs none of these bodies.
     let in_use =
-        while_running(&group.host, Box::pin(peers::in_use(group, &due))).await.map_err(|error| failed(&error))?;
+        while_running(&group.host, Box::pin(peers::in_use(group, &due, silence_max))).await.map_err(|error| failed(&error))?;
     let mut done: BTreeMap<_, _> = listed.into_iter().filter(|(_, is_due)| *is_due && !listing.is_partial).collect();
     let (mut released_len, mut others_len) = (0, 0);
     for body in unreferenced {
-        if is_due(&body.placement, body.placed_at) && !in_use.contains(&body.placement) && !blobs.pauses.is_paused() {
+        if is_due(&body.placement, body.placed_at) && !in_use.contains(&body.placement) {
             blobs.vault.remove_body(body, swept).await?;
             continue;
         }

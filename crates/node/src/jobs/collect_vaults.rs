@@ -123,11 +123,11 @@ async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<()
     }
     // Taken after the watermark: a body that is old enough and unreferenced here stays unreferenced.
     let view = group.state.view();
-    // Checked after the view: a backup that begins later needs no body that is unreferenced in the view.
-    let is_paused = group.blobs.pauses.is_paused();
     let mut bodies = blocking_here(|| due(group, &view, removed.unwrap_or_default(), watermark))?;
-    let in_use = peers::in_use(group, &bodies.iter().copied().collect::<Vec<_>>()).await;
-    bodies.retain(|body| !is_paused && !in_use.contains(body));
+    // Asked after the view: a backup that begins later needs no body that is unreferenced in the view.
+    let candidates: Vec<_> = bodies.iter().copied().collect();
+    let in_use = peers::in_use(group, &candidates, group.host.config.storage.repair_after).await;
+    bodies.retain(|body| !in_use.contains(body));
     let works = vaults.own().all(|vault| vault.trouble().is_none());
     let overflow = {
         let mut garbage = garbage.lock();

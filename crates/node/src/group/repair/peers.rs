@@ -72,9 +72,11 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         Request::Shards(request) => return Ok(Box::pin(blobs.serve_shards(request)).await?),
         Request::CheckMetadata(ticket) => return Ok(encode(&health.metadata.lock().check(ticket, true))),
         Request::InUse(mut bodies) => {
-            // A member that lags may still find the body in its state. A backup may read any body of its snapshot.
-            let is_paused = blobs.pauses.is_paused();
-            bodies.retain(|body| is_paused || super::inventory::is_referenced(group, *body) || blobs.pins.has(*body));
+            // A member that lags may still find the body in its state. The order matters: a backup pauses collection,
+            // pins its snapshot and only then ends the pause.
+            bodies.retain(|body| {
+                super::inventory::is_referenced(group, *body) || blobs.pauses.is_paused() || blobs.pins.has(*body)
+            });
             return Ok(encode(&bodies));
         }
         Request::Confirm(chunk, epoch) => blobs.confirm(chunk, epoch).await,
@@ -113,16 +115,19 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
     Ok(encode(&done))
 }
 
-/// Those of some unreferenced bodies that a member may still read. A member that is down reads none.
-pub(crate) async fn in_use(group: &Group, bodies: &[PlacementId]) -> HashSet<PlacementId> {
+/// Those of some unreferenced bodies that a member may still read. A silent member may read any of them, until its silence
+/// has lasted for `silence_max`.
+pub(crate) async fn in_use(group: &Group, bodies: &[PlacementId], silence_max: Duration) -> HashSet<PlacementId> {
     let (membership, own, mut used) = (group.members.current(), group.identity.replica, HashSet::new());
-    let is_asked = |member: &&ReplicaId| {
-        **member == own || (membership.logic >= catalog::LOGIC_WITH_ARCHIVE && group.links.is_up(**member))
-    };
+    let can_tell = |member: &ReplicaId| *member == own || membership.logic >= catalog::LOGIC_WITH_ARCHIVE;
+    let members = membership.members.iter().copied().filter(can_tell);
+    let (reachable, silent): (Vec<_>, Vec<_>) = members.partition(|member| *member == own || group.links.is_up(*member));
+    if group.blobs.released.note_silent(&silent).is_some_and(|shortest| shortest < silence_max) {
+        return bodies.iter().copied().collect();
+    }
     for some in bodies.chunks(IN_USE_BODIES_MAX) {
         let request = Request::InUse(some.to_vec());
-        let asked: Vec<_> =
-            membership.members.iter().filter(is_asked).map(|member| ask(group, *member, &request)).collect();
+        let asked: Vec<_> = reachable.iter().map(|member| ask(group, *member, &request)).collect();
         used.extend(
             join_all(asked)
                 .await
