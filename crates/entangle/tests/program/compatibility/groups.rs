@@ -1,4 +1,4 @@
-//! Two groups that release 0.3.0 wrote, with disks, a code, shards, snapshots, a website, an event and a backup.
+//! Two groups that a release wrote, with disks, a code, shards, snapshots, a website, an event and a backup.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -19,7 +19,40 @@ use crate::support::{Ended, Place, Serving};
 
 #[tokio::test]
 async fn killed_groups_of_0_3_0_recover_and_upgrade_with_every_feature() {
-    let release = Groups::unpack();
+    let release = Groups::unpack("0.3.0");
+    let [_root, eu] = recover_and_upgrade(&release).await;
+    fs::rename(release.path("disk-b"), release.path("lost")).unwrap();
+    release.check_objects(&eu).await;
+}
+
+#[tokio::test]
+async fn killed_groups_of_0_4_0_recover_upgrade_and_finish_their_move() {
+    let release = Groups::unpack("0.4.0");
+    let [root, eu] = recover_and_upgrade(&release).await;
+    let archive = release.document(&root, "status").await["health"]["archive"].take();
+    assert!(archive["entries"].as_u64() >= Some(256) && archive["retention_seconds"].is_u64(), "{archive}");
+    release.run_at(&root, &["ledger", "verify"]).await;
+
+    let moves = release.document(&root, "moves").await;
+    let unfinished = &list(&moves["moves"])[0];
+    assert_eq!(unfinished["bucket"], "moving", "{moves}");
+    let location = text(&unfinished["location"]);
+    release.run_at(&root, &["bucket", "move", "moving", "--location", location, "--rate", "100MiB"]).await;
+    assert_eq!(release.document(&root, "bucket-groups/moving").await["location"], location);
+    release.check_objects(&eu).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_the_groups_of_0_3_0_restores_with_every_object() {
+    restore_groups(&Groups::unpack("0.3.0")).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_the_groups_of_0_4_0_restores_with_every_object() {
+    restore_groups(&Groups::unpack("0.4.0")).await;
+}
+
+async fn recover_and_upgrade(release: &Groups) -> [Serving; 2] {
     let webhook = TcpListener::bind(format!("127.0.0.1:{}", release.stored["webhook_port"])).unwrap();
     webhook.set_nonblocking(true).unwrap();
     let [root, eu] = ["root", "eu"].map(|name| {
@@ -59,13 +92,10 @@ async fn killed_groups_of_0_3_0_recover_and_upgrade_with_every_feature() {
         assert_eq!(fs::read_dir(release.path(backups)).unwrap().count(), 2, "{backups}");
     }
     release.run_at(&eu, &["ledger", "verify"]).await;
-    fs::rename(release.path("disk-b"), release.path("lost")).unwrap();
-    release.check_objects(&eu).await;
+    [root, eu]
 }
 
-#[tokio::test]
-async fn a_backup_of_the_groups_of_0_3_0_restores_with_every_object() {
-    let release = Groups::unpack();
+async fn restore_groups(release: &Groups) {
     let (repository, key) = (release.path("repository"), release.path("backup.key"));
     let restore = |name: &str, flags: &[&str]| {
         let mesh = free_address();
@@ -89,13 +119,13 @@ struct Groups {
 }
 
 impl Groups {
-    fn unpack() -> Self {
-        let (_lock, stored) = (lock("groups"), release_json("0.3.0", "groups.json"));
+    fn unpack(version: &str) -> Self {
+        let (_lock, stored) = (lock("groups"), release_json(version, "groups.json"));
         let directory = PathBuf::from(text(&stored["directory"]));
         // An earlier test may have left its writes.
         let _ = fs::remove_dir_all(&directory);
         fs::create_dir(&directory).unwrap();
-        unpack(&release_file("0.3.0", "groups.tar.xz"), |name| Some(directory.join(name)));
+        unpack(&release_file(version, "groups.tar.xz"), |name| Some(directory.join(name)));
         Self { place: Place::new(), stored, directory, _lock }
     }
 
@@ -115,6 +145,12 @@ impl Groups {
         assert_eq!(send(&client_with(node, pair), || Request::new(Method::GET, "/sharded")).await.status, 200);
         let remote = ["--endpoint", node.endpoint(), "--access-key", text(&pair[0]), "--secret-key", text(&pair[1])];
         self.run(&[arguments, &remote].concat());
+    }
+
+    async fn document(&self, node: &Serving, route: &str) -> Value {
+        let client = client_with(node, &self.stored["access_key"]);
+        let response = send(&client, || Request::new(Method::GET, format!("/_entangle/v1/{route}"))).await;
+        serde_json::from_slice(&response.bytes(BODY_LEN_MAX).await.unwrap()).unwrap()
     }
 
     async fn check_objects(&self, node: &Serving) {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 /// The releases in `tests/releases`.
-const VERSIONS: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+const VERSIONS: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 
 /// A file of a release. Cargo runs tests in the crate's directory.
 fn release_file(version: &str, name: &str) -> PathBuf {
