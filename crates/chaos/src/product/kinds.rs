@@ -81,6 +81,7 @@ pub(super) static LAYOUT: Kind = kind(
         ("code", "", "no yes"),
         ("vaults", "", "no no yes"),
         ("gateway", "", "no no yes"),
+        ("balancer", "", "no yes"),
         ("events", "events", "no yes yes yes"),
         ("locked", "locks", "none main side side"),
     ],
@@ -106,6 +107,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("lifecycle", Setting, "lifecycle", 3, &[BUCKET, ("expire", "", "current noncurrent")]),
         kind("recreate-bucket", Setting, "buckets", 3, &[BUCKET, ("as", "keys", "admin owner owner"), ("empty", "", "yes yes no")]),
         kind("read-events", Setting, "events", 3, &[]),
+        kind("race-copies", Setting, "copies", 2, &[SIZE, ENCRYPT, ("by", "", "copy transaction")]),
         kind("skip-days", Setting, "lifecycle", 1, &[]),
 
         kind("snapshot", Operator, "snapshots", 10, &[BUCKET, RUN, MS, OVERLAP]),

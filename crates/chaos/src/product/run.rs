@@ -93,6 +93,7 @@ impl Run {
             ("codes", self.layout.has("code")),
             ("vaults", !live.vaults.is_empty()),
             ("gateways", self.layout.has("gateway")),
+            ("balancer", self.layout.has("balancer")),
             ("events", self.layout.has("events")),
             ("faults", !live.faults.is_empty()),
             ("interrupted", matches!(step.get("run"), "interrupt" | "crash")),

@@ -1,5 +1,6 @@
 //! What the tests of clusters share: node processes, and the network, disks and clocks that can be made to fail.
 
+pub(crate) mod balancer;
 pub(crate) mod clock;
 pub(crate) mod disks;
 pub(crate) mod node;

@@ -188,8 +188,9 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
     let due: Vec<_> =
         unreferenced.iter().filter(|body| is_due(&body.placement, body.placed_at)).map(|body| body.placement).collect();
     // After the references were read: a backup that begins later needs none of these bodies.
-    let in_use =
-        while_running(&group.host, Box::pin(peers::in_use(group, &due, silence_max))).await.map_err(|error| failed(&error))?;
+    let in_use = while_running(&group.host, Box::pin(peers::in_use(group, &due, silence_max)))
+        .await
+        .map_err(|error| failed(&error))?;
     let mut done: BTreeMap<_, _> = listed.into_iter().filter(|(_, is_due)| *is_due && !listing.is_partial).collect();
     let (mut released_len, mut others_len) = (0, 0);
     for body in unreferenced {

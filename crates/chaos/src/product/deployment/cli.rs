@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use serde_json::Value as Json;
 
-use super::Deployment;
+use super::{Deployment, Member};
 use crate::product::model::verdict::{Check, Reported};
 
 /// The exit code after which a retry may succeed.
@@ -37,10 +37,21 @@ pub(crate) struct Ran {
 impl Deployment {
     /// A command for a member. Its words are separated by spaces, and `~/` stands for the directory of the cluster.
     pub(crate) fn command(&self, member: usize, line: &str) -> Command {
-        let mut command = self.members[member].node.command();
-        command.arg("--json").env("ENTANGLE_ENDPOINT", self.members[member].node.endpoint());
+        let Member { node, group } = &self.members[member];
+        let mut command = node.command();
+        command.arg("--json").env("ENTANGLE_ENDPOINT", node.endpoint());
         let expand = |word: &str| word.strip_prefix("~/").map_or(word.into(), |path| self.make.folder.join(path));
         command.args(line.split_whitespace().map(expand));
+        if let Some(balancer) = self.balancers.as_ref().and_then(|balancers| balancers.get(group)) {
+            let serving = self.serving().into_iter().map(|index| &self.members[index]);
+            balancer.set_backends(
+                serving.filter(|other| other.group == *group).map(|other| other.node.endpoint()).collect(),
+            );
+            command.env("ENTANGLE_ENDPOINT", &balancer.endpoint);
+            if line.starts_with("disk ") {
+                command.args(["--node", &node.name()]);
+            }
+        }
         command
     }
 

@@ -7,6 +7,7 @@ pub(super) mod faults;
 pub(super) mod s3;
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use tokio::runtime::Handle;
 
 use super::model::access::ADMIN;
 use super::model::verdict::{Check, Checked};
+use crate::rig::balancer::Balancer;
 use crate::rig::node::{Make, Node, free_udp_port};
 use crate::rig::relay::Network;
 use faults::Fault;
@@ -45,6 +47,8 @@ pub(super) struct Deployment {
     pub(super) faults: Vec<Fault>,
     pub(super) clients: s3::Clients,
     pub(super) host: Rc<Host>,
+    /// If present, commands go through the balancer of their group.
+    pub(super) balancers: Option<BTreeMap<String, Balancer>>,
     network: Network,
     /// Rotates requests over the nodes.
     turn: usize,
@@ -134,6 +138,9 @@ impl Deployment {
     /// Sends requests to a new member, once it is ready.
     pub(super) fn admit(&mut self, node: Node, group: &str) -> Result<()> {
         self.members.push(Member { node, group: group.to_owned() });
+        if let Some(balancers) = self.balancers.as_mut().filter(|balancers| !balancers.contains_key(group)) {
+            balancers.insert(group.to_owned(), self.host.runtime.block_on(Balancer::start())?);
+        }
         self.await_ready()
     }
 
@@ -245,6 +252,7 @@ impl Deployment {
             faults: Vec::new(),
             clients: s3::Clients::default(),
             host,
+            balancers: None,
             network: Network::new(0, Duration::ZERO, None),
             turn: 0,
         })

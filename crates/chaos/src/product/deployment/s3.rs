@@ -180,7 +180,7 @@ impl Deployment {
         }
     }
 
-    fn next_endpoint(&mut self) -> String {
+    pub(crate) fn next_endpoint(&mut self) -> String {
         let mut endpoints = self.endpoints();
         self.turn += 1;
         endpoints.swap_remove(self.turn % endpoints.len())

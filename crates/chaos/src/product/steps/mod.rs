@@ -11,6 +11,7 @@ mod members;
 mod moves;
 mod objects;
 mod operate;
+mod races;
 mod sign_on;
 mod storage;
 
@@ -58,6 +59,7 @@ fn set_up(run: &mut Run) -> Result<()> {
     let has_single_node = layout.number("members") == 1 || layout.number("groups") > 1;
     run.live.make.disks =
         if layout.has("code") && has_single_node { storage::CODE_DISKS } else { layout.number("disks") };
+    run.live.balancers = layout.has("balancer").then(Default::default);
     sign_on::set_up(run);
     run.live.bootstrap()?;
     (1..layout.number("members")).try_for_each(|_| run.live.add_member(ROOT))?;
@@ -97,6 +99,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         }
         "recreate-bucket" => buckets::recreate(run, step),
         "read-events" => return audit::events(run),
+        "race-copies" => return races::copies(run, step),
         "skip-days" => buckets::skip_days(run),
         "snapshot" => history::snapshot(run, step),
         "delete-snapshot" => history::delete_snapshot(run, step),

@@ -121,7 +121,8 @@ pub(crate) async fn in_use(group: &Group, bodies: &[PlacementId], silence_max: D
     let (membership, own, mut used) = (group.members.current(), group.identity.replica, HashSet::new());
     let can_tell = |member: &ReplicaId| *member == own || membership.logic >= catalog::LOGIC_WITH_ARCHIVE;
     let members = membership.members.iter().copied().filter(can_tell);
-    let (reachable, silent): (Vec<_>, Vec<_>) = members.partition(|member| *member == own || group.links.is_up(*member));
+    let (reachable, silent): (Vec<_>, Vec<_>) =
+        members.partition(|member| *member == own || group.links.is_up(*member));
     if group.blobs.released.note_silent(&silent).is_some_and(|shortest| shortest < silence_max) {
         return bodies.iter().copied().collect();
     }
