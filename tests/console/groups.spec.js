@@ -47,6 +47,8 @@ test("adds a group and a location, creates a bucket there, and shows that group"
   await visit(page, "buckets");
   await button("Create bucket").click();
   await dialog.getByLabel("Name").fill("patients");
+  // The root group has no constraint. Its label must not be sent as one.
+  await expect(dialog.getByLabel("Location")).toHaveValue("");
   await dialog.getByLabel("Location").selectOption("europe");
   await button("Create", dialog).click();
   await expect(page.getByText("in europe")).toBeVisible();

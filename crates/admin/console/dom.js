@@ -66,6 +66,8 @@ function build(element, attributes, children) {
     if (typeof value === "function") element.addEventListener(name.slice(2), value);
     else if (value === true) element.setAttribute(name, "");
     else if (value || value === 0) element.setAttribute(name, String(value));
+    // An option without this attribute would submit its label.
+    else if (name === "value" && value === "") element.setAttribute(name, "");
   }
   element.append(...nodes(children));
   return element;

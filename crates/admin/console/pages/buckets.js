@@ -103,7 +103,7 @@ async function createBucket() {
       labelled(
         "Location",
         select({ name: "location" }, options, default_location ?? ""),
-        "Where its objects are stored. It cannot be changed later.",
+        "Where its objects are stored. An administrator can move the bucket later.",
       ),
     checkbox("Keep every version of each object", { name: "versioning" }),
     checkbox("Allow object lock (also keeps versions, and cannot be turned off)", { name: "lock" }),

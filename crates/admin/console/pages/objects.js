@@ -31,7 +31,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   let reading = new AbortController();
 
   const drawSelection = () => {
-    const act = () => confirmDeletion(bucket, [...selected]);
+    const act = () => confirmDeletion(bucket, [...selected], versions);
     fill(
       selection,
       selected.size > 0 && button(`Delete ${count(selected.size)}`, act, { icon: "trash", style: "caution" }),
@@ -167,6 +167,10 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   });
   const toggleVersions = () => {
     versions = !versions;
+    // The old rows would be deleted under the new mode.
+    selected.clear();
+    drawSelection();
+    fill(listing, h("div", "loading muted", "Loading…"));
     restart();
   };
   const send = (/** @type {[string, File][]} */ files) =>
@@ -262,10 +266,10 @@ function createFolder(bucket, parent) {
 /**
  * @param {string} bucket
  * @param {Selected[]} items
+ * @param {boolean} hasVersions Whether versions are shown. A folder then stands for all versions in it.
  */
-function confirmDeletion(bucket, items) {
+function confirmDeletion(bucket, items, hasVersions) {
   const [folders, objects] = [items.filter(({ isFolder }) => isFolder), items.filter(({ isFolder }) => !isFolder)];
-  const hasVersions = objects.some(({ version }) => version);
   const what = [
     objects.length && counted(objects.length, hasVersions ? "version" : "object"),
     folders.length && counted(folders.length, "folder"),
@@ -273,7 +277,7 @@ function confirmDeletion(bucket, items) {
   const progress = h("span", { role: "status" });
   const consequence = [
     items.length === 1 && [h("strong", "", name(items[0]?.key ?? "")), h("br")],
-    folders.length > 0 && "Every object in the selected folders is deleted. ",
+    folders.length > 0 && `Every ${hasVersions ? "version of every " : ""}object in the selected folders is deleted. `,
     hasVersions
       ? "Deleted versions cannot be restored. "
       : "This cannot be undone, unless the bucket keeps versions or has a snapshot. ",
@@ -286,12 +290,18 @@ function confirmDeletion(bucket, items) {
       await remove(bucket, objects);
       for (const { key: prefix } of folders) {
         let after;
-        // Closing the dialog stops a long deletion.
-        while (progress.isConnected) {
-          const page = await list(bucket, { prefix, flat: true, after });
+        for (;;) {
+          // Closing the dialog stops a long deletion.
+          if (!progress.isConnected) {
+            toast("bad", `Stopped after deleting ${counted(deleted, hasVersions ? "version" : "object")}.`);
+            return;
+          }
+          const page = await list(bucket, { prefix, versions: hasVersions, flat: true, after });
           await remove(bucket, page.objects);
           fill(progress, `${count((deleted += page.objects.length))} deleted so far.`);
-          if (!(after = page.next)) break;
+          if (!page.next) break;
+          // A version marker would name a version that has just been deleted.
+          if (!hasVersions) after = page.next;
         }
       }
       toast("good", `Deleted ${counted(deleted, hasVersions ? "version" : "object")}.`);
