@@ -221,10 +221,9 @@ async fn pass(group: &Group) -> bool {
         );
     }
     for object in objects.iter().take(LOGGED_MAX) {
-        let (bucket, key, version, condition) = (&object.bucket, &object.key, &object.version, object.condition);
+        let (bucket, version, condition) = (&object.bucket, &object.version, object.condition);
         tracing::error!(
             bucket,
-            ?key,
             version,
             ?condition,
             "an object has no good copy; `entangle scrub` lists all such objects"

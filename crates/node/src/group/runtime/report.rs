@@ -47,8 +47,9 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
             tracing::info!(%peer, "a peer reports the same members as this node again");
         }
         Observation::SnapshotNeeded { cut } => tracing::info!(%cut, "a snapshot from another member is needed"),
-        Observation::LeaseRefused { zone, error } => {
-            tracing::warn!(?zone, %error, "cannot request the lease of a key range");
+        Observation::LeaseRefused { error, .. } => {
+            // The range is not logged, because its bounds are made of object keys.
+            tracing::warn!(%error, "cannot request the lease of a key range");
         }
         Observation::ClockJumped { by_ns } => {
             tracing::warn!(by_ms = by_ns / NS_PER_MS, "the wall clock jumped; any read leases of this node have ended");
