@@ -14,6 +14,8 @@ from surface import Surface
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "api"
 PUBLIC = ["client", "verify"]
+# Up to this release, the structs of `client::api` gained fields. That is released, and cannot be undone.
+LAST_WITH_NEW_FIELDS = "0.4.0"
 # Each is applied to a copy of the working tree, and must be reported: the file, a text, its replacement and the fact.
 DEFECTS = [
     ("client/src/s3.rs", "pub async fn put_object", "async fn put_object", "client::Client::put_object: function"),
@@ -22,6 +24,8 @@ DEFECTS = [
     ("client/src/request.rs", "pub struct Options {", "pub struct Options { pub new: u8,", "client::Options: members"),
     ("client/src/sign.rs", "pub struct Signer {", "pub struct Signer { new: *const u8,", "Send for client::Signer"),
     ("api/src/status.rs", "pub ready: bool", "pub ready: Box<bool>", "Status::ready: struct_field"),
+    ("api/src/disks.rs", "pub struct Disks {", "pub struct Disks { pub new: u8,", "disks::Disks: members"),
+    ("api/src/identity.rs", "pub struct NewKey {", "pub struct NewKey { pub new: u8,", "identity::NewKey: members"),
     ("verify/src/lib.rs", "pub use tree::Hash;", "use tree::Hash;", "verify::Hash: type_alias"),
 ]
 
@@ -37,12 +41,21 @@ def main(releases):
         cargo(source, "clippy", *(f"-p{name}" for name in PUBLIC), "--no-deps", "--", "-Dclippy::future_not_send")
         check_defects(source, Surface(*current))
     failed = False
+    baseline = Surface(*document_release(LAST_WITH_NEW_FIELDS))
     for release in releases:
-        old = Surface(*document_release(release))
+        old = baseline if release == LAST_WITH_NEW_FIELDS else Surface(*document_release(release))
+        accept_released_fields(old, baseline)
         found = breaks(old, current)
         print(f"{release}: {len(found)} of {len(old.facts)} facts changed", *found, sep="\n")
         failed |= bool(found)
     return failed
+
+
+def accept_released_fields(old, baseline):
+    """Expects each JSON struct that the baseline has to have exactly the baseline's fields."""
+    for path, aspect in old.facts.keys() & baseline.facts.keys():
+        if aspect == "members" and path.startswith("client::api::") and (path, "struct") in old.facts:
+            old.facts[path, aspect] = baseline.facts[path, aspect]
 
 
 def breaks(old, documents):

@@ -81,8 +81,7 @@ class Surface:
             self.describe(f"{path}::{member['name']}", crate, member)
         if not has_private and "non_exhaustive" not in item["attrs"]:
             self.facts[path, "exhaustive"] = form
-            if not (kind == "struct" and crate is self.crates.get("api") and may_gain_fields(crate, item)):
-                self.facts[path, "members"] = ", ".join(sorted(member["name"] for member in members))
+            self.facts[path, "members"] = ", ".join(sorted(member["name"] for member in members))
 
     def implementation(self, path, crate, block):
         trait = block["trait"]
@@ -119,13 +118,6 @@ class Surface:
         """Types of two major versions of a dependency are different types."""
         _, package, *rest = definition(crate, id_)
         return "::".join([package + self.versions.get(package, ""), *rest])
-
-
-def may_gain_fields(crate, struct):
-    """The rule for JSON types in docs/native.md: responses may grow, and so may requests that have a default."""
-    traits = (block["inner"]["impl"]["trait"] for block in items(crate, struct["inner"]["struct"]["impls"]))
-    is_request = "deny_unknown_fields" in str(struct["attrs"])
-    return not is_request or any(trait and trait["path"] == "Default" for trait in traits)
 
 
 def definition(crate, id_):

@@ -3,8 +3,9 @@
 //! Clients and nodes of different releases talk to each other, so the types follow these rules:
 //!
 //! - A field that every release sends is required. A response without `ready` or `lost` is an error.
-//! - A field that an older release lacks is an `Option`, and its comment names the release that added it. Every new
-//!   field of an existing response is such an `Option`.
+//! - A field that an older release lacks is an `Option`, and its comment names the release that added it.
+//! - A released struct gains no field unless it is `#[non_exhaustive]`, because programs build it with a literal. A new
+//!   JSON field goes into a new `#[non_exhaustive]` struct, which holds the released one with `#[serde(flatten)]`.
 //! - Responses may have unknown fields, and their enums keep unknown values in a variant `Other`.
 //! - A released enum gains no variant, because programs match on it exhaustively.
 //! - Requests refuse unknown fields, so that an older node never ignores a limit. A new field of a request is
