@@ -32,3 +32,5 @@ pub const GROUP_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 pub const DETACHED_CHANGES_MAX: usize = 256;
 /// Commands that one request spends on deleting an orphaned bucket.
 pub const PURGE_STEPS_MAX: usize = 32;
+/// How long a route that also works without a quorum waits for the changes that other members have made.
+pub(crate) const SETTINGS_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -24,6 +24,8 @@ pub use upload::Upload;
 
 /// Bytes of an error answer that are read.
 const REFUSAL_LEN_MAX: usize = 64 * 1024;
+/// How often a request for one member is sent, while other members receive it and cannot forward it.
+const MEMBER_ATTEMPTS_MAX: usize = 64;
 
 /// How a client reaches a node. [`Options::new`] gives the defaults.
 #[derive(Clone, Debug)]
@@ -172,6 +174,24 @@ impl Client {
 
     /// Sends a request and gives the head of the answer, whatever its status.
     pub async fn send(&self, request: Request) -> Result<Response, Error> {
+        if self.member.is_some() { Box::pin(self.send_to_member(request)).await } else { self.send_once(request).await }
+    }
+
+    async fn send_to_member(&self, request: Request) -> Result<Response, Error> {
+        let mut attempts = 1;
+        loop {
+            let response = self.send_once(request.clone()).await?;
+            let is_misdirected =
+                response.status == StatusCode::SERVICE_UNAVAILABLE && response.headers.contains_key(MEMBER_HEADER);
+            if !is_misdirected || attempts == MEMBER_ATTEMPTS_MAX {
+                return Ok(response);
+            }
+            // Dropping the unread response closes its connection, so a balancer of TCP connections chooses again too.
+            attempts += 1;
+        }
+    }
+
+    async fn send_once(&self, request: Request) -> Result<Response, Error> {
         let mut prepared = self.prepare(request)?;
         // A pooled connection may have been closed meanwhile; what was not sent is sent again on another.
         while let Some(mut connection) = self.inner.pool.take_idle() {
@@ -329,7 +349,7 @@ impl Response {
     }
 
     /// Turns a status of 300 and above into [`Error::Refused`].
-    async fn into_success(self) -> Result<Self, Error> {
+    pub(crate) async fn into_success(self) -> Result<Self, Error> {
         if self.status.is_success() {
             return Ok(self);
         }

@@ -31,6 +31,10 @@ impl Client {
     /// Whether a bucket is there, and open to this access key.
     pub async fn has_bucket(&self, bucket: &str) -> Result<bool, Error> {
         let response = self.send(Request::new(Method::HEAD, format!("/{bucket}"))).await?;
+        // An overloaded node or a proxy has not said that the bucket is absent.
+        if response.status.is_server_error() || response.status == http::StatusCode::TOO_MANY_REQUESTS {
+            return response.into_success().await.map(|_| false);
+        }
         let is_there = response.status.is_success();
         response.bytes(1 << 16).await?;
         Ok(is_there)

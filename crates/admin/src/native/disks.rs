@@ -20,7 +20,7 @@ impl NativeRoutes {
     pub(super) async fn change_disk(
         &self,
         context: &RequestContext,
-        is_forwarded: bool,
+        is_for_any_member: bool,
         force: bool,
     ) -> S3Result<S3Response<Body>> {
         let (path, action) = match document(context, ("change of a disk", SMALL_DOCUMENT_LEN_MAX))? {
@@ -32,8 +32,11 @@ impl NativeRoutes {
                 (path, DiskAction::Remove { force: force == Some(true) })
             }
         };
-        if is_forwarded {
-            return Err(s3_error!(InvalidRequest, "A gateway may choose any member. Send this to the disk's node."));
+        if is_for_any_member {
+            return Err(s3_error!(
+                InvalidRequest,
+                "A gateway may choose any member. Name the disk's node with --node."
+            ));
         }
         if !path.starts_with('/') {
             return Err(s3_error!(InvalidArgument, "The path of a disk must be absolute."));

@@ -48,6 +48,7 @@ use s3wire::transaction::Transactions;
 use tokio::sync::watch::Receiver;
 use types::Epoch;
 
+use crate::limits::SETTINGS_CATCH_UP_TIMEOUT;
 use crate::status::{self, LinksReport};
 use crate::tokens::TokenIssuer;
 pub(crate) use audit::kind_name;
@@ -288,6 +289,11 @@ impl<'a> Route<'a> {
             || matches!(self, Self::Snapshots(path) if !path.ends_with("/diff"))
     }
 
+    /// Whether the route shows settings of the cluster, and must respond without a quorum too.
+    fn reads_local_settings(self) -> bool {
+        matches!(self, Self::Members | Self::Zones | Self::Keys | Self::Policy | Self::Handover(_))
+    }
+
     /// Whether anonymous clients may read the route when the ledger is public.
     fn is_ledger(self) -> bool {
         matches!(self, Self::Checkpoint | Self::Tile(_) | Self::Proof(_) | Self::Place(_))
@@ -305,6 +311,10 @@ impl NativeRoutes {
         }
         let others = Others::of(&self.node, &context, &request.headers);
         let others = others.as_ref();
+        if request.method == Method::GET && route.reads_local_settings() && self.node.ready().is_ok() {
+            // Behind a load balancer, another member has made the caller's last change. Without a quorum the local state must do.
+            let _ = tokio::time::timeout(SETTINGS_CATCH_UP_TIMEOUT, Box::pin(self.node.catch_up_shared())).await;
+        }
         // Rare routes with large futures are boxed. Otherwise every request would allocate and copy the largest future.
         match (request.method.clone(), route) {
             (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
@@ -334,7 +344,15 @@ impl NativeRoutes {
             (Method::GET, Route::Handover(epoch)) => self.node.handover(epoch).map(text).ok_or_else(not_in_ledger),
             (Method::GET, Route::Founding(group)) => Box::pin(self.founding(types::GroupId(group))).await,
             (Method::GET, Route::Tile(path)) => {
-                let tile = self.node.tile(path).map_err(|error| proof(&error))?;
+                let mut tile = self.node.tile(path);
+                if matches!(tile, Err(ProofError::NotFound)) {
+                    // The caller's checkpoint may be that of another member, which was ahead.
+                    let _ =
+                        tokio::time::timeout(SETTINGS_CATCH_UP_TIMEOUT, Box::pin(self.node.catch_up_shared())).await;
+                    self.node.catch_up_checkpoint().await;
+                    tile = self.node.tile(path);
+                }
+                let tile = tile.map_err(|error| proof(&error))?;
                 let mut response = S3Response::new(Body::from(tile));
                 set_type(&mut response, "application/octet-stream");
                 // Tiles of one width never change.
@@ -399,8 +417,9 @@ impl NativeRoutes {
             (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, others)).await,
             (Method::GET, Route::Disks) => self.list_disks(),
             (Method::POST, Route::Disks) => {
-                let is_forwarded = forwarded.is_some() && request.extensions.get::<FromConsole>().is_none();
-                Box::pin(self.change_disk(&context, is_forwarded, is_forced(&request.uri))).await
+                let is_named = request.headers.contains_key(api::groups::MEMBER_HEADER)
+                    || request.extensions.get::<FromConsole>().is_some();
+                Box::pin(self.change_disk(&context, forwarded.is_some() && !is_named, is_forced(&request.uri))).await
             }
             (Method::GET, Route::Targets) => Box::pin(self.list_targets(others)).await,
             (Method::POST, Route::Targets) => Box::pin(self.change_target(&context, others)).await,

@@ -295,12 +295,16 @@ impl Locator {
     }
 
     pub(super) fn unreachable(&self, group: GroupId, member: Option<u32>) -> S3Error {
-        let who = member.map_or_else(|| "No member".to_owned(), |member| format!("No member numbered {member}"));
-        s3_error!(
-            ServiceUnavailable,
-            "{who} of the group {} is reachable and ready. Please try again.",
-            self.name(group)
-        )
+        let name = self.name(group);
+        match member {
+            Some(member) => s3_error!(
+                ServiceUnavailable,
+                "Node {member} is unreachable or not ready. A node that is not ready responds only at its own address."
+            ),
+            None => {
+                s3_error!(ServiceUnavailable, "No member of the group {name} is reachable and ready. Please try again.")
+            }
+        }
     }
 
     fn name(&self, group: GroupId) -> String {

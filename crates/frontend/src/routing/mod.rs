@@ -1,4 +1,5 @@
-//! Takes each request to the group that serves it, before anything authenticates it. In a cluster of one group this is one branch.
+//! Takes each request to the group that serves it, before anything authenticates it. A cluster of one group routes only the
+//! native requests that name another member.
 //!
 //! | step | module |
 //! | --- | --- |
@@ -127,7 +128,7 @@ impl RouterService {
         sender: Sender,
         forwarded: Option<HeaderValue>,
     ) -> Response<CountedBody> {
-        if sender != Sender::Node && !self.0.pipeline.0.node.has_groups() {
+        if sender != Sender::Node && !self.0.needs_routing(&request) {
             let peer = peer_of(request.extensions());
             return self.0.pipeline.respond(request, peer, None).await;
         }
@@ -143,6 +144,11 @@ impl RouterService {
 }
 
 impl Router {
+    fn needs_routing(&self, request: &Request<RequestBody>) -> bool {
+        let node = &self.pipeline.0.node;
+        node.has_groups() || native::names_other_member(node, request)
+    }
+
     async fn route(self: &Arc<Self>, request: Request<RequestBody>, mut arrival: Arrival) -> Response<CountedBody> {
         let (mut head, mut body) = request.into_parts();
         if matches!(arrival.sender, Sender::Client | Sender::Gateway) {
@@ -170,7 +176,14 @@ impl Router {
                 arrival.sender != Sender::Node,
                 number > 0,
             );
-            let attempt = match step.await {
+            let node = &self.pipeline.0.node;
+            let step = step.await.map(|step| match step {
+                Step::Here if plan.member.is_some_and(|member| member != node.replica().0) => {
+                    Step::Group(node.group_id())
+                }
+                step => step,
+            });
+            let attempt = match step {
                 Err(error) => Attempt::Refused(error, Some(request)),
                 Ok(Step::Here) => self.serve(request, &plan.need, &arrival).await,
                 Ok(Step::Group(group)) if arrival.sender != Sender::Node || stored.is_some() => {
@@ -362,7 +375,7 @@ impl hyper::service::Service<Request<Incoming>> for ClientService {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let (router, peer, mut request) = (self.router.clone(), self.peer, request.map(RequestBody::Streamed));
-        if !router.0.pipeline.0.node.has_groups() {
+        if !router.0.needs_routing(&request) {
             return Box::pin(async move { Ok(router.0.pipeline.respond(request, Some(peer.0), None).await) });
         }
         // The router may forward the request, with the address.

@@ -1,18 +1,26 @@
 //! Which group serves a native route. A route that is not named here is served by the group that gets the request.
 
-use http::Method;
 use http::request::Parts;
+use http::{HeaderMap, Method, Request};
 use node::Node;
 use percent_encoding::percent_decode_str;
 use s3s::{S3Result, s3_error};
 use s3wire::groups::{GROUP_HEADER, INTERNAL_PREFIX, MEMBER_HEADER, no_such_group};
 use s3wire::names::is_bucket_name;
 use s3wire::request::Query;
-use types::{GroupId, OrderKey};
+use types::{GroupId, OrderKey, ReplicaId};
 
 use super::need::{Need, Peek, Plan};
 
 pub(super) const PREFIX: &str = "/_entangle/v1/";
+/// The cluster version from which members accept the requests that another member of their group forwards.
+const LOGIC_WITH_MEMBER_FORWARDING: u32 = 8;
+
+/// Whether a native request is for another member. Only such a request is routed in a cluster of one group.
+pub(super) fn names_other_member<B>(node: &Node, request: &Request<B>) -> bool {
+    request.uri().path().starts_with(PREFIX)
+        && request.headers().get(MEMBER_HEADER).is_some_and(|member| *member != node.replica().0.to_string())
+}
 
 pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> S3Result<Plan> {
     let path = head.uri.path();
@@ -31,6 +39,9 @@ pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> 
     // In another group, a transaction would be refused only after its keys and bodies had reached that group's journal.
     // Only the root knows the S3 region that a new location must keep.
     let is_fixed = route == "txn" || (route == "locations" && plan.need == Need::Root);
+    if head.headers.contains_key(MEMBER_HEADER) && !head.headers.contains_key(GROUP_HEADER) {
+        return Err(s3_error!(InvalidArgument, "x-entangle-member needs x-entangle-group."));
+    }
     if !head.headers.contains_key(GROUP_HEADER) || is_fixed {
         return Ok(plan);
     }
@@ -50,13 +61,33 @@ pub(super) fn named(node: &Node, head: &Parts, bucket: Option<String>) -> S3Resu
         number.ok_or_else(|| s3_error!(InvalidArgument, "x-entangle-member must be a replica number."))
     });
     let member = member.transpose()?;
-    if group == node.group_id() && member.is_some_and(|member| member != node.replica().0) {
-        return Err(s3_error!(
-            ServiceUnavailable,
-            "The named member is another node of this group; send the request to it."
-        ));
+    if let Some(other) = member.filter(|member| group == node.group_id() && *member != node.replica().0) {
+        expect_forwardable(node, ReplicaId(other))?;
     }
     Ok(Plan { member, ..Need::Named { group, bucket }.into() })
+}
+
+/// The refusal has this node's number in `x-entangle-member`. That tells a client behind a load balancer that the request has
+/// had no effect, and that another attempt may reach the right node.
+fn expect_forwardable(node: &Node, other: ReplicaId) -> S3Result<()> {
+    let membership = node.membership();
+    let rows = node.nodes().map_err(|error| s3wire::error::read(&error))?;
+    let reason = if membership.logic < LOGIC_WITH_MEMBER_FORWARDING {
+        "that needs `entangle cluster upgrade`"
+    } else if !membership.has(other) || !membership.has(node.replica()) {
+        "one of them is not a member"
+    } else if !rows.iter().any(|row| row.node.member.replica == other && !row.node.mesh.is_empty()) {
+        "that node has no mesh address"
+    } else {
+        return Ok(());
+    };
+    let (own, other) = (node.replica().0, other.0);
+    let mut error = s3_error!(
+        ServiceUnavailable,
+        "Node {own} cannot forward the request to node {other}: {reason}. Give the address of node {other} in --endpoint."
+    );
+    error.set_headers(HeaderMap::from_iter([(MEMBER_HEADER, own.into())]));
+    Err(error)
 }
 
 fn by_route(method: &Method, route: &str, query: &Query) -> Plan {

@@ -1,5 +1,6 @@
 //! Connections between nodes of different groups, on the mesh port (`docs/formats/groups-exchange.md`). Both ends prove
 //! their node certificates. The connection is then that of a gateway: it carries byte streams, and never becomes a link.
+//! Members of one group use such a connection only for a request that names the member to serve it.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -122,7 +123,7 @@ impl GroupDialer {
     }
 }
 
-/// Checks that the other end is a node of another group, and hands its connection to the endpoint's user.
+/// Checks that the other end is a node of this cluster, and hands its connection to the endpoint's user.
 pub(super) async fn accept(
     shared: &Shared,
     connection: &quinn::Connection,
@@ -135,9 +136,6 @@ pub(super) async fn accept(
     // The handshake also lets joining nodes and gateways through, whose certificates are signed by themselves.
     let member = identity::member(&shared.credentials.identity(), &shown, &shared.config.clock)
         .map_err(|fault| Refusal::ours(RefusalKind::Certificate, fault.to_string()))?;
-    if GroupId::of(member.replica) == GroupId::of(shared.own) {
-        return Err(Refusal::ours(RefusalKind::NotAPeer, "nodes of one group use links"));
-    }
     let link = GatewayLink { connection: connection.clone(), address, connector: None };
     let mut control = link.accept().await.map_err(|_| refuse(RefusalKind::Garbage))?;
     if control.read_u8().await.ok() != Some(GREETING) {

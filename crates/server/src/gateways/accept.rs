@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use types::ReplicaId;
 use types::groups::GROUPS_MAX;
 use types::limits::MEMBERS_MAX;
+use types::{GroupId, ReplicaId};
 
 use super::{Heartbeat, call, groups};
 
@@ -115,15 +115,11 @@ impl Acceptor {
     }
 
     fn heartbeat(&self, busy: bool) -> Heartbeat {
-        let membership = self.node.membership();
-        let nodes = self.node.nodes().unwrap_or_default().into_iter().map(|row| row.node);
-        let members = nodes.filter(|node| membership.has(node.member.replica) && !node.mesh.is_empty());
-        let members = members.map(|node| node.mesh).collect();
         Heartbeat {
             replica: self.node.replica().0,
             ready: self.requests.is_ready(),
             busy,
-            members,
+            members: groups::member_addresses(&self.node),
             batches: gateway::BATCH_VERSION,
             drained: self.requests.is_drained(),
         }
@@ -134,8 +130,9 @@ impl Acceptor {
         if let Err((kind, reason)) = self.check(&pass) {
             return link.close(kind, &reason);
         }
-        let peer = pass.node();
-        if peer.is_none() {
+        // A member of this group only passes on signed requests, so it is trusted no more than a gateway.
+        let peer = pass.node().filter(|peer| GroupId::of(*peer) != self.node.group_id());
+        if pass.node().is_none() {
             self.connected.tokens.lock().insert(link.address(), pass.id());
         }
         let (mut confirmation, mut control) = tokio::io::split(control);
@@ -180,6 +177,10 @@ impl Acceptor {
     fn check(&self, pass: &Pass) -> Result<(), (RefusalKind, String)> {
         pass.check().map_err(|kind| (kind, kind.to_string()))?;
         if let Some(peer) = pass.node() {
+            if GroupId::of(peer) == self.node.group_id() {
+                let is_member = self.node.membership().has(peer);
+                return is_member.then_some(()).ok_or((RefusalKind::NotAPeer, "the caller is not a member".to_owned()));
+            }
             // The nodes of all other groups have higher numbers than any of the root.
             return match self.node.root_founder() {
                 Ok(founder) if peer >= founder => Ok(()),

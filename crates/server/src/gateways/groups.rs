@@ -88,7 +88,7 @@ impl GroupPools {
         let caller = match &self.owner {
             Owner::Gateway(home) if home.group() == Some(group) => return Some(home.clone()),
             Owner::Gateway(home) => Caller::Gateway(home.token()?.clone()),
-            Owner::Node(node, _) if node.group_addresses(group).is_empty() => return None,
+            Owner::Node(node, _) if addresses_at(node, group).is_empty() => return None,
             Owner::Node(node, dialer) => Caller::Node { dialer: dialer.clone(), own: node.replica(), to: group },
         };
         let mut pools = self.pools.write();
@@ -106,7 +106,7 @@ impl GroupPools {
     /// Where a group is; `None` if that cannot be found out now.
     async fn addresses(&self, group: GroupId) -> Option<Vec<String>> {
         match &self.owner {
-            Owner::Node(node, _) => Some(node.group_addresses(group)),
+            Owner::Node(node, _) => Some(addresses_at(node, group)),
             Owner::Gateway(home) => {
                 let (member, request) = (home.choose_for_call(&[])?, group.0.to_be_bytes());
                 let asked = timeout(LOOKUP_TIMEOUT, call::send(&member, &request, ADDRESSES_LEN_MAX)).await;
@@ -114,6 +114,18 @@ impl GroupPools {
             }
         }
     }
+}
+
+/// The mesh addresses of the members of a node's own group.
+pub(super) fn member_addresses(node: &Node) -> Vec<String> {
+    let membership = node.membership();
+    let nodes = node.nodes().unwrap_or_default().into_iter().map(|row| row.node);
+    nodes.filter(|node| membership.has(node.member.replica) && !node.mesh.is_empty()).map(|node| node.mesh).collect()
+}
+
+/// A node dials its own group for requests that name another member. A cluster of one group has no map.
+fn addresses_at(node: &Node, group: GroupId) -> Vec<String> {
+    if group == node.group_id() { member_addresses(node) } else { node.group_addresses(group) }
 }
 
 /// Keeps the connections to one group, until it is idle or has moved.
