@@ -98,7 +98,7 @@ pub fn path_in(keys: &Path) -> PathBuf {
 /// Writes the file atomically and durably, readable by its owner only; refuses to overwrite one.
 pub fn write(path: &Path, credentials: &Credentials) -> Result<(), CredentialsError> {
     let text = Zeroizing::new(format!(
-        "# The first access key of this store. Keep it secret.\n\
+        "# An administrator's access key for this store. Keep it secret.\n\
          # AWS tools read it with AWS_SHARED_CREDENTIALS_FILE.\n\
          [default]\naws_access_key_id = {}\naws_secret_access_key = {}\n",
         credentials.access_key(),

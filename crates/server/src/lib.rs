@@ -10,6 +10,7 @@
 mod buckets;
 pub mod cluster;
 pub mod credentials;
+pub mod key_recovery;
 pub mod witness;
 
 mod config;

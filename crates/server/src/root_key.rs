@@ -175,7 +175,7 @@ async fn ensure_root_key(node: &Node, keys: &Path, given: Option<Credentials>) -
     Ok(root_key)
 }
 
-async fn put_root_key(node: &Node, credentials: &Credentials, description: &str) -> Result<(), ServerError> {
+pub(crate) async fn put_root_key(node: &Node, credentials: &Credentials, description: &str) -> Result<(), ServerError> {
     let secret = Secret::new(credentials.secret_key().to_owned());
     let put = node.put_access_key("", credentials.access_key(), &secret, description).await;
     match put.map_err(ServerError::RootKeyWrite)? {

@@ -13,7 +13,7 @@ use crate::cluster::{self, Links};
 use crate::config::ServerConfig;
 use crate::error::{ServerError, Stopped};
 use crate::root_key::{self, RootKey};
-use crate::{buckets, policy, witness};
+use crate::{buckets, key_recovery, policy, witness};
 
 /// A running node and its HTTP ports. Call [`Server::stop`] to shut it down in order.
 pub struct Server {
@@ -100,6 +100,7 @@ impl Server {
             }
         }
         let root_key = root_key::provide(node, &keys, config.root_key, &mut tasks).await?;
+        tasks.spawn(key_recovery::serve(node.clone(), keys.clone()));
         // A single node has its buckets before it accepts the first request.
         let is_alone = node.membership().members == [node.replica()] && !node.has_groups();
         if !config.buckets.is_empty() && (!is_alone || buckets::create(node, &config.buckets).await.is_err()) {
