@@ -46,9 +46,9 @@ pub(crate) use groups::{
 };
 pub(crate) use identity::{
     BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand,
-    KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
+    KeysRecoverArgs, KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
 };
-pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs, MeshStatusArgs};
+pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};
 pub(crate) use moves::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
 pub(crate) use serve::ServeArgs;
 pub(crate) use storage::{LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
@@ -100,7 +100,7 @@ pub(crate) enum Command {
     /// Manage the locations that buckets can be created in
     #[command(subcommand)]
     Location(LocationCommand),
-    /// Show node status and peer link health
+    /// Show the cluster's health, and the status of one node
     Status(StatusArgs),
     /// Read every copy of large objects now, repair what can be repaired, and name lost objects
     Scrub(ScrubArgs),
@@ -211,12 +211,34 @@ pub(crate) struct RemoteArgs {
     pub(crate) group: Option<String>,
 }
 
+/// The node that a command is about.
+#[derive(Args, Debug)]
+pub(crate) struct NodeArgs {
+    /// Name or number of the node; any member passes the requests on [default: the node that responds]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) node: Option<String>,
+}
+
+/// A command that only shows the state of one node.
+#[derive(Args, Debug)]
+pub(crate) struct NodeViewArgs {
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
 /// `entangle status`
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
     /// Also show the ledger's root, the journal, and the links between nodes even if they are healthy
     #[arg(long, short)]
     pub(crate) verbose: bool,
+    /// Exit by the cluster's health: 0 if healthy, 1 if degraded, 5 if unavailable or unknown
+    #[arg(long)]
+    pub(crate) check: bool,
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }
@@ -307,8 +329,10 @@ pub(crate) enum LedgerCommand {
 #[derive(Args, Debug)]
 pub(crate) struct LedgerVerifyArgs {
     /// Check the ledger, journal, state and bodies in this data directory of a stopped node
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "access_key", "profile", "ca"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "access_key", "profile", "ca", "node"])]
     pub(crate) data: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
     #[command(flatten)]
     pub(crate) policy: PolicyArgs,
     #[command(flatten)]
@@ -318,6 +342,8 @@ pub(crate) struct LedgerVerifyArgs {
 /// `entangle ledger checkpoint`
 #[derive(Args, Debug)]
 pub(crate) struct LedgerCheckpointArgs {
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

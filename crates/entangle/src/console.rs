@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, Failure};
+use crate::output;
 pub(crate) use crate::printable::escaped;
 use crate::printable::{for_json, for_terminal};
 
@@ -54,18 +55,32 @@ impl Console {
 
     /// Prints a command's report; nothing if there is nothing in it.
     pub(crate) fn report(&self, report: Report) {
-        if self.json && report.json.is_null() {
-            return;
+        if let Some(text) = self.render(report) {
+            self.line(&text);
         }
-        if self.json {
-            let mut document = json!({ "ok": report.exit == Exit::Done });
-            if let (Value::Object(into), Value::Object(from)) = (&mut document, report.json) {
-                into.extend(from);
-            }
-            self.document(&document);
-        } else if !report.text.is_empty() {
-            self.line(report.text.trim_end());
+    }
+
+    /// Prints a report with secrets that are shown only once, and returns an empty report with the same exit code.
+    pub(crate) fn report_secrets(&self, report: Report) -> Report {
+        let exit = report.exit;
+        if let Some(text) = self.render(report) {
+            output::write_secrets(&format!("{}\n", self.printable(&text)));
         }
+        Report { exit, json: Value::Null, text: String::new() }
+    }
+
+    fn render(&self, report: Report) -> Option<String> {
+        if !self.json {
+            return (!report.text.is_empty()).then(|| report.text.trim_end().to_owned());
+        }
+        if report.json.is_null() {
+            return None;
+        }
+        let mut document = json!({ "ok": report.exit == Exit::Done });
+        if let (Value::Object(into), Value::Object(from)) = (&mut document, report.json) {
+            into.extend(from);
+        }
+        Some(self.json_text(&document))
     }
 
     /// Prints why a command failed: JSON on standard output, else a sentence on standard error.
@@ -75,8 +90,9 @@ impl Console {
                 "ok": false,
                 "error": { "code": failure.exit.name(), "exit": failure.exit as u8, "message": failure.sentence },
             }));
-        } else {
-            self.remark(&failure.sentence);
+        }
+        if !self.json || output::failure().is_some() {
+            Self { json: false, ..*self }.remark(&failure.sentence);
         }
     }
 
@@ -104,21 +120,21 @@ impl Console {
 
     /// Text on standard output, for whoever has to know whether it is read.
     pub(crate) fn write(&self, text: &str) -> std::io::Result<()> {
-        let mut out = std::io::stdout().lock();
-        out.write_all(self.printable(text).as_bytes()).and_then(|()| out.flush())
+        output::write(&self.printable(text))
     }
 
     /// One JSON document on standard output.
     pub(crate) fn document(&self, document: &Value) {
-        let text = if self.terminal { format!("{document:#}") } else { document.to_string() };
-        self.line(&text);
+        self.line(&self.json_text(document));
     }
 
-    /// One line, or several, on standard output. A reader that went away is no failure of ours.
+    /// One line, or several, on standard output. If the write fails, the command fails at its end.
     pub(crate) fn line(&self, text: &str) {
-        let mut out = std::io::stdout().lock();
-        let _ = writeln!(out, "{}", self.printable(text));
-        let _ = out.flush();
+        output::record(output::write(&format!("{}\n", self.printable(text))));
+    }
+
+    fn json_text(&self, document: &Value) -> String {
+        if self.terminal { format!("{document:#}") } else { document.to_string() }
     }
 
     fn printable<'a>(&self, text: &'a str) -> Cow<'a, str> {

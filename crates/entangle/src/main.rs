@@ -9,6 +9,7 @@ mod commands;
 mod console;
 mod exit;
 mod logs;
+mod output;
 mod printable;
 mod progress;
 mod remote;
@@ -40,7 +41,7 @@ const VERSION: &str = if cfg!(feature = "faults") {
 fn main() -> ExitCode {
     let cli = match Cli::from_arguments() {
         Ok(cli) => cli,
-        Err(error) => return refuse_usage(&error),
+        Err(error) => return finish(refuse_usage(&error)),
     };
     let console = Console::detect(cli.json);
     let exit = match run(cli, console) {
@@ -51,6 +52,15 @@ fn main() -> ExitCode {
             failure.exit
         }
     };
+    finish(exit)
+}
+
+/// A command whose output is lost has not succeeded.
+fn finish(mut exit: Exit) -> ExitCode {
+    if let Some(failure) = output::failure() {
+        Console::detect(false).failure(failure);
+        exit = exit.or_worse(failure.exit);
+    }
     ExitCode::from(exit as u8)
 }
 
@@ -64,13 +74,17 @@ fn run(cli: Cli, console: Console) -> anyhow::Result<Exit> {
 }
 
 /// Help and version are answers; the rest is a mistake, told in JSON when that was asked for.
-fn refuse_usage(error: &clap::Error) -> ExitCode {
+fn refuse_usage(error: &clap::Error) -> Exit {
     let json = std::env::args_os().any(|argument| argument == "--json");
     let is_answer = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
-    if !json || is_answer {
+    if is_answer {
+        output::record(error.print());
+        return Exit::Done;
+    }
+    if !json {
         // The exit code stands whether or not anyone reads the text.
         let _ = error.print();
-        return ExitCode::from(if is_answer { Exit::Done } else { Exit::Usage } as u8);
+        return Exit::Usage;
     }
     let text = error.to_string();
     // The lines up to the first empty one: behind a colon they name what is missing.
@@ -78,5 +92,5 @@ fn refuse_usage(error: &clap::Error) -> ExitCode {
     let said = lines.join(" ");
     let said = said.trim_start_matches("error: ");
     Console::detect(true).failure(&Failure::usage(format!("{said}; see `entangle --help`")));
-    ExitCode::from(Exit::Usage as u8)
+    Exit::Usage
 }

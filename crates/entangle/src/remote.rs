@@ -2,7 +2,9 @@
 
 mod aws_file;
 mod connection;
+mod member;
 mod profile;
+mod proxy;
 
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use types::groups::ROOT_NAME;
 
 pub(crate) use self::connection::DEFAULT_KEYS;
 use self::connection::{Connection, KEY_ADVICE};
+pub(crate) use self::member::node_name;
 use crate::cli::RemoteArgs;
 use crate::exit::{Exit, Failure};
 use crate::settings::Environment;
@@ -65,6 +68,7 @@ impl Remote {
     }
 
     fn new(connection: Connection, args: &RemoteArgs, timeout: Duration) -> Result<Self, Failure> {
+        connection.check_endpoint()?;
         let client = Client::new(Options { timeout, ..connection.options.clone() }).map_err(|error| {
             Failure::failed(format!("{error}; name a PEM file with the certificate of the node in --ca"))
         })?;
@@ -83,19 +87,6 @@ impl Remote {
     pub(crate) fn for_group(&self, id: u32) -> Result<Self, Failure> {
         let client = self.client.for_group(&id.to_string()).map_err(|error| self.failure(&error))?;
         Ok(Self { client, connection: self.connection.clone() })
-    }
-
-    /// The same connection, for requests that depend on each other. A node may pass each to another member of the chosen group.
-    pub(crate) async fn at_one_member(&self) -> Self {
-        let mut client = self.client.clone();
-        // A key or a gateway that is refused the status may still be allowed the requests themselves.
-        if client.group().is_some()
-            && self.group_names().await.is_ok_and(|(started, _)| started.len() > 1)
-            && let Ok(status) = self.client.api().status().await
-        {
-            client = client.for_member(status.group, status.replica);
-        }
-        Self { client, connection: self.connection.clone() }
     }
 
     /// The groups that a command for the whole cluster visits: the chosen one, or else all that have a node, by number.
@@ -202,6 +193,9 @@ impl Remote {
     }
 
     fn refusal(&self, refused: &client::Refused) -> Failure {
+        if let Some(failure) = proxy::failure(refused, self.client.endpoint()) {
+            return failure;
+        }
         let asked_by = match &self.connection.origin {
             Some(origin) => format!("the access key of {origin}"),
             None => "a request without an access key".to_owned(),
@@ -220,15 +214,6 @@ impl Remote {
             (401 | 403, _) if self.is_anonymous() => {
                 Failure::failed(format!("the node requires an access key; {}", self.connection.missing_key_advice()))
             }
-            // The admin port responds in plain text, while the S3 port gives every response a request ID.
-            (404, "NotFound") | (405, "MethodNotAllowed") if refused.request_id.is_empty() => Failure::new(
-                if refused.status == 404 { Exit::NotFound } else { Exit::Failed },
-                format!(
-                    "{} is not the S3 port of an Entangle node ({message}); name the S3 port (9000 by default) with \
-                     --endpoint, not the console's (9600)",
-                    self.client.endpoint()
-                ),
-            ),
             (403, _) => Failure::failed(format!(
                 "the node refuses {asked_by} ({message}); the key may lack the right for this request; to use another \
                  key, {KEY_ADVICE}"

@@ -6,13 +6,13 @@ use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use types::command::AutopilotMode;
 
-use super::RemoteArgs;
+use super::{NodeViewArgs, RemoteArgs};
 
 /// `entangle autopilot`
 #[derive(Subcommand, Debug)]
 pub(crate) enum AutopilotCommand {
     /// Show the mode and the key ranges with leases or a home
-    Status(RemoteArgs),
+    Status(NodeViewArgs),
     /// Show a key range's load and forecast, its choice, and the predicted and measured saving
     Explain(ExplainArgs),
     /// List the newest decisions

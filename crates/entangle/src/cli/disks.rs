@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{ClusterNodesArgs, RemoteArgs};
+use super::{NodeArgs, NodeViewArgs, RemoteArgs};
 
 /// `entangle disk …`
 #[derive(Subcommand, Debug)]
 pub(crate) enum DiskCommand {
     /// List the node's disks with their health and space
-    List(ClusterNodesArgs),
+    List(NodeViewArgs),
     /// Add an empty directory as a disk, or end the drain of a disk
     Add(DiskArgs),
     /// Stop writing to a disk, and move its contents to the other disks in the background
@@ -26,6 +26,8 @@ pub(crate) enum DiskCommand {
 pub(crate) struct DiskArgs {
     /// Directory of the disk on the node
     pub(crate) path: PathBuf,
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

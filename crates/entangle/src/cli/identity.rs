@@ -28,6 +28,19 @@ pub(crate) enum KeysCommand {
     Enable(KeyArgs),
     /// Remove an access key
     Remove(KeysRemoveArgs),
+    /// Get a new administrator's key without having one; run it on the host of a running member
+    Recover(KeysRecoverArgs),
+}
+
+/// `entangle keys recover`
+#[derive(Args, Debug)]
+pub(crate) struct KeysRecoverArgs {
+    /// Keys directory of the member; its credentials file gets the key [env: ENTANGLE_KEYS] [default: entangle-data-keys]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) keys: Option<PathBuf>,
+    /// How long to wait for the member
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = humantime::parse_duration)]
+    pub(crate) timeout: Duration,
 }
 
 /// `entangle roles …`

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::RemoteArgs;
+use super::{NodeViewArgs, RemoteArgs};
 
 /// `entangle mesh`
 #[derive(Subcommand, Debug)]
 pub(crate) enum MeshCommand {
     /// Show every link of the cluster: delay, loss, direct or relayed, key exchange and QKD state
-    Status(MeshStatusArgs),
+    Status(NodeViewArgs),
     /// Explain which path one node uses to another, and why
     Explain(MeshExplainArgs),
     /// Show or set the cluster's mode of quantum key distribution (QKD), on all links or on one
@@ -29,13 +29,6 @@ pub(crate) struct MeshQkdArgs {
     /// Require keys although a link has no real QKD key now. That link stops carrying data
     #[arg(long, requires = "policy")]
     pub(crate) force: bool,
-    #[command(flatten)]
-    pub(crate) remote: RemoteArgs,
-}
-
-/// `entangle mesh status`
-#[derive(Args, Debug)]
-pub(crate) struct MeshStatusArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

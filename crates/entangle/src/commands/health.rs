@@ -16,7 +16,7 @@ pub(super) fn rows(health: &ClusterHealth, style: Style) -> Vec<(String, String)
     rows
 }
 
-fn summary(state: &HealthState, tolerates: Option<Tolerance>, style: Style) -> String {
+pub(super) fn summary(state: &HealthState, tolerates: Option<Tolerance>, style: Style) -> String {
     let word = if *state == HealthState::Healthy { style.good("healthy") } else { style.bad(&state.to_string()) };
     let Some(Tolerance { members, regions, disks, vaults }) = tolerates.filter(|_| *state != HealthState::Unavailable)
     else {

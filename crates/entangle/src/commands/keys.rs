@@ -39,6 +39,7 @@ pub(super) async fn run(command: &KeysCommand, console: Console, environment: &E
         }
         KeysCommand::Update(args) => update(args, console, environment).await,
         KeysCommand::Rotate(args) => rotate(args, console, environment).await,
+        KeysCommand::Recover(args) => Ok(super::recover_key::run(args, environment).await?),
         KeysCommand::Disable(args) => set_disabled(args, true, console, environment).await,
         KeysCommand::Enable(args) => set_disabled(args, false, console, environment).await,
         KeysCommand::Remove(args) => {
@@ -75,7 +76,9 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         (false, false) => "This key is an administrator. For an application, limit it with --allow or --policy.\n",
         (false, true) => "",
     };
-    Ok(report_secret(added, args.secret_file.is_some(), note, console))
+    let report = report_secret(added, args.secret_file.is_some(), note, console);
+    rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
+    Ok(report)
 }
 
 /// A mistyped or forgotten name would cut off the clients of an existing key.
@@ -156,7 +159,9 @@ async fn update(args: &KeysUpdateArgs, console: Console, environment: &Environme
     if request == KeyUpdate::default() {
         return Err(Failure::usage("name what to change: rights, --expires or --description").into());
     }
-    let key = Remote::open(&args.key.remote, environment)?.request(|api| api.update_key(id, &request)).await?;
+    let remote = Remote::open(&args.key.remote, environment)?;
+    let key = remote.request(|api| api.update_key(id, &request)).await?;
+    rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
     let text = describe(&key, None, console);
     Ok(Report::done(key.into_json(), text))
 }
@@ -187,7 +192,8 @@ fn report_secret(response: Parsed<KeyWithSecret>, is_supplied: bool, note: &str,
         (response.secret_key.0.as_str(), console.style.dim(SHOWN_ONCE))
     };
     let key = describe(&response.key, Some(secret), console);
-    Report::done(response.into_json(), format!("{key}\n{note}{warning}"))
+    let report = Report::done(response.into_json(), format!("{key}\n{note}{warning}"));
+    if is_supplied { report } else { console.report_secrets(report) }
 }
 
 pub(super) async fn run_rotate_cluster(
@@ -218,7 +224,7 @@ pub(super) async fn run_rotate_cluster(
             match new_secret(&remote, &id, None, args.grace).await {
                 Ok(key) => rotated.push((id, key.into_inner().secret_key.0)),
                 Err(failure) => {
-                    console.remark(&format!("{id} was not rotated: {failure}"));
+                    console.remark(&format!("the rotation of {id} was not confirmed, so rotate it again: {failure}"));
                     remaining.push(id);
                 }
             }
@@ -248,7 +254,7 @@ pub(super) async fn run_rotate_cluster(
     if is_incomplete {
         report.exit = crate::exit::Exit::Failed;
     }
-    Ok(report)
+    Ok(if rotated.is_empty() { report } else { console.report_secrets(report) })
 }
 
 /// The ID of a key, if it is valid.

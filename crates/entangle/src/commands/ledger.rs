@@ -31,7 +31,7 @@ pub(super) async fn run_verify(
     if let Some(data) = &args.data {
         return super::folder::run_verify(data, args.remote.keys.clone(), console).await;
     }
-    let remote = Remote::open_public(&args.remote, environment).await?;
+    let remote = Remote::open_public(&args.remote, environment).await?.at_node(&args.node).await?;
     // Without a policy of its own, the check still shows that the log is whole; it cannot show whose it is.
     let is_named = args.policy.policy.is_some() || environment.get("ENTANGLE_POLICY").is_some();
     let trust = match Trust::find(&args.policy, environment) {
@@ -258,7 +258,7 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
 }
 
 pub(super) async fn run_checkpoint(args: &LedgerCheckpointArgs, environment: &Environment) -> anyhow::Result<Report> {
-    let remote = Remote::open_public(&args.remote, environment).await?;
+    let remote = Remote::open_public(&args.remote, environment).await?.at_node(&args.node).await?;
     let note = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
     let signed = SignedCheckpoint::from_bytes(&note).map_err(|error| {
         Failure::failed(format!("{} returned an invalid checkpoint: {error}", remote.client.endpoint()))

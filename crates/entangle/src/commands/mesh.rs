@@ -8,14 +8,14 @@ use client::Parsed;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::cli::{MeshExplainArgs, MeshStatusArgs};
+use crate::cli::{MeshExplainArgs, NodeViewArgs};
 use crate::console::{Align, Console, Report, Style, bytes, count, escaped, table, wrap};
 use crate::exit::{Exit, Failure};
-use crate::remote::Remote;
+use crate::remote::{Remote, node_name};
 use crate::settings::Environment;
 
 pub(super) async fn run_status(
-    args: &MeshStatusArgs,
+    args: &NodeViewArgs,
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
@@ -33,8 +33,8 @@ pub(super) async fn run_status(
         mesh: Printed,
     }
 
-    let node = fetch(&Remote::open(&args.remote, environment)?).await?;
-    let text = status(Matrix::of(&node)?, console.style);
+    let node = fetch(&Remote::open(&args.remote, environment)?.at_node(&args.node).await?).await?;
+    let text = format!("As seen by node {}\n\n{}", node_name(&node), status(Matrix::of(&node)?, console.style));
     let Envelope { mesh } = serde_json::from_value(node.into_json())?;
     Ok(Report::done(json!(mesh), text))
 }

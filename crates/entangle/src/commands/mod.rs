@@ -34,6 +34,7 @@ mod policy;
 mod qkd;
 mod race;
 mod receipt;
+mod recover_key;
 mod release;
 mod rescue;
 mod restore;

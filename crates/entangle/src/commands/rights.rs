@@ -1,7 +1,9 @@
 //! Rights of keys and roles: from flags to requests, and from responses to text.
 
+use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::path::Path;
+use std::time::Duration;
 
 use api::identity::{NewRights, Rights};
 use serde_json::Value;
@@ -9,8 +11,12 @@ use types::limits::IDENTITY_DOCUMENT_LEN_MAX;
 
 use crate::bucket_path;
 use crate::cli::RightsArgs;
-use crate::console::escaped;
+use crate::console::{Console, escaped};
 use crate::exit::Failure;
+use crate::remote::Remote;
+
+/// A bucket whose group is down must not hold up the output.
+const BUCKET_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The rights that the flags give; `None` without any.
 pub(super) fn of_flags(args: &RightsArgs) -> Result<Option<NewRights>, Failure> {
@@ -18,6 +24,18 @@ pub(super) fn of_flags(args: &RightsArgs) -> Result<Option<NewRights>, Failure> 
     let has_any = args.admin || args.monitor || !args.allow.is_empty() || policy.is_some();
     let allow = args.allow.iter().map(String::as_str).map(with_scheme).collect();
     Ok(has_any.then_some(NewRights { admin: args.admin, monitor: args.monitor, allow, policy }))
+}
+
+/// A grant may be given before its bucket is created, so a name that is probably misspelt is only a warning.
+pub(super) async fn warn_of_missing_buckets(remote: &Remote, args: &RightsArgs, console: Console) {
+    let paths = args.allow.iter().filter_map(|grant| bucket_path::split(grant.split_once(':')?.1).ok());
+    let buckets: BTreeSet<&str> = paths.map(|(bucket, _)| bucket).collect();
+    for bucket in buckets {
+        let lookup = tokio::time::timeout(BUCKET_LOOKUP_TIMEOUT, remote.expect_bucket(bucket));
+        if matches!(lookup.await, Ok(Err(_))) {
+            console.remark(&format!("warning: there is no bucket {bucket:?}; the grant applies once it is created"));
+        }
+    }
 }
 
 /// Turns `LEVEL:BUCKET` into `LEVEL:s3://BUCKET`. The node explains what is wrong with any other text.

@@ -18,6 +18,7 @@ pub(super) async fn run(command: &RolesCommand, console: Console, environment: &
             let request = request(args)?;
             let remote = Remote::open(&args.role.remote, environment)?;
             let role = remote.request(|api| api.define_role(&args.role.name, &request)).await?;
+            rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
             let mut text = describe(&role, console);
             if role.replaced == Some(true) {
                 text += "\nThis role existed and was replaced. Its sessions have the new rights.";

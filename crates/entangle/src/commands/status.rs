@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api::health::{ClusterHealth, HealthState};
 use api::mesh::{PeerLink, RoundTrip};
 use api::status::{Peer, Status, Witness};
 use serde_json::json;
@@ -9,16 +10,27 @@ use serde_json::json;
 use crate::cli::StatusArgs;
 use crate::console::{Align, Console, Report, Style, bytes, columns, count, escaped, table};
 use crate::exit::Exit;
-use crate::remote::Remote;
+use crate::remote::{Remote, node_name};
 use crate::settings::Environment;
 
 pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let remote = Remote::open(&args.remote, environment)?;
+    let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
     let status = remote.request(|api| api.status_with_members()).await?;
     let endpoint = remote.client.endpoint().to_string();
     let text = describe(&status, &endpoint, args.verbose, console.style);
-    let exit = if status.ready { Exit::Done } else { Exit::Unavailable };
+    let exit = match cluster_health(&status).map(|health| &health.state) {
+        _ if !status.ready => Exit::Unavailable,
+        _ if !args.check => Exit::Done,
+        Some(HealthState::Healthy) => Exit::Done,
+        Some(HealthState::Degraded) => Exit::Failed,
+        _ => Exit::Unavailable,
+    };
     Ok(Report { exit, json: json!({ "endpoint": endpoint, "status": status.into_json() }), text })
+}
+
+/// Releases before 0.4.0 compute none.
+fn cluster_health(status: &Status) -> Option<&ClusterHealth> {
+    status.health.as_ref()?.cluster.as_ref()
 }
 
 fn describe(status: &Status, endpoint: &str, verbose: bool, style: Style) -> String {
@@ -27,11 +39,16 @@ fn describe(status: &Status, endpoint: &str, verbose: bool, style: Style) -> Str
     } else {
         style.bad(&format!("not ready: {}", escaped(status.reason.as_deref().unwrap_or("?"))))
     };
-    let head = format!("{} {} {}\n\n", style.bold("Entangle"), escaped(&status.version), state);
+    let health = match cluster_health(status).filter(|health| health.state != HealthState::Unknown) {
+        Some(health) => super::health::summary(&health.state, health.tolerates, style),
+        None => style.bad("health unknown"),
+    };
+    let head = format!("{} {health}\nEntangle {} {state}\n\n", style.bold("Cluster"), escaped(&status.version));
     let quarantine = status.quarantined.map(|_| format!("{}\n\n", style.bad(super::release::QUARANTINED)));
     let head = head + &quarantine.unwrap_or_default();
     let Status { replica, group, epoch, incarnation, ledger, journal, space, .. } = status;
     let mut rows = vec![
+        ("node", node_name(status)),
         ("endpoint", endpoint.to_owned()),
         ("cluster", escaped(&status.cluster)),
         ("replica", format!("{replica} of group {group}, epoch {epoch}, incarnation {incarnation}")),

@@ -21,6 +21,8 @@ pub(super) enum Kind {
     Credentials,
     /// `[profile NAME]`, or `[default]`
     Config,
+    /// `[services NAME]`, in the config file
+    Services,
 }
 
 /// One of the files. It need not exist.
@@ -38,7 +40,7 @@ impl AwsFile {
     pub(super) fn locate(kind: Kind, environment: &Environment) -> Option<Self> {
         let (variable, usual) = match kind {
             Kind::Credentials => ("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"),
-            Kind::Config => ("AWS_CONFIG_FILE", ".aws/config"),
+            Kind::Config | Kind::Services => ("AWS_CONFIG_FILE", ".aws/config"),
         };
         let home = environment.path("HOME");
         let Some(path) = environment.path(variable) else {
@@ -64,6 +66,16 @@ impl AwsFile {
             .map_err(|_| Failure::usage(format!("{label} has a line that is neither [SECTION] nor NAME = VALUE")))
     }
 
+    /// Fails if a variable names a file that does not exist.
+    pub(super) fn expect_chosen(environment: &Environment) -> Result<(), Failure> {
+        let mut files =
+            [Kind::Credentials, Kind::Config].into_iter().filter_map(|kind| Self::locate(kind, environment));
+        match files.find(|file| file.is_chosen && matches!(file.path.try_exists(), Ok(false))) {
+            Some(file) => Err(Failure::usage(format!("{} does not exist; correct or unset the variable", file.label))),
+            None => Ok(()),
+        }
+    }
+
     /// The label, for a message that lists where a profile was looked for.
     pub(super) fn searched(&self) -> String {
         if self.path.exists() { self.label.clone() } else { format!("{} (which does not exist)", self.label) }
@@ -79,17 +91,19 @@ fn parse(text: &str, kind: Kind, profile: &str) -> Result<Option<Section>, Strin
     let sections = parser.read(text.to_owned())?;
     let found = match kind {
         Kind::Credentials => sections.get(profile),
-        Kind::Config => {
+        Kind::Config | Kind::Services => {
+            let prefix = if kind == Kind::Config { "profile" } else { "services" };
             let is_match =
-                |header: &str| header.split_once(' ').is_some_and(|(a, b)| (a, b.trim()) == ("profile", profile));
+                |header: &str| header.split_once(' ').is_some_and(|(a, b)| (a, b.trim()) == (prefix, profile));
             let prefixed = sections.iter().find(|(header, _)| is_match(header.as_str())).map(|(_, settings)| settings);
-            prefixed.or_else(|| sections.get(profile).filter(|_| profile == "default"))
+            prefixed.or_else(|| sections.get(profile).filter(|_| kind == Kind::Config && profile == "default"))
         }
     };
     let Some(settings) = found else { return Ok(None) };
     let mut section = Section::new();
     for (name, value) in settings {
-        let value = without_comment(value.as_deref().unwrap_or_default());
+        let value = value.as_deref().unwrap_or_default().lines().map(without_comment).collect::<Vec<_>>().join("\n");
+        let value = value.trim();
         if !value.is_empty() {
             section.insert(name.to_ascii_lowercase(), value.to_owned());
         }

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use client::{Credentials, Endpoint, Options};
 use server::credentials;
 
-use super::profile::Profile;
+use super::aws_file::AwsFile;
+use super::profile::{self, Profile};
 use crate::cli::RemoteArgs;
 use crate::exit::Failure;
 use crate::settings::Environment;
@@ -25,6 +26,8 @@ pub(crate) struct Connection {
     pub(crate) origin: Option<String>,
     /// Why requests are unsigned although there is an AWS profile.
     unused_profile: Option<String>,
+    /// The endpoint of the environment's AWS profile, unless a flag or a variable overrides it.
+    selected_endpoint: Option<Endpoint>,
 }
 
 impl Connection {
@@ -34,6 +37,13 @@ impl Connection {
         if connection.origin.is_some() {
             return Ok(connection);
         }
+        if let Some(keys) = environment.get("ENTANGLE_KEYS").filter(|_| args.profile.is_none()) {
+            return Err(Failure::usage(format!(
+                "ENTANGLE_KEYS: {} does not exist; correct the variable, or {KEY_ADVICE}",
+                credentials::path_in(Path::new(keys)).display()
+            )));
+        }
+        AwsFile::expect_chosen(environment)?;
         let flag = args.profile.as_deref().map(|name| ("--profile", name));
         let named = flag.or_else(|| environment.first(&["AWS_PROFILE"]));
         match (connection.with_profile(named.map(|(_, name)| name), args, environment), named) {
@@ -44,7 +54,7 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::resolve`], but reads no AWS file.
+    /// Like [`Connection::resolve`], but takes no setting from an AWS file.
     pub(super) fn without_profile(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
         let (source, text) = find_endpoint(args, environment).unwrap_or(("the default", DEFAULT_ENDPOINT));
         let endpoint: Endpoint = text.parse().map_err(|error| Failure::usage(format!("{source}: {error}")))?;
@@ -54,12 +64,31 @@ impl Connection {
         if let Some(region) = find_region(environment) {
             region.clone_into(&mut options.region);
         }
-        Ok(Self { options, origin, unused_profile: None })
+        let is_overridden = args.profile.is_some() || find_endpoint(args, environment).is_some();
+        let selected_endpoint = if is_overridden { None } else { profile::selected_endpoint(environment)? };
+        Ok(Self { options, origin, unused_profile: None, selected_endpoint })
+    }
+
+    /// Refuses to fall back to the default endpoint while AWS tools in the same environment would use another store.
+    pub(super) fn check_endpoint(&self) -> Result<(), Failure> {
+        let used = &self.options.endpoint;
+        match self.selected_endpoint.as_ref().filter(|selected| !profile::is_same_server(selected, used)) {
+            Some(selected) => Err(Failure::usage(format!(
+                "the environment selects an AWS profile for {selected}, but this command would go to {used}; choose with \
+                 --endpoint or --profile"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Drops the access key of a profile, and records why.
     pub(super) fn unsigned(self, reason: String) -> Self {
-        Self { options: Options { credentials: None, ..self.options }, origin: None, unused_profile: Some(reason) }
+        Self {
+            options: Options { credentials: None, ..self.options },
+            origin: None,
+            unused_profile: Some(reason),
+            ..self
+        }
     }
 
     /// What to do if the requests are unsigned and need a key.
@@ -76,7 +105,7 @@ impl Connection {
         // The default profile must not redirect a command to the store that other tools use.
         if named.is_some() {
             if find_endpoint(args, environment).is_none()
-                && let Some(endpoint) = profile.endpoint()?
+                && let Some(endpoint) = profile.endpoint.clone()
             {
                 options.endpoint = endpoint;
             }
@@ -89,7 +118,12 @@ impl Connection {
             profile.check_recipient(&options.endpoint)?;
         }
         options.credentials = Some(profile.credentials);
-        Ok(Self { options, origin: Some(profile.origin), unused_profile: None })
+        Ok(Self {
+            options,
+            origin: Some(profile.origin),
+            unused_profile: None,
+            selected_endpoint: self.selected_endpoint.clone(),
+        })
     }
 }
 

@@ -18,6 +18,8 @@ pub(super) struct Profile {
     pub(super) origin: String,
     /// Whether the user named the profile, or the file that holds its key.
     is_chosen: bool,
+    /// Where AWS tools send the profile's S3 requests.
+    pub(super) endpoint: Option<Endpoint>,
     settings: Section,
 }
 
@@ -53,7 +55,8 @@ impl Profile {
             )));
         }
         let credentials = credentials(section, &origin)?;
-        Ok(Some(Self { credentials, origin, is_chosen: is_chosen || file.is_chosen, settings }))
+        let endpoint = endpoint(&settings, &origin, environment)?;
+        Ok(Some(Self { credentials, origin, is_chosen: is_chosen || file.is_chosen, endpoint, settings }))
     }
 
     /// A setting such as `region`.
@@ -61,17 +64,9 @@ impl Profile {
         self.settings.get(name).map(String::as_str)
     }
 
-    /// The profile's `endpoint_url`.
-    pub(super) fn endpoint(&self) -> Result<Option<Endpoint>, Failure> {
-        // The URL is not shown, because it may contain a password.
-        self.setting("endpoint_url").map(str::parse::<Endpoint>).transpose().map_err(|error| {
-            Failure::usage(format!("the endpoint_url of {} is not an endpoint: {}", self.origin, error.reason))
-        })
-    }
-
     /// Refuses a key that is evidently meant for another service. A request would disclose its ID and its session token.
     pub(super) fn check_recipient(&self, endpoint: &Endpoint) -> Result<(), Failure> {
-        let own = self.endpoint()?;
+        let own = &self.endpoint;
         let id = self.credentials.access_key();
         let reason = if own.as_ref().is_some_and(|own| is_same_server(own, endpoint)) {
             return Ok(());
@@ -90,6 +85,37 @@ impl Profile {
     }
 }
 
+/// The endpoint of the profile that the environment selects, by its name or by its file, whether or not its key is used.
+pub(super) fn selected_endpoint(environment: &Environment) -> Result<Option<Endpoint>, Failure> {
+    let named = environment.get("AWS_PROFILE");
+    let (name, mut settings) = (named.unwrap_or("default"), Section::new());
+    for kind in [Kind::Config, Kind::Credentials] {
+        if let Some(file) = AwsFile::locate(kind, environment).filter(|file| named.is_some() || file.is_chosen) {
+            settings.extend(file.read(name)?.unwrap_or_default());
+        }
+    }
+    endpoint(&settings, &format!("the profile {name:?}"), environment)
+}
+
+/// The `endpoint_url` for S3 in the profile's `services` section, or else the profile's own.
+fn endpoint(settings: &Section, origin: &str, environment: &Environment) -> Result<Option<Endpoint>, Failure> {
+    let mut url = settings.get("endpoint_url").cloned();
+    if let Some(name) = settings.get("services") {
+        let services = AwsFile::locate(Kind::Services, environment).map(|file| file.read(name)).transpose()?.flatten();
+        let services = services
+            .ok_or_else(|| Failure::usage(format!("{origin} names a services section that the config file lacks")))?;
+        if services.contains_key("endpoint_url") {
+            return Err(Failure::usage(format!("in the services of {origin}, indent endpoint_url below `s3 =`")));
+        }
+        let mut nested =
+            services.get("s3").into_iter().flat_map(|s3| s3.lines()).filter_map(|line| line.split_once('='));
+        url = nested.find(|(name, _)| name.trim() == "endpoint_url").map(|(_, url)| url.trim().to_owned()).or(url);
+    }
+    // The URL is not shown, because it may contain a password.
+    let parsed = url.as_deref().map(str::parse::<Endpoint>).transpose();
+    parsed.map_err(|error| Failure::usage(format!("the endpoint_url of {origin} is not an endpoint: {}", error.reason)))
+}
+
 fn not_found(name: &str, files: &[AwsFile]) -> Failure {
     let searched: Vec<String> = files.iter().map(AwsFile::searched).collect();
     Failure::usage(if searched.is_empty() {
@@ -103,6 +129,10 @@ fn credentials(section: &Section, origin: &str) -> Result<Credentials, Failure> 
     let value = |name: &str| match section.get(name) {
         None => Err(Failure::usage(format!("{origin} has no {name}"))),
         Some(value) if value.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(value.clone()),
+        // The secret of an imported user may have spaces.
+        Some(value) if name == "aws_secret_access_key" && server::credentials::check_secret_key(value).is_ok() => {
+            Ok(value.clone())
+        }
         Some(_) => Err(Failure::usage(format!("the {name} of {origin} must be one word of printable ASCII"))),
     };
     let credentials = Credentials::new(value("aws_access_key_id")?, value("aws_secret_access_key")?);
@@ -117,6 +147,6 @@ fn is_entangle_session(id: &str) -> bool {
     id.strip_prefix("ASIA").is_some_and(|rest| rest.len() == 16 && rest.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-fn is_same_server(a: &Endpoint, b: &Endpoint) -> bool {
+pub(super) fn is_same_server(a: &Endpoint, b: &Endpoint) -> bool {
     a == b || (a.is_loopback() && b.is_loopback() && a.port() == b.port())
 }

@@ -12,7 +12,7 @@ use client::Parsed;
 use super::zones::zone_of;
 use crate::cli::AutopilotCommand;
 use crate::console::{Console, Report, Style, columns, counted, escaped, wrap};
-use crate::remote::Remote;
+use crate::remote::{Remote, node_name};
 use crate::settings::Environment;
 
 /// What `cluster init` and the autopilot's commands say about leases. `status` says it only after a clock jump.
@@ -27,7 +27,12 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let (open, style) = (|args| Remote::open(args, environment), console.style);
     Ok(match command {
-        AutopilotCommand::Status(args) => report(open(args)?.request(|api| api.autopilot()).await?, status, style),
+        AutopilotCommand::Status(args) => {
+            let remote = open(&args.remote)?.at_node(&args.node).await?;
+            let node = remote.request(|api| api.status()).await?;
+            let report = report(remote.at_replica(node.replica).request(|api| api.autopilot()).await?, status, style);
+            Report { text: format!("As seen by node {}\n\n{}", node_name(&node), report.text), ..report }
+        }
         AutopilotCommand::Explain(args) => {
             let prefix = zone_of(&args.range)?;
             report(open(&args.remote)?.request(|api| api.autopilot_explanation(&prefix)).await?, explanation, style)

@@ -25,8 +25,7 @@ impl Home {
 
     fn resolve(&self, args: &RemoteArgs, variables: &[(&str, &str)]) -> Result<Connection, Failure> {
         let home = self.0.path().to_str().unwrap();
-        // The home directory serves as an empty keys directory, in place of one in the current directory.
-        let all = [("HOME", home), ("ENTANGLE_KEYS", home)].into_iter().chain(variables.iter().copied());
+        let all = [("HOME", home)].into_iter().chain(variables.iter().copied());
         let environment = Environment::new(all.map(|(name, value)| (OsString::from(name), OsString::from(value))));
         Connection::resolve(args, &environment.unwrap())
     }
@@ -106,10 +105,10 @@ fn variables_name_other_files() {
     let found = home.resolve(&profile_flag("work"), &[("AWS_CONFIG_FILE", "~/settings")]).unwrap();
     assert_eq!(access_key(&found), Some("of-config"));
 
-    let missing = home.resolve_without_flags(&[("AWS_SHARED_CREDENTIALS_FILE", SECRET)]).unwrap();
-    assert_eq!(access_key(&missing), None);
-    let reason = "there is no profile \"default\" in the file in AWS_SHARED_CREDENTIALS_FILE (which does not exist)";
-    assert_eq!(missing.unused_profile.as_deref(), Some(reason));
+    for variable in ["AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"] {
+        let expected = format!("the file in {variable} does not exist; correct or unset the variable");
+        assert_eq!(home.resolve_without_flags(&[(variable, SECRET)]).unwrap_err(), Failure::usage(expected));
+    }
 }
 
 #[test]
@@ -172,4 +171,16 @@ fn an_unusable_profile_is_explained_without_its_secrets() {
         assert!(refused.sentence.starts_with("--profile: ") && refused.sentence.contains(expected), "{refused}");
         assert!(!refused.sentence.contains(SECRET), "{refused}");
     }
+}
+
+#[test]
+fn the_endpoint_of_a_selected_profile_is_not_passed_over() {
+    let home = Home::new(&key("default", "app"), "[default]\nendpoint_url = http://127.0.0.1:1\n");
+    let check = |variables: &[(&str, &str)]| home.resolve_without_flags(variables).unwrap().check_endpoint().is_ok();
+    let (id, secret, named) =
+        (("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", SECRET), ("AWS_PROFILE", "default"));
+    assert!(check(&[named]) && check(&[id, secret]));
+    assert!(check(&[id, secret, named, ("ENTANGLE_ENDPOINT", "http://127.0.0.1:2")]));
+    assert!(!check(&[id, secret, named]));
+    assert!(!check(&[("AWS_CONFIG_FILE", "~/.aws/config")]));
 }
