@@ -81,7 +81,8 @@ impl Location {
         Ok(Self(Target::Cloud { provider, bucket: bucket.to_owned(), prefix: prefix.to_owned(), endpoint }))
     }
 
-    /// Builds a client for a folder below this location. Blocks while it loads certificates; sends nothing.
+    /// Builds a client for a folder below this location. A backup repository has no folder. Blocks while it loads
+    /// certificates; sends nothing.
     pub fn connect(&self, folder: &str, settings: &Settings) -> Result<External, ExternalError> {
         let secrets = settings.secrets();
         let (store, prefix, directory) = match &self.0 {
@@ -91,7 +92,8 @@ impl Location {
                 (Arc::new(store.with_fsync(true)) as Arc<dyn ObjectStore>, "", Some(Arc::new(root.clone())))
             }
             Target::Cloud { provider, bucket, prefix, endpoint } => {
-                let built = cloud(*provider, bucket, endpoint.as_deref(), settings)?;
+                check_endpoint(endpoint.as_deref(), settings)?;
+                let built = cloud(*provider, bucket, endpoint.as_deref(), settings, folder.is_empty())?;
                 (built.map_err(|error| config(describe(&error, &secrets)))?, prefix.as_str(), None)
             }
         };
@@ -102,11 +104,25 @@ impl Location {
     }
 }
 
+/// Ignoring an address in the credentials file would send the requests to another service than its author meant.
+fn check_endpoint(endpoint: Option<&str>, settings: &Settings) -> Result<(), ExternalError> {
+    let wants_emulator = endpoint.is_none() && settings.in_file("use_emulator").is_some_and(|value| value != "false");
+    if !wants_emulator && settings.endpoint().is_none_or(|named| Some(named) == endpoint) {
+        return Ok(());
+    }
+    // The file's value is not shown, because it may carry a token.
+    Err(config(format!(
+        "its credentials file names another endpoint than {}; remove that line, or name the same endpoint in both places",
+        endpoint.unwrap_or("the provider's default")
+    )))
+}
+
 fn cloud(
     provider: Provider,
     bucket: &str,
     endpoint: Option<&str>,
     settings: &Settings,
+    is_repository: bool,
 ) -> Result<object_store::Result<Arc<dyn ObjectStore>>, ExternalError> {
     let is_http = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
     if is_http && !endpoint.is_some_and(is_loopback) && !settings.allows_http() {
@@ -118,10 +134,17 @@ fn cloud(
     Ok(match provider {
         Provider::S3 => {
             let mut builder = AmazonS3Builder::new().with_retry(RETRY);
+            // Backups are often protected by Object Lock, and S3 then refuses an upload without a checksum.
+            let mut checksum = is_repository.then_some("sha256");
             for (key, value) in settings.known("aws_")? {
-                if !matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) {
-                    builder = builder.with_config(key, value);
+                match key {
+                    AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint => {}
+                    AmazonS3ConfigKey::Checksum => checksum = Some(value).filter(|value| *value != "none"),
+                    _ => builder = builder.with_config(key, value),
                 }
+            }
+            if let Some(checksum) = checksum {
+                builder = builder.with_config(AmazonS3ConfigKey::Checksum, checksum);
             }
             if let Some(endpoint) = endpoint {
                 builder = builder.with_endpoint(endpoint);

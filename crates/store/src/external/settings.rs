@@ -33,6 +33,9 @@ const CREDENTIALS: [&str; 25] = [
     "skip_signature",
 ];
 
+/// Settings that name the service's address, without their provider's prefix. The first takes precedence, as in the AWS CLI.
+const ENDPOINTS: [&str; 4] = ["endpoint_url_s3", "endpoint_url", "endpoint", "base_url"];
+
 type Pairs = Vec<(String, String)>;
 
 /// Credentials and client options, under the names of the provider's environment variables. Never printed.
@@ -72,6 +75,18 @@ impl Settings {
         self
     }
 
+    /// The address of the service, if the file names one.
+    #[must_use]
+    pub fn endpoint(&self) -> Option<&str> {
+        ENDPOINTS.iter().find_map(|name| self.in_file(name)).map(|endpoint| endpoint.trim_end_matches('/'))
+    }
+
+    /// The value that the file gives a setting, which is named without its provider's prefix.
+    pub(super) fn in_file(&self, setting: &str) -> Option<&str> {
+        let found = self.file.iter().rfind(|(name, _)| without_provider(name) == setting);
+        found.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+    }
+
     fn with_file(mut self, text: &str) -> Result<Self, ExternalError> {
         for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)) {
             if line.is_empty() || line.starts_with('#') {
@@ -80,9 +95,7 @@ impl Settings {
             let pair = line.strip_prefix("export ").unwrap_or(line).split_once('=');
             let malformed = || ExternalError::Config(format!("line {number} is not of the form NAME=value"));
             let (name, value) = pair.ok_or_else(malformed)?;
-            let value = value.trim();
-            let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
-            self.file.push((name.trim().to_ascii_lowercase(), unquoted.unwrap_or(value).to_owned()));
+            self.file.push((name.trim().to_ascii_lowercase(), value_of(value).to_owned()));
         }
         if self.file.iter().any(|(name, value)| CREDENTIALS.contains(&without_provider(name)) && value != "false") {
             self.environment.clear();
@@ -120,6 +133,16 @@ impl Settings {
     fn pairs(&self) -> impl Iterator<Item = &(String, String)> {
         self.environment.iter().chain(&self.file)
     }
+}
+
+/// The text after `=`, without quotes and without a comment. As in a shell, a comment begins at a `#` after white space.
+fn value_of(text: &str) -> &str {
+    let comments = text.match_indices('#').map(|(at, _)| &text[..at]);
+    let mut values = comments.filter(|before| before.ends_with(char::is_whitespace)).chain([text]).map(str::trim);
+    let quoted = values
+        .clone()
+        .find_map(|value| ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote)));
+    quoted.or_else(|| values.next()).unwrap_or_default()
 }
 
 fn without_provider(name: &str) -> &str {
@@ -170,6 +193,20 @@ mod tests {
             ["AWS_ACCESS_KEY_ID=id", "access_key_id=id", "AZURE_STORAGE_SAS_TOKEN=x", "GOOGLE_SERVICE_ACCOUNT=/x"]
         {
             assert!(in_pod(file).environment.is_empty(), "{file}");
+        }
+    }
+
+    #[test]
+    fn a_comment_is_not_part_of_a_value() {
+        for (text, value) in [
+            ("id # of the backups", "id"),
+            ("a#b", "a#b"),
+            ("#a", "#a"),
+            (" # none", ""),
+            ("'a # b'", "a # b"),
+            ("\"a # b\"\t# the \"new\" one", "a # b"),
+        ] {
+            assert_eq!(value_of(text), value, "{text}");
         }
     }
 
