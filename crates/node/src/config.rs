@@ -212,6 +212,9 @@ impl NodeConfig {
 /// The name of the keys directory inside a data directory that has no writable place beside it.
 pub const KEYS_INSIDE: &str = ".keys";
 
+/// Marks a data directory from the start of a restore or a rescue until its success.
+pub(crate) const AWAITS_DATA: &str = "awaits-data";
+
 /// The default keys directory: beside the data directory and named after it. If this user may not create that, as when
 /// the data directory is a container's only volume, the keys are in [`KEYS_INSIDE`].
 #[must_use]
@@ -220,6 +223,6 @@ pub fn keys_beside(data: &Path) -> PathBuf {
     name.push("-keys");
     let (beside, inside) = (data.with_file_name(name), data.join(KEYS_INSIDE));
     // A data directory in use never gets new keys, so a missing keys directory is still reported where it belongs.
-    let is_new_volume = || data.is_dir() && !files::can_create(&beside) && files::is_empty(data, &[]).unwrap_or(false);
+    let is_new_volume = || data.is_dir() && !files::can_create(&beside) && files::is_empty(data, &[AWAITS_DATA]).unwrap_or(false);
     if inside.is_dir() || (!beside.exists() && is_new_volume()) { inside } else { beside }
 }

@@ -8,6 +8,7 @@ use server::cluster::{RescueConfig, rescue};
 use super::serve::{absolute, quoted};
 use crate::cli::ClusterRescueArgs;
 use crate::console::{Console, Report, bytes, columns, count, counted};
+use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::settings::{Origin, Sourced, reached, region};
 
@@ -15,6 +16,7 @@ use crate::settings::{Origin, Sourced, reached, region};
 const NAMED_MAX: usize = 20;
 
 pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Result<Report> {
+    recovery::backup::await_data(&args.data).map_err(|error| Failure::failed(error.to_string()))?;
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
     let wanted = RescueConfig {
         from_keys: args.from_keys.unwrap_or_else(|| node::keys_beside(&args.from)),

@@ -26,6 +26,9 @@ use crate::settings::{Origin, Sourced, reached, region};
 use crate::when;
 
 pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<Report> {
+    if let Some(data) = &args.data {
+        recovery::backup::await_data(data).map_err(|error| Failure::failed(error.to_string()))?;
+    }
     let is_repository = args.from.is_dir() || args.from.to_string_lossy().contains("://") && !args.from.exists();
     if let Some(data) = args.data.clone().filter(|_| args.repository.key_file.is_none() && !is_repository) {
         return folder::run_restore(args.from, (data, args.disk), args.keys, console).await;

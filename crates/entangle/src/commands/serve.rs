@@ -24,7 +24,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     #[cfg(feature = "faults")]
     faults(environment)?;
     // Before a bootstrap or a join writes to the keys directory of that restore.
-    recovery::backup::refuse_unfinished(&settings.data)?;
+    recovery::backup::refuse_incomplete(&settings.data)?;
     let mut shutdown = Shutdown::listen()?;
     let requests_membership = tokio::select! {
         prepared = Box::pin(prepare_cluster(&mut settings)) => prepared?,

@@ -85,5 +85,29 @@ fn folders_that_do_not_exist() {
         assert_eq!(ended.code, 1, "{ended:?}");
         assert!(ended.sentence().contains("nowhere"), "{ended:?}");
     }
-    assert!(!place.path("new").exists() && !place.path("copy").exists(), "nothing was made");
+    assert!(!place.path("copy").exists(), "nothing was made");
+    assert_eq!(testkit::disk::files(&place.path("new")), [place.path("new/awaits-data")]);
+}
+
+#[test]
+fn no_empty_store_is_created_where_a_restore_or_a_rescue_has_failed() {
+    let place = Place::new();
+    for (data, command) in [
+        ("a", &["restore", "--from", "nowhere"][..]),
+        ("b", &["restore", "--from", "nowhere", "--key-file", "missing.key"]),
+        ("c", &["cluster", "rescue", "--from", "nowhere"]),
+    ] {
+        assert_ne!(place.run(&[command, &["--data", data]].concat()).code, 0);
+        let serve = ["serve", "--data", data, "--s3", "127.0.0.1:0", "--admin", "off", "--log", "off"];
+        for flags in [&[][..], &["--bootstrap", "--mesh", "127.0.0.1:0"]] {
+            let refused = place.run(&[&serve[..], flags].concat());
+            assert!(refused.code == 1 && refused.sentence().contains("a restore or rescue into"), "{refused:?}");
+        }
+        assert!(!place.path(&format!("{data}-keys")).exists());
+    }
+    std::fs::remove_dir_all(place.path("a")).unwrap();
+    place.serve(&["--data", "a"]).stop();
+    // A restore that is aimed at a store by mistake must not disable that store.
+    assert_ne!(place.run(&["restore", "--from", "nowhere", "--data", "a"]).code, 0);
+    place.serve(&["--data", "a"]).stop();
 }

@@ -74,6 +74,15 @@ pub enum StartError {
         /// The data directory.
         path: PathBuf,
     },
+    /// A restore or a rescue into the data directory has failed, or still runs.
+    #[error(
+        "a restore or rescue into {path} has failed or still runs, so the directory holds no store; run that command \
+         again, or delete the contents of the directory to start with an empty store"
+    )]
+    AwaitsData {
+        /// The data directory.
+        path: PathBuf,
+    },
     /// The folder holds something else.
     #[error("{path} is not empty and is not an Entangle data directory; give --data an empty or a new directory")]
     NotOurs {

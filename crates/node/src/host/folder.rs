@@ -11,7 +11,7 @@ use super::first_start::{ISOLATED, QUARANTINE, REJOIN};
 use super::keys::NODE_KEY;
 pub(crate) use super::state_folder::StateFolder;
 use super::state_folder::state_number;
-use crate::config::KEYS_INSIDE;
+use crate::config::{AWAITS_DATA, KEYS_INSIDE};
 use crate::error::StartError;
 
 /// Marks a restored or rescued data directory until it has left the vault folders of its source, which may still be in use.
@@ -108,7 +108,7 @@ impl DataFolder {
 
     /// A folder that is made here belongs to the group `new`.
     fn open_or_create(root: &Path, create: bool, new: GroupId) -> Result<(Self, bool), StartError> {
-        Self::refuse_unfinished(root)?;
+        Self::refuse_incomplete(root)?;
         let fresh = files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))?;
         let format = root.join("format");
         if fresh && !create {
@@ -140,7 +140,7 @@ impl DataFolder {
     /// Begins a folder that is to be filled before anything may start on it: it has no `format` until
     /// [`DataFolder::finish`]. `None` when there is something in it already.
     pub fn begin(root: &Path) -> Result<Option<Self>, StartError> {
-        if !files::is_empty(root, &[KEYS_INSIDE]).map_err(|source| io(root, source))? {
+        if !files::is_empty(root, &[KEYS_INSIDE, AWAITS_DATA]).map_err(|source| io(root, source))? {
             return Ok(None);
         }
         fs::create_dir_all(root).map_err(|source| io(root, source))?;
@@ -148,6 +148,27 @@ impl DataFolder {
         folder.make_folders()?;
         write_durably(&root.join(RESTORED), b"").map_err(|source| io(root, source))?;
         Ok(Some(folder))
+    }
+
+    /// Marks a new directory as the target of a restore or a rescue. If that fails, the next `entangle serve` would otherwise create
+    /// an empty store there, which looks healthy. A directory with other contents is left alone.
+    pub fn await_data(root: &Path) -> Result<(), StartError> {
+        let mark = || -> std::io::Result<()> {
+            if files::is_empty(root, &[KEYS_INSIDE, "lock"])? || Self::refuse_unfinished(root).is_err() {
+                fs::create_dir_all(root)?;
+                File::create(root.join(AWAITS_DATA))?;
+                File::open(root)?.sync_all()?;
+            }
+            Ok(())
+        };
+        mark().map_err(|source| io(root, source))
+    }
+
+    /// Fails if a restore or a rescue into this directory has not succeeded.
+    pub fn refuse_incomplete(root: &Path) -> Result<(), StartError> {
+        Self::refuse_unfinished(root)?;
+        let is_waiting = root.join(AWAITS_DATA).exists() && !root.join("format").exists();
+        if is_waiting { Err(StartError::AwaitsData { path: root.to_owned() }) } else { Ok(()) }
     }
 
     /// Fails if a restore into this directory has begun and not finished.
@@ -159,7 +180,7 @@ impl DataFolder {
     /// Locks a directory that is empty or holds an unfinished restore. `None` if it holds anything else.
     pub fn lock_for_restore(root: &Path) -> Result<Option<Self>, StartError> {
         let is_usable = || {
-            let is_empty = files::is_empty(root, &[KEYS_INSIDE, "lock", RESTORING_NEW]);
+            let is_empty = files::is_empty(root, &[KEYS_INSIDE, "lock", RESTORING_NEW, AWAITS_DATA]);
             Ok::<_, StartError>(is_empty.map_err(|source| io(root, source))? || Self::refuse_unfinished(root).is_err())
         };
         if !is_usable()? {
@@ -191,7 +212,10 @@ impl DataFolder {
 
     /// The same for a folder that was filled with the data of `group`.
     pub fn finish_for(&self, group: GroupId) -> Result<(), StartError> {
-        write_format(&self.root.join("format"), group)
+        write_format(&self.root.join("format"), group)?;
+        // Beside a `format` file the marker means nothing.
+        let _ = fs::remove_file(self.root.join(AWAITS_DATA));
+        Ok(())
     }
 
     /// The group whose data an opened folder holds.

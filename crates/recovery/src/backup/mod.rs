@@ -23,7 +23,7 @@ use super::verify::{VerifyError, hex};
 use items::{Counts, Manifest};
 
 pub use format::FormatError;
-pub use unfinished::refuse_unfinished;
+pub use unfinished::{await_data, refuse_incomplete, refuse_unfinished};
 
 /// What was backed up, or restored and verified.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

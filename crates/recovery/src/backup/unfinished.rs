@@ -23,6 +23,16 @@ pub fn refuse_unfinished(data: &Path) -> Result<(), StartError> {
     DataFolder::refuse_unfinished(data)
 }
 
+/// Keeps nodes from starting on a new data directory until a restore or a rescue has filled it.
+pub fn await_data(data: &Path) -> Result<(), StartError> {
+    DataFolder::await_data(data)
+}
+
+/// Fails if a restore or a rescue into this data directory has not succeeded.
+pub fn refuse_incomplete(data: &Path) -> Result<(), StartError> {
+    DataFolder::refuse_incomplete(data)
+}
+
 /// The locked target of a restore.
 pub(crate) struct Unfinished {
     pub(crate) folder: DataFolder,
