@@ -1,6 +1,6 @@
 //! `entangle backup`, with a repository for each group. `folder.rs` has the form for a stopped node.
 
-mod handover;
+mod layout;
 mod outcome;
 pub(super) mod parts;
 mod retention;

@@ -83,6 +83,10 @@ pub(super) async fn serve(
         | Request::Vaults(_)
         | Request::TestVault(..)) => Box::pin(peers::serve(group, request)).await?,
         Request::Backup(request) => Box::pin(exports.serve_peer(group, &request)).await?,
+        Request::DelayHandovers => {
+            group.cluster.moves.delay_handovers();
+            encode(&true)
+        }
         Request::Hold => encode(&hold_all(group).await?),
         Request::Snapshot => snapshots.offer().await?,
         Request::Rows(number, table, after, until) => {

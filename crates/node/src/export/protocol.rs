@@ -92,6 +92,9 @@ pub enum Step {
     /// The side records that were left out so far and, with `true`, the inline bodies ([`Losses`]). From release 0.4.0 on.
     #[n(5)]
     Losses(#[n(0)] bool),
+    /// The group takes over no bucket for some seconds, also after the session's end. From release 0.5.0 on.
+    #[n(6)]
+    DelayHandovers,
 }
 
 /// Names a session at any member.

@@ -206,6 +206,10 @@ impl Exports {
                 read_chunk(group, chunk, &bucket).await
             }
             Step::Losses(has_bodies) => Ok(encode(&blocking(move || sections.losses(has_bodies)).await??)),
+            Step::DelayHandovers => {
+                delay_handovers(group).await;
+                Ok(Bytes::new())
+            }
             Step::Renew => Ok(Bytes::new()),
             Step::End => {
                 self.end(group, id).await;
@@ -247,6 +251,17 @@ async fn pause_collection(group: &Group, pause: u64, pauses: bool) {
     group.blobs.pauses.set(pause, pauses);
     let (membership, request) = (group.members.current(), requests::Request::PauseCollection(pause, pauses));
     if membership.logic >= LOGIC_WITH_BACKUPS {
+        let _ = while_running(&group.host, Box::pin(tell(group, &membership, &request))).await;
+    }
+}
+
+/// A member that misses this may complete a move. The backup then takes its snapshots again.
+async fn delay_handovers(group: &Group) {
+    /// The cluster version whose members know the request.
+    const LOGIC_WITH_DELAYS: u32 = 8;
+    group.cluster.moves.delay_handovers();
+    let (membership, request) = (group.members.current(), requests::Request::DelayHandovers);
+    if membership.logic >= LOGIC_WITH_DELAYS {
         let _ = while_running(&group.host, Box::pin(tell(group, &membership, &request))).await;
     }
 }

@@ -154,6 +154,9 @@ pub(crate) enum Request {
     /// A request of a backup session that the peer holds. The response is the session's.
     #[n(76)]
     Backup(#[n(0)] ByteVec),
+    /// Take over no bucket while a backup takes the snapshots of all groups. From cluster version 8 on.
+    #[n(79)]
+    DelayHandovers,
     /// The members of the root group, if the recipient has been in contact with them lately.
     #[n(80)]
     Root,

@@ -14,6 +14,7 @@ mod manifest;
 mod prune;
 mod restore;
 mod retries;
+mod session;
 mod space;
 mod spares;
 mod successor;
@@ -42,8 +43,9 @@ pub use node::export::protocol::RESPONSE_LEN_MAX;
 pub use prune::{Pruned, prune, without_pruning};
 pub use restore::{Prepared, Restore, Restored, SOURCE_NAME, prepare_restore, restore};
 pub use retries::RetryNotice;
+pub use session::{HeldSnapshot, Session, Source, SourceError, with_sessions};
 pub use spares::supply_spares;
-pub use take::{Source, SourceError, TakeOptions, Taken, take, take_with_groups};
+pub use take::{Destination, TakeOptions, Taken, take};
 pub use verify::{DamagedBackup, Verified, verify};
 
 /// Why a backup was not taken, listed, deleted or restored.

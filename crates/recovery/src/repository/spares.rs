@@ -13,7 +13,7 @@ use super::RepositoryError;
 use super::blobs::Repository;
 use super::manifest::Manifest;
 use super::table::{SegmentCache, SegmentTable};
-use super::take::{Source, malformed};
+use super::session::{Source, malformed};
 use crate::backup::items;
 
 /// Bytes of a chunk in one request.

@@ -1,16 +1,14 @@
 //! Takes a backup: reads a snapshot from a member, and writes the blobs that the repository lacks.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::pin::Pin;
-use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use catalog::digest::StateDigest;
-use futures::future::try_join_all;
+use futures::future::{LocalBoxFuture, try_join_all};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use minicbor::bytes::ByteVec;
-use node::export::protocol::{Begun, Losses, Recipient, Request, Segment, SessionId, Step, decode, encode};
+use node::export::protocol::{Losses, Segment, Step, decode};
 use node::export::snapshot::{Kind, Reference, Snapshot};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -20,25 +18,15 @@ use super::blobs::Repository;
 use super::bodies::{Body, BodyFinder, Rows};
 use super::lock::{Lock, Purpose};
 use super::manifest::{GroupBackup, Manifest, Scope, Summary};
+use super::session::{HeldSnapshot, Session, Source, SourceError, malformed, with_sessions};
 use super::verify::Checked;
 use super::{RepositoryError, unverified};
 use crate::progress::{Phase, Report, Unit};
 
 /// Segments or chunks that are copied at once.
 pub(super) const BLOBS_AT_ONCE: usize = 8;
-const RENEW_EVERY: Duration = Duration::from_secs(30);
-const END_TIMEOUT: Duration = Duration::from_secs(10);
 /// References in an index: at least, on average beyond that, and at most.
 const INDEX_REFERENCES: (usize, u16, usize) = (64, 1024, 16_384);
-
-/// Why a [`Source`] returned no response.
-pub type SourceError = Box<dyn std::error::Error + Send + Sync>;
-
-/// Carries requests to `Node::export` of any member.
-pub trait Source {
-    /// Returns the response to a request. Every request may be repeated.
-    fn call(&self, request: Bytes) -> Pin<Box<dyn Future<Output = Result<Bytes, SourceError>> + '_>>;
-}
 
 /// How to take a backup.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,58 +64,65 @@ pub async fn take(
     options: TakeOptions,
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
-    take_with_groups(repository, source, (options, Vec::new()), report).await
+    let (destination, sessions) = (Destination::inspect(repository).await?, [Session::new(source)]);
+    let work = async { destination.store(sessions[0].begin().await?, (options, Vec::new()), report).await };
+    with_sessions(&sessions, Box::pin(work)).await
 }
 
-/// Takes a backup of the root, whose manifest names the backups that were just taken of the other groups.
-#[boxed(?Send)]
-pub async fn take_with_groups<'a>(
-    repository: &'a Repository,
-    source: &dyn Source,
-    options: (TakeOptions, Vec<GroupBackup>),
-    report: Report<'a>,
-) -> Result<Taken, RepositoryError> {
-    let lock = Lock::new(&repository.store, Purpose::Backup);
-    lock.hold(Box::pin(take_locked(repository, &lock, source, options, report))).await
+/// A repository that is about to get a backup.
+pub struct Destination {
+    /// The repository.
+    pub repository: Repository,
+    owner: Option<(ClusterId, GroupId)>,
+    previous_ms: u64,
+}
+
+impl Destination {
+    /// Call this before the snapshot is taken. Otherwise a slow backup would get a later ID than one with a newer snapshot.
+    #[boxed]
+    pub async fn inspect(repository: &Repository) -> Result<Self, RepositoryError> {
+        let (owner, previous_ms) = newest(repository).await?;
+        Ok(Self { repository: repository.clone(), owner, previous_ms })
+    }
+
+    /// Copies a snapshot, and ends its session. The manifest of the root names the backups of the other groups.
+    pub fn store<'a>(
+        &'a self,
+        held: HeldSnapshot<'a>,
+        options: (TakeOptions, Vec<GroupBackup>),
+        report: Report<'a>,
+    ) -> LocalBoxFuture<'a, Result<Taken, RepositoryError>> {
+        Box::pin(async move {
+            let (lock, session) = (Lock::new(&self.repository.store, Purpose::Backup), held.session);
+            let taken = lock.hold(Box::pin(take_locked(self, &lock, held, options, report))).await;
+            session.end().await;
+            taken
+        })
+    }
 }
 
 async fn take_locked(
-    repository: &Repository,
+    Destination { repository, owner, previous_ms }: &Destination,
     lock: &Lock<'_>,
-    source: &dyn Source,
+    HeldSnapshot { session, snapshot, keys }: HeldSnapshot<'_>,
     (options, groups): (TakeOptions, Vec<GroupBackup>),
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
-    let lens = repository.blobs().await?;
-    let (owner, previous_ms) = newest(repository, &lens).await?;
-    let stored = Mutex::new(Stored { lens, ..Stored::default() });
-    let (recipient, public) = Recipient::generate().ok_or(RepositoryError::Interrupted)?;
-    let begun = source.call(encode(&Request::Begin(public))).await.map_err(RepositoryError::Source)?;
-    let begun: Begun = decode(&begun).ok_or_else(malformed)?;
-    let copier = Copier { repository, source, session: begun.session, options, stored };
-    let copy = async {
-        let expected = begun.snapshot.group();
-        match owner {
-            Some((other, _)) if other != begun.snapshot.cluster => return Err(RepositoryError::OtherCluster(other)),
-            // `--keep` would delete the backups of one group in favour of the other's.
-            Some((_, found)) if found != expected => return Err(RepositoryError::OtherGroup { found, expected }),
-            _ => {}
-        }
-        begun.snapshot.check(None)?;
-        let keys = recipient.keys_of(&begun).ok_or_else(malformed)?;
-        Ok((keys, copier.copy(&begun.snapshot, report).await?))
-    };
-    let copied = tokio::select! {
-        copied = Box::pin(copy) => copied,
-        never = copier.keep_session() => match never {},
-    };
-    // A session that stays behind expires.
-    let _ = tokio::time::timeout(END_TIMEOUT, copier.call(Step::End)).await;
-    let (keys, Index { indexes, bytes, losses, .. }) = copied?;
-    let sequence_ms = begun.snapshot.created_ms.max(previous_ms + 1);
+    let expected = snapshot.group();
+    // Another group of the same run may have been given the same new repository.
+    match if owner.is_some() { *owner } else { newest(repository).await?.0 } {
+        Some((other, _)) if other != snapshot.cluster => return Err(RepositoryError::OtherCluster(other)),
+        // `--keep` would delete the backups of one group in favour of the other's.
+        Some((_, found)) if found != expected => return Err(RepositoryError::OtherGroup { found, expected }),
+        _ => {}
+    }
+    let stored = Mutex::new(Stored { lens: repository.blobs().await?, ..Stored::default() });
+    let copier = Copier { repository, session, options, stored };
+    let Index { indexes, bytes, losses, .. } = Box::pin(copier.copy(&snapshot, report)).await?;
+    let sequence_ms = snapshot.created_ms.max(previous_ms + 1);
     let groups = Some(groups).filter(|groups| !groups.is_empty());
     let manifest = Manifest {
-        snapshot: begun.snapshot,
+        snapshot,
         keys,
         indexes: indexes.into(),
         bytes,
@@ -150,7 +145,6 @@ async fn take_locked(
 /// repository has one key.
 async fn newest(
     repository: &Repository,
-    blobs: &HashMap<u128, u32>,
 ) -> Result<(Option<(ClusterId, GroupId)>, u64), RepositoryError> {
     let (backups, mut closed) = (repository.backups().await?, None);
     let latest_ms = backups.keys().next_back().and_then(|id| id.split_once('-')?.0.parse().ok()).unwrap_or(0);
@@ -158,11 +152,13 @@ async fn newest(
         match repository.manifest(&id, len).await {
             Ok(manifest) => return Ok((Some((manifest.snapshot.cluster, manifest.snapshot.group())), latest_ms)),
             Err(error @ RepositoryError::WrongKey(_)) => closed = closed.or(Some(error)),
+            // It was pruned since the listing.
+            Err(RepositoryError::NoSuchBackup(_)) => {}
             Err(error) => return Err(error),
         }
     }
     match closed {
-        Some(error) if !repository.has_own_blob(blobs).await? => Err(error),
+        Some(error) if !repository.has_own_blob(&repository.blobs().await?).await? => Err(error),
         _ => Ok((None, latest_ms)),
     }
 }
@@ -192,8 +188,7 @@ struct Index {
 
 struct Copier<'a> {
     repository: &'a Repository,
-    source: &'a dyn Source,
-    session: SessionId,
+    session: &'a Session<'a>,
     options: TakeOptions,
     stored: Mutex<Stored>,
 }
@@ -333,18 +328,6 @@ impl Copier<'_> {
     }
 
     async fn call(&self, step: Step) -> Result<Bytes, SourceError> {
-        self.source.call(encode(&Request::Continue(self.session, step))).await
+        self.session.call(step).await
     }
-
-    /// Keeps the snapshot while only the repository is busy. If that fails, so does the next read.
-    async fn keep_session(&self) -> std::convert::Infallible {
-        loop {
-            tokio::time::sleep(RENEW_EVERY).await;
-            let _ = self.call(Step::Renew).await;
-        }
-    }
-}
-
-pub(super) fn malformed() -> RepositoryError {
-    unverified("the node's response is malformed; use the same release of entangle as the node")
 }

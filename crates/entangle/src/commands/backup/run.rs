@@ -1,10 +1,12 @@
 //! The steps of one run of `entangle backup`: back up each group, verify what is kept, and delete the rest.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::path::{Path, PathBuf};
 
-use recovery::repository::{self, GroupBackup, Repository, RepositoryError, Scope, Source, TakeOptions};
+use futures::future::join_all;
+use recovery::repository::{self, Destination, GroupBackup, HeldSnapshot, Repository, RepositoryError, Scope, Session, TakeOptions};
 
-use super::handover::Root;
+use super::layout::Layout;
 use super::outcome::{Deleted, Outcome};
 use super::retention::Retention;
 use super::{absolute_url, open_group};
@@ -12,12 +14,24 @@ use crate::cli::BackupArgs;
 use crate::commands::folder::show;
 use crate::commands::{backup_record, every_group};
 use crate::console::{Console, Report};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
 use crate::remote::{GroupName, Remote};
 
-/// How often all groups are backed up while buckets change groups. A repetition stores only what is new.
+/// How often the snapshots are taken while buckets change groups.
 const ATTEMPTS_MAX: u32 = 8;
+
+/// The URL and the repository of a group's backup, or why the group gets none.
+type Target = Result<(PathBuf, Destination), Failure>;
+/// By the number of the group.
+type Targets = BTreeMap<u32, Target>;
+
+/// The groups that the cluster had when the snapshots were taken, and their backups.
+struct Copied {
+    groups: Vec<GroupName>,
+    main: Result<Outcome, Failure>,
+    others: Vec<Result<Outcome, Failure>>,
+}
 
 pub(super) struct Run<'a> {
     pub(super) args: &'a BackupArgs,
@@ -32,25 +46,22 @@ pub(super) struct Run<'a> {
 impl<'a> Run<'a> {
     /// The first of `groups` is the *main* one, which goes to `--to`: the root, or the one that `--group` names.
     pub(super) async fn execute(&self, groups: Vec<GroupName>) -> Result<Report, Failure> {
-        let (first, rest) = groups.split_first().ok_or_else(|| Failure::failed("the node names no group"))?;
         if self.is_quarantined {
             refuse_live_repository(&self.args.to, &self.repository).await?;
-            for group in rest {
+            for group in groups.iter().skip(1) {
                 let (url, repository) = self.open(group)?;
                 refuse_live_repository(&url, &repository).await?;
             }
         }
-        let options = TakeOptions {
-            verify: self.args.verify,
-            without_bodies: self.args.without_bodies,
-            scope: if self.args.remote.group.is_some() { Scope::Group } else { Scope::Cluster },
-            is_quarantined: self.is_quarantined,
-        };
-        let mut others = Vec::new();
+        let work = Box::pin(async {
+            let Copied { groups, main, mut others } = self.take_all(groups).await?;
+            let main = async { self.review(main?, &mut others).await }.await;
+            Ok::<_, Failure>((groups, main, others))
+        });
         // Until the root's manifest names the new parts, only this lock keeps another run from deleting them.
-        let work = Box::pin(self.take_all(first, rest, options, &mut others));
-        let taken = repository::without_pruning(&self.repository, work).await.map_err(|error| Failure::from(&error))?;
-        let main = match taken {
+        let taken = repository::without_pruning(&self.repository, work).await;
+        let (groups, main, mut others) = taken.map_err(|error| Failure::from(&error))??;
+        let main = match main {
             Ok((main, retention)) => self.conclude(main, retention, &mut others).await.report(self.console),
             Err(failure) => Err(failure),
         };
@@ -61,35 +72,72 @@ impl<'a> Run<'a> {
         Ok(every_group::combine(groups.into_iter().zip(reports).collect(), self.console))
     }
 
-    /// Backs up the root last, so that its backup knows every bucket and cluster key that the other backups refer to. A group
-    /// that fails does not stop the others.
-    async fn take_all(
+    /// Takes the snapshots of all groups until they fit together, and then copies them. A group that fails does not stop the others.
+    async fn take_all(&self, mut groups: Vec<GroupName>) -> Result<Copied, Failure> {
+        let mut targets = Targets::new();
+        for _ in 0..ATTEMPTS_MAX {
+            let before = if self.args.remote.group.is_some() { None } else { Some(Layout::read(self.remote).await) };
+            if let Some(Ok(layout)) = &before {
+                groups.clone_from(&layout.groups);
+            }
+            let mut remotes = Vec::new();
+            for (at, group) in groups.iter().enumerate() {
+                remotes.push(self.remote.for_group(group.id)?);
+                if let Entry::Vacant(entry) = targets.entry(group.id) {
+                    entry.insert(self.target(group, at == 0).await);
+                }
+            }
+            let sessions: Vec<_> = remotes.iter().map(|remote| Session::new(remote)).collect();
+            let attempt = Box::pin(self.attempt(&groups, &sessions, &mut targets, before));
+            if let Some(copied) = repository::with_sessions(&sessions, attempt).await? {
+                return Ok(copied);
+            }
+        }
+        let sentence = "buckets keep changing groups, so the groups' backups do not fit together; try again later";
+        Err(Failure::new(Exit::Unavailable, sentence))
+    }
+
+    /// Returns `None`, before it has copied anything, if the layout is no longer the one `before`.
+    async fn attempt(
         &self,
-        first: &GroupName,
-        rest: &[GroupName],
-        options: TakeOptions,
-        others: &mut Vec<Result<Outcome, Failure>>,
-    ) -> Result<(Outcome, Option<Retention<'a>>), Failure> {
-        let mut attempts = 0;
-        let mut main = loop {
-            let root = if rest.is_empty() { None } else { Some(Root::new(self.remote).await) };
-            let mut records = Vec::new();
-            others.clear();
-            for group in rest {
-                let remote = self.remote.for_group(group.id)?;
-                let result = async { self.take(&remote, self.open(group)?, (options, Vec::new())).await }.await;
-                let backup = result.as_ref().ok().map(|outcome| outcome.taken.backup.id.clone());
-                records.push(GroupBackup { backup, ..self.record(group) });
-                others.push(result);
-            }
-            let (root, alone) = (root.transpose()?, self.remote.for_group(first.id)?);
-            let source = root.as_ref().map_or(&alone as &dyn Source, |root| root);
-            let main = self.take(source, (self.args.to.clone(), self.repository.clone()), (options, records)).await;
-            attempts += 1;
-            if attempts == ATTEMPTS_MAX || !root.is_some_and(|root| root.has_moved()) {
-                break main?;
-            }
+        groups: &[GroupName],
+        sessions: &[Session<'_>],
+        targets: &mut Targets,
+        before: Option<Result<Layout, Failure>>,
+    ) -> Result<Option<Copied>, Failure> {
+        let (first, rest) = groups.split_first().ok_or_else(|| Failure::failed("the node names no group"))?;
+        let begun = rest.iter().zip(&sessions[1..]).map(|(group, session)| begin(session, &targets[&group.id]));
+        let held = join_all(begun).await;
+        // The root is last, so that its snapshot knows every bucket and cluster key that the others refer to.
+        let main = async {
+            let before = before.transpose()?;
+            let main = begin(&sessions[0], &targets[&first.id]).await?;
+            let fits = before.is_none() || before == Some(Layout::read(self.remote).await?);
+            Ok::<_, Failure>(fits.then_some(main))
         };
+        let Some(main) = Box::pin(main).await.transpose() else {
+            // Waiting again for a group that is down would outlast the delay.
+            targets.extend(rest.iter().zip(held).filter_map(|(group, held)| Some((group.id, Err(held.err()?)))));
+            join_all(sessions.iter().map(Session::delay_handovers)).await;
+            return Ok(None);
+        };
+        let (mut records, mut others) = (Vec::new(), Vec::new());
+        for (group, held) in rest.iter().zip(held) {
+            let result = self.copy(held, &targets[&group.id], Vec::new()).await;
+            let backup = result.as_ref().ok().map(|outcome| outcome.taken.backup.id.clone());
+            records.push(GroupBackup { backup, ..self.record(group) });
+            others.push(result);
+        }
+        let main = self.copy(main, &targets[&first.id], records).await;
+        Ok(Some(Copied { groups: groups.to_vec(), main, others }))
+    }
+
+    /// Decides which backups are kept, and verifies them.
+    async fn review(
+        &self,
+        mut main: Outcome,
+        others: &mut [Result<Outcome, Failure>],
+    ) -> Result<(Outcome, Option<Retention<'a>>), Failure> {
         if !self.args.verify && self.args.keep.is_none() {
             return Ok((main, None));
         }
@@ -104,16 +152,27 @@ impl<'a> Run<'a> {
         Ok((main, Some(retention)))
     }
 
-    async fn take(
+    async fn copy(
         &self,
-        source: &dyn Source,
-        (url, repository): (PathBuf, Repository),
-        options: (TakeOptions, Vec<GroupBackup>),
+        held: Result<HeldSnapshot<'_>, Failure>,
+        target: &Target,
+        records: Vec<GroupBackup>,
     ) -> Result<Outcome, Failure> {
+        let (url, destination) = target.as_ref().map_err(Failure::clone)?;
+        let options = TakeOptions {
+            verify: self.args.verify,
+            without_bodies: self.args.without_bodies,
+            scope: if self.args.remote.group.is_some() { Scope::Group } else { Scope::Cluster },
+            is_quarantined: self.is_quarantined,
+        };
         let mut progress = Progress::new(&self.console);
-        let taken =
-            repository::take_with_groups(&repository, source, options, &mut |step| show(&mut progress, &step)).await;
-        Ok(Outcome::new(url, repository, taken.map_err(|error| Failure::from(&error))?))
+        let taken = destination.store(held?, (options, records), &mut |step| show(&mut progress, &step)).await;
+        Ok(Outcome::new(url.clone(), destination.repository.clone(), taken.map_err(|error| Failure::from(&error))?))
+    }
+
+    async fn target(&self, group: &GroupName, is_main: bool) -> Target {
+        let (url, repository) = if is_main { (self.args.to.clone(), self.repository.clone()) } else { self.open(group)? };
+        Ok((url, Destination::inspect(&repository).await.map_err(|error| Failure::from(&error))?))
     }
 
     /// Records a complete backup in the cluster. Deletes old backups, unless they may hold something that the newer ones lack.
@@ -155,6 +214,11 @@ impl<'a> Run<'a> {
         let (url, repository) = open_group(&self.args.to, &record, flags, true, self.console)?;
         Ok((record.repository.map_or(url, PathBuf::from), repository))
     }
+}
+
+async fn begin<'a>(session: &'a Session<'_>, target: &Target) -> Result<HeldSnapshot<'a>, Failure> {
+    target.as_ref().map_err(Failure::clone)?;
+    session.begin().await.map_err(|error| Failure::from(&error))
 }
 
 /// A copy has the ID of its source, so its backups would count as the source's newest, and `--keep` would delete the real ones.

@@ -7,6 +7,8 @@ use parking_lot::Mutex;
 
 /// The load is the mean over this time.
 const LOAD_WINDOW: Duration = Duration::from_secs(10);
+/// The time that a backup gets to take the snapshots of all groups.
+const HANDOVER_DELAY: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub(crate) struct MoveNotes {
@@ -14,6 +16,8 @@ pub(crate) struct MoveNotes {
     troubles: Mutex<BTreeMap<String, String>>,
     /// Sizes of the ledger, oldest first.
     sizes: Mutex<VecDeque<(Instant, u64)>>,
+    /// When a backup last asked this group to take over no bucket.
+    delayed: Mutex<Option<Instant>>,
 }
 
 impl MoveNotes {
@@ -27,6 +31,14 @@ impl MoveNotes {
             Some(trouble) => troubles.insert(bucket.to_owned(), trouble),
             None => troubles.remove(bucket),
         };
+    }
+
+    pub(crate) fn delay_handovers(&self) {
+        *self.delayed.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn delays_handovers(&self) -> bool {
+        self.delayed.lock().is_some_and(|at| at.elapsed() < HANDOVER_DELAY)
     }
 
     pub(crate) fn note_ledger_size(&self, size: u64) {

@@ -122,6 +122,9 @@ impl<'a> Target<'a> {
 
     /// The length of the freeze to ask for now, if any.
     fn freeze_ms(&mut self) -> Option<u32> {
+        if self.group.cluster.moves.delays_handovers() {
+            return None;
+        }
         let (rounds, last) = self.current;
         let is_due = (rounds > 0 && last <= SHORT_ROUND) || rounds >= CURRENT_ROUNDS_MAX;
         if !is_due || self.last_freeze.is_some_and(|at| at.elapsed() < FREEZE_PAUSE) {
