@@ -29,7 +29,7 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
 pub(crate) use self::import::{CompareMode, ImportArgs};
-pub(crate) use backup::{BackupArgs, BucketRestoreArgs, GroupRepositoryArgs, RepositoryArgs, RestoreArgs};
+pub(crate) use backup::{BackupArgs, BucketRestoreArgs, DrillArgs, GroupRepositoryArgs, RepositoryArgs, RestoreArgs};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
 pub(crate) use cluster::{
@@ -159,6 +159,8 @@ pub(crate) enum Command {
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, and verify it
     Restore(RestoreArgs),
+    /// Test a backup: restore every group in isolation, read all data, and delete the copy
+    Drill(DrillArgs),
     /// Generate load and measure throughput and latency
     Bench(Box<BenchArgs>),
     /// Print a shell completion script

@@ -1,4 +1,4 @@
-//! `entangle backup`, `entangle restore` and `entangle bucket restore`
+//! `entangle backup`, `entangle restore`, `entangle drill` and `entangle bucket restore`
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -152,6 +152,30 @@ pub(crate) struct RestoreArgs {
     /// Continue even if the bodies of some objects are missing or damaged; they are listed
     #[arg(long, requires = "key_file")]
     pub(crate) without_bodies: bool,
+}
+
+/// `entangle drill`
+#[derive(Args, Debug)]
+pub(crate) struct DrillArgs {
+    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(long, value_name = "URL", requires = "key_file")]
+    pub(crate) from: PathBuf,
+    #[command(flatten)]
+    pub(crate) repository: RepositoryArgs,
+    #[command(flatten)]
+    pub(crate) groups: GroupRepositoryArgs,
+    /// Backup to restore [default: the newest]
+    #[arg(long, value_name = "ID")]
+    pub(crate) backup: Option<String>,
+    /// Directory for the temporary copy, with space for the largest group
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub(crate) scratch: PathBuf,
+    /// Fail if the backup is older than this, such as 2d
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub(crate) max_age: Option<Duration>,
+    /// Trust file, or directory of them, that the backup's checkpoint must satisfy [default: the one in the backup]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) policy: Option<PathBuf>,
 }
 
 /// `entangle bucket restore`

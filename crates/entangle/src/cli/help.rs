@@ -11,7 +11,7 @@ const SECTIONS: [(&str, &[&str]); 8] = [
     ("Access", &["keys", "roles"]),
     ("Cluster", &["status", "cluster", "group", "location", "mesh", "autopilot"]),
     ("Storage", &["disk", "vault", "scrub"]),
-    ("Backup and migration", &["backup", "restore", "import"]),
+    ("Backup and migration", &["backup", "restore", "drill", "import"]),
     ("Verification", &["receipt", "ledger", "witness"]),
     ("Tools", &["bench", "kme", "completions", "man", "help"]),
 ];

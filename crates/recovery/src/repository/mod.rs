@@ -8,6 +8,7 @@ mod blobs;
 mod bodies;
 mod bucket;
 mod download;
+mod drill;
 mod key;
 mod lock;
 mod manifest;
@@ -36,6 +37,7 @@ use crate::backup::BackupError;
 
 pub use blobs::Repository;
 pub use bucket::{BackupBucket, BucketSettings, Histories, History, Part};
+pub use drill::{BucketCount, Drilled, Routes, drill};
 pub use key::BackupKey;
 pub use manifest::{GroupBackup, Scope, Summary};
 pub use node::export::ExportError;

@@ -105,7 +105,7 @@ pub struct Restored {
 pub struct Prepared {
     /// What was restored.
     pub restored: Restored,
-    directory: Unfinished,
+    pub(super) directory: Unfinished,
     keys: PathBuf,
 }
 

@@ -36,7 +36,11 @@ pub(super) fn take_over(
     let (epoch, logic) = stored_membership(rows)?.map_or((FIRST, FIRST_LOGIC), |last| (last.epoch, last.logic));
     let logic = if source.is_some() { catalog::LOGIC_VERSION } else { logic };
     let replica = successor::next_replica(rows, &genesis(rows)?, highest)?;
-    let node = node(replica.ok_or_else(|| unverified("the replica numbers are used up"))?);
+    let mut node = node(replica.ok_or_else(|| unverified("the replica numbers are used up"))?);
+    // The node of a drill has no region, and a group that is held to regions would refuse it.
+    if node.region.is_empty() {
+        node.region = successor::regions(rows)?.pop().unwrap_or_else(|| "drill".to_owned());
+    }
     let restored = successor::has_groups(rows)?.then(|| Op::from(GroupOp::Restored { founder: node.member.replica }));
     if let Some(taken) = query::nodes(rows)?.into_iter().find(|row| row.node.label == node.label) {
         return Err(RepositoryError::Name(taken.node.member.replica, node.label));

@@ -21,7 +21,7 @@ pub(crate) fn logic_of(op: &Op) -> u32 {
 }
 
 /// The regions that the group is held to; none for any.
-pub(super) fn regions(rows: &dyn StateRead) -> Result<Vec<String>, ReadError> {
+pub(crate) fn regions(rows: &dyn StateRead) -> Result<Vec<String>, ReadError> {
     Ok(groups::standing(rows)?.and_then(|row| row.profile).map(|profile| profile.regions).unwrap_or_default())
 }
 
