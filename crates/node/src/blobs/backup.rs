@@ -7,6 +7,7 @@ use bodies::chunk::WireChunk;
 use bodies::connection::Connection;
 use bodies::grant::VaultAddress;
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use store::external::ExternalError;
 use types::state::ReadError;
@@ -55,7 +56,14 @@ impl Backup {
         let (digest, cipher) = (chunk.chunk.digest, self.cipher.clone());
         let (name, len) = (blob_path(cipher.blob_name(&digest)), chunk.chunk.len as usize + OVERHEAD_LEN);
         let path = name.as_str();
-        let plain = match self.call(|client| async move { client.get_object(path, len).await }).await {
+        let get = |client: store::external::External| async move {
+            let read = client.get_object(path, len).await;
+            if matches!(read, Err(ExternalError::Missing)) {
+                expect_backups(&client).await?;
+            }
+            read
+        };
+        let plain = match self.call(get).await {
             Err(ExternalError::Missing | ExternalError::Damaged) => None,
             sealed => {
                 let sealed = sealed?;
@@ -78,6 +86,7 @@ impl Backup {
         let name = self.source.lock_name();
         let request = |client: store::external::External| async move {
             if is_held {
+                expect_backups(&client).await?;
                 client.put_object(&name, Bytes::from_static(b"\n")).await
             } else {
                 client.delete_objects(&[name]).await
@@ -100,5 +109,17 @@ impl Backup {
         }
         *self.trouble.lock() = failure;
         result
+    }
+}
+
+/// An empty mount point lacks every chunk, and says nothing about what the repository holds.
+async fn expect_backups(client: &store::external::External) -> Result<(), ExternalError> {
+    let first = client.list_objects("backups").await.try_next().await;
+    match first {
+        Ok(Some(_)) => Ok(()),
+        Ok(None) | Err(ExternalError::Missing) => {
+            Err(ExternalError::Failed("it holds no backup; mount it, or put its files back".to_owned()))
+        }
+        Err(error) => Err(error),
     }
 }

@@ -28,6 +28,7 @@ pub use crate::replica::executor::Executor;
 
 // Reading what is stored.
 pub use crate::blobs::fetch::Whereabouts;
+pub use crate::blobs::shards::layout::stored_len;
 pub use crate::replica::archive::{ArchiveReader, CurrentState, ReadChunk, tile_roots};
 pub use crate::replica::log::Files;
 pub use crate::replica::rows::decode as decode_ledger_row;

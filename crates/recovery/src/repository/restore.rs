@@ -78,7 +78,9 @@ pub struct Restored {
     pub downloaded_bytes: u64,
     /// Bytes of the large bodies that the members have yet to fetch from the repository.
     pub pending_bytes: u64,
-    /// Where those are.
+    /// How many of those bytes each member stores, with their redundancy.
+    pub share_bytes: u64,
+    /// The repository that has them.
     #[serde(skip)]
     pub source: Option<BackupSource>,
     /// Whether the repository is locked against the deletion of those bodies.
@@ -162,12 +164,15 @@ pub fn prepare_restore(
         space.check(sizes, if wanted.members.is_some() { 0 } else { sizes.bodies })?;
         let missing = download.run(&manifest, runtime, report);
         downloaded_bytes = download.bytes.get();
-        let restored = assemble((repository, runtime), &manifest, (wanted, &directory), missing?, report)?;
-        let Some(members) = wanted.members else { return Ok(restored) };
-        // Only the catalog says whether the bodies go to the members at all.
-        if restored.vaults.is_empty() {
-            space.check(sizes, sizes.bodies / u64::from(members.max(1)))?;
+        // Blobs also seem to be missing once the repository is unmounted, or the backup is deleted.
+        if missing.as_ref().map_or_else(|error| matches!(error, RepositoryError::Damaged(_)), |lost| !lost.is_empty()) {
+            runtime.block_on(repository.choose(Some(&manifest.summary().id)))?;
         }
+        let restored = assemble((repository, runtime), &manifest, (wanted, &directory), missing?, report)?;
+        if wanted.members.is_none() {
+            return Ok(restored);
+        }
+        space.without_reserve().check(sizes, restored.share_bytes)?;
         let is_locked = runtime.block_on(protect(repository, &restored))?;
         Ok(Restored { pending_bytes: sizes.bodies, is_locked, ..restored })
     };
@@ -251,6 +256,7 @@ fn assemble(
         resumed: directory.is_resumed,
         downloaded_bytes: 0,
         pending_bytes: 0,
+        share_bytes: wanted.members.map_or(Ok(0), |members| super::space::share(rows, members))?,
         source: query::storage(rows)?.backup,
         is_locked: false,
         missing,

@@ -172,6 +172,18 @@ fn survived(code: (u8, u8), members: usize) -> usize {
     (1..=members).take_while(|lost| in_fullest(*lost) <= code.1.into()).count()
 }
 
+/// The bytes that a body takes on the disks of all members together, in a group that tolerates `faults` failures.
+#[must_use]
+pub fn stored_len(len: u64, rule: &Rule, members: usize, faults: u32) -> u64 {
+    let copies = copies(faults, members);
+    let required = copies.saturating_sub(1).min(rule.accepted.map_or(usize::MAX, usize::from));
+    match rule.member_code() {
+        _ if !rule.vaults.is_empty() => 0,
+        Some(code) if members > 1 && survived(code, members) >= required => len.div_ceil(code.0.into()) * width(code) as u64,
+        _ => len * copies as u64,
+    }
+}
+
 /// A member's score for each shard of a body, and then its score for holding any. The lowest wins.
 type Scores = [u32; PIECES_MAX + 1];
 
