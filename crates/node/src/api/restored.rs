@@ -21,6 +21,12 @@ impl Node {
         self.group().cluster.is_quarantined()
     }
 
+    /// Whether this node was rescued from a group that still has a quorum. Other groups and gateways must not use it.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.group().cluster.standing.is_cut_off()
+    }
+
     /// Ends this group's quarantine, and returns whether there was one.
     #[boxed]
     pub async fn release(&self, principal: &str) -> Result<bool, WriteError> {

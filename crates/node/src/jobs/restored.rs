@@ -10,7 +10,7 @@ use types::groups::GroupOp;
 use super::background::Background;
 use crate::error::WriteError;
 use crate::group::handle::Group;
-use crate::host::first_start::{self, ISOLATED, QUARANTINE, REJOIN};
+use crate::host::first_start::{self, CUT_OFF, ISOLATED, QUARANTINE, REJOIN};
 use crate::host::folder::RESTORED;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -51,13 +51,15 @@ pub(crate) async fn release(group: &Group, principal: &str) -> Result<bool, Writ
         execute(group, principal, GroupOp::Restored { founder: group.identity.replica }).await?;
         remove(group, ISOLATED)?;
     }
+    remove(group, CUT_OFF)?;
     execute(group, principal, GroupOp::Release).await?;
+    group.cluster.standing.set_cut_off(false);
     tracing::info!("the quarantine has ended: this group writes to its vaults and sends events");
     Ok(true)
 }
 
 /// A crash before a file is removed repeats its command, which does no harm.
-async fn record(group: &Group) -> Result<(), WriteError> {
+pub(super) async fn record(group: &Group) -> Result<(), WriteError> {
     let data = &group.host.config.data;
     match std::fs::read(data.join(REJOIN)) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}

@@ -62,9 +62,10 @@ pub(crate) enum Call {
     /// To the root, a command that only the root executes: [`Executed`].
     #[n(1)]
     Submit(#[n(0)] Box<Submit>),
-    /// To the root, from the only member of a restored group, with the command that added the group: [`Outcome`].
+    /// To the root, from the only member of a restored group, with the command that added the group and whether the
+    /// sender was rescued: [`Outcome`].
     #[n(2)]
-    Found(#[n(0)] Box<Founding>, #[n(1)] Option<OrderKey>),
+    Found(#[n(0)] Box<Founding>, #[n(1)] Option<OrderKey>, #[n(2)] Option<bool>),
     /// To the root: the groups that hold or have held a bucket of this name.
     #[n(3)]
     ErasureGroups(#[n(0)] String),
@@ -74,9 +75,9 @@ pub(crate) enum Call {
     /// To a root that has replied [`Reply::Unknown`], with the group's founding if the sender knows it: [`Outcome`].
     #[n(5)]
     Adopt(#[n(0)] Box<Adoption>, #[n(1)] Option<Box<Founding>>),
-    /// From the root: its members, and the recipient's current term. The response is `()`.
+    /// From the root: its members, the recipient's current term, and whether the sender was rescued: [`Heard`].
     #[n(10)]
-    Announce(#[n(0)] Box<GroupInfo>, #[n(1)] Term),
+    Announce(#[n(0)] Box<GroupInfo>, #[n(1)] Term, #[n(2)] Option<bool>),
     /// From the root: a member that does not respond, if there is one.
     #[n(11)]
     CheckMembers,
@@ -179,6 +180,14 @@ impl Failure {
     pub(crate) fn declined(reason: impl std::fmt::Display) -> Self {
         Self::Declined(reason.to_string())
     }
+}
+
+/// The response to [`Call::Announce`]. Without its field, it is encoded like the `()` of earlier releases.
+#[derive(Clone, Copy, Debug, Default, Encode, Decode)]
+pub(crate) struct Heard {
+    /// Set for a rescued root, which the group does not follow because its own root has a quorum.
+    #[n(0)]
+    pub(crate) has_root: Option<bool>,
 }
 
 /// What every node outside the root asks, again and again.

@@ -123,6 +123,8 @@ fn fill(
         replica_above: config.replica_above,
     };
     let made = recovery::rescue::rescue(&rescue, report)?;
+    let marker = config.data.join(node::stopped::RESCUED);
+    node::stopped::write_durably(&marker, b"").map_err(|error| ClusterError::Write(marker, error))?;
     let replica = ReplicaId(made.replica);
     let mut identity: Identity = authority.issue_identity(replica, name, &Clock::system())?;
     identity.save(keys)?;

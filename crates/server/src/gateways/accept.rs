@@ -176,6 +176,9 @@ impl Acceptor {
 
     fn check(&self, pass: &Pass) -> Result<(), (RefusalKind, String)> {
         pass.check().map_err(|kind| (kind, kind.to_string()))?;
+        if self.node.is_cut_off() {
+            return Err((RefusalKind::Busy, "this node is a rescued copy of a group that still runs".to_owned()));
+        }
         if let Some(peer) = pass.node() {
             if GroupId::of(peer) == self.node.group_id() {
                 let is_member = self.node.membership().has(peer);

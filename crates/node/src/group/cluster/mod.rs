@@ -25,6 +25,7 @@ use std::time::{Duration, Instant};
 use catalog::query;
 use catalog::rows::BucketRow;
 use minicbor::Decode;
+use types::command::PutNode;
 use types::groups::{GroupInfo, GroupRefusal, Map};
 use types::{GroupId, Refusal, ReplicaId};
 
@@ -33,7 +34,7 @@ use crate::group::members::Members;
 use crate::group::read::Reads;
 use crate::group::state::StateStore;
 use crate::host::Host;
-use crate::host::first_start::{QUARANTINE, REJOIN};
+use crate::host::first_start::{CUT_OFF, QUARANTINE, REJOIN};
 use crate::net::groups::{Call, CallError, Failure, GroupLinks, Poll, Polled, RESPONSE_LEN_MAX, Response};
 use crate::net::requests::{decode, encode};
 pub(crate) use confirm::unconfirmed;
@@ -44,6 +45,9 @@ use standing::Standing;
 
 /// How long a member may take to respond to a call for which it has nothing to wait.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long members that are not connected or not ready get, before their group is taken to have no quorum.
+const QUORUM_WAIT: Duration = Duration::from_secs(3);
+const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// A node tells its peers where the root is only if it has been in contact this recently.
 const RECENT_CONTACT: Duration = Duration::from_secs(15);
 
@@ -75,8 +79,10 @@ impl Cluster {
         replica: ReplicaId,
     ) -> Self {
         let (is_root, is_rejoining) = (GroupId::of(replica) == GroupId::ROOT, host.config.data.join(REJOIN).exists());
+        let standing = Standing::new(state.clone(), is_root, host.config.root_age_max, is_rejoining);
+        standing.set_cut_off(host.config.data.join(CUT_OFF).exists());
         Self {
-            standing: Standing::new(state.clone(), is_root, host.config.root_age_max, is_rejoining),
+            standing,
             maps: if is_root { MapCache::default() } else { MapCache::load(&host.config.data) },
             shards: OtherShards::default(),
             moves: MoveNotes::default(),
@@ -179,6 +185,12 @@ impl Cluster {
         let (began, timeout) = (Instant::now(), CALL_TIMEOUT + Duration::from_millis(poll.hold_ms.into()));
         let call = Call::Poll(Box::new(Poll { version: self.maps.version(), ..poll }));
         let mut polled: Polled = self.call(GroupId::ROOT, &call, timeout).await?;
+        // A rescued copy may listen at the address of the member that it was made from.
+        if let Some(other) = polled.root.clone().filter(|root| self.is_later_root(root))
+            && let Some(own) = Box::pin(self.call_quorum(GroupId::ROOT, &other.members, &call, timeout)).await
+        {
+            polled = own;
+        }
         // A root that a restore has replaced must not draw this node to itself.
         if !matches!(polled.reply, Some(types::groups::Reply::Superseded)) {
             self.maps.install(polled.map.take(), polled.root.take(), began);
@@ -186,8 +198,36 @@ impl Cluster {
         Ok(polled)
     }
 
+    /// Whether all members of a root have joined after all that this node knows, as after a rescue.
+    fn is_later_root(&self, root: &GroupInfo) -> bool {
+        let map = self.maps.get();
+        let highest = map.group(GroupId::ROOT).and_then(|own| own.members.iter().map(|node| node.member.replica).max());
+        highest.is_some_and(|highest| root.members.iter().all(|node| node.member.replica > highest))
+    }
+
+    /// Sends a call that needs a quorum to a group's members other than `except`. Returns `None` if none serves it.
+    pub(crate) async fn call_quorum<T: for<'b> Decode<'b, ()>>(
+        &self,
+        group: GroupId,
+        except: &[PutNode],
+        call: &Call,
+        timeout: Duration,
+    ) -> Option<T> {
+        let (began, except): (_, Vec<_>) = (Instant::now(), except.iter().map(|node| node.member.replica.0).collect());
+        while began.elapsed() < QUORUM_WAIT {
+            if let Ok(response) = self.call_others(group, except.clone(), call, timeout).await {
+                return Some(response);
+            }
+            tokio::time::sleep(QUORUM_RETRY_DELAY).await;
+        }
+        None
+    }
+
     /// The mesh addresses of a group's members.
     pub(crate) fn addresses(&self, group: GroupId) -> Vec<String> {
+        if self.standing.is_cut_off() && group != GroupId::of(self.replica) {
+            return Vec::new();
+        }
         let mut addresses = self.map().group(group).map(map::addresses).unwrap_or_default();
         if group == GroupId::ROOT {
             let mut seeds = self.maps.root_seeds();
@@ -215,10 +255,24 @@ impl Cluster {
         call: &Call,
         timeout: Duration,
     ) -> Result<T, Failure> {
+        self.call_others(group, Vec::new(), call, timeout).await
+    }
+
+    /// The same without the members that are in `tried`.
+    async fn call_others<T: for<'b> Decode<'b, ()>>(
+        &self,
+        group: GroupId,
+        mut tried: Vec<u32>,
+        call: &Call,
+        timeout: Duration,
+    ) -> Result<T, Failure> {
+        if self.standing.is_cut_off() {
+            return Err(Failure::declined("this node was rescued from a group that still has a quorum"));
+        }
         let links = self.links.get().and_then(Weak::upgrade);
         let links = links.ok_or_else(|| Failure::declined("this node has no connections to other groups"))?;
         let (request, response) = (encode(call), Response { len_max: RESPONSE_LEN_MAX, timeout });
-        let (mut tried, mut last) = (Vec::new(), None);
+        let mut last = None;
         loop {
             let count = tried.len();
             let sent = links.call(group, &mut tried, request.clone(), response).await;

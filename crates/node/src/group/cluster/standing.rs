@@ -28,6 +28,8 @@ pub(crate) struct Standing {
     is_dismissed: AtomicBool,
     /// In a restored root: its groups have not yet said which of its buckets have moved since the backup.
     is_rejoining: AtomicBool,
+    /// In a rescued node: its source still has a quorum, so it has no contact with other groups.
+    is_cut_off: AtomicBool,
 }
 
 impl Standing {
@@ -42,6 +44,7 @@ impl Standing {
             current_ns,
             is_dismissed: AtomicBool::new(false),
             is_rejoining: is_rejoining.into(),
+            is_cut_off: AtomicBool::new(false),
         }
     }
 
@@ -56,6 +59,10 @@ impl Standing {
         }
         if self.is_root {
             return Ok(());
+        }
+        if self.is_cut_off() {
+            let reason = "it was rescued from a group that still has a quorum; delete this copy";
+            return Err(WriteError::NotReady(reason.to_owned()));
         }
         if self.is_dismissed.load(Ordering::Relaxed) {
             let reason = "its group was removed from the cluster or replaced; docs/backup.md says how to read out a dismissed group";
@@ -82,6 +89,14 @@ impl Standing {
     /// Records that the local state had everything that the root had acknowledged at `mono_ns`.
     pub(crate) fn set_current(&self, mono_ns: u64) {
         self.current_ns.fetch_max(mono_ns.max(1), Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
     }
 
     /// Lets a restored root serve clients.

@@ -9,10 +9,11 @@ use futures::future::join_all;
 use types::GroupId;
 use types::groups::{GroupInfo, GroupState, Term};
 
+use super::rescued;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
 use crate::host::clock::poll_pause;
-use crate::net::groups::Call;
+use crate::net::groups::{Call, Heard};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The member that was told may fail before it has saved the map or told its peers.
@@ -20,7 +21,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(group: &Group) {
     let mut told: BTreeMap<GroupId, (GroupInfo, Term)> = BTreeMap::new();
-    let mut repeated = Instant::now();
+    let (mut repeated, mut has_warned) = (Instant::now(), false);
     loop {
         poll_pause(CHECK_INTERVAL).await;
         if !group.duty.is_mine() {
@@ -39,11 +40,21 @@ pub(super) async fn run(group: &Group) {
                 calls.push(announce(group, to, news));
             }
         }
-        told.extend(join_all(calls).await.into_iter().flatten());
+        let responses = join_all(calls).await.into_iter().flatten();
+        let (refused, accepted): (Vec<_>, Vec<_>) = responses.partition(|(_, _, heard)| heard.has_root == Some(true));
+        told.extend(accepted.into_iter().map(|(to, news, _)| (to, news)));
+        let Some((to, ..)) = refused.first() else { continue };
+        // Groups that already follow this root cannot return to the old one.
+        if !rows.iter().any(|row| row.is_following() && row.outbox.is_term_confirmed) {
+            rescued::cut_off(group).await;
+            told.clear();
+        } else if !std::mem::replace(&mut has_warned, true) {
+            tracing::error!(group = %to, "a group still follows the root that this rescued root replaces; stop the old root's members");
+        }
     }
 }
 
-async fn announce(group: &Group, to: GroupId, news: (GroupInfo, Term)) -> Option<(GroupId, (GroupInfo, Term))> {
-    let call = Call::Announce(Box::new(news.0.clone()), news.1);
-    group.cluster.call::<()>(to, &call, CALL_TIMEOUT).await.ok().map(|()| (to, news))
+async fn announce(group: &Group, to: GroupId, news: (GroupInfo, Term)) -> Option<(GroupId, (GroupInfo, Term), Heard)> {
+    let call = Call::Announce(Box::new(news.0.clone()), news.1, rescued::flag(group));
+    group.cluster.call(to, &call, CALL_TIMEOUT).await.ok().map(|heard| (to, news, heard))
 }

@@ -15,6 +15,7 @@ use types::state::ReadError;
 use types::{GroupId, Outcome, Refusal};
 
 use super::adopt;
+use super::rescued::{self, ROOT_LEN_MAX};
 use crate::error::WriteError;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
@@ -38,8 +39,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Failures are logged, and peers are asked where the root is, once they have lasted this long.
 const TROUBLE_AFTER: Duration = Duration::from_secs(3);
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
-/// Bytes of the root's entry in the map.
-const ROOT_LEN_MAX: usize = 64 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
@@ -217,10 +216,14 @@ impl Follower<'_> {
         };
         let founding =
             Founding { group: group.identity.group, founder: founder.node, epoch: group.members.current().epoch };
-        let call = Call::Found(Box::new(founding), added);
+        let call = Call::Found(Box::new(founding), added, rescued::flag(group));
         match group.cluster.call(GroupId::ROOT, &call, CALL_TIMEOUT).await? {
             // The poll shows whether the root adopts this group or dismisses it.
             Outcome::Refused(Refusal::Group(GroupRefusal::NoSuchGroup)) => {}
+            Outcome::Refused(refusal @ Refusal::Group(GroupRefusal::Busy)) => {
+                rescued::cut_off(group).await;
+                return Err(FollowError::NotFounder(refusal));
+            }
             Outcome::Refused(refusal) => return Err(FollowError::NotFounder(refusal)),
             _ => self.has_sent_founding = true,
         }

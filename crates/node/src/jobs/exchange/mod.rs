@@ -6,6 +6,7 @@
 //! | `outbox.rs` | in the root | serves those polls |
 //! | `announce.rs` | in the root | tells the groups where the root is |
 //! | `adopt.rs` | everywhere | introduces a group to a restored root that does not know it |
+//! | `rescued.rs` | everywhere | keeps a rescued node from replacing a group that has a quorum |
 //! | `usage.rs` | everywhere | collects the usage of other shards, for quotas |
 //! | `serve.rs` | everywhere | decodes calls, and checks who may make them |
 
@@ -13,6 +14,7 @@ mod adopt;
 mod announce;
 mod follow;
 mod outbox;
+mod rescued;
 mod serve;
 mod usage;
 

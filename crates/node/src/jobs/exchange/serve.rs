@@ -6,12 +6,12 @@ use minicbor::Encode;
 use types::groups::{Founding, GroupInfo, GroupOp, GroupRefusal, Term};
 use types::{GroupId, OrderKey, Outcome, ReplicaId};
 
-use super::{adopt, outbox, usage};
+use super::{adopt, outbox, rescued, usage};
 use crate::group::cluster::failure_of;
 use crate::group::handle::Group;
 use crate::jobs::moves::{report, source};
 use crate::jobs::rotation;
-use crate::net::groups::{Call, Failure};
+use crate::net::groups::{Call, Failure, Heard};
 use crate::net::requests::{decode, encode};
 
 /// The response to a call from `peer`, whose certificate the transport has verified.
@@ -45,10 +45,10 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
             check_present(group, from).await?;
             ok(Box::pin(group.writes.write_submitted(*submit)).await.map_err(failure_of)?)
         }
-        Call::Found(founding, added)
+        Call::Found(founding, added, is_rescued)
             if at_root && founding.group == from && founding.founder.member.replica == peer =>
         {
-            ok(Box::pin(found(group, *founding, added)).await?)
+            ok(Box::pin(found(group, *founding, added, is_rescued == Some(true))).await?)
         }
         Call::Adopt(page, founding) if at_root && page.report.group == from => {
             ok(Box::pin(adopt::serve(group, page, founding)).await?)
@@ -58,7 +58,9 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
             ok(crate::jobs::erase::groups_of(group, &bucket).await.map_err(Failure::declined)?)
         }
         Call::RotationSecret(request) if at_root => ok(rotation::groups::serve_secret(group, peer, &request)?),
-        Call::Announce(root, term) if from == GroupId::ROOT => hear(group, *root, term).and_then(ok),
+        Call::Announce(root, term, is_rescued) if from == GroupId::ROOT => {
+            ok(Box::pin(hear(group, *root, term, is_rescued == Some(true))).await?)
+        }
         Call::CheckMembers if from == GroupId::ROOT => ok(rotation::groups::serve_members(group).await?),
         Call::CheckRotation(stage) if from == GroupId::ROOT => ok(rotation::groups::serve_stage(group, stage).await?),
         _ => Err(Failure::declined(format!("replica {peer} may not make this call to group {}", group.identity.group))),
@@ -78,7 +80,7 @@ async fn check_present(group: &Group, sender: GroupId) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn found(group: &Group, founding: Founding, added: Option<OrderKey>) -> Result<Outcome, Failure> {
+async fn found(group: &Group, founding: Founding, added: Option<OrderKey>, is_rescued: bool) -> Result<Outcome, Failure> {
     // A new group begins with a join token, not with a certificate.
     if founding.founder.member.replica == founding.group.first_replica() {
         return Err(Failure::declined("only a restored group introduces itself"));
@@ -91,17 +93,23 @@ async fn found(group: &Group, founding: Founding, added: Option<OrderKey>) -> Re
             return Ok(Outcome::Refused(GroupRefusal::NoSuchGroup.into()));
         }
     }
+    if is_rescued && rescued::has_other_members(group, &founding).await {
+        return Ok(Outcome::Refused(GroupRefusal::Busy.into()));
+    }
     group.writes.execute("", GroupOp::Found(founding).into()).await.map_err(Failure::declined)
 }
 
 /// A root that a restore has replaced still names the term before.
-fn hear(group: &Group, root: GroupInfo, term: Term) -> Result<(), Failure> {
+async fn hear(group: &Group, root: GroupInfo, term: Term, is_rescued: bool) -> Result<Heard, Failure> {
     let standing = group.state.read(|rows| groups::standing(rows)).map_err(Failure::declined)?;
     let own = standing.map(|row| row.position.term).unwrap_or_default();
+    if is_rescued && term.generation != own.generation && rescued::has_other_root(group, &root).await? {
+        return Ok(Heard { has_root: Some(true) });
+    }
     // A root that was restored before cluster version 7 has no generation, and an earlier term if its clock is behind.
     if term >= own || (term.generation == own.generation && group.cluster.reachable_root().is_none()) {
         group.cluster.maps.set_root(root);
-        return Ok(());
+        return Ok(Heard::default());
     }
     Err(Failure::declined("this group follows a later term"))
 }
