@@ -105,3 +105,67 @@ async fn a_single_node_is_backed_up_while_it_runs() {
     new.stop();
     assert_eq!(place.run(&["ledger", "verify", "--data", "new"]).code, 0);
 }
+
+/// A repository with the backup of a node whose bucket `photos` has two equal objects of 160,000 bytes.
+async fn backed_up() -> Place {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    for key in ["cat", "twin"] {
+        node.client().put_object("photos", key, body(3)).await.unwrap();
+    }
+    std::fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    back_up(&place, &node, "data-keys");
+    node.kill();
+    place
+}
+
+#[tokio::test]
+async fn a_drill_fails_for_a_wrong_key_an_old_backup_and_a_damaged_body() {
+    let place = backed_up().await;
+    std::fs::create_dir(place.path("scratch")).unwrap();
+    let drill = |key, max_age| {
+        let flags = ["--key-file", key, "--max-age", max_age, "--scratch", "scratch"];
+        let ended = place.run(&[&["drill", "--from", "repository"][..], &flags].concat());
+        assert_eq!(std::fs::read_dir(place.path("scratch")).unwrap().count(), 0);
+        assert_eq!(ended.out.starts_with("The drill passed."), ended.code == 0, "{ended:?}");
+        ended
+    };
+    let passed = drill("backup.key", "1d");
+    assert!(passed.code == 0 && passed.out.contains("1 bucket, 2 object versions"), "{passed:?}");
+    let old = drill("backup.key", "0s");
+    assert!(old.code == 1 && old.out.contains("older than --max-age"), "{old:?}");
+    std::fs::write(place.path("other.key"), "fedcba9876543210".repeat(4)).unwrap();
+    assert!(drill("other.key", "1d").sentence().contains("another key"));
+
+    let blobs = testkit::disk::files(&place.path("repository/blobs"));
+    let chunk = blobs.iter().max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(chunk).unwrap();
+    bytes[1000] ^= 1;
+    std::fs::write(chunk, bytes).unwrap();
+    let damaged = drill("backup.key", "1d");
+    assert!(damaged.code == 3 && damaged.out.contains("photos/cat") && damaged.out.contains("photos/twin"), "{damaged:?}");
+}
+
+#[tokio::test]
+async fn a_restore_onto_a_cluster_counts_copies_and_waits_for_an_unmounted_repository() {
+    let place = backed_up().await;
+    let flags = ["--key-file", "backup.key", "--data", "new", "--members", "3", "--mesh", "127.0.0.1:9"];
+    let restored = place.run(&[&["--json", "restore", "--from", "repository"][..], &flags].concat());
+    assert_eq!(restored.json()["report"]["share_bytes"], 2 * 160_000 * 2 / 3, "two bodies in two copies: {restored:?}");
+
+    let (repository, away) = (place.path("repository"), place.path("away"));
+    std::fs::rename(&repository, &away).and_then(|()| std::fs::create_dir(&repository)).unwrap();
+    let node = place.serve(&["--data", "new", "--mesh", "127.0.0.1:0"]);
+    let run = |command| place.run(&[command, "--endpoint", node.endpoint(), "--keys", "new-keys"]);
+    until(async || {
+        assert!(node.client().read_object("photos", "cat", 1 << 20).await.is_err());
+        run("status").out.contains("it holds no backup")
+    })
+    .await;
+    let scrubbed = run("scrub");
+    assert_eq!(scrubbed.code, 5, "{scrubbed:?}");
+    // Fails if the node has written into the mount point.
+    std::fs::rename(&away, &repository).unwrap();
+    assert!(node.client().read_object("photos", "cat", 1 << 20).await.unwrap() == body(3));
+}

@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use testkit::disk::files;
 
@@ -16,11 +17,12 @@ use crate::support::{Ended, Place, Serving};
 const OBJECT_LEN_MAX: usize = 16 << 20;
 const BACKUP: [&str; 3] = ["backup", "--to", "s3://backups/main"];
 const RESTORE: [&str; 7] = ["restore", "--from", "s3://backups/main", "--data", "new", "--name", "new"];
+const DRILL: [&str; 3] = ["drill", "--from", "s3://backups/main"];
 
 /// A node with the bucket `photos`, and a service for its backups.
 struct Setup {
     source: Serving,
-    _service: Serving,
+    service: Serving,
     relay: Relay,
     place: Place,
     /// The length of each object. Its index is its key.
@@ -45,7 +47,7 @@ impl Setup {
             }
         };
         futures::stream::iter(lens.iter().copied().enumerate()).for_each_concurrent(4, put).await;
-        Self { relay: Relay::to(service.endpoint()), source, _service: service, place, lens }
+        Self { relay: Relay::to(service.endpoint()), source, service, place, lens }
     }
 
     fn command(&self, arguments: &[&str], more: &[&str]) -> Command {
@@ -251,4 +253,50 @@ fn pruning_deletes_what_a_killed_backup_has_left_in_a_directory() {
     let pruned = back_up(&["--verify", "--keep", "2"]);
     assert!(pruned.code == 0 && pruned.json()["pruned"]["bytes"] == 8, "{pruned:?}");
     assert_eq!(left.map(|file| fs::exists(file).unwrap()), [false, false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_credentials_file_may_name_the_endpoint_and_uploads_have_a_checksum() {
+    let setup = Setup::with(vec![100]).await;
+    let (file, service) = (setup.place.path("store.env"), setup.service.client());
+    let commented = fs::read_to_string(&file).unwrap().replace('\n', " # a comment\r\n");
+    for (setting, has_checksum) in [("", true), ("AWS_CHECKSUM_ALGORITHM=none", false)] {
+        fs::write(&file, format!("{commented}{setting}")).unwrap();
+        let path = format!("/backups/main/backups/{}", setup.run(&BACKUP, &[])["report"]["id"].as_str().unwrap());
+        let (name, value) = ("x-amz-checksum-mode".parse().unwrap(), "ENABLED".parse().unwrap());
+        let head = service.send_ok(client::Request::new(http::Method::HEAD, path).header(name, value)).await.unwrap();
+        assert_eq!(!head.header("x-amz-checksum-sha256").is_empty(), has_checksum);
+    }
+    fs::write(&file, format!("{commented}AWS_ENDPOINT_URL={}/", setup.service.endpoint())).unwrap();
+    let conflict = Ended::of(setup.command(&DRILL, &[]));
+    assert!(conflict.code == 2 && conflict.out.contains("names another endpoint"), "{conflict:?}");
+    let drilled = setup.place.run(&[&DRILL[..], &["--key-file", "backup.key", "--store-credentials", "store.env"]].concat());
+    assert_eq!(drilled.code, 0, "{drilled:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_drill_leaves_no_copy_behind() {
+    let setup = Setup::with(vec![200_000]).await;
+    setup.run(&BACKUP, &[]);
+    let copies = || {
+        let names = fs::read_dir(setup.place.path("")).unwrap().map(|entry| entry.unwrap().file_name());
+        names.filter(|name| name.to_string_lossy().starts_with("entangle-drill-")).count()
+    };
+    for (signal, left) in [(Signal::TERM, 0), (Signal::KILL, 1)] {
+        let stalls = Arc::new(AtomicU64::new(0));
+        let counter = stalls.clone();
+        setup.relay.plan(move |line, _| {
+            let is_first = line.contains("/blobs/") && counter.fetch_add(1, Ordering::SeqCst) == 0;
+            if is_first { Fault::Stall(0) } else { Fault::None }
+        });
+        let mut child = setup.command(&DRILL, &["--store-timeout", "1h"]).stdout(Stdio::null()).spawn().unwrap();
+        testkit::wait::until(async || stalls.load(Ordering::SeqCst) > 0).await;
+        setup.run(&DRILL, &[]);
+        assert_eq!(copies(), 1, "a second drill leaves the copy of a running one alone");
+        kill_process(Pid::from_child(&child), signal).unwrap();
+        assert!(!child.wait().unwrap().success());
+        assert_eq!(copies(), left);
+    }
+    setup.run(&DRILL, &[]);
+    assert_eq!(copies(), 0);
 }

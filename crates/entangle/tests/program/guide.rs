@@ -24,12 +24,6 @@ fn the_guide_to_groups_works_as_written() {
     assert!(output.contains("location: europe (group eu)"), "{output}");
 }
 
-#[test]
-fn the_restore_drill_works_as_written() {
-    let output = run("restore-drill.md");
-    assert!(output.contains("This restored copy is quarantined") && output.contains("Group eu"), "{output}");
-}
-
 /// Runs the commands of a page to their successful end, and returns their output.
 fn run(page: &str) -> String {
     let guide = std::fs::read_to_string(format!("../../docs/{page}")).unwrap();

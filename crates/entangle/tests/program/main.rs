@@ -9,6 +9,7 @@ mod addresses;
 mod autopilot;
 mod backup;
 mod backup_faults;
+mod backup_guides;
 mod balancer;
 mod bench;
 mod client_calls;

@@ -3,6 +3,8 @@
 mod drill;
 mod moves;
 mod rejoin;
+mod rescued;
+mod snapshots;
 
 use std::fs;
 
@@ -54,6 +56,15 @@ fn words(text: &str) -> Vec<&str> {
 
 fn back_up(cluster: &Groups, flags: &str) -> Ended {
     cluster.run("root-1", &words(&format!("--json backup --to repository --key-file backup.key {flags}")))
+}
+
+fn run_drill(cluster: &Groups, flags: &str) -> Ended {
+    cluster.place.run(&words(&format!("--json drill --from repository --key-file backup.key {flags}")))
+}
+
+/// The objects that a drill has found of a bucket, in all groups.
+fn drilled_objects(report: &Value, bucket: &str) -> u64 {
+    report["groups"].as_array().unwrap().iter().filter_map(|group| group["buckets"][bucket]["objects"].as_u64()).sum()
 }
 
 #[track_caller]
@@ -135,6 +146,9 @@ async fn one_command_backs_up_all_groups_and_the_cluster_is_restored_from_that()
     cluster.kill("eu-1");
 
     let backup = format!("--backup {}", taken["report"]["id"].as_str().unwrap());
+    let failed = run_drill(&cluster, "");
+    assert!(failed.code == 3 && failed.json()["groups"][2]["objects"].is_null(), "{failed:?}");
+    assert_eq!(drilled_objects(&done(&run_drill(&cluster, &backup)), "sharded"), KEYS as u64);
     assert_eq!(try_restore(&cluster, "new-eu", "--group eu").code, 2, "a token is needed");
     let root = restore(&cluster, "new-root", &backup);
     save_token(&cluster, "new-root");
