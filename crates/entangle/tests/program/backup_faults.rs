@@ -300,3 +300,22 @@ async fn an_interrupted_drill_leaves_no_copy_behind() {
     setup.run(&DRILL, &[]);
     assert_eq!(copies(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_reuses_archived_blobs_is_not_complete_until_it_is_verified() {
+    let setup = Setup::with(vec![200_000]).await;
+    setup.run(&BACKUP, &[]);
+    let mut written = std::collections::BTreeSet::new();
+    setup.relay.plan(move |line, _| {
+        written.extend(line.strip_prefix("PUT /backups/main/blobs/").map(str::to_owned));
+        let is_old = line.strip_prefix("GET /backups/main/blobs/").is_some_and(|name| !written.contains(name));
+        if is_old { Fault::Forbidden("InvalidObjectState") } else { Fault::None }
+    });
+    let reusing = Ended::of(setup.command(&BACKUP, &["--keep", "1"]));
+    let report = reusing.json();
+    assert!(reusing.code == 3 && report["report"]["archived"] == true && report["pruned"].is_null(), "{reusing:?}");
+    let drilled = Ended::of(setup.command(&DRILL, &[]));
+    assert!(drilled.code == 1 && drilled.out.contains("archive tier"), "{drilled:?}");
+    setup.run(&BACKUP, &["--verify", "--keep", "1"]);
+    setup.run(&DRILL, &[]);
+}

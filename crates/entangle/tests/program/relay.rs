@@ -12,6 +12,8 @@ pub(crate) enum Fault {
     None,
     /// The relay responds with this status.
     Status(u16),
+    /// The relay responds with 403 and this error code of S3.
+    Forbidden(&'static str),
     /// The connection closes before the service sees the request.
     Reset,
     /// The connection closes after so many bytes of the response.
@@ -85,7 +87,10 @@ fn relay_requests(mut client: &TcpStream, shared: &Arc<Shared>) -> io::Result<()
                 let response = format!("HTTP/1.1 {status} Fault\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
                 client.write_all(response.as_bytes())?;
             }
-            if matches!(chosen, Fault::Status(_) | Fault::Reset) {
+            if let Fault::Forbidden(code) = chosen {
+                write!(client, "HTTP/1.1 403 Fault\r\nconnection: close\r\n\r\n<Error><Code>{code}</Code></Error>")?;
+            }
+            if matches!(chosen, Fault::Status(_) | Fault::Forbidden(_) | Fault::Reset) {
                 break;
             }
             *fault.lock().unwrap() = chosen;

@@ -161,10 +161,16 @@ impl Repository {
 
     /// The names of all blobs, with their plain lengths.
     pub(super) async fn blobs(&self) -> Result<HashMap<u128, u32>, RepositoryError> {
+        self.blobs_with(|len, _| len).await
+    }
+
+    /// The same with what `value` makes of the length and the time of writing, in Unix milliseconds.
+    pub(super) async fn blobs_with<T>(&self, value: fn(u32, i64) -> T) -> Result<HashMap<u128, T>, RepositoryError> {
         let mut blobs = HashMap::new();
         let visit = |object: Listed| {
             if let Some(name) = blob_at(&object.name) {
-                blobs.insert(name, u32::try_from(object.len.saturating_sub(OVERHEAD_LEN as u64)).unwrap_or(0));
+                let len = u32::try_from(object.len.saturating_sub(OVERHEAD_LEN as u64)).unwrap_or(0);
+                blobs.insert(name, value(len, object.modified_ms));
             }
         };
         self.store.list_sharded("blobs", visit).await?;
@@ -182,6 +188,15 @@ impl Repository {
             }
         }
         Ok(false)
+    }
+
+    /// Whether the provider has moved a listed blob of this plain length to a tier from which it cannot be read.
+    pub(super) async fn is_archived(&self, name: u128, len: u32) -> Result<bool, RepositoryError> {
+        match self.store.test(&path_of(name), len as usize + OVERHEAD_LEN).await {
+            Ok(()) => Ok(false),
+            Err(ExternalError::Archived(_)) => Ok(true),
+            Err(error) => Err(error.into()),
+        }
     }
 
     pub(super) fn name_of(&self, blob: Reference) -> u128 {

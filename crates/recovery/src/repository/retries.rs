@@ -58,6 +58,10 @@ impl Store {
         self.retries.run(|| self.external.get_object(name, len)).await
     }
 
+    pub(super) async fn test(&self, name: &str, len: usize) -> Result<(), ExternalError> {
+        self.retries.run(|| self.external.test_object(name, len)).await
+    }
+
     pub(super) async fn delete(&self, names: &[String]) -> Result<(), ExternalError> {
         self.retries.run(|| self.external.delete_objects(names)).await
     }

@@ -12,6 +12,7 @@ use node::export::protocol::{Losses, Segment, Step, decode};
 use node::export::snapshot::{Kind, Reference, Snapshot};
 use parking_lot::Mutex;
 use serde::Serialize;
+use store::external::ExternalError;
 use types::{ClusterId, GroupId};
 
 use super::blobs::Repository;
@@ -25,6 +26,8 @@ use crate::progress::{Phase, Report, Unit};
 
 /// Segments or chunks that are copied at once.
 pub(super) const BLOBS_AT_ONCE: usize = 8;
+/// By default, lifecycle rules of S3 archive no smaller object.
+const LARGE_BLOB_LEN: u32 = 128 << 10;
 /// References in an index: at least, on average beyond that, and at most.
 const INDEX_REFERENCES: (usize, u16, usize) = (64, 1024, 16_384);
 
@@ -53,6 +56,8 @@ pub struct Taken {
     pub repaired: u64,
     /// Objects whose bodies could not be read, and ledger entries whose details could not.
     pub missing: BTreeSet<String>,
+    /// Whether it reuses blobs in an archive tier, which a restore cannot read.
+    pub archived: bool,
     #[serde(skip)]
     pub(super) checked: Checked,
 }
@@ -116,9 +121,14 @@ async fn take_locked(
         Some((_, found)) if found != expected => return Err(RepositoryError::OtherGroup { found, expected }),
         _ => {}
     }
-    let stored = Mutex::new(Stored { lens: repository.blobs().await?, ..Stored::default() });
+    let blobs = repository.blobs_with(|len, modified_ms| (len, modified_ms)).await?;
+    let stored = Mutex::new(Stored { blobs, ..Stored::default() });
     let copier = Copier { repository, session, options, stored };
     let Index { indexes, bytes, losses, .. } = Box::pin(copier.copy(&snapshot, report)).await?;
+    let (oldest_reused, mut archived) = (copier.stored.lock().oldest_reused, false);
+    for (_, name, len) in oldest_reused.into_iter().flatten() {
+        archived |= repository.is_archived(name, len).await?;
+    }
     let sequence_ms = snapshot.created_ms.max(previous_ms + 1);
     let groups = Some(groups).filter(|groups| !groups.is_empty());
     let manifest = Manifest {
@@ -138,7 +148,7 @@ async fn take_locked(
     let complete =
         if options.verify && missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
     let checked = Checked { blobs: verified, complete };
-    Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing, checked })
+    Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing, archived, checked })
 }
 
 /// The cluster and group of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one
@@ -166,8 +176,10 @@ async fn newest(
 /// What the repository holds.
 #[derive(Default)]
 struct Stored {
-    /// The plain length of each blob.
-    lens: HashMap<u128, u32>,
+    /// The plain length of each blob, and when it was written; `i64::MAX` if this backup wrote it.
+    blobs: HashMap<u128, (u32, i64)>,
+    /// The time, name and length of the oldest small and large blob that are reused unread. A lifecycle rule archives those first.
+    oldest_reused: [Option<(i64, u128, u32)>; 2],
     /// With `verify`: the blobs that this backup has read back or written.
     verified: HashSet<u128>,
     written_bytes: u64,
@@ -300,9 +312,14 @@ impl Copier<'_> {
     /// Whether the repository has a blob that can be reused.
     async fn has(&self, blob: Reference) -> Result<bool, RepositoryError> {
         let name = self.repository.name_of(blob);
-        let Some(len) = self.stored.lock().lens.get(&name).copied() else { return Ok(false) };
+        let Some((len, modified_ms)) = self.stored.lock().blobs.get(&name).copied() else { return Ok(false) };
         let is_trusted = !self.options.verify || self.stored.lock().verified.contains(&name);
         if len == blob.len && is_trusted {
+            let mut stored = self.stored.lock();
+            let oldest = &mut stored.oldest_reused[usize::from(len >= LARGE_BLOB_LEN)];
+            if !self.options.verify && modified_ms < oldest.map_or(i64::MAX, |(oldest_ms, ..)| oldest_ms) {
+                *oldest = Some((modified_ms, name, len));
+            }
             return Ok(true);
         }
         match self.repository.get(blob).await {
@@ -310,7 +327,7 @@ impl Copier<'_> {
                 self.stored.lock().verified.insert(name);
                 Ok(true)
             }
-            Err(RepositoryError::Damaged(_)) => {
+            Err(RepositoryError::Damaged(_) | RepositoryError::Store(ExternalError::Archived(_))) => {
                 self.stored.lock().repaired += 1;
                 Ok(false)
             }
@@ -321,7 +338,7 @@ impl Copier<'_> {
     async fn put(&self, blob: Reference, bytes: Bytes) -> Result<(), RepositoryError> {
         self.repository.put(blob, bytes).await?;
         let (name, mut stored) = (self.repository.name_of(blob), self.stored.lock());
-        stored.lens.insert(name, blob.len);
+        stored.blobs.insert(name, (blob.len, i64::MAX));
         stored.verified.extend(self.options.verify.then_some(name));
         stored.written_bytes += u64::from(blob.len);
         Ok(())

@@ -28,6 +28,11 @@ impl External {
         self.get_at(&self.path(name), len, None).await
     }
 
+    /// Reads the first byte of an object that must have `len` bytes. A listing also shows objects that cannot be read.
+    pub async fn test_object(&self, name: &str, len: usize) -> Result<(), ExternalError> {
+        self.get_at(&self.path(name), len, Some(0..1)).await.map(drop)
+    }
+
     /// Streams the objects in a directory and its subdirectories, in no particular order.
     pub async fn list_objects(&self, directory: &str) -> BoxStream<'static, Result<Listed, ExternalError>> {
         if let Err(error) = self.check_mounted().await {

@@ -104,6 +104,11 @@ impl Outcome {
         if !missing.is_empty() {
             return Some(format!("The backup lacks {}.", counted(missing.len() as u64, "body", "bodies")));
         }
+        if self.taken.archived {
+            let head = "The backup reuses files that the provider has moved to an archive tier, where a restore cannot read \
+                        them. Remove that lifecycle rule, and run the backup with --verify to write the files again.";
+            return Some(head.to_owned());
+        }
         let others = counted(damaged.len() as u64, "backup is", "backups are");
         (!damaged.is_empty()).then(|| format!("The new backup is written, but {others} damaged."))
     }

@@ -182,7 +182,7 @@ impl<'a> Run<'a> {
         retention: Option<Retention<'_>>,
         others: &mut [Result<Outcome, Failure>],
     ) -> Outcome {
-        let has_bodies = |outcome: &Outcome| outcome.taken.missing.is_empty();
+        let has_bodies = |outcome: &Outcome| outcome.taken.missing.is_empty() && !outcome.taken.archived;
         let is_complete = has_bodies(&main) && others.iter().all(|other| other.as_ref().is_ok_and(has_bodies));
         if is_complete
             && main.taken.backup.scope == Some(Scope::Cluster)
