@@ -273,7 +273,7 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
                 tally.add(outcomes, repaired).await;
             }
             mender.retire().await;
-            record(&mut findings.lock(), purpose, &batch, &conditions);
+            record(&mut findings.lock(), purpose, &batch, &conditions, inventory.vaults.backup.is_some());
             findings.lock().report.running_percent = u8::try_from(u32::from(end.placement.id.0[0]) * 100 / 256).ok();
         }
         let unsettled = mender.take_unsettled();
@@ -305,17 +305,17 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
     Ok(())
 }
 
-fn record(findings: &mut Findings, purpose: &Purpose, batch: &[(&Tracked, u32)], conditions: &[Condition]) {
+fn record(findings: &mut Findings, purpose: &Purpose, batch: &[(&Tracked, u32)], conditions: &[Condition], is_restoring: bool) {
     let mut worst: BTreeMap<PlacementId, (&Tracked, Condition)> = BTreeMap::new();
     for ((body, index), condition) in batch.iter().zip(conditions) {
-        match body.chunk(*index) {
-            Some(chunk) if *condition == Condition::Lost && findings.lost_chunks.len() < NAMED_MAX => {
+        if let Some(chunk) = body.chunk(*index) {
+            if *condition == Condition::Lost && findings.lost_chunks.len() < NAMED_MAX {
                 findings.lost_chunks.push(chunk);
             }
-            Some(chunk) if *condition == Condition::Restoring => {
+            // What the repository of a restore lacks has not been fetched either.
+            if *condition == Condition::Restoring || (is_restoring && *condition == Condition::Lost) {
                 *findings.report.restoring_bytes.get_or_insert_default() += u64::from(chunk.chunk.len);
             }
-            _ => {}
         }
         let known = worst.entry(body.placement.id).or_insert((body, *condition));
         known.1 = known.1.max(*condition);
