@@ -223,6 +223,7 @@ pub fn keys_beside(data: &Path) -> PathBuf {
     name.push("-keys");
     let (beside, inside) = (data.with_file_name(name), data.join(KEYS_INSIDE));
     // A data directory in use never gets new keys, so a missing keys directory is still reported where it belongs.
-    let is_new_volume = || data.is_dir() && !files::can_create(&beside) && files::is_empty(data, &[AWAITS_DATA]).unwrap_or(false);
+    let is_new_volume =
+        || data.is_dir() && !files::can_create(&beside) && files::is_empty(data, &[AWAITS_DATA]).unwrap_or(false);
     if inside.is_dir() || (!beside.exists() && is_new_volume()) { inside } else { beside }
 }

@@ -144,7 +144,10 @@ async fn a_drill_fails_for_a_wrong_key_an_old_backup_and_a_damaged_body() {
     bytes[1000] ^= 1;
     std::fs::write(chunk, bytes).unwrap();
     let damaged = drill("backup.key", "1d");
-    assert!(damaged.code == 3 && damaged.out.contains("photos/cat") && damaged.out.contains("photos/twin"), "{damaged:?}");
+    assert!(
+        damaged.code == 3 && damaged.out.contains("photos/cat") && damaged.out.contains("photos/twin"),
+        "{damaged:?}"
+    );
 }
 
 #[tokio::test]

@@ -270,7 +270,8 @@ async fn the_credentials_file_may_name_the_endpoint_and_uploads_have_a_checksum(
     fs::write(&file, format!("{commented}AWS_ENDPOINT_URL={}/", setup.service.endpoint())).unwrap();
     let conflict = Ended::of(setup.command(&DRILL, &[]));
     assert!(conflict.code == 2 && conflict.out.contains("names another endpoint"), "{conflict:?}");
-    let drilled = setup.place.run(&[&DRILL[..], &["--key-file", "backup.key", "--store-credentials", "store.env"]].concat());
+    let drilled =
+        setup.place.run(&[&DRILL[..], &["--key-file", "backup.key", "--store-credentials", "store.env"]].concat());
     assert_eq!(drilled.code, 0, "{drilled:?}");
 }
 

@@ -86,7 +86,7 @@ fn folders_that_do_not_exist() {
         assert!(ended.sentence().contains("nowhere"), "{ended:?}");
     }
     assert!(!place.path("copy").exists(), "nothing was made");
-    assert_eq!(testkit::disk::files(&place.path("new")), [place.path("new/awaits-data")]);
+    assert_eq!(files(&place.path("new")), [place.path("new/awaits-data")]);
 }
 
 #[test]

@@ -59,7 +59,8 @@ const PARTS: [&str; 4] = ["journal", "state", "ledger", "vault"];
 /// Whether a node creates an entry of this name in its data directory, be it only while it replaces a file.
 pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
-    const MARKERS: [&str; 10] = [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
+    const MARKERS: [&str; 10] =
+        [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
     const OTHERS: [&str; 10] =
         [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, MAP, MARKED, SCRUB];
     let name = name.strip_suffix(".new").unwrap_or(name);

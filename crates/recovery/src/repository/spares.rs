@@ -12,8 +12,8 @@ use node::export::snapshot::{Kind, Reference};
 use super::RepositoryError;
 use super::blobs::Repository;
 use super::manifest::Manifest;
-use super::table::{SegmentCache, SegmentTable};
 use super::session::{Source, malformed};
+use super::table::{SegmentCache, SegmentTable};
 use crate::backup::items;
 
 /// Bytes of a chunk in one request.

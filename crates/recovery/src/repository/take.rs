@@ -153,9 +153,7 @@ async fn take_locked(
 
 /// The cluster and group of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one
 /// repository has one key.
-async fn newest(
-    repository: &Repository,
-) -> Result<(Option<(ClusterId, GroupId)>, u64), RepositoryError> {
+async fn newest(repository: &Repository) -> Result<(Option<(ClusterId, GroupId)>, u64), RepositoryError> {
     let (backups, mut closed) = (repository.backups().await?, None);
     let latest_ms = backups.keys().next_back().and_then(|id| id.split_once('-')?.0.parse().ok()).unwrap_or(0);
     for (id, len) in backups.into_iter().rev() {

@@ -4,7 +4,9 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::path::{Path, PathBuf};
 
 use futures::future::join_all;
-use recovery::repository::{self, Destination, GroupBackup, HeldSnapshot, Repository, RepositoryError, Scope, Session, TakeOptions};
+use recovery::repository::{
+    self, Destination, GroupBackup, HeldSnapshot, Repository, RepositoryError, Scope, Session, TakeOptions,
+};
 
 use super::layout::Layout;
 use super::outcome::{Deleted, Outcome};
@@ -171,7 +173,8 @@ impl<'a> Run<'a> {
     }
 
     async fn target(&self, group: &GroupName, is_main: bool) -> Target {
-        let (url, repository) = if is_main { (self.args.to.clone(), self.repository.clone()) } else { self.open(group)? };
+        let (url, repository) =
+            if is_main { (self.args.to.clone(), self.repository.clone()) } else { self.open(group)? };
         Ok((url, Destination::inspect(&repository).await.map_err(|error| Failure::from(&error))?))
     }
 

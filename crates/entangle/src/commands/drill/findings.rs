@@ -39,7 +39,8 @@ impl Findings {
         let (backup, style) = (&self.backup, console.style);
         let of_age = if self.is_too_old { Exit::Failed } else { Exit::Done };
         let exit = self.groups.iter().fold(of_age, |exit, group| exit.or_worse(group.exit));
-        let mut rows = vec![("backup".to_owned(), format!("{}, taken at {}", backup.id, when::format(backup.created_ms)))];
+        let mut rows =
+            vec![("backup".to_owned(), format!("{}, taken at {}", backup.id, when::format(backup.created_ms)))];
         if self.is_too_old {
             rows.push((String::new(), style.bad("it is older than --max-age; check that backups still run")));
         }
@@ -74,8 +75,10 @@ impl GroupFindings {
                 return Self { id, name, objects: None, bytes: None, buckets: None, problems: vec![sentence], exit };
             }
         };
-        let lacking = incomplete.iter().map(|bucket| format!("objects of {bucket} that moved to this group are missing"));
-        let problems: Vec<_> = lacking.chain(missing.iter().map(|body| format!("missing or damaged: {body}"))).collect();
+        let lacking =
+            incomplete.iter().map(|bucket| format!("objects of {bucket} that moved to this group are missing"));
+        let problems: Vec<_> =
+            lacking.chain(missing.iter().map(|body| format!("missing or damaged: {body}"))).collect();
         Self {
             id,
             name,

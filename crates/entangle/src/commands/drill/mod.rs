@@ -79,14 +79,16 @@ impl Drill<'_> {
             }
         }
         groups.extend(omitted.into_iter().map(|(id, buckets)| {
-            let sentence = format!("the backup lacks this group, which holds {}; take a new backup", buckets.join(", "));
+            let sentence =
+                format!("the backup lacks this group, which holds {}; take a new backup", buckets.join(", "));
             GroupFindings::new(id, id.to_string(), Err(Failure::new(Exit::Unverified, sentence)))
         }));
         groups
     }
 
     async fn part(&self, part: &GroupBackup, routes: Option<Routes>) -> Result<Drilled, Failure> {
-        let failed = || Failure::new(Exit::Unverified, "this group failed when the backup was taken; take a new backup");
+        let failed =
+            || Failure::new(Exit::Unverified, "this group failed when the backup was taken; take a new backup");
         let backup = part.backup.clone().ok_or_else(failed)?;
         let flags = (&self.args.repository, &self.args.groups);
         let (_, repository) = open_group(&self.args.from, part, flags, false, self.console)?;

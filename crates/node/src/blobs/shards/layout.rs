@@ -179,7 +179,9 @@ pub fn stored_len(len: u64, rule: &Rule, members: usize, faults: u32) -> u64 {
     let required = copies.saturating_sub(1).min(rule.accepted.map_or(usize::MAX, usize::from));
     match rule.member_code() {
         _ if !rule.vaults.is_empty() => 0,
-        Some(code) if members > 1 && survived(code, members) >= required => len.div_ceil(code.0.into()) * width(code) as u64,
+        Some(code) if members > 1 && survived(code, members) >= required => {
+            len.div_ceil(code.0.into()) * width(code) as u64
+        }
         _ => len * copies as u64,
     }
 }

@@ -305,7 +305,13 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
     Ok(())
 }
 
-fn record(findings: &mut Findings, purpose: &Purpose, batch: &[(&Tracked, u32)], conditions: &[Condition], is_restoring: bool) {
+fn record(
+    findings: &mut Findings,
+    purpose: &Purpose,
+    batch: &[(&Tracked, u32)],
+    conditions: &[Condition],
+    is_restoring: bool,
+) {
     let mut worst: BTreeMap<PlacementId, (&Tracked, Condition)> = BTreeMap::new();
     for ((body, index), condition) in batch.iter().zip(conditions) {
         if let Some(chunk) = body.chunk(*index) {

@@ -32,7 +32,9 @@ pub(super) async fn has_other_root(group: &Group, rescued: &GroupInfo) -> Result
         return Ok(false);
     }
     let poll = Call::Poll(Box::new(Poll { version: Some(map.version), ..Poll::default() }));
-    if let Some(polled) = group.cluster.call_quorum::<Polled>(GroupId::ROOT, &rescued.members, &poll, CALL_TIMEOUT).await {
+    if let Some(polled) =
+        group.cluster.call_quorum::<Polled>(GroupId::ROOT, &rescued.members, &poll, CALL_TIMEOUT).await
+    {
         return Ok(polled.root.as_ref().is_some_and(is_other));
     }
     // The fault may be in this member's own links.
@@ -53,7 +55,11 @@ pub(super) async fn has_other_members(group: &Group, founding: &Founding) -> boo
     // A member responds to this call after a read barrier.
     let (probe, except) = (Call::Obstacles(Vec::new()), std::slice::from_ref(&founding.founder));
     map.group(founding.group).is_some_and(replaces)
-        && group.cluster.call_quorum::<Vec<(String, String)>>(founding.group, except, &probe, CALL_TIMEOUT).await.is_some()
+        && group
+            .cluster
+            .call_quorum::<Vec<(String, String)>>(founding.group, except, &probe, CALL_TIMEOUT)
+            .await
+            .is_some()
 }
 
 /// In the rescued node: ends all contact with other groups, and leaves the targets and vaults of its source alone.

@@ -80,7 +80,12 @@ async fn check_present(group: &Group, sender: GroupId) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn found(group: &Group, founding: Founding, added: Option<OrderKey>, is_rescued: bool) -> Result<Outcome, Failure> {
+async fn found(
+    group: &Group,
+    founding: Founding,
+    added: Option<OrderKey>,
+    is_rescued: bool,
+) -> Result<Outcome, Failure> {
     // A new group begins with a join token, not with a certificate.
     if founding.founder.member.replica == founding.group.first_replica() {
         return Err(Failure::declined("only a restored group introduces itself"));

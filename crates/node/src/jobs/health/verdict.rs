@@ -192,8 +192,11 @@ impl Facts {
                 problems.push((Degraded, format!("the data directory of {name} is full")));
             }
             if pulse.suspect_chunks > 0 {
-                problems
-                    .push((Degraded, format!("{name} has found damaged or unreadable data that is not repaired yet")));
+                let mut problem = format!("{name} has found damaged or unreadable data that is not repaired yet");
+                if self.vaults.backup.is_some() {
+                    problem += ", or cannot read the backup repository; that member's own status names the cause";
+                }
+                problems.push((Degraded, problem));
             }
             for (path, state) in &pulse.disk_states {
                 problems.push((Degraded, format!("the disk {path} of {name} is {state}")));

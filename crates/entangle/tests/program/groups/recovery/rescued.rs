@@ -22,7 +22,8 @@ async fn groups_follow_a_rescued_root_only_once_their_own_has_no_quorum() {
     let leaver = cluster.client_with("eu-1", cluster.add_key("leaver"));
     check(&cluster.client("root-3"), "plain", "plain").await;
     cluster.stop("root-3");
-    eventually(async || cluster.run("root-1", &words("keys remove leaver")).provided(|it| matches!(it.code, 0 | 4))).await;
+    eventually(async || cluster.run("root-1", &words("keys remove leaver")).provided(|it| matches!(it.code, 0 | 4)))
+        .await;
 
     let copy = rescue(&cluster, "root", "copy");
     until(async || cluster.place.path("copy/cut-off").exists()).await;
