@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Installs the S3 clients that run.sh and tables.sh drive, outside the checkout:
 #
-#   virtual environments   boto3, aws-cli, s3cmd (requirements.txt); minio-py, mountpoint (sdks/); tables (tables/)
+#   virtual environments   boto3, aws-cli, s3cmd (requirements.txt); minio-py, mountpoint (sdks/); tables (tables/); model (model/)
 #   conda-forge            mc, s5cmd, restic, s3fs, nginx, terraform (OpenTofu and the AWS provider), kubernetes; needs micromamba
 #   built from source      kopia, thanos; needs Go
 #   npm                    javascript; needs Node.js 20
-#   the system's packages  rclone
+#   the system's packages  rclone; haproxy, only if it is named
 #
 #   install.sh [CLIENT...]    all of them without arguments
 set -euo pipefail
@@ -14,7 +14,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 venv=${CLIENTS_DIR:-$HOME/.cache/entangle-clients}
 clients=("$@")
 if ((!$#)); then
-    clients=(boto3 aws-cli s3cmd rclone mc s5cmd restic javascript minio-py mountpoint kopia thanos s3fs nginx terraform tables kubernetes)
+    clients=(boto3 aws-cli s3cmd rclone mc s5cmd restic javascript minio-py mountpoint kopia thanos s3fs nginx model terraform tables kubernetes)
 fi
 
 # install_python FOLDER REQUIREMENTS [PACKAGE]. The stamp is what was installed: the same requirements and the same Python need no second one.
@@ -112,6 +112,14 @@ for client in "${clients[@]}"; do
         install_conda nginx nginx=1.31.1
         # The package's bin/nginx is a script that does not work through a link.
         ln -sf "$venv/conda/nginx-1.31.1/sbin/nginx" "$venv/programs/nginx"
+        ;;
+    haproxy)
+        command -v haproxy >/dev/null || install_package haproxy
+        haproxy -v | sed -n 1p
+        ;;
+    model)
+        install_python "$venv/model" "$here/model/requirements.txt"
+        versions "$venv/model" botocore
         ;;
     terraform) install_terraform ;;
     kopia) install_go kopia github.com/kopia/kopia@v0.21.1 . nohtmlui ;;

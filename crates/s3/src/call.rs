@@ -42,7 +42,7 @@ impl Call {
             headers.insert(name, value.clone());
         }
         let acl = headers.remove(X_AMZ_ACL).map(|header| headers::canned_acl(&header)).transpose()?;
-        headers::refuse_unsupported(&headers)?;
+        headers::refuse_unapplied(&headers)?;
         conditions::refuse_ignored(context.operation(), &headers)?;
         Ok(Self {
             context,

@@ -19,7 +19,7 @@ use crate::state::S3Api;
 /// How a client asks for a body to be encrypted.
 const HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 
-/// Whether a write requests SSE-S3. Removes the header, because `headers::refuse_unsupported` refuses it on all other operations.
+/// Whether a write requests SSE-S3. Removes the header, because `headers::refuse_unapplied` refuses it on all other operations.
 pub(crate) fn take_requested(headers: &mut HeaderMap) -> S3Result<bool> {
     headers.get_all(HEADER).iter().map(HeaderValue::as_bytes).try_for_each(check)?;
     Ok(headers.remove(HEADER).is_some())

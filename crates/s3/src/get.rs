@@ -134,7 +134,7 @@ impl S3Api {
         uri: &Uri,
         read: Read<'_>,
     ) -> S3Result<(HeaderMap, Body)> {
-        headers::refuse_unsupported(&headers)?;
+        headers::refuse_unapplied(&headers)?;
         let Permission { bucket, point, .. } = context.permission()?;
         let mut prefetch = None;
         // `rewrite_version` may have found the version already, after the same barrier.
@@ -246,7 +246,7 @@ impl S3Api {
         &self,
         request: S3Request<GetObjectAttributesInput>,
     ) -> S3Result<S3Response<GetObjectAttributesOutput>> {
-        headers::refuse_unsupported(&request.headers)?;
+        headers::refuse_unapplied(&request.headers)?;
         let context = RequestContext::of(&request)?;
         let input = request.input;
         let object = self.find_addressed(&context, &input.key, input.version_id.as_deref()).await?;

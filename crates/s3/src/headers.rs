@@ -1,53 +1,29 @@
-//! Request headers: the metadata that is stored with an object, and the features that are not implemented.
+//! Request headers: the metadata that is stored with an object, and the options of a write.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use node::Wait;
 use s3s::dto::ObjectOwnership;
 use s3s::{S3Result, s3_error};
-use s3wire::body::algorithm_of;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::request::{find, header_text};
 use types::attributes::{CannedAcl, Ownership};
 use types::limits::{SYSTEM_METADATA_LEN_MAX, USER_METADATA_LEN_MAX};
 use types::object::Metadata;
 
-use crate::storage_class;
 use crate::unimplemented;
 
-/// Refuses headers that request an unimplemented feature, instead of ignoring them.
-pub(crate) fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
-    storage_class::of_headers(headers)?;
+/// Refuses encryption and public ACLs. The operations that apply them have removed their headers before this check.
+pub(crate) fn refuse_unapplied(headers: &HeaderMap) -> S3Result<()> {
     for (name, value) in headers {
-        let name = name.as_str();
-        if name == "x-minio-extract" && value == "true" {
-            return Err(unimplemented::header(name).field("Header", name));
-        }
-        let Some(rest) = name.strip_prefix("x-amz-") else { continue };
-        let value = value.as_bytes();
-        if rest == "server-side-encryption" {
-            // Operations that support encryption have already removed this header.
-            return Err(s3_error!(InvalidArgument, "{name} header is not supported for this operation.")
-                .argument(name, String::from_utf8_lossy(value)));
-        }
-        if rest == "meta-snowball-auto-extract" && value.eq_ignore_ascii_case(b"true") {
-            let error = s3_error!(NotImplemented, "Archives are not unpacked; upload the objects one by one.");
-            return Err(error.field("Header", name));
-        }
-        let is_supported = match rest {
-            // Operations that set an ACL have already removed this header.
-            "acl" => matches!(value, b"private" | b"bucket-owner-full-control"),
-            // Bucket keys only affect KMS.
-            "server-side-encryption-bucket-key-enabled" => true,
-            "object-ownership" => core::str::from_utf8(value).is_ok_and(|text| ownership(text).is_some()),
-            "write-offset-bytes" => false,
-            "checksum-algorithm" | "checksum-type" | "checksum-mode" => true,
-            _ if rest.starts_with("checksum-") => algorithm_of(&rest["checksum-".len()..]).is_some(),
-            _ => !["server-side-encryption", "copy-source-server-side-encryption", "grant-"]
-                .iter()
-                .any(|prefix| rest.starts_with(prefix)),
-        };
-        if !is_supported {
-            return Err(unimplemented::header(name).field("Header", name));
+        match name.as_str() {
+            name @ "x-amz-server-side-encryption" => {
+                return Err(s3_error!(InvalidArgument, "{name} header is not supported for this operation.")
+                    .argument(name, header_text(value)));
+            }
+            name @ "x-amz-acl" if !matches!(value.as_bytes(), b"private" | b"bucket-owner-full-control") => {
+                return Err(unimplemented::header(name).field("Header", name));
+            }
+            _ => {}
         }
     }
     Ok(())
@@ -153,36 +129,6 @@ mod tests {
 
     fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
         pairs.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect()
-    }
-
-    #[test]
-    fn what_is_not_built_is_refused() {
-        for (name, value) in [
-            ("x-amz-server-side-encryption-aws-kms-key-id", "k"),
-            ("x-amz-acl", "public-read"),
-            ("x-amz-grant-read", "id=x"),
-            ("x-amz-storage-class", "GLACIER"),
-            ("x-amz-write-offset-bytes", "1"),
-            ("x-amz-checksum-md4", "XUFAKrxLKna5cZ2REBfFkg=="),
-            ("x-amz-meta-snowball-auto-extract", "true"),
-        ] {
-            let error = refuse_unsupported(&headers(&[(name, value)])).unwrap_err();
-            assert_eq!(error.code().as_str(), "NotImplemented", "{name}");
-        }
-        let error = refuse_unsupported(&headers(&[("x-amz-server-side-encryption", "AES256")])).unwrap_err();
-        assert_eq!(error.code().as_str(), "InvalidArgument", "where nothing is encrypted");
-        let fine = [
-            ("x-amz-acl", "private"),
-            ("x-amz-storage-class", "STANDARD_IA"),
-            ("x-amz-mfa", "1 2"),
-            ("x-amz-server-side-encryption-bucket-key-enabled", "true"),
-            ("x-amz-expected-bucket-owner", "123456789012"),
-            ("x-amz-meta-server-side-encryption", "AES256"),
-            ("x-amz-website-redirect-location", "/x"),
-            ("x-amz-checksum-crc64nvme", "XUFAKrxLKno="),
-            ("x-amz-checksum-algorithm", "SHA256"),
-        ];
-        assert!(refuse_unsupported(&headers(&fine)).is_ok());
     }
 
     #[test]

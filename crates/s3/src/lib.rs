@@ -3,6 +3,7 @@
 //! `service.rs` lists the operations and checks access before each one. Most other modules implement a group of operations as methods
 //! of [`S3Api`], and all writes go through `write.rs`.
 
+mod accepted;
 mod acls;
 mod attributes;
 mod authorization;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use access::auth::Unsigned;
 use access::{Permission, RequestContext, RoutedHead, denied};
-use http::{HeaderMap, Uri};
+use http::HeaderMap;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::service::S3ServiceBuilder;
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
@@ -15,7 +15,7 @@ use s3wire::names::BucketNames;
 use crate::history::{addressed, expect_read};
 use crate::quota::Growth;
 use crate::state::S3Api;
-use crate::unimplemented;
+use crate::{accepted, unimplemented};
 
 impl S3Api {
     /// A builder for the s3s service that runs these operations, with the access check that every request passes first.
@@ -40,16 +40,17 @@ impl S3Access for AccessCheck {
         let forwarded = request.extensions_mut().get::<Forwarded>().copied();
         s3wire::import::refuse_through_gateway(request.headers(), forwarded.as_ref())?;
         let (operation, path) = (request.s3_op().name(), request.s3_path());
-        refuse_subresources(operation, request.uri())?;
         // So that metrics and the access log name the operation of a refused request too.
         let implemented = OPERATIONS.iter().find(|name| **name == operation);
         if let Some(name) = implemented {
+            accepted::parameters::check(operation, request.method(), request.uri(), context.caller.is_anonymous())?;
             context.set_operation(name);
         }
         let (bucket, key) = (path.get_bucket_name(), path.get_object_key());
         let (method, uri, headers) = (request.method(), request.uri(), request.headers());
         self.0.check_access(&RoutedHead { operation, method, bucket, key, uri, headers }, &context).await?;
-        implemented.map(drop).ok_or_else(|| unimplemented::feature(operation))
+        implemented.ok_or_else(|| unimplemented::feature(operation))?;
+        accepted::headers::check(operation, headers, &context)
     }
 }
 
@@ -93,44 +94,6 @@ fn expect_owner(headers: &HeaderMap, owner: &str) -> S3Result<()> {
         |name: &str| matches!(name, "x-amz-expected-bucket-owner" | "x-amz-source-expected-bucket-owner");
     let mut expected = headers.iter().filter(|(name, _)| is_expectation(name.as_str()));
     if expected.all(|(_, id)| is_owner(id.as_bytes())) { Ok(()) } else { Err(denied()) }
-}
-
-/// Refuses a write whose query names a subresource that the operation does not have. s3s would route `DELETE /bucket/key?legal-hold` to
-/// DeleteObject, and the whole object would be deleted.
-fn refuse_subresources(operation: &str, uri: &Uri) -> S3Result<()> {
-    let own = match operation {
-        "CopyObject" | "CreateBucket" | "DeleteBucket" | "PutObject" => "",
-        "DeleteObject" => "versionId",
-        "GetObject" | "ListBuckets" | "ListObjects" => return refuse_unknown_reads(uri),
-        _ => return Ok(()),
-    };
-    // Subresource parameters have no value, except for these three.
-    let is_part = |name: &str, value: &str| value.is_empty() || ["partNumber", "uploadId", "versionId"].contains(&name);
-    let mut parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    let other = parameters
-        .any(|(name, value)| name != own && is_part(&name, &value) && !name.to_ascii_lowercase().starts_with("x-amz-"));
-    if other { Err(s3_error!(MethodNotAllowed)) } else { Ok(()) }
-}
-
-/// Refuses the reads of AWS and MinIO that s3s does not know. It would return the object or a listing in their place.
-fn refuse_unknown_reads(uri: &Uri) -> S3Result<()> {
-    const UNKNOWN: [&str; 8] = [
-        "abac",
-        "annotation",
-        "default-storage-class",
-        "events",
-        "metadataConfiguration",
-        "replication-check",
-        "replication-metrics",
-        "replication-reset-status",
-    ];
-    let Some(query) = uri.query() else { return Ok(()) };
-    let mut names = query.split('&').map(|pair| pair.split_once('=').map_or(pair, |(name, _)| name));
-    match names.find(|name| UNKNOWN.contains(name)) {
-        None => Ok(()),
-        Some("events") => Err(s3_error!(InvalidArgument, "Listen for events on a bucket, with the parameter prefix.")),
-        Some(name) => Err(unimplemented::feature(&format!("The subresource ?{name}"))),
-    }
 }
 
 /// Implements [`S3`] with the inherent methods of the same names on [`S3Api`]. [`AccessCheck`] has authorized the request; a read is

@@ -61,8 +61,8 @@ impl SimpleRequest {
     }
 }
 
-/// Whether s3s would ignore a header or pass it on unchanged. An unknown `x-amz-*` header is not, so that a new feature cannot be
-/// overlooked here.
+/// Whether s3s would ignore a header or pass it on unchanged. Simple requests skip `accepted::headers`, so nothing that it could
+/// refuse is an everyday header.
 fn is_everyday(name: &str, value: &HeaderValue) -> bool {
     let value = value.as_bytes();
     match name.strip_prefix("x-amz-") {
@@ -72,13 +72,14 @@ fn is_everyday(name: &str, value: &HeaderValue) -> bool {
         }
         Some("entangle-import") => true,
         Some("decoded-content-length") => (1..19).contains(&value.len()) && value.iter().all(u8::is_ascii_digit),
+        Some("meta-snowball-auto-extract") => false,
         // `=?` may begin an encoded word.
         Some(rest) if rest.starts_with("meta-") => {
             name != USER_METADATA && is_printable(value) && !value.windows(2).any(|pair| pair == b"=?")
         }
         Some(_) => false,
         None if matches!(name, "host" | "content-md5") => is_printable(value),
-        None => !name.starts_with("if-"),
+        None => !name.starts_with("if-") && !name.starts_with("x-minio-") && name != "content-range",
     }
 }
 

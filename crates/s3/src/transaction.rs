@@ -34,6 +34,7 @@ impl Transactions for S3Api {
         mut op: Transact,
     ) -> S3Result<(Vec<Changed>, HeaderMap)> {
         let mut call = Call::of(&mut request)?;
+        crate::accepted::headers::check(call.context.operation(), &call.headers, &call.context)?;
         check(&op)?;
         self.resolve_names(&mut op).await?;
         call.others = permissions(call.context.permission()?, &op);

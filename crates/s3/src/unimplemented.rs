@@ -28,10 +28,14 @@ const ADVICE: [(&str, &str); 17] = [
 
 /// The error for an operation or a subresource that is not implemented.
 pub(crate) fn feature(name: &str) -> S3Error {
+    s3_error!(NotImplemented, "{name} is not implemented. {}", advice(name))
+}
+
+/// What to use instead of an operation or a subresource.
+pub(crate) fn advice(name: &str) -> &'static str {
     let lower = name.to_ascii_lowercase();
     let advice = ADVICE.iter().find(|(part, _)| lower.contains(part));
-    let advice = advice.map_or("docs/s3.md lists the operations that are.", |(_, advice)| advice);
-    s3_error!(NotImplemented, "{name} is not implemented. {advice}")
+    advice.map_or("docs/s3.md lists the operations that are.", |(_, advice)| advice)
 }
 
 /// The error for a header that asks for such a feature.
@@ -40,6 +44,10 @@ pub(crate) fn header(name: &str) -> S3Error {
         "write-offset-bytes" => "Write the whole object, or use a multipart upload with UploadPartCopy.",
         "x-minio-force-delete" => "List the versions and delete each, as `mc rm --recursive --versions --force` does.",
         "x-minio-extract" => "Download the archive, or read its entries with ranges.",
+        "meta-snowball-auto-extract" => "Archives are not unpacked; upload the objects one by one.",
+        "copy-source-range" => "Copy a range with UploadPartCopy.",
+        "version-id" => "Name the version in the parameter versionId.",
+        rest if rest.starts_with("object-lock-") => "Protect the version with a retention date or a legal hold.",
         "acl" => "Set the ACL with PutObjectAcl or PutBucketAcl.",
         rest if rest.starts_with("grant-") => "Use a canned ACL or a bucket policy.",
         rest if rest.contains("server-side-encryption") => {

@@ -1,6 +1,7 @@
 //! S3 tests against real nodes on real ports.
 #![allow(clippy::unwrap_used)]
 
+mod accepted;
 mod access;
 mod access_check;
 mod accounting;

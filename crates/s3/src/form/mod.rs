@@ -27,8 +27,10 @@ use s3wire::request::{Address, PATH_ESCAPES, QUERY_ESCAPES, Query, Resource, dat
 use s3wire::signature::Signer;
 use types::limits::{KEY_LEN_MAX, PUT_LEN_MAX};
 
+use crate::accepted;
+
 /// Fields that become headers of the same name; one that ends in `-` is a prefix.
-const HEADER_FIELDS: [&str; 21] = [
+const HEADER_FIELDS: [&str; 20] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -49,7 +51,6 @@ const HEADER_FIELDS: [&str; 21] = [
     "x-amz-storage-class",
     "x-amz-tagging",
     "x-amz-website-redirect-location",
-    "x-amz-write-offset-bytes",
 ];
 
 /// A form whose fields were accepted.
@@ -188,7 +189,11 @@ fn headers_of(fields: &[(String, String)]) -> S3Result<HeaderMap> {
             "acl" => ("x-amz-acl", value.clone()),
             "tagging" if !value.is_empty() => ("x-amz-tagging", tags_as_query(value)?),
             name if HEADER_FIELDS.iter().any(is_header) => (name, value.clone()),
-            _ => continue,
+            _ if value.is_empty() => continue,
+            name => {
+                accepted::headers::check_one("PutObject", name, value.as_bytes())?;
+                continue;
+            }
         };
         let pair = HeaderName::try_from(header).ok().zip(HeaderValue::try_from(value).ok());
         let (header, value) =
