@@ -64,6 +64,7 @@ check_files() {
     bash -n "$prefix/share/bash-completion/completions/entangle"
     [[ -s $prefix/share/doc/entangle-store/docs/cluster.md ]] || fail "no manual"
     cmp "$repository/deploy/nginx.conf" "$prefix/share/entangle/nginx.conf" || fail "no nginx configuration"
+    cmp "$repository/deploy/haproxy.cfg" "$prefix/share/entangle/haproxy.cfg" || fail "no HAProxy configuration"
     cmp "$repository/deploy/prometheus/alerts.yml" "$prefix/share/entangle/alerts.yml" || fail "no alert rules"
     grep -q '^tokio [0-9.]*: LICENSE$' "$prefix/share/doc/entangle-store/THIRD-PARTY-LICENSES" ||
         fail "no third-party licences"
