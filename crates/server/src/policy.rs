@@ -16,10 +16,12 @@ const POLICY_EVERY: Duration = Duration::from_secs(2);
 
 /// Keeps the policy file up to date until the node ends.
 pub(crate) async fn follow(keys: PathBuf, node: Node) {
-    let mut written = node.policy();
+    let (mut written, mut epoch) = (String::new(), None);
     loop {
         tokio::select! {
             _ = node.failed() => return,
+            // A copy of the file from the previous epoch would reject checkpoints that a new member has signed.
+            next = node.next_policy_epoch(epoch) => epoch = next,
             () = tokio::time::sleep(POLICY_EVERY) => {}
         }
         let policy = node.policy();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::Client;
 use ledger::entry::Entry;
-use ledger::policy::Accepted;
+use ledger::policy::{Accepted, CheckError};
 use ledger::tile::{TileKind, TilePath, unbundle};
 use ledger::tree::StoredHash;
 use ledger::verify::{Summary, Walker};
@@ -148,7 +148,13 @@ pub(super) async fn verify(
     mut show: impl FnMut(u64, u64),
 ) -> Result<(Accepted, Summary), Unverified> {
     let note = client.checkpoint().await?;
-    let accepted = policy.check(&note).map_err(|error| wrong(error.to_string()))?;
+    let accepted = policy.check(&note).map_err(|error| match error {
+        CheckError::Quorum(_) => wrong(format!(
+            "{error}; if the members have changed since the trust file was written, derive the current one with \
+             `entangle ledger policy --from FILE`"
+        )),
+        _ => wrong(error.to_string()),
+    })?;
     let size = accepted.checkpoint.size;
     let mut walker = Walker::new(vec![(size, accepted.checkpoint.root)]);
     let mut tiles = Tiles::default();

@@ -28,6 +28,11 @@ impl Node {
         self.group().ledger.policy()
     }
 
+    /// Waits until [`Node::policy`] names the quorum of another epoch than `known`, and returns that epoch.
+    pub async fn next_policy_epoch(&self, known: Option<Epoch>) -> Option<Epoch> {
+        self.group().ledger.wait_certifying_epoch(known).await
+    }
+
     /// The entry at an order key, proved under the newest head that a quorum has signed, and under one that the witnesses outside the cluster
     /// have cosigned as soon as there is one. [`ProofError::NotFound`] while it is
     /// not in the log yet: [`Node::included`] waits for that.

@@ -6,7 +6,7 @@ use ledger::entry::Entry;
 use ledger::proof::TlogProof;
 use ledger::tile::{TileKind, TilePath, bundle};
 use ledger::tree::{TILE_WIDTH, inclusion_proof, leaf_hash, root_from_inclusion};
-use types::OrderKey;
+use types::{Epoch, OrderKey};
 
 use super::Ledger;
 use super::certified::Certified;
@@ -44,6 +44,14 @@ impl Ledger {
         let _hurry = self.demand.hurry();
         // The wait fails only when the sender is dropped, and `self` owns the sender.
         let _ = certified.wait_for(|certified| certified.head.cut >= order.timestamp).await;
+    }
+
+    /// Waits until another epoch than `known` has signed the newest certified head, and returns that epoch.
+    pub(crate) async fn wait_certifying_epoch(&self, known: Option<Epoch>) -> Option<Epoch> {
+        let epoch = |certified: &Certified| certified.membership.as_ref().map(|membership| membership.epoch);
+        let mut certified = self.certified.subscribe();
+        let changed = certified.wait_for(|certified| epoch(certified) != known).await;
+        changed.map_or(known, |certified| epoch(&certified))
     }
 
     /// Proves the entry at an order key, or its neighbours if there is none.
