@@ -1,6 +1,5 @@
-"""Follows the production guide and the restore drill, and checks what each section promises. run.sh starts this."""
+"""Follows the production guide and the upgrade, and checks what each section promises. run.sh starts this."""
 
-import configparser
 import contextlib
 import json
 import os
@@ -8,11 +7,12 @@ import re
 import shutil
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from application import Bucket
-from harness import nodes, signing
+from harness import nodes
 from harness.polling import until
 from hosts import ADDRESSES, Network, Shell
 from pages import Page, split_before
@@ -37,16 +37,18 @@ def main(package: Path, image: Path, directory: Path, cgroup: Path) -> None:
             guide.practise_restore(objects)
             objects |= guide.replace_host(photos, objects)
             guide.lose_another_host(photos, objects)
-            guide.back_up_again()
+            guide.rotate_keys()
+            photos = guide.through_balancer(photos.url)
             guide.practise_restore(objects)
             guide.page.check_all_used()
-            restore_drill(Shell(guide.balancer, "/srv/drill"))
+            with photos.writing("upgrade") as written:
+                guide.upgrade()
             guide.wait_healthy()
-            photos.check(objects)
+            photos.check(objects | written)
     except Exception:
         network.print_journals()
         raise
-    announce(f"passed; the application retried {dict(photos.retries) or 'nothing'}")
+    announce(f"passed; during the upgrade, the application retried {dict(photos.retries) or 'nothing'}")
 
 
 class Guide:
@@ -59,12 +61,20 @@ class Guide:
         for name in MEMBERS:
             self.install_debian(name)
         self.shell = Shell(self.balancer, "/srv/setup")
-        shutil.copy(package, self.shell.files)
+        shutil.copy(package, self.shell.files / "entangle.deb")
         self.store_url = ""
 
     def form_cluster(self) -> None:
-        for heading in ("Run in production", "Create a certificate", "Install the members", "Form the cluster"):
-            self.follow(heading)
+        self.follow("Run in production")
+        self.follow("Create a certificate")
+        self.repeat("Create a certificate", keeping="/srv/setup/ca.key")
+        with self.replaced("entangle.deb", "not a package"):
+            self.follow("Install the members", fails=True)
+        assert not self.network.hosts["node-2"].path("/root/entangle.deb").exists(), "the block continued after the failure"
+        self.shell.run("sed -i s/us-east-1/first-site/ node-1.toml")
+        self.follow("Install the members")
+        self.follow("Form the cluster")
+        assert "healthy" not in self.follow("Form the cluster", fails=True)
         self.wait_healthy()
         for name in MEMBERS:
             self.check_service(name)
@@ -97,19 +107,22 @@ class Guide:
         (self.shell.files / "store.env").write_text(credentials)
 
         assert self.health("node-1")["last_backup_ms"] is None
-        self.follow("Schedule backups")
+        with self.replaced("store.env", credentials.replace(store.keys[1], "a-wrong-secret")):
+            assert "healthy" not in self.follow("Schedule backups", fails=True)
+        self.repeat("Schedule backups", keeping="/etc/entangle/backup/backup.key")
         until("the backup is recorded", lambda: self.health("node-1")["last_backup_ms"])
         timer = self.balancer.run("systemctl", "show", "--value", "--property=NextElapseUSecRealtime", "entangle-backup.timer")
         assert "03:00:00" in timer, f"the next backup is due at {timer!r}"
         # The guide asks for this in prose. Its later sections must work without the deleted files.
+        self.shell.run("cp /etc/entangle/backup/backup.key .")
         self.shell.run("find keys -mindepth 1 ! -name credentials ! -name policy -delete")
 
     def practise_restore(self, objects: dict[str, int]) -> None:
-        restore, delete = split_before(self.commands("Practise a restore"), "kill ")
-        self.shell.run(restore)
-        assert status(self.shell, "drill-keys", "http://127.0.0.1:9022")["quarantined"]
-        Bucket("http://127.0.0.1:9022/photos", self.application_keys, self.balancer.in_network()).check(objects)
-        self.shell.run(delete)
+        with self.replaced("backup.key", "0f" * 32):
+            assert "passed" not in self.follow("Practise a restore", fails=True)
+        output = self.follow("Practise a restore")
+        counted = re.search(r"([\d,]+) object", output)
+        assert "The drill passed." in output and counted and int(counted[1].replace(",", "")) >= len(objects)
 
     def replace_host(self, photos: Bucket, earlier: dict[str, int]) -> dict[str, int]:
         """Returns the objects that were written from just before the loss until after the replacement."""
@@ -126,11 +139,14 @@ class Guide:
             until("Prometheus notices the loss", lambda: alerts <= self.alerts(), pause_s=1)
 
             self.install_debian("node-1")
+            with self.replaced("node-1.toml", "not settings"):
+                assert "healthy" not in self.follow("Replace a lost host", fails=True)
             self.follow("Replace a lost host")
         self.wait_healthy()
         self.check_service("node-1")
         assert lost_replica not in self.status("node-1")["members"]
-        self.shell.run("entangle ledger verify --policy new.policy --keys keys")
+        assert self.status("node-1")["region"] == "first-site"
+        self.shell.run("entangle ledger verify --policy keys/policy --keys keys --endpoint https://s3.example.org")
         self.wait_scraped()
         photos.check(earlier | during | written)
         return during | written
@@ -145,14 +161,63 @@ class Guide:
         host.boot()
         self.wait_healthy()
 
-    def back_up_again(self) -> None:
+    def rotate_keys(self) -> None:
         previous = self.health("node-1")["last_backup_ms"]
         assert previous, "the new member does not know of the last backup"
-        self.shell.run("systemctl start entangle-backup.service")
+        self.follow("Rotate the keys")
+        (rotated,) = self.shell.files.glob("rotated-*.json")
+        secrets = {key["access_key"]: key["secret_key"] for key in json.loads(rotated.read_text())["rotated_access_keys"]}
+        self.application_keys = "photo-app", secrets.pop("photo-app")
+        # The old secrets still work, so a successful command would not show that the files have the new ones.
+        assert self.balancer.path("/etc/entangle/backup/backup.secret").read_text().strip() == secrets.pop("backup")
+        (administrator,) = secrets.values()
+        assert administrator in (self.shell.files / "keys/credentials").read_text()
         until("the backup is recorded", lambda: self.health("node-1")["last_backup_ms"] > previous)
 
-    def follow(self, heading: str) -> str:
-        return self.shell.run(self.commands(heading))
+    def upgrade(self) -> None:
+        def processes() -> list[str]:
+            return [self.network.hosts[name].run("systemctl", "show", "--property=InvocationID", "entangle") for name in MEMBERS]
+
+        announce("Upgrade a cluster")
+        page, before = Page("upgrading.md"), processes()
+        restart, finish = split_before(page.section("Upgrade a cluster"), "entangle cluster upgrade")
+        self.shell.run("cp entangle.deb new.deb")
+        assert "not newer" in self.shell.run(restart, fails=True)
+        self.shell.run("dpkg-deb --raw-extract entangle.deb new; sed -i '/^Version/s/$/+1/' new/DEBIAN/control")
+        self.shell.run("printf '#!/bin/sh\\ntest ! -e /srv/refuse\\n' > new/DEBIAN/preinst; chmod 755 new/DEBIAN/preinst")
+        self.shell.run("dpkg-deb -Znone --build new new.deb")
+
+        refusal = self.network.hosts["node-1"].path("/srv/refuse")
+        refusal.touch()
+        self.shell.run(restart, fails=True)
+        assert processes() == before, "the block continued after the failure"
+        refusal.unlink()
+        self.shell.run("entangle cluster maintenance end node-1 --keys keys")
+
+        self.shell.run(restart)
+        self.shell.run(finish)
+        assert not set(before) & set(processes())
+        for host in self.network.hosts.values():
+            assert host.run("dpkg-query", "--show", "entangle-store").endswith("+1"), host.name
+        assert self.shell.run("dpkg-deb --field entangle.deb Version").endswith("+1\n")
+        page.check_all_used()
+
+    def follow(self, heading: str, fails: bool = False) -> str:
+        return self.shell.run(self.commands(heading), fails)
+
+    def repeat(self, heading: str, keeping: str) -> None:
+        before = self.balancer.path(keeping).read_bytes()
+        self.follow(heading)
+        assert self.balancer.path(keeping).read_bytes() == before, f"pasting the block again has replaced {keeping}"
+
+    @contextlib.contextmanager
+    def replaced(self, name: str, text: str) -> Iterator[None]:
+        """Gives one of the operator's files wrong contents for a while."""
+        path = self.shell.files / name
+        right = path.read_bytes()
+        path.write_text(text)
+        yield
+        path.write_bytes(right)
 
     def commands(self, heading: str) -> str:
         """The only change to the page's commands is the address of the backups' store."""
@@ -210,37 +275,9 @@ class Guide:
         return json.loads(self.balancer.run("curl", "--fail", "--silent", f"http://127.0.0.1:9090/api/v1/{route}"))["data"]
 
 
-def restore_drill(shell: Shell) -> None:
-    """Follows docs/restore-drill.md, with objects in the second group."""
-    announce("Restore drill")
-    page = Page("restore-drill.md")
-    start, back_up = split_before(page.section("A cluster to practise on"), "entangle backup ")
-    shell.run(start)
-    keys = read_keys(shell.files / "root-keys/credentials")
-    live, copy = (Bucket(f"http://127.0.0.1:{port}/patients", keys, shell.host.in_network()) for port in (9020, 9022))
-    objects = live.write_all_sizes("saved", 2)
-    shell.run(back_up)
-    later = live.write("later", 100)
-
-    shell.run(page.section("Restore the copy") + page.section("Check it"))
-    copy.check(objects)
-    assert copy.request("later")[0] == 404, "the copy reads from the live group"
-    copy.write("only-in-copy", 100)
-    assert live.request("only-in-copy")[0] == 404, "the copy writes to the live group"
-    live.check(objects | later)
-    shell.run(page.section("Delete it"))
-    page.check_all_used()
-
-
 def status(shell: Shell, keys: str, endpoint: str) -> Any:
     output = shell.host.run("entangle", "--json", "status", "--keys", keys, "--endpoint", endpoint, directory=shell.directory)
     return json.loads(output)["status"]
-
-
-def read_keys(path: Path) -> signing.Keys:
-    profiles = configparser.ConfigParser()
-    profiles.read_string(path.read_text())
-    return profiles["default"]["aws_access_key_id"], profiles["default"]["aws_secret_access_key"]
 
 
 def announce(step: str) -> None:

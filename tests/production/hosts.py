@@ -13,8 +13,8 @@ ADDRESSES = {"node-1": "10.0.0.1", "node-2": "10.0.0.2", "node-3": "10.0.0.3", "
 # The caller's own address on the bridge.
 CLIENT_ADDRESS = "10.0.0.100"
 ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive", "AWS_EC2_METADATA_DISABLED=true"]
-# Only ends a run that hangs: the guides wait in loops without a limit.
-COMMAND_TIMEOUT_S = 300
+# Only ends a run that hangs.
+COMMAND_TIMEOUT_S = 900
 
 
 class Network:
@@ -107,24 +107,25 @@ class Host:
 
 
 class Shell:
-    """One Bash in a new, private directory of a host. It keeps its variables and jobs, and exits when a command fails."""
+    """One Bash in a new, private directory of a host. Like an operator's, it has no options, and continues after a failure."""
 
-    # Commands arrive on descriptor 3, where ssh and apt cannot consume them as their input.
+    # Commands arrive on descriptor 3, where ssh and apt cannot consume them as their input. The trap only takes note.
     LOOP = """
         exec 3<&0 4>&1 </dev/null >&2
-        while IFS= read -r -d '' commands <&3; do eval "set -x; $commands" 3<&- 4>&-; set +x; echo >&4; done
+        trap 'failed=$?' ERR
+        while IFS= read -r -d '' commands <&3; do failed=0; eval "$commands" 3<&- 4>&-; echo $? $failed >&4; done
     """
 
     def __init__(self, host: Host, directory: str) -> None:
         self.host, self.directory, self.files = host, directory, host.path(directory)
         self.files.mkdir(mode=0o700)
         self.log = host.network.directory / f"{self.files.name}.transcript"
-        command = [*host.enter(directory), "bash", "-euo", "pipefail", "-c", self.LOOP]
+        command = [*host.enter(directory), "bash", "-c", self.LOOP]
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
 
-    def run(self, commands: str) -> str:
-        """Prints and returns the output."""
+    def run(self, commands: str, fails: bool = False) -> str:
+        """Prints and returns the output. No command may fail; with `fails`, the last one must."""
         assert self.process.stdin and self.process.stdout
         offset = self.log.stat().st_size
         self.process.stdin.write(commands.encode() + b"\0")
@@ -132,7 +133,9 @@ class Shell:
         output = self.log.read_bytes()[offset:].decode(errors="replace")
         print(output, end="")
         assert has_ended, f"the last command above still runs after {COMMAND_TIMEOUT_S} s"
-        assert os.read(self.process.stdout.fileno(), 1), f"the last command above exited with code {self.process.wait()}"
+        codes = os.read(self.process.stdout.fileno(), 100).split()
+        assert codes, "the commands above closed the operator's shell"
+        assert codes[0] != b"0" if fails else codes == [b"0", b"0"], f"the last command, and the last that failed, exited with {codes}"
         return output
 
 

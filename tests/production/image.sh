@@ -8,7 +8,7 @@ release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
 # The image has no more than this, so that the test fails if the guide uses a program without installing it.
 installed=systemd-sysv,openssh-server,procps
 # What `apt-get install` can find on a host.
-available=(ca-certificates curl nginx openssl prometheus)
+available=(ca-certificates curl haproxy jq openssl prometheus)
 
 stamp="$release $(sha256sum <"${BASH_SOURCE[0]}")"
 [[ $(cat "$directory/stamp" 2>/dev/null) != "$stamp" ]] || exit 0

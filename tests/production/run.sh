@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/production.md and docs/restore-drill.md on four Debian hosts, loses a host under load, and
-# replaces it. Each host has its own namespaces and root file system, and runs Debian's systemd, sshd and apt.
+# Runs the commands of docs/production.md and docs/upgrading.md on four Debian hosts, loses a host under load, and
+# replaces it. Several blocks first run with a step that fails.
+# Each host has its own namespaces and root file system, and runs Debian's systemd, sshd and apt.
 #
 #   NODE_BINARY   the binary that `cargo xtask dist` packages; the default is that of `cargo build --release`
 #   PACKAGES      a directory that `cargo xtask dist --out` has filled, to test instead
 #   TOOLS_DIR     keeps the hosts' image between runs; delete its directory `production` to get newer packages
 #
 # What differs from real hosts:
-#   - A single Entangle node stands in for Amazon S3, so the backup and restore commands get `--store-endpoint`.
+#   - A single Entangle node stands in for Amazon S3, so the backup and the drill get `--store-endpoint`.
+#   - The upgrade installs the same binary, in a package with a higher version.
 #   - /etc/hosts stands in for DNS, a directory of packages for Debian's mirror, and `accept-new` for the operator who
 #     confirms the SSH key of an unknown host.
 #   - The hosts share this machine's kernel. `sysctl` writes to plain files, and a power cut keeps unflushed writes.
