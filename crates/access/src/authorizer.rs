@@ -4,8 +4,8 @@
 //!
 //! - A *read* catches up before it returns data, and is authorized again at that point. Once a change that closes a bucket is
 //!   acknowledged, no node serves the bucket. Only signed requests may ask for stale reads, which use equally stale rules.
-//! - A *write* carries the versions of the rules that allowed it. Execution refuses the write if they have changed, and the write is
-//!   then authorized again. This needs no extra message.
+//! - A *write* carries the versions of the rules that allowed it, and the tags on which that depended. Execution refuses the write if
+//!   they have changed, and the write is then authorized again. This needs no extra message.
 //! - A request is denied only after catching up, never by stale rules.
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use s3wire::error;
 use s3wire::request::dates;
 use smallvec::smallvec;
 use types::OrderKey;
-use types::command::{AccessVersion, VersionSelector};
+use types::command::{AccessVersion, SeenTags, VersionSelector};
 
 use crate::action::Action;
 use crate::auth::{Caller, Identities};
@@ -43,6 +43,22 @@ pub struct Authorizer {
     revocation_bound: Duration,
     account: u64,
     watchers: Arc<WatcherShares>,
+}
+
+/// What a granted permission depends on.
+pub struct Granted {
+    /// The version of the bucket's rules.
+    pub access: OrderKey,
+    /// The stored tags of the object, if a write could be denied with other tags.
+    pub tags: Option<Box<SeenTags>>,
+}
+
+impl Granted {
+    /// The record that makes execution check the same.
+    pub fn into_version(self, bucket: &str) -> AccessVersion {
+        let tags = self.tags.into_iter().map(|seen| *seen).collect();
+        AccessVersion { bucket: bucket.to_owned(), access: self.access, tags }
+    }
 }
 
 impl Authorizer {
@@ -74,12 +90,11 @@ impl Authorizer {
 
     /// Authorizes a permission, and returns the version of the bucket's rules that granted it.
     pub async fn authorize(&self, permission: &Permission) -> S3Result<AccessVersion> {
-        let access = self.check(permission).await?;
-        Ok(AccessVersion { bucket: permission.bucket.clone(), access })
+        Ok(self.check(permission).await?.into_version(&permission.bucket))
     }
 
     /// As [`Self::authorize`], but returns the version without a copy of the bucket's name.
-    pub async fn check(&self, permission: &Permission) -> S3Result<OrderKey> {
+    pub async fn check(&self, permission: &Permission) -> S3Result<Granted> {
         let current = || -> S3Result<_> {
             let rules = if permission.is_in_bucket() { self.rules(&permission.bucket)? } else { None };
             Ok((self.identities.principal(&permission.caller)?, rules))
@@ -91,21 +106,59 @@ impl Authorizer {
         let copies_from_fork = !permission.reads
             && rules.as_ref().is_some_and(|rules| rules.is_fork)
             && permission.actions.iter().any(|action| action.reads_objects());
-        // A write is checked against the rules again when it is executed, but not against tags. So tags must be current here.
+        // Tags must be current: execution checks them only from cluster version 8 on, and never those in the source of a fork.
         if (rules.is_some() || !permission.is_in_bucket())
             && !copies_from_fork
             && !reads_object_tags(&principal, rules.as_deref())
             && self.verdict(permission, &principal, rules.as_deref(), None)? != Verdict::Refused
         {
-            return Ok(version(rules));
+            return Ok(Granted { access: version(rules), tags: None });
         }
         Box::pin(self.catch_up(permission)).await?;
         let (principal, rules) = current()?;
-        match self.verdict(permission, &principal, rules.as_deref(), None)? {
+        let (verdict, tags) = self.verdict_and_tags(permission, &principal, rules.as_deref())?;
+        match verdict {
             Verdict::Refused if rules.is_none() && permission.is_in_bucket() => Err(s3_error!(NoSuchBucket)),
             Verdict::Refused => Err(denied()),
-            Verdict::Granted | Verdict::IfPublic => Ok(version(rules)),
+            Verdict::Granted | Verdict::IfPublic => Ok(Granted { access: version(rules), tags: tags.map(Box::new) }),
         }
+    }
+
+    /// As [`Self::grants`] for a write. If the grant depends on stored tags, it adds them to `seen`.
+    pub fn grants_write(
+        &self,
+        permission: &Permission,
+        principal: &Principal,
+        rules: Option<&Rules>,
+        seen: &mut Vec<SeenTags>,
+    ) -> S3Result<bool> {
+        let (verdict, tags) = self.verdict_and_tags(permission, principal, rules)?;
+        seen.extend(tags);
+        Ok(verdict == Verdict::Granted)
+    }
+
+    /// Also returns the stored tags that a granted write depends on. One lookup serves both, so no change can come in between.
+    fn verdict_and_tags(
+        &self,
+        permission: &Permission,
+        principal: &Principal,
+        rules: Option<&Rules>,
+    ) -> S3Result<(Verdict, Option<SeenTags>)> {
+        let uses_stored_tags = !permission.reads
+            && permission.point.is_none()
+            && matches!(permission.object_tags, ObjectTags::Stored)
+            && reads_object_tags(principal, rules);
+        let Some(key) = permission.object.as_ref().filter(|_| uses_stored_tags) else {
+            return Ok((self.verdict(permission, principal, rules, None)?, None));
+        };
+        let object = self.object(&permission.bucket, key, permission.version)?;
+        let tags_in_source = &self.tags_in_source(permission, rules)?;
+        let observed = Observed { tags_in_source, ..self.observed_of(object.as_ref().map(|object| &object.row)) };
+        let verdict = permission.evaluate(principal, rules, observed);
+        // A policy that tests tags only for other actions must not make concurrent writers repeat their writes.
+        let depends_on_tags = verdict == Verdict::Granted
+            && permission.evaluate(principal, rules, Observed { lacks_object_tags: true, ..observed }) != verdict;
+        Ok((verdict, depends_on_tags.then(|| SeenTags::new(key, permission.version, observed.object_tags))))
     }
 
     /// Authorizes an action on the cluster. Administration catches up first, so that a revoked key fails at every node. Monitoring uses
@@ -174,6 +227,10 @@ impl Authorizer {
             (None, Some(key)) if needs_row() => match &permission.object_tags {
                 ObjectTags::Stored => self.object(&permission.bucket, key, permission.version)?,
                 ObjectTags::Of(object) => Some(Arc::clone(object)),
+                ObjectTags::Given(tags) => {
+                    let observed = Observed { tags_in_source, ..self.observed(tags) };
+                    return Ok(permission.evaluate(principal, rules, observed));
+                }
                 ObjectTags::Lost => {
                     let observed = Observed { lacks_object_tags: true, tags_in_source, ..self.observed(&[]) };
                     return Ok(permission.evaluate(principal, rules, observed));
@@ -351,7 +408,8 @@ impl Authorizer {
         };
         let is_missing = response.as_ref().is_err_and(reveals_absence);
         let is_signed = !permission.caller.is_anonymous();
-        let is_public = shown.as_ref().is_some_and(|object| acl_lets_read(object.row.attributes.acl, is_signed));
+        let is_public = matches!(permission.actions.first(), Some(Action::GetObject | Action::GetObjectVersion))
+ && shown.as_ref().is_some_and(|object| acl_lets_read(object.row.attributes.acl, is_signed));
         match self.verdict(permission, &principal, Some(&rules), shown)? {
             Verdict::Refused => Err(denied()),
             _ if is_missing && !permission.may_learn_absence(&principal, &rules, self.observed(&[])) => Err(denied()),

@@ -35,7 +35,7 @@ impl Authorizer {
         let context = Context { operation: Action::GetObject, condition_values, observed: self.observed(&[]) };
         // An administrator can replace the bucket policy anyway.
         if principal.is_unrestricted() || reads_everything(&principal, (bucket, &rules), context) {
-            return Ok(AccessVersion { bucket: bucket.to_owned(), access: rules.access });
+            return Ok(AccessVersion::new(bucket.to_owned(), rules.access));
         }
         Err(s3_error!(
             AccessDenied,

@@ -33,7 +33,7 @@ pub mod sts;
 mod watchers;
 
 pub use action::Action;
-pub use authorizer::{Authorizer, denied, reads_object_tags};
+pub use authorizer::{Authorizer, Granted, denied, reads_object_tags};
 pub use context::{Document, GroupAccess, GroupCalls, RequestContext};
 pub use cors::{Cors, vary};
 pub use decision::PolicySource;

@@ -70,7 +70,9 @@ pub enum ObjectTags {
     Stored,
     /// From this version, which the response describes.
     Of(Arc<CachedObject>),
-    /// The version is no longer stored. A denial that depends on its tags applies, and an allowance does not.
+    /// These tags, such as those that an earlier operation of the same transaction leaves.
+    Given(Vec<(String, String)>),
+    /// The version is no longer stored, or not known yet. A denial that depends on its tags applies, and an allowance does not.
     Lost,
 }
 

@@ -3,6 +3,7 @@
 mod checked;
 mod dispatch;
 mod forwarded;
+mod seen_tags;
 mod validate;
 
 use types::command::{Command, ForwardId, Op};
@@ -194,7 +195,7 @@ fn outcome(run: &mut Run<'_>, invalid: Option<&Refusal>) -> Result<Outcome, Read
     if let Some(refusal) = invalid {
         return Ok(refuse(run, fact, refusal.clone()));
     }
-    if !run.is_judged_well()? {
+    if !run.is_judged_well()? || !seen_tags::are_current(run)? {
         return Ok(refuse(run, fact, Refusal::AccessChanged));
     }
     let mut window = Window::open(&run.draft, command, run.timestamp)?;

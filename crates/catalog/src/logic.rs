@@ -107,6 +107,8 @@ pub const LOGIC_WITH_ZONES: u32 = 2;
 const LOGIC_WITH_ATTRIBUTES: u32 = 3;
 /// The version that knows by what a command was judged ([`types::command::AccessVersion`]). Before it nobody can say who may do what.
 pub const LOGIC_WITH_ACCESS: u32 = 3;
+/// The version in which execution checks the tags that an access decision has read ([`types::command::SeenTags`]).
+pub const LOGIC_WITH_SEEN_TAGS: u32 = 8;
 /// The version that erases objects.
 pub const LOGIC_WITH_ERASURE: u32 = 4;
 /// The version in which an erasure reaches the copies that forks have made.

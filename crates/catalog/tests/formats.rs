@@ -334,9 +334,10 @@ fn computed(name: &str) -> Option<String> {
         }
         "put-policy" => encoded(configure(BucketChange::Document(DocumentKind::Policy, Some(Document("{}".into()))))),
         "judged" => {
-            let judged = vec![AccessVersion { bucket: "photos".to_owned(), access: order(3) }];
+            let judged = vec![AccessVersion::new("photos".to_owned(), order(3))];
             hex(&Command { judged, ..command(ops::delete("photos", "key", None)) }.to_bytes().unwrap())
         }
+        "seen-tags" => hex(&minicbor::to_vec(SeenTags::new("key", None, &ops::tags(&[("a", "b")]))).unwrap()),
         "erase" => encoded(ops::erase("photos", "key", None)),
         "erase-told" => encoded(ops::erase("photos", "key", Some(told()))),
         "erasing-key" => erased(b'q').0,
@@ -410,7 +411,7 @@ fn check(document: &str, at_least: usize) {
 
 #[test]
 fn the_commands_document_and_the_code_agree() {
-    check(COMMANDS, 16);
+    check(COMMANDS, 17);
 }
 
 #[test]

@@ -86,7 +86,7 @@ async fn what_was_judged_by_old_rules_comes_back_as_it_was() {
     let node = Node::start(config(&folder)).unwrap();
     create_bucket(&node, "photos").await;
     let write = async |op: &Op, access: OrderKey| {
-        let judged = vec![AccessVersion { bucket: "photos".to_owned(), access }];
+        let judged = vec![AccessVersion::new("photos".to_owned(), access)];
         let (principal, op) = ("tester".to_owned(), op.clone());
         node.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged }).await.unwrap()
     };

@@ -1,6 +1,6 @@
 //! Access control lists: canned ACLs, and grants that equal one.
 
-use access::reads;
+use access::{RequestContext, reads};
 use s3s::dto::{
     AccessControlPolicy, GetBucketAclInput, GetBucketAclOutput, GetObjectAclInput, GetObjectAclOutput, Grant, Grantee,
     Permission, PutBucketAclInput, PutBucketAclOutput, PutObjectAclInput, PutObjectAclOutput, Type,
@@ -42,8 +42,8 @@ impl S3Api {
         &self,
         request: S3Request<GetObjectAclInput>,
     ) -> S3Result<S3Response<GetObjectAclOutput>> {
-        let input = request.input;
-        let object = self.find(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let (context, input) = (RequestContext::of(&request)?, request.input);
+        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref()).await?;
         let grants = Some(self.grants(object.row.attributes.acl));
         Ok(S3Response::new(GetObjectAclOutput { grants, owner: Some(self.owner()), ..GetObjectAclOutput::default() }))
     }

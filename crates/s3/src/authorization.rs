@@ -1,15 +1,16 @@
 //! Authorizes S3 writes just before they are proposed. `access::Authorizer` explains why the local state is enough for that.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use access::{Action, ObjectTags, Permission, Principal, Rules, old_versions, reads, reads_object_tags};
+use access::{Action, ObjectTags, Permission, Rules, old_versions, reads, reads_object_tags};
 use node::CachedObject;
 use s3s::{S3Result, s3_error};
 use s3wire::alias::COPY_SOURCE_SNAPSHOT_HEADER;
 use s3wire::error;
-use types::OrderKey;
+use types::{Op, OrderKey};
 use types::attributes::CannedAcl;
-use types::command::{AccessVersion, DeleteItem, Source};
+use types::command::{AccessVersion, DeleteItem, SeenTags, Source};
 use types::history::Point;
 
 use crate::call::{Call, Publishes};
@@ -39,7 +40,8 @@ impl S3Api {
         Ok(SourcePlace { point, is_foreign: false })
     }
 
-    /// The source of a copy, with a linearizable read. One at a point is authorized again, now that its version and tags are known.
+    /// The source of a copy, with a linearizable read. The copy takes the bytes of this version, so from here on it is authorized
+    /// by this version, whatever happens to the key.
     pub(crate) async fn find_source(
         &self,
         call: &mut Call,
@@ -47,25 +49,45 @@ impl S3Api {
         point: Option<&Point>,
     ) -> S3Result<Arc<CachedObject>> {
         let version = source.version.map(crate::convert::selector_text);
-        let Some(point) = point else { return self.find(&source.bucket, &source.key, version.as_deref()).await };
-        reads::catch_up(&self.node, &source.bucket, &source.key).await?;
-        let object = self.find_at((&source.bucket, point), &source.key, version.as_deref()).await?;
-        for permission in call.others.iter_mut().filter(|permission| permission.point.is_some()) {
-            permission.object_tags = ObjectTags::Of(Arc::clone(&object));
-            self.authorizer.authorize(permission).await?;
+        let found = async {
+            reads::catch_up(&self.node, &source.bucket, &source.key).await?;
+            match point {
+                None => self.find_local(&source.bucket, &source.key, version.as_deref()).await,
+                Some(point) => self.find_at((&source.bucket, point), &source.key, version.as_deref()).await,
+            }
+        };
+        let found: S3Result<Arc<CachedObject>> = found.await;
+        for permission in &mut call.others {
+            if let Ok(object) = &found {
+                permission.object_tags = ObjectTags::Of(Arc::clone(object));
+                self.authorizer.check(permission).await?;
+            } else if point.is_none() {
+                // The command that records the failure does not touch the source, and so cannot check its tags.
+                permission.object_tags = ObjectTags::Given(self.source_tags(source)?);
+            }
         }
-        Ok(object)
+        found
     }
 
     /// The tags of the source of a copy, in the local state.
-    pub(crate) fn source_tags(&self, source: &Source) -> S3Result<Tags> {
+    fn source_tags(&self, source: &Source) -> S3Result<Tags> {
         let found =
             self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
         Ok(found.map(|object| object.row.attributes.tags.clone()).unwrap_or_default())
     }
 
-    /// Authorizes all permissions of a write. Returns the versions of the key, role and bucket rules that allowed it.
-    pub(crate) async fn authorize_write(&self, call: &Call) -> S3Result<Vec<AccessVersion>> {
+    /// Reads the tags of an authorized source, and adds them to what execution checks.
+    pub(crate) async fn pin_source_tags(&self, source: &Source, versions: &mut [AccessVersion]) -> S3Result<Tags> {
+        reads::catch_up(&self.node, &source.bucket, &source.key).await?;
+        let tags = self.source_tags(source)?;
+        let version = versions.iter_mut().find(|version| version.bucket == source.bucket);
+        let version = version.ok_or_else(|| s3_error!(InternalError, "the source of a copy was not authorized"))?;
+        add_tags(version, SeenTags::new(&source.key, source.version, &tags));
+        Ok(tags)
+    }
+
+    /// Authorizes all permissions of a write. Returns the versions of the key, role, bucket rules and tags that allowed it.
+    pub(crate) async fn authorize_write(&self, call: &Call, op: &Op) -> S3Result<Vec<AccessVersion>> {
         let permission = call.context.permission()?;
         let mut versions = self.authorizer.identities.versions(&permission.caller)?;
         if call.is_import {
@@ -74,14 +96,14 @@ impl S3Api {
         for permission in
             [permission].into_iter().chain(&call.others).filter(|permission| !permission.actions.is_empty())
         {
-            let access = self.authorize(permission).await?;
-            let version = AccessVersion { bucket: permission.bucket.clone(), access };
-            if permission.is_in_bucket() && !versions.contains(&version) {
-                versions.push(version);
-            }
+            self.authorize_into(permission, &mut versions).await?;
         }
-        if let Some(source) = &call.tags_from {
-            Box::pin(self.authorize_copied_tags(permission, source)).await?;
+        match op {
+            Op::CopyObject(copy) if !copy.replaces_tags => {
+                Box::pin(self.authorize_copied_tags(permission, &copy.source, &mut versions)).await?;
+            }
+            Op::Transact(transact) => Box::pin(self.authorize_transaction(permission, transact, &mut versions)).await?,
+            _ => {}
         }
         if call.publishes != Publishes::Nothing
             && permission.is_in_bucket()
@@ -92,16 +114,39 @@ impl S3Api {
         Ok(versions)
     }
 
-    /// Authorizes taking the source's tags along. Reading them costs a round trip, which is saved if any tags would do. The
-    /// caller already has the versions of both buckets' rules, so the write is refused if those have changed.
-    async fn authorize_copied_tags(&self, write: &Permission, source: &Source) -> S3Result<()> {
-        let any_tags = copied_tag_permissions(write, (source, None), vec![Default::default()]);
-        if any_tags.iter().all(|permission| self.authorizer.grants_for_any_tags(permission).unwrap_or(false)) {
+    /// Authorizes one permission of a write, and adds what the decision depends on to `versions`.
+    pub(crate) async fn authorize_into(&self, permission: &Permission, versions: &mut Vec<AccessVersion>) -> S3Result<()> {
+        let granted = self.authorize(permission).await?;
+        if !permission.is_in_bucket() {
             return Ok(());
         }
-        reads::catch_up(&self.node, &source.bucket, &source.key).await?;
-        for permission in copied_tag_permissions(write, (source, None), self.source_tags(source)?) {
-            self.authorize(&permission).await?;
+        match versions.iter_mut().find(|known| known.bucket == permission.bucket && known.access == granted.access) {
+            Some(known) => granted.tags.into_iter().for_each(|seen| add_tags(known, *seen)),
+            None => versions.push(granted.into_version(&permission.bucket)),
+        }
+        Ok(())
+    }
+
+    /// Whether a copy may take any tags along, which saves the round trip to read them. The caller already has the versions of both
+    /// buckets' rules, so the write is refused if those have changed.
+    pub(crate) fn may_copy_any_tags(&self, write: &Permission, source: &Source) -> bool {
+        let needed = copied_tag_permissions(write, (source, None), vec![Default::default()]);
+        needed.iter().flatten().all(|permission| self.authorizer.grants_for_any_tags(permission).unwrap_or(false))
+    }
+
+    async fn authorize_copied_tags(
+        &self,
+        write: &Permission,
+        source: &Source,
+        versions: &mut Vec<AccessVersion>,
+    ) -> S3Result<()> {
+        if self.may_copy_any_tags(write, source) {
+            return Ok(());
+        }
+        let tags = self.pin_source_tags(source, versions).await?;
+        if let Some([read, write]) = copied_tag_permissions(write, (source, None), tags) {
+            self.authorize_into(&read, versions).await?;
+            self.authorize_into(&write, versions).await?;
         }
         Ok(())
     }
@@ -115,38 +160,53 @@ impl S3Api {
     ) -> S3Result<(Vec<AccessVersion>, Vec<bool>)> {
         let permission = call.context.permission()?;
         let mut versions = self.authorizer.identities.versions(&permission.caller)?;
-        let is_granted = |principal: &Principal, rules: Option<&Rules>, item: &DeleteItem| {
-            let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
-            let mut permission = permission.to(action, bucket, &item.key).of_version(item.version);
-            permission.actions.extend(item.bypass.then_some(Action::BypassGovernanceRetention));
-            if item.condition.tells_content() {
-                permission.add_reading();
-            }
-            self.authorizer.grants(&permission, principal, rules)
-        };
-        let evaluate = || -> S3Result<(OrderKey, Vec<bool>)> {
-            let (principal, rules) =
-                (self.authorizer.identities.principal(&permission.caller)?, self.authorizer.rules(bucket)?);
-            let is_unrestricted =
-                principal.is_unrestricted() && rules.as_ref().is_none_or(|rules| rules.policy.is_none());
-            let granted =
-                items.iter().map(|item| is_unrestricted || is_granted(&principal, rules.as_deref(), item)).collect();
-            Ok((rules.map_or_else(OrderKey::default, |rules| rules.access), granted))
-        };
         if reads_object_tags(
             &self.authorizer.identities.principal(&permission.caller)?,
             self.authorizer.rules(bucket)?.as_deref(),
         ) {
             self.node.read_caught_up(Some(bucket)).await.map_err(|error| error::write(&error))?;
         }
-        let (mut access, mut granted) = evaluate()?;
-        if access == OrderKey::default() || granted.contains(&false) {
+        let (mut version, mut granted) = self.evaluate_deletions(permission, bucket, items)?;
+        if version.access == OrderKey::default() || granted.contains(&false) {
             reads::catch_up(&self.node, bucket, "").await?;
-            (access, granted) = evaluate()?;
+            (version, granted) = self.evaluate_deletions(permission, bucket, items)?;
         }
         items.iter().try_for_each(|item| self.expect_rewritten(bucket, Some(&item.key)))?;
-        versions.push(AccessVersion { bucket: bucket.to_owned(), access });
+        versions.push(version);
         Ok((versions, granted))
+    }
+
+    fn evaluate_deletions(
+        &self,
+        base: &Permission,
+        bucket: &str,
+        items: &[DeleteItem],
+    ) -> S3Result<(AccessVersion, Vec<bool>)> {
+        let (principal, rules) = (self.authorizer.identities.principal(&base.caller)?, self.authorizer.rules(bucket)?);
+        let rules = rules.as_deref();
+        let mut version = AccessVersion::new(bucket.to_owned(), rules.map_or_else(OrderKey::default, |rules| rules.access));
+        if principal.is_unrestricted() && rules.is_none_or(|rules| rules.policy.is_none()) {
+            return Ok((version, vec![true; items.len()]));
+        }
+        // The keys of which an earlier item removes a version. Any older version may then be the current one.
+        let (mut uncovered, mut granted) = (BTreeSet::new(), Vec::with_capacity(items.len()));
+        for item in items {
+            let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
+            let mut permission = base.to(action, bucket, &item.key).of_version(item.version);
+            permission.actions.extend(item.bypass.then_some(Action::BypassGovernanceRetention));
+            if item.condition.tells_content() {
+                permission.add_reading();
+            }
+            if item.version.is_none() && uncovered.contains(&item.key) {
+                permission.object_tags = ObjectTags::Lost;
+            }
+            let is_granted = self.authorizer.grants_write(&permission, &principal, rules, &mut version.tags)?;
+            if is_granted && item.version.is_some() {
+                uncovered.insert(&item.key);
+            }
+            granted.push(is_granted);
+        }
+        Ok((version, granted))
     }
 }
 
@@ -156,16 +216,22 @@ pub(crate) fn copied_tag_permissions(
     write: &Permission,
     (source, point): (&Source, Option<&Point>),
     tags: Tags,
-) -> Vec<Permission> {
+) -> Option<[Permission; 2]> {
     if tags.is_empty() {
-        return Vec::new();
+        return None;
     }
     let action = if source.version.is_some() { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
     let read = write.to(action, &source.bucket, &source.key).of_version(source.version).at(point.cloned());
     let actions = [Action::PutObject, Action::PutObjectTagging].into_iter().collect();
     let mut write = Permission { actions, ..write.clone() };
     write.condition_values.request_tags = tags;
-    vec![read, write]
+    Some([read, write])
+}
+
+fn add_tags(version: &mut AccessVersion, seen: SeenTags) {
+    if !version.tags.contains(&seen) {
+        version.tags.push(seen);
+    }
 }
 
 fn may_publish(rules: &Rules, publishes: Publishes) -> S3Result<()> {

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use s3s::header::X_AMZ_ACL;
 use s3s::{S3Request, S3Result};
 use types::attributes::CannedAcl;
-use types::command::{RequestToken, Source};
+use types::command::RequestToken;
 
 use crate::{conditions, headers};
 
@@ -17,8 +17,6 @@ pub(crate) struct Call {
     pub(crate) headers: HeaderMap,
     /// Permissions that the write needs besides the request's own, such as reading the source of a copy.
     pub(crate) others: Vec<Permission>,
-    /// The source of a copy that takes its tags along.
-    pub(crate) tags_from: Option<Box<Source>>,
     /// The ACL from `x-amz-acl`. An operation that sets an ACL takes it; any other refuses a public one.
     pub(crate) acl: Option<CannedAcl>,
     pub(crate) publishes: Publishes,
@@ -48,7 +46,6 @@ impl Call {
             context,
             headers,
             others: Vec::new(),
-            tags_from: None,
             acl,
             publishes: Publishes::Nothing,
             fingerprint: None,

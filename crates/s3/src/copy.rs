@@ -101,7 +101,6 @@ impl S3Api {
         } else {
             let Derived { checksum, expect, anew } =
                 self.derive(&call, &copy.source, &copy.bucket, requested, is_encrypted).await?;
-            call.tags_from = (!replaces_tags).then(|| Box::new(copy.source.clone()));
             let source = copy.source.clone();
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
             let (outcome, headers) = match self.write(&call, op).await {

@@ -3,7 +3,9 @@
 //! The put has the retry token of the copy, and says what the read has found. So the state machine decides the outcome, also of a retry
 //! whose source has changed or gone, as it does for a copy that shares the body.
 
-use access::reads;
+use std::sync::Arc;
+
+use access::{ObjectTags, reads};
 use aws_lc_rs::digest;
 use futures::stream;
 use http::{HeaderMap, StatusCode};
@@ -113,13 +115,20 @@ impl S3Api {
             row.checksum.as_ref().or(row.attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()));
         let algorithm =
             requested.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
+        let local = if let OpenSource::Local(object, _) = &opened { Some(Arc::clone(object)) } else { None };
         let pieces = self.source_body(opened, 0..row.len);
         let stored = self.take_stored(call, &bucket, pieces, row.len, Some(algorithm), encryption).await?;
         if !replaces_tags {
             attributes.tags.clone_from(&row.attributes.tags);
             let needed = copied_tag_permissions(call.context.permission()?, (&source, point), attributes.tags.clone());
-            // The first is for the source, whose own group has authorized it.
-            call.others.extend(needed.into_iter().skip(usize::from(place.is_foreign)));
+            if let Some([mut read, write]) = needed {
+                // The group of a foreign source has authorized the read.
+                if let Some(object) = local {
+                    read.object_tags = ObjectTags::Of(object);
+                    call.others.push(read);
+                }
+                call.others.push(write);
+            }
         }
         // A key rotation must not put the old content over a write that arrived meanwhile.
         if point.is_none() && (&source.bucket, &source.key, source.version) == (&bucket, &key, None) {

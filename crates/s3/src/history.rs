@@ -60,7 +60,7 @@ pub(crate) fn expect_read(operation: &str, Alias { bucket, point }: &Alias) -> S
 }
 
 impl S3Api {
-    /// The object that a read addresses, live or at a point, with a linearizable read.
+    /// The object that a read addresses, live or at a point, with a linearizable read. The response is authorized by this version.
     pub(crate) async fn find_addressed(
         &self,
         context: &RequestContext,
@@ -68,9 +68,11 @@ impl S3Api {
         version: Option<&str>,
     ) -> S3Result<Arc<CachedObject>> {
         let permission = context.permission()?;
-        let Some(point) = &permission.point else { return self.find(&permission.bucket, key, version).await };
         reads::catch_up(&self.node, &permission.bucket, key).await?;
-        let object = self.find_at((&permission.bucket, point), key, version).await?;
+        let object = match &permission.point {
+            None => self.find_local(&permission.bucket, key, version).await?,
+            Some(point) => self.find_at((&permission.bucket, point), key, version).await?,
+        };
         context.set_shown(&object);
         Ok(object)
     }

@@ -56,6 +56,7 @@ mod storage_class;
 mod stored_names;
 mod tags;
 mod transaction;
+mod transaction_access;
 mod unimplemented;
 mod uploads;
 mod versions;

@@ -1,6 +1,6 @@
 //! Object lock: the configuration of a bucket, and retention and legal hold of single versions.
 
-use access::reads;
+use access::{RequestContext, reads};
 use s3s::dto::{
     DefaultRetention as DefaultRetentionDto, GetObjectLegalHoldInput, GetObjectLegalHoldOutput,
     GetObjectLockConfigurationInput, GetObjectLockConfigurationOutput, GetObjectRetentionInput,
@@ -51,8 +51,8 @@ impl S3Api {
         &self,
         request: S3Request<GetObjectRetentionInput>,
     ) -> S3Result<S3Response<GetObjectRetentionOutput>> {
-        let input = request.input;
-        let attributes = self.lockable(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let (context, input) = (RequestContext::of(&request)?, request.input);
+        let attributes = self.lockable(&context, &input.key, input.version_id.as_deref()).await?;
         let retention = attributes.retention.ok_or_else(never_locked)?;
         let retention = ObjectLockRetention {
             mode: Some(ObjectLockRetentionMode::from_static(mode_text(retention.mode))),
@@ -86,8 +86,8 @@ impl S3Api {
         &self,
         request: S3Request<GetObjectLegalHoldInput>,
     ) -> S3Result<S3Response<GetObjectLegalHoldOutput>> {
-        let input = request.input;
-        let attributes = self.lockable(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let (context, input) = (RequestContext::of(&request)?, request.input);
+        let attributes = self.lockable(&context, &input.key, input.version_id.as_deref()).await?;
         let status = hold_status(attributes.legal_hold.ok_or_else(never_locked)?);
         let legal_hold = Some(ObjectLockLegalHold { status: Some(status) });
         Ok(S3Response::new(GetObjectLegalHoldOutput { legal_hold }))
@@ -116,9 +116,9 @@ impl S3Api {
     }
 
     /// The attributes of an object in a bucket that has object lock.
-    async fn lockable(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Attributes> {
-        let object = self.find(bucket, key, version).await?;
-        if reads::expect_bucket(&self.node, bucket).await?.lock.is_none() {
+    async fn lockable(&self, context: &RequestContext, key: &str, version: Option<&str>) -> S3Result<Attributes> {
+        let object = self.find_addressed(context, key, version).await?;
+        if reads::expect_bucket(&self.node, &context.permission()?.bucket).await?.lock.is_none() {
             return Err(s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration"));
         }
         Ok(object.row.attributes.clone())

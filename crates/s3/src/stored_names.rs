@@ -4,7 +4,7 @@
 //! A key is rewritten by the local state, which may lack a new setting. The setting is therefore checked again wherever the rules of
 //! access are: after the barrier of a read, and before each proposal of a write.
 
-use access::{Permission, RequestContext, leading_slash, old_versions, reads};
+use access::{Granted, Permission, RequestContext, leading_slash, old_versions, reads};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Uri};
@@ -15,7 +15,7 @@ use s3wire::names::{is_bucket_name, split_alias};
 use s3wire::outcome::version_selector;
 use s3wire::request::{PATH_ESCAPES, Query};
 use s3wire::{error, groups};
-use types::{GroupId, OrderKey};
+use types::GroupId;
 
 use crate::convert::selector_text;
 use crate::state::S3Api;
@@ -110,11 +110,11 @@ impl S3Api {
         Ok(HeaderValue::from_str(sent).ok().filter(|_| sent != "null"))
     }
 
-    /// Authorizes a permission whose key has been rewritten. Returns the version of the bucket's rules that granted it.
-    pub(crate) async fn authorize(&self, permission: &Permission) -> S3Result<OrderKey> {
-        let version = self.authorizer.check(permission).await;
+    /// Authorizes a permission whose key has been rewritten.
+    pub(crate) async fn authorize(&self, permission: &Permission) -> S3Result<Granted> {
+        let granted = self.authorizer.check(permission).await;
         self.expect_rewritten(&permission.bucket, permission.object.as_deref())?;
-        version
+        granted
     }
 
     /// Returns the response of a read only if the current rules grant it, and its key is still the stored one.

@@ -1,8 +1,8 @@
-//! Transactions: their limits, their permissions, and the preparation of their bodies. Execution checks the rest.
+//! Transactions: their limits, and the preparation of their bodies. Execution checks the rest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use access::{Action, Permission, old_versions, reads};
+use access::old_versions;
 use http::HeaderMap;
 use s3s::{S3Request, S3Result, s3_error};
 use s3wire::body::DigestChoice;
@@ -16,14 +16,12 @@ use types::transaction::{Operation, Transact};
 use types::{Op, Outcome};
 
 use crate::attributes;
-use crate::authorization::copied_tag_permissions;
 use crate::call::Call;
 use crate::copy::Derived;
 use crate::put::checksum_of;
 use crate::sink::{Sink, Stored};
 use crate::state::S3Api;
 use crate::stored_names::unreachable_key;
-use crate::tags::Tags;
 use crate::write::unexpected;
 
 #[async_trait::async_trait]
@@ -33,15 +31,12 @@ impl Transactions for S3Api {
         mut request: S3Request<s3s::Body>,
         mut op: Transact,
     ) -> S3Result<(Vec<Changed>, HeaderMap)> {
-        let mut call = Call::of(&mut request)?;
+        let call = Call::of(&mut request)?;
         crate::accepted::headers::check(call.context.operation(), &call.headers, &call.context)?;
         check(&op)?;
         self.resolve_names(&mut op).await?;
-        call.others = permissions(call.context.permission()?, &op);
         // Authorize first, so that nothing is read or stored for a caller who will be refused.
-        self.authorize_write(&call).await?;
-        let for_tags = Box::pin(self.tag_permissions(call.context.permission()?, &op)).await?;
-        call.others.extend(for_tags);
+        Box::pin(self.authorize_transaction(call.context.permission()?, &op, &mut Vec::new())).await?;
         for index in 0..op.operations.len() {
             let derived = self.derive_copy(&call, &op.operations, index).await?;
             match &mut op.operations[index] {
@@ -87,39 +82,6 @@ impl S3Api {
             *version = old_versions::resolve(&self.node, (bucket, key), None, *version).await?;
         }
         Ok(())
-    }
-
-    /// The permissions for the tags that the transaction's copies take along.
-    async fn tag_permissions(&self, base: &Permission, op: &Transact) -> S3Result<Vec<Permission>> {
-        let mut permissions = Vec::new();
-        if !op.operations.iter().any(|operation| matches!(operation, Operation::Copy(_))) {
-            return Ok(permissions);
-        }
-        let is_unrestricted = self.authorizer.identities.principal(&base.caller)?.is_unrestricted();
-        let has_no_policy = |bucket: &str| {
-            self.authorizer.rules(bucket).is_ok_and(|rules| rules.is_none_or(|rules| rules.policy.is_none()))
-        };
-        if is_unrestricted && op.keys().all(|(bucket, _)| has_no_policy(bucket)) {
-            return Ok(permissions);
-        }
-        // The tags that earlier operations of this transaction leave on their keys.
-        let mut written: BTreeMap<(&str, &str), Tags> = BTreeMap::new();
-        for operation in &op.operations {
-            let mut tags = Tags::new();
-            if let Operation::Copy(copy) = operation {
-                let source = &copy.source;
-                let earlier = written.get(&(source.bucket.as_str(), source.key.as_str()));
-                tags = if let Some(tags) = earlier.filter(|_| source.version.is_none()) {
-                    tags.clone()
-                } else {
-                    reads::catch_up(&self.node, &source.bucket, &source.key).await?;
-                    self.source_tags(source)?
-                };
-                permissions.extend(copied_tag_permissions(&copy_permission(base, copy), (source, None), tags.clone()));
-            }
-            written.insert(operation.key(), tags);
-        }
-        Ok(permissions)
     }
 
     /// Hashes the body of a put, and encrypts it where its bucket demands that.
@@ -191,32 +153,4 @@ fn check(op: &Transact) -> S3Result<()> {
         ));
     }
     Ok(())
-}
-
-/// The permissions for all reads and writes. A compare reveals as much as HeadObject, so it needs `GetObject`.
-fn permissions(base: &Permission, op: &Transact) -> Vec<Permission> {
-    let compares = op.compares.iter().map(|compare| base.to(Action::GetObject, &compare.bucket, &compare.key));
-    let operations = op.operations.iter().flat_map(|operation| {
-        let (bucket, key) = operation.key();
-        match operation {
-            Operation::Put(_) => vec![base.to(Action::PutObject, bucket, key)],
-            Operation::Delete { item, .. } => {
-                let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
-                vec![base.to(action, bucket, key).of_version(item.version)]
-            }
-            Operation::Copy(copy) => {
-                let source = &copy.source;
-                let read = if source.version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
-                vec![base.to(read, &source.bucket, &source.key).of_version(source.version), copy_permission(base, copy)]
-            }
-        }
-    });
-    compares.chain(operations).collect()
-}
-
-/// The permission to write the destination of a copy.
-fn copy_permission(base: &Permission, copy: &CopyObject) -> Permission {
-    let mut write = base.to(Action::PutObject, &copy.bucket, &copy.key);
-    write.condition_values.set("x-amz-copy-source", Some(format!("{}/{}", copy.source.bucket, copy.source.key)));
-    write
 }

@@ -25,7 +25,7 @@ pub(crate) struct Committed {
     pub(crate) receipt: Option<Vec<u8>>,
 }
 
-/// A write that was not applied, because the rules that authorized it changed before it executed. It must be authorized again.
+/// A write that was not applied, because the rules or tags that authorized it changed before it executed. It must be authorized again.
 pub(crate) struct RulesChanged;
 
 impl S3Api {
@@ -47,7 +47,7 @@ impl S3Api {
             return Err(unimplemented::header("x-amz-acl"));
         }
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
-            let versions = self.authorize_write(call).await?;
+            let versions = self.authorize_write(call, op).await?;
             self.check_quota(op)?;
             if let Ok(committed) = self.propose(call, op, versions).await? {
                 return Ok(committed);
@@ -104,7 +104,7 @@ impl S3Api {
 
 /// The error after the rules changed during every attempt.
 pub(crate) fn rules_keep_changing() -> S3Error {
-    s3_error!(ServiceUnavailable, "The bucket's access settings keep changing; try again.")
+    s3_error!(ServiceUnavailable, "The bucket's access settings or the object's tags keep changing; try again.")
 }
 
 /// The error for an outcome that the operation cannot have, which is a bug.

@@ -14,6 +14,7 @@ use types::limits::{
 use types::object::Body;
 use types::transaction::{Operation, Transact};
 
+use super::seen_tags;
 use crate::check::{self, Checked, ensure};
 use crate::{lifecycle, logic, ops};
 
@@ -28,6 +29,7 @@ pub(super) fn command(command: &Command) -> Checked {
     ensure(buckets().all(|judged| check::is_bucket_name(&judged.bucket)), "it was judged by what is no bucket")?;
     // A session depends on its role, and on the access key that assumed the role.
     ensure(command.judged.len() - buckets().count() <= 2, "the command names more than two identities")?;
+    seen_tags::check(command)?;
     match &command.op {
         Op::Genesis(genesis) => first_configuration(genesis),
         Op::CreateBucket(create) => {

@@ -40,7 +40,7 @@ fn bucket(world: &World) -> BucketRow {
 
 /// What a gateway would say now that it judged by.
 fn judged(world: &World) -> Vec<AccessVersion> {
-    vec![AccessVersion { bucket: BUCKET.to_owned(), access: bucket(world).access() }]
+    vec![AccessVersion::new(BUCKET.to_owned(), bucket(world).access())]
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_command_judged_by_rules_that_have_changed_is_refused_and_can_be_judged_agai
     // Nor is what was kept told to who may not ask any more.
     world.judged = Vec::new();
     assert_eq!(world.run(say(BUCKET, BucketChange::Acl(CannedAcl::PublicRead))), Outcome::Done);
-    world.judged = vec![AccessVersion { bucket: BUCKET.to_owned(), access: bucket(&world).created }];
+    world.judged = vec![AccessVersion::new(BUCKET.to_owned(), bucket(&world).created)];
     assert_eq!(world.call(put("key", "2"), call.clone()), Outcome::Refused(Refusal::AccessChanged));
     world.judged = judged(&world);
     assert!(matches!(world.call(put("key", "2"), call), Outcome::Written(_)));

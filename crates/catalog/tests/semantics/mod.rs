@@ -25,6 +25,7 @@ mod retained;
 mod retries;
 mod rollbacks;
 mod rules;
+mod seen_tags;
 mod snapshots;
 mod transactions;
 mod versioning;

@@ -82,7 +82,7 @@ fn one_command_restores_objects_and_settings_and_another_undoes_that() {
     let undo = taken(&mut world, recover(named("v1"), true));
     assert_eq!((settings(&world), world.read("key").as_deref()), (original, Some("good")));
     finish(&mut world);
-    world.judged = vec![AccessVersion { bucket: BUCKET.to_owned(), access }];
+    world.judged = vec![AccessVersion::new(BUCKET.to_owned(), access)];
     assert_eq!(world.refused(put("key", "allowed by their policy")), Refusal::AccessChanged);
     world.judged.clear();
 

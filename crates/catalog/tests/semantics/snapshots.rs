@@ -322,7 +322,7 @@ fn an_erasure_that_was_authorized_before_the_first_snapshot_is_checked_again() {
     let mut world = World::new();
     let access = query::bucket(&world.state, BUCKET).unwrap().unwrap().access();
     taken(&mut world, create("v1"));
-    world.judged = vec![AccessVersion { bucket: BUCKET.to_owned(), access }];
+    world.judged = vec![AccessVersion::new(BUCKET.to_owned(), access)];
     assert_eq!(world.refused(erase(BUCKET, "key", None)), Refusal::AccessChanged);
 }
 

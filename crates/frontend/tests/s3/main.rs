@@ -56,6 +56,7 @@ mod signatures;
 mod snapshot_access;
 mod snapshots;
 mod sts;
+mod tag_races;
 mod tags;
 mod tolerance;
 mod transactions;

@@ -7,6 +7,7 @@ mod cluster;
 mod erasure;
 mod objects;
 mod operate;
+mod seen_tags;
 mod uploads;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ pub use objects::{
     Condition, CopyObject, DeleteItem, DeleteObjects, EtagMatch, PutObject, Source, SourceRead, VersionSelector,
 };
 pub use operate::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MAX};
+pub use seen_tags::SeenTags;
 pub use uploads::{AbortUpload, CompleteUpload, CompletedPart, CreateUpload, UploadPart};
 
 use crate::attributes::{ChangeObject, ConfigureBucket, is_default};
@@ -81,19 +83,28 @@ pub struct AccessVersion {
     /// The order key of the command that created it or last changed its access rules.
     #[n(1)]
     pub access: OrderKey,
+    /// The tags in this bucket on which the decision depended. From cluster version 8 on.
+    #[cbor(n(2), skip_if = "is_default")]
+    pub tags: Vec<SeenTags>,
 }
 
 impl AccessVersion {
+    /// The version of a bucket's rules, for a decision that depended on no tags.
+    #[must_use]
+    pub fn new(bucket: String, access: OrderKey) -> Self {
+        Self { bucket, access, tags: Vec::new() }
+    }
+
     /// The version of an access key.
     #[must_use]
     pub fn key(id: &str, order: OrderKey) -> Self {
-        Self { bucket: ["key:", id].concat(), access: order }
+        Self::new(["key:", id].concat(), order)
     }
 
     /// The version of a role.
     #[must_use]
     pub fn role(name: &str, order: OrderKey) -> Self {
-        Self { bucket: ["role:", name].concat(), access: order }
+        Self::new(["role:", name].concat(), order)
     }
 
     /// The access key ID, if this is the version of an access key.

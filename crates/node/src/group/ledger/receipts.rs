@@ -204,7 +204,7 @@ mod tests {
     fn put(bucket: &str, key: &str, access: OrderKey) -> Command {
         let digest = *blake3::hash(b"").as_bytes();
         let put = PutObject { bucket: bucket.to_owned(), key: key.to_owned(), digest, ..PutObject::default() };
-        command(Op::PutObject(put), vec![AccessVersion { bucket: "photos".to_owned(), access }])
+        command(Op::PutObject(put), vec![AccessVersion::new("photos".to_owned(), access)])
     }
 
     #[test]

@@ -112,6 +112,9 @@ impl Writes {
         if has < catalog::LOGIC_WITH_IDENTITIES {
             judged.retain(|judged| !judged.is_identity());
         }
+        if has < catalog::LOGIC_WITH_SEEN_TAGS {
+            judged.iter_mut().for_each(|judged| judged.tags.clear());
+        }
         // One draw for both salts, because a call costs more than its bytes.
         let (mut salt, mut journal_salt, drawn) = ([0; 32], [0; 32], random::<64>());
         salt.copy_from_slice(&drawn[..32]);
