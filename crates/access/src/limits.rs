@@ -48,3 +48,5 @@ pub const POLICY_REQUEST_VARIABLES_MAX: usize = 16;
 pub const POLICY_WARNINGS_MAX: usize = 32;
 /// Characters of one warning.
 pub const POLICY_WARNING_LEN_MAX: usize = 240;
+/// Different reasons that the response and the log give for the roles that do not trust a person.
+pub const SIGN_ON_REASONS_MAX: usize = 8;

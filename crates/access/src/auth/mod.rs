@@ -3,6 +3,7 @@
 //! Signatures are verified here, on the request exactly as it arrived. Everything after this step, including s3s, sees a normalized
 //! request without a signature.
 
+mod claims;
 mod identities;
 mod login;
 mod mismatch;
@@ -29,7 +30,8 @@ pub use identities::{Caller, Identities, Unsigned};
 pub use login::{Login, SignedIn, presign_get};
 pub use relayed::{Relayed, relay};
 pub(crate) use session::{Session, SourceKey};
-pub(crate) use trust::{Claims, Trust};
+pub(crate) use trust::{Distrust, Trust};
+pub(crate) use claims::{ADDRESS_CLAIMS, Claims, quoted};
 
 /// Verifies signatures against the access keys of the cluster.
 #[derive(Clone)]

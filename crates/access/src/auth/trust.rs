@@ -1,49 +1,25 @@
 //! Which people and workloads of an OIDC issuer a role trusts: when a session starts, and again at each of its requests.
 
-use serde_json::{Map, Value};
 use types::identity::WebIdentity;
 use types::limits::TEXT_LEN_MAX;
 
+use super::claims::{Claims, quoted};
 use super::session::{Session, provider_fingerprint};
 use crate::pattern::Pattern;
 
-/// The claims of a verified token.
-pub(crate) struct Claims {
-    pub(crate) subject: String,
-    pub(crate) token: Map<String, Value>,
-    /// What the provider's UserInfo endpoint adds.
-    pub(crate) user_info: Map<String, Value>,
-}
-
-impl Claims {
-    /// The claim of this name, or else the one at this path, such as `realm_access.roles`.
-    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
-        [&self.token, &self.user_info].into_iter().find_map(|claims| {
-            claims.get(name).or_else(|| {
-                let mut steps = name.split('.');
-                let first = claims.get(steps.next()?)?;
-                steps.try_fold(first, |value, step| value.get(step))
-            })
-        })
-    }
-
-    /// Whether the token was issued to another client, which has only named this one among its audiences.
-    pub(crate) fn is_of_other_client(&self, client_id: &str) -> bool {
-        self.token.get("azp").is_some_and(|party| party.as_str() != Some(client_id))
-    }
-
-    /// A claim, or each of its elements, as text.
-    fn values(&self, name: &str) -> impl Iterator<Item = String> {
-        let values = match self.get(name) {
-            Some(Value::Array(elements)) => elements.as_slice(),
-            single => single.map(std::slice::from_ref).unwrap_or_default(),
-        };
-        values.iter().filter_map(|value| match value {
-            Value::String(text) => Some(text.clone()),
-            Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-            _ => None,
-        })
-    }
+/// Why a role does not trust a valid token. The token's holder sees this, so it never tells which values the role accepts.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Distrust {
+    #[error("the claim {name} is missing (the provider sent {sent})")]
+    Missing { name: String, sent: String },
+    #[error("the provider left out the claim {0} and sent only a reference, as Entra ID does above 200 groups")]
+    Referenced(String),
+    #[error("the claim {name} has no accepted value (the provider sent {sent})")]
+    Mismatch { name: String, sent: String },
+    #[error("the claim {0} is not verified ({0}_verified is not true)")]
+    Unverified(String),
+    #[error("the claim {name} names another client ({client}), and the role does not list {name} among its claims")]
+    OtherClient { name: &'static str, client: String },
 }
 
 /// A [`WebIdentity`] with its patterns parsed.
@@ -65,21 +41,34 @@ impl Trust {
         }
     }
 
-    /// Records in a new session its provider, and the values of the token that the role requires. Returns `None` if the role does not
-    /// trust the token.
-    pub(crate) fn admit(&self, token: &Claims, session: Session) -> Option<Session> {
-        // Providers put a person's groups into the tokens of other applications too.
-        let names_client = self.claims.iter().any(|(name, _)| name == "azp");
-        if !self.claims.is_empty() && !names_client && token.is_of_other_client(&self.audience) {
-            return None;
+    /// Records in a new session its provider, and the values of the token that the role requires.
+    pub(crate) fn admit(&self, token: &Claims, session: Session) -> Result<Session, Distrust> {
+        let session = Session { provider: Some(self.provider.clone()), ..session };
+        if self.claims.is_empty() {
+            return if self.covers(&session) { Ok(session) } else { Err(mismatch(token, "sub")) };
         }
-        let accepted = |(name, patterns): &(String, Vec<Pattern>)| {
-            let value = token.values(name).find(|value| value.len() <= TEXT_LEN_MAX && matches_any(patterns, value))?;
-            Some((name.clone(), value))
-        };
-        let claims = Some(self.claims.iter().filter_map(accepted).collect::<Vec<_>>());
-        let (provider, claims) = (Some(self.provider.clone()), claims.filter(|claims| !claims.is_empty()));
-        Some(Session { provider, claims, ..session }).filter(|session| self.covers(session))
+        // Providers put a person's groups into the tokens of other applications too.
+        if let Some((name, client)) = token.clients().next()
+            && client.as_str() != Some(&self.audience)
+            && !token.clients().any(|(name, value)| value == client && self.names(name))
+        {
+            return Err(Distrust::OtherClient { name, client: quoted(token.values(name)) });
+        }
+        let accepted = self.claims.iter().map(|(name, patterns)| Ok((name.clone(), self.accept(token, name, patterns)?)));
+        Ok(Session { claims: Some(accepted.collect::<Result<_, Distrust>>()?), ..session })
+    }
+
+    /// The first value of a claim that matches.
+    fn accept(&self, token: &Claims, name: &str, patterns: &[Pattern]) -> Result<String, Distrust> {
+        if token.is_unverified(name) && !self.names(&format!("{name}_verified")) {
+            return Err(Distrust::Unverified(name.to_owned()));
+        }
+        let value = token.values(name).find(|value| value.len() <= TEXT_LEN_MAX && matches_any(patterns, value));
+        value.ok_or_else(|| mismatch(token, name))
+    }
+
+    fn names(&self, claim: &str) -> bool {
+        self.claims.iter().any(|(name, _)| name == claim)
     }
 
     /// Whether the role still trusts the token with which a session started.
@@ -93,6 +82,17 @@ impl Trust {
         self.claims.iter().all(|(required, patterns)| {
             session.claims.iter().flatten().any(|(name, value)| name == required && matches_any(patterns, value))
         })
+    }
+}
+
+fn mismatch(token: &Claims, claim: &str) -> Distrust {
+    let name = claim.to_owned();
+    if token.get(claim).is_some() {
+        Distrust::Mismatch { name, sent: quoted(token.values(claim)) }
+    } else if token.get(&format!("_claim_names.{claim}")).is_some() {
+        Distrust::Referenced(name)
+    } else {
+        Distrust::Missing { name, sent: quoted(token.names()) }
     }
 }
 

@@ -8,6 +8,7 @@ use s3wire::error::default_message;
 
 use super::issuers::FetchError;
 use super::{NAMESPACE, elements};
+use crate::auth::Distrust;
 use crate::context::RequestContext;
 use crate::limits::SESSION_POLICY_LEN_MAX;
 
@@ -27,6 +28,14 @@ pub(super) enum StsError {
     PolicyTooLarge,
     #[error("{0}")]
     InvalidToken(&'static str),
+    #[error(
+        "The role does not trust the issuer of the web identity token. The claim iss is {0}, and the role must name exactly that URL, including any final slash."
+    )]
+    OtherIssuer(String),
+    #[error("Incorrect token audience: the claim aud does not include {0}.")]
+    OtherAudience(String),
+    #[error("Not authorized to perform sts:AssumeRoleWithWebIdentity: {0}.")]
+    Distrusted(Distrust),
     #[error("The web identity token has expired.")]
     ExpiredToken,
     #[error("The keys of the identity provider could not be fetched: {0}.")]
@@ -43,9 +52,9 @@ impl StsError {
             Self::InvalidAction => ("InvalidAction", bad),
             Self::Unsigned => ("MissingAuthenticationToken", forbidden),
             Self::Validation(_) => ("ValidationError", bad),
-            Self::Denied(_) | Self::Forbidden(_) => ("AccessDenied", forbidden),
+            Self::Denied(_) | Self::Forbidden(_) | Self::Distrusted(_) => ("AccessDenied", forbidden),
             Self::PolicyTooLarge => ("PackedPolicyTooLarge", bad),
-            Self::InvalidToken(_) => ("InvalidIdentityToken", bad),
+            Self::InvalidToken(_) | Self::OtherIssuer(_) | Self::OtherAudience(_) => ("InvalidIdentityToken", bad),
             Self::ExpiredToken => ("ExpiredTokenException", bad),
             // The SDKs retry this code.
             Self::Issuer(_) => ("IDPCommunicationError", bad),

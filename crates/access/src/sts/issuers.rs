@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use types::identity::WebIdentity;
 use types::limits::ROLES_MAX;
 
+use crate::auth::quoted;
 use crate::limits::{
     ISSUER_DOCUMENT_LEN_MAX, ISSUER_FETCH_INTERVAL_MIN, ISSUER_KEYS_FRESH, ISSUER_KEYS_MAX, ISSUER_KEYS_USABLE,
     ISSUER_TIMEOUT,
@@ -49,8 +50,8 @@ pub enum FetchError {
     #[error("the issuer's response is malformed")]
     Malformed(#[from] serde_json::Error),
     /// The discovery document names another issuer.
-    #[error("the discovery document names another issuer")]
-    OtherIssuer,
+    #[error("the discovery document names another issuer, {0}, instead of {1}; configure exactly the first URL")]
+    OtherIssuer(String, String),
 }
 
 /// The URL of an issuer, and the certificates that it is verified with.
@@ -191,7 +192,7 @@ async fn fetch(trust: &WebIdentity) -> Result<Keys, FetchError> {
     let client = builder.build()?;
     let discovery: Discovery = send(client.get(url)).await?;
     if discovery.issuer != trust.issuer {
-        return Err(FetchError::OtherIssuer);
+        return Err(FetchError::OtherIssuer(quoted([&discovery.issuer]), quoted([&trust.issuer])));
     }
     let set: KeySet = send(client.get(safe_url(&discovery.jwks_uri, is_plain)?)).await?;
     // One key of an unknown type must not make the others unusable.

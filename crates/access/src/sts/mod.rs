@@ -15,9 +15,9 @@ use node::Node;
 use quick_xml::escape::escape;
 use s3s::Body;
 use s3wire::request::{Address, Query, Resource, dates};
-use types::identity::ROLE_PREFIX;
+use types::identity::{ROLE_PREFIX, WebIdentity};
 
-use crate::auth::{Authenticator, Caller, Identities, Session, SourceKey, Trust};
+use crate::auth::{ADDRESS_CLAIMS, Authenticator, Caller, Identities, Session, SourceKey, Trust};
 use crate::context::RequestContext;
 use crate::principal::{self, Principal};
 use error::StsError;
@@ -44,6 +44,18 @@ pub fn is_addressed(head: &Parts, address: &Address, query: &Query) -> bool {
 /// The ARN of a role.
 pub fn role_arn(node: &Node, name: &str) -> String {
     format!("arn:aws:iam::{}:{ROLE_PREFIX}{name}", account(node))
+}
+
+/// Warns of addresses that a role accepts from a provider which does not say whether it has verified them.
+pub fn trust_warnings(trust: &WebIdentity) -> Vec<String> {
+    let names = |name: &str| trust.claims.iter().flatten().any(|claim| claim.name == name);
+    let warning = |name: &str| {
+        format!(
+            "a token without {name}_verified is accepted, although its holder may have chosen the {name}; \
+             add the claim {name}_verified=true, or trust a group instead"
+        )
+    };
+    ADDRESS_CLAIMS.into_iter().filter(|name| names(name) && !names(&format!("{name}_verified"))).map(warning).collect()
 }
 
 /// Twelve digits derived from the cluster ID. The account in an ARN that a client sends is ignored.
@@ -154,7 +166,10 @@ impl Sts {
         // Token files often end with a line break.
         let claims = web_identity::verify(&self.issuers, trust, token.trim()).await?;
         let session = request.session(Some(&role), claims.subject.clone())?;
-        let session = Trust::new(trust).admit(&claims, session).ok_or_else(denied)?;
+        let session = Trust::new(trust).admit(&claims, session).map_err(|reason| {
+            tracing::info!(role = name, subject = claims.subject, %reason, "a role does not trust an OIDC token");
+            StsError::Distrusted(reason)
+        })?;
         let token_fields = [
             ("SubjectFromWebIdentityToken", &*session.subject),
             ("Audience", &trust.audience),

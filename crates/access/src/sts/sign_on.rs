@@ -4,6 +4,7 @@
 //! derives the state, the nonce and the code verifier from that ticket and the redirect URI, under a key of this process. Only the
 //! browser tab that began a sign-in has the ticket, so only that tab can finish it.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use async_recursion::async_recursion as boxed;
@@ -27,8 +28,8 @@ use super::error::StsError;
 use super::issuers::{FetchError, Issuers, Provider, check_issuer, send};
 use super::request::SessionRequest;
 use super::web_identity;
-use crate::auth::{Claims, Login, Trust};
-use crate::limits::{SIGN_ON_ROLES_MAX, SIGN_ON_TIMEOUT};
+use crate::auth::{Claims, Login, Trust, quoted};
+use crate::limits::{SIGN_ON_REASONS_MAX, SIGN_ON_ROLES_MAX, SIGN_ON_TIMEOUT};
 use crate::reads;
 
 /// The console as a client of an OpenID provider.
@@ -159,12 +160,12 @@ impl SignOn {
             return Err(refused("The ID token has the wrong nonce."));
         }
         if claims.is_of_other_client(&self.config.client_id) {
-            return Err(refused("The ID token was issued to another client."));
+            return Err(refused("The ID token was issued to another client, according to its claim azp."));
         }
         let roles = self.roles().await?;
         if let Some(access_token) = tokens.access_token.as_ref().filter(|_| lacks_claims(&claims, &roles)) {
             match user_info(&provider, access_token, &claims.subject).await {
-                Ok(more) => claims.user_info = more,
+                Ok(more) => claims.add_user_info(more),
                 // The ID token alone may be enough for some of the person's roles.
                 Err(error) => {
                     tracing::warn!(
@@ -188,7 +189,12 @@ impl SignOn {
     /// The roles that trust the console's tokens, with administrators last.
     async fn roles(&self) -> S3Result<Vec<RoleRow>> {
         let SignOnConfig { issuer, client_id, .. } = &self.config;
-        reads::catch_up_shared(&self.node).await?;
+        reads::catch_up_shared(&self.node).await.map_err(|mut error| {
+            let cause = error.message().unwrap_or("The cluster is unavailable").trim_end_matches('.');
+            let message = format!("{cause}. Single sign-on needs a quorum. Without one, sign in with an access key.");
+            error.set_message(message);
+            error
+        })?;
         let mut roles = self.node.roles().map_err(|error| error::read(&error))?;
         roles.retain(|row| {
             row.role.web_identity.as_ref().is_some_and(|web| web.issuer == *issuer && web.audience == *client_id)
@@ -233,25 +239,36 @@ impl SignOn {
     }
 
     fn person(&self, claims: &Claims, roles: &[RoleRow]) -> S3Result<Person> {
-        let names = ["email", "preferred_username", "name"].into_iter().filter_map(|name| claims.get(name)?.as_str());
+        let names = ["email", "preferred_username", "name"].into_iter().filter(|name| !claims.is_unverified(name));
+ let names = names.filter_map(|name| claims.get(name)?.as_str());
         let mut names = names.filter(|name| (1..=TEXT_LEN_MAX).contains(&name.len()));
         let name = names.next().unwrap_or(&claims.subject).to_owned();
-        let admit = |row: &RoleRow| {
-            let session = SessionRequest::of_console(row).session(Some(row), claims.subject.clone()).ok()?;
-            let session = Trust::new(row.role.web_identity.as_ref()?).admit(claims, session)?;
-            Some((row.role.name.clone(), Login::of_session(&session, &self.node)))
-        };
-        let roles: Vec<_> = roles.iter().filter_map(admit).take(SIGN_ON_ROLES_MAX).collect();
-        if roles.is_empty() {
-            return Err(refused(format!("No role trusts {name} (subject {}). Ask an administrator.", claims.subject)));
+        // The names of the roles that refuse the person, by reason.
+        let (mut trusting, mut refusing) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
+        for row in roles {
+            let Some(trust) = row.role.web_identity.as_ref().filter(|_| trusting.len() < SIGN_ON_ROLES_MAX) else { break };
+            let session = SessionRequest::of_console(row).session(Some(row), claims.subject.clone()).map_err(of_token)?;
+            match Trust::new(trust).admit(claims, session) {
+                Ok(session) => trusting.push((row.role.name.clone(), Login::of_session(&session, &self.node))),
+                Err(reason) => refusing.entry(reason.to_string()).or_default().push(&row.role.name),
+            }
         }
-        Ok(Person { name, roles })
+        // Only the node sees the token, so the log must also explain a role that is missing beside others.
+        let subject = claims.subject.as_str();
+        for (reason, names) in refusing.iter().take(SIGN_ON_REASONS_MAX) {
+            tracing::info!(roles = quoted(names), subject, %reason, "a role does not trust an OIDC token");
+        }
+        if trusting.is_empty() {
+            let reasons = refusing.into_keys().take(SIGN_ON_REASONS_MAX).collect::<Vec<_>>().join("; ");
+            return Err(refused(format!("No role trusts {name} (subject {subject}): {reasons}. Ask an administrator.")));
+        }
+        Ok(Person { name, roles: trusting })
     }
 }
 
 fn lacks_claims(claims: &Claims, roles: &[RoleRow]) -> bool {
     let trusts = roles.iter().filter_map(|row| row.role.web_identity.as_ref());
-    trusts.flat_map(|trust| trust.claims.iter().flatten()).any(|required| claims.get(&required.name).is_none())
+    trusts.flat_map(|trust| trust.claims.iter().flatten()).any(|required| claims.lacks(&required.name))
 }
 
 /// Many providers leave claims such as `groups` out of the ID token, and serve them at the UserInfo endpoint.

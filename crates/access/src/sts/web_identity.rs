@@ -9,7 +9,7 @@ use types::limits::TEXT_LEN_MAX;
 
 use super::error::StsError;
 use super::issuers::Issuers;
-use crate::auth::Claims;
+use crate::auth::{Claims, quoted};
 use crate::limits::WEB_TOKEN_LEEWAY_SECONDS;
 
 #[derive(Deserialize)]
@@ -29,7 +29,7 @@ pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) 
     }
     let claims: Unverified = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(malformed)?;
     if claims.iss != trust.issuer {
-        return Err(StsError::InvalidToken("The role does not trust the issuer of the web identity token."));
+        return Err(StsError::OtherIssuer(quoted([&claims.iss])));
     }
     let mut validation = Validation::new(header.alg);
     validation.set_required_spec_claims(&["exp", "aud", "iss", "sub"]);
@@ -41,10 +41,10 @@ pub(super) async fn verify(issuers: &Issuers, trust: &WebIdentity, token: &str) 
         let decoded = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);
         refusal = match decoded.map_err(|error| error.into_kind()) {
             Ok(verified) => {
-                return Ok(Claims { subject: printable(claims.sub)?, token: verified.claims, user_info: Map::new() });
+                return Ok(Claims::new(printable(claims.sub)?, verified.claims));
             }
             Err(ErrorKind::ExpiredSignature) => StsError::ExpiredToken,
-            Err(ErrorKind::InvalidAudience) => StsError::InvalidToken("Incorrect token audience."),
+            Err(ErrorKind::InvalidAudience) => StsError::OtherAudience(quoted([&trust.audience])),
             Err(ErrorKind::ImmatureSignature) => StsError::InvalidToken("The web identity token is not valid yet."),
             Err(ErrorKind::MissingRequiredClaim(_) | ErrorKind::InvalidClaimFormat(_)) => {
                 StsError::InvalidToken("The web identity token needs valid claims exp and aud.")

@@ -69,8 +69,9 @@ impl NativeRoutes {
             trusted_keys.extend(key.filter(|key| row.trusts(id, key.created())).map(|_| id.clone()));
         }
         let summary = self.summarize_role(&row);
-        let (rights, web_identity) =
-            (describe_with_warnings(row.role.rights), row.role.web_identity.map(describe_trust));
+        let mut rights = describe_with_warnings(row.role.rights);
+        rights.policy_warnings.extend(row.role.web_identity.iter().flat_map(sts::trust_warnings));
+        let web_identity = row.role.web_identity.map(describe_trust);
         Ok(api::identity::Role { summary, rights, trusted_keys, web_identity, replaced: None })
     }
 

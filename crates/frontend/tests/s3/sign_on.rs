@@ -6,7 +6,7 @@ use testkit::issuer::Issuer;
 
 use crate::client::Answer;
 use crate::console::Browser;
-use crate::principals::{parse, put_role, role_of_claims};
+use crate::principals::{native, parse, put_role, role_of_claims};
 use crate::server::Server;
 
 async fn start() -> (Server, Issuer) {
@@ -91,5 +91,25 @@ async fn a_person_has_one_role_at_a_time_while_that_role_trusts_them() {
     ada.post("/session/role", json!({ "role": "dev" })).await.expect_code(403, "AccessDenied");
     put_role(&admin, "admins", role(json!({ "teams": ["other"] }))).await;
     ada.send("GET", "/api?/bkt/k", "").await.expect_code(401, "SignedOut");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unverified_address_gives_neither_a_role_nor_a_name() {
+    let (server, issuer) = start().await;
+    let (admin, browser) = (server.client(), Browser::new(&server));
+    let role = role_of_claims(&issuer, "write:s3://bkt", &json!({ "email": ["*@example.org"] }));
+    let added = parse(&native(&admin, "PUT", "roles/staff", &role).send().await.expect_status(200));
+    assert!(added["rights"]["policy_warnings"][0].as_str().unwrap().contains("email_verified=true"), "{added}");
+    sign_on(&browser, &issuer, &json!({ "token": { "email_verified": true } })).await.expect_status(200);
+    for changes in [
+        json!({ "token": { "email_verified": false } }),
+        json!({ "token": { "email_verified": "false" } }),
+        json!({ "userinfo": { "email_verified": false } }),
+        json!({ "userinfo": { "email": "ada@other.example", "email_verified": true } }),
+    ] {
+        let text = sign_on(&browser, &issuer, &changes).await.expect_code(403, "SignInFailed").text();
+        assert!(text.contains("email_verified is not true") && !text.contains("ada@"), "{changes}: {text}");
+    }
     server.stop().await;
 }

@@ -297,3 +297,31 @@ async fn a_session_is_no_more_than_its_role_and_ends_with_it() {
     narrow.put("/bkt/tmp/k").send().await.expect_error(400, "InvalidToken");
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_names_the_claim_but_not_the_accepted_values() {
+    let (server, admin) = Server::with_bucket().await;
+    let issuer = Issuer::start(&[1]).await;
+    let (groups, email) = (json!({ "groups": ["ops", "hidden"] }), json!({ "email": ["*@example.org"] }));
+    let unverified = json!({ "email": "a@example.org", "email_verified": false });
+    let pod = json!({ "kubernetes.io": { "pod": { "name": "web" } } });
+    for (required, claims, status, words) in [
+        (&groups, &json!({ "teams": [] }), 403, &["groups is missing", "teams"][..]),
+        (&groups, &json!({ "groups": ["/ops"] }), 403, &["groups has no accepted value", "/ops"]),
+        (&groups, &json!({ "groups": vec!["other"; 30] }), 403, &["and 6 more"]),
+        (&groups, &json!({ "_claim_names": { "groups": "src1" } }), 403, &["left out the claim groups"]),
+        (&groups, &json!({ "groups": ["ops"], "azp": "wiki" }), 403, &["claim azp", "wiki"]),
+        (&groups, &json!({ "groups": ["ops"], "cid": "wiki" }), 403, &["claim cid", "wiki"]),
+        (&groups, &json!({ "iss": "https://id.example/" }), 400, &["claim iss", "https://id.example/"]),
+        (&email, &unverified, 403, &["email_verified"]),
+        (&json!({ "email": ["*"], "email_verified": ["*"] }), &unverified, 200, &[]),
+        (&json!({ "client_id": ["job"] }), &json!({ "azp": "job", "client_id": "job" }), 200, &[]),
+        (&json!({ "cid": ["7"] }), &json!({ "azp": "wiki", "cid": "7" }), 403, &["claim azp"]),
+        (&json!({ "kubernetes.io.pod.name": ["web"] }), &pod, 200, &[]),
+    ] {
+        put_role(&admin, "ci", role_of_claims(&issuer, "write:s3://bkt", required)).await;
+        let text = exchange(&admin, "ci", &issuer.token(("EdDSA", 1, 1), claims)).await.expect_status(status).text();
+        assert!(words.iter().all(|word| text.contains(word)) && !text.contains("hidden"), "{claims}: {text}");
+    }
+    server.stop().await;
+}
