@@ -27,6 +27,8 @@ pub(super) enum Step {
     Group(GroupId),
     /// Its bucket is being created, handed over or deleted.
     Wait,
+    /// The error holds if this bucket exists, which only the root knows.
+    RefuseIfExists(String, S3Error),
 }
 
 pub(super) struct Locator {
@@ -217,12 +219,20 @@ impl Locator {
             // Only current routes prove the error.
             Some(_) if !is_retry || !may_forward => Ok(Step::Wait),
             Some([(first, Some(one)), (second, Some(other))]) => {
+                // Outside the root, a bucket that the map lacks only seems to be the root's.
+                let unconfirmed = [(*first, one.0), (*second, other.0)]
+                    .into_iter()
+                    .find(|(group, _)| *group == GroupId::ROOT && *group != self.node.group_id());
                 let ((a, b), (c, d), first, second) = (one, other, self.name(*first), self.name(*second));
                 let message = format!(
                     "A transaction cannot span groups: {a}/{b} belongs to the group {first}, and {c}/{d} to the group {second}. \
                      Keep its keys in buckets of one group that are not sharded."
                 );
-                Err(error::custom("CrossGroupTransaction", StatusCode::BAD_REQUEST, message))
+                let error = error::custom("CrossGroupTransaction", StatusCode::BAD_REQUEST, message);
+                match unconfirmed {
+                    Some((_, bucket)) => Ok(Step::RefuseIfExists(bucket.to_owned(), error)),
+                    None => Err(error),
+                }
             }
             Some(_) => Err(s3_error!(NoSuchBucket)),
         }

@@ -31,7 +31,7 @@ use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body::Body as _;
 use hyper::body::Incoming;
-use s3s::{Body, S3Error, S3Result};
+use s3s::{Body, S3Error, S3Result, s3_error};
 use s3wire::body::RequestBody;
 use s3wire::error;
 use s3wire::forwarded::Forwarded;
@@ -185,6 +185,10 @@ impl Router {
             });
             let attempt = match step {
                 Err(error) => Attempt::Refused(error, Some(request)),
+                Ok(Step::RefuseIfExists(bucket, error)) => {
+                    let missing = Box::pin(self.expect_in_root(&bucket)).await.err();
+                    Attempt::Refused(missing.unwrap_or(error), Some(request))
+                }
                 Ok(Step::Here) => self.serve(request, &plan.need, &arrival).await,
                 Ok(Step::Group(group)) if arrival.sender != Sender::Node || stored.is_some() => {
                     self.forward(request, group, &plan, &arrival).await
@@ -209,6 +213,20 @@ impl Router {
         }
         let peeker = peek::Peeker { pipeline, locator: &self.locator, memory: &self.memory };
         Box::pin(peeker.complete(plan, head, body, arrival.sender != Sender::Node)).await
+    }
+
+    /// Asks the root whether a bucket exists. The client's own request is not sent, because its location may forbid that.
+    async fn expect_in_root(&self, bucket: &str) -> S3Result<()> {
+        let pipeline = &self.pipeline.0;
+        let request = Request::head(format!("/{bucket}")).body(RequestBody::Buffered(Bytes::new()));
+        let request = request.ok().filter(|_| catalog::is_bucket_name(bucket)).ok_or_else(|| s3_error!(NoSuchBucket))?;
+        match self.relay.send(pipeline, request, (GroupId::ROOT, None), &pipeline.node.config().region).await {
+            Delivery::Served(response) if response.status() == StatusCode::NOT_FOUND => Err(s3_error!(NoSuchBucket)),
+            Delivery::Served(response) if !response.status().is_server_error() => Ok(()),
+            Delivery::Served(_) | Delivery::Unreachable => Err(self.locator.unreachable(GroupId::ROOT, None)),
+            Delivery::Misrouted(_) => Err(groups::wrong_group()),
+            Delivery::Failed(error) => Err(error),
+        }
     }
 
     /// Serves a request in this group. The state may turn out to be newer than the one that the request was routed by.

@@ -88,6 +88,8 @@ async fn a_transaction_stays_in_one_group() {
         }
         let missing = refusal(transact("missing", json!({ "operations": [put("missing", "key")] })).await);
         assert_eq!(missing.code, "NoSuchBucket");
+        let mixed = json!({ "operations": [put("paris", "never"), put("missing", "key")] });
+        assert_eq!(refusal(transact("mixed", mixed).await).code, "NoSuchBucket");
         let outcome = client.api().outcome("paris", node, &format!("{node}-buckets")).await.unwrap();
         assert_eq!(outcome.into_json()["state"], "done");
     }
