@@ -40,8 +40,8 @@ pub fn too_large(len: u64, len_max: u64) -> S3Error {
 pub fn refusal(refusal: &Refusal) -> S3Error {
     match refusal {
         Refusal::NoSuchBucket => s3_error!(NoSuchBucket),
-        Refusal::BucketAlreadyOwnedByYou => s3_error!(BucketAlreadyOwnedByYou),
-        Refusal::BucketAlreadyExists => s3_error!(BucketAlreadyExists),
+        // The cluster is one account, so it does not matter which key has created the bucket.
+        Refusal::BucketAlreadyOwnedByYou | Refusal::BucketAlreadyExists => s3_error!(BucketAlreadyOwnedByYou),
         Refusal::BucketNotEmpty => s3_error!(BucketNotEmpty),
         Refusal::TooManyBuckets => s3_error!(TooManyBuckets),
         Refusal::NoSuchKey => s3_error!(NoSuchKey),
@@ -295,7 +295,6 @@ pub fn default_message(code: &str) -> &'static str {
     match code {
         "AccessDenied" => "Access Denied",
         "BadDigest" => "The Content-MD5 or checksum value that you specified did not match what the server received.",
-        "BucketAlreadyExists" => "The requested bucket name is not available. Select a different name and try again.",
         "BucketAlreadyOwnedByYou" => {
             "Your previous request to create the named bucket succeeded and you already own it."
         }

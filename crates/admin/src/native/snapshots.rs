@@ -154,7 +154,6 @@ impl Call<'_> {
         }
         let row = node.bucket(self.bucket).map_err(|error| error::read(&error))?;
         Err(error::refusal(&match row.filter(|row| row.admits(None) != Err(Refusal::WrongGroup)) {
-            Some(row) if row.owner == self.context.caller.name() => Refusal::BucketAlreadyOwnedByYou,
             Some(_) => Refusal::BucketAlreadyExists,
             None => Refusal::WrongGroup,
         }))

@@ -186,3 +186,13 @@ async fn an_acknowledged_revocation_holds_at_a_node_that_has_not_heard_of_it() {
     third.close().await;
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_belongs_to_every_key_that_may_create_it() {
+    let (server, admin) = Server::with_bucket().await;
+    let owner = add_key(&admin, "owner", allow("owner:s3://bkt")).await;
+    owner.put("/bkt").send().await.expect_error(409, "BucketAlreadyOwnedByYou");
+    let writer = add_key(&admin, "writer", allow("write:s3://bkt")).await;
+    writer.put("/bkt").send().await.expect_error(403, "AccessDenied");
+    server.stop().await;
+}
