@@ -11,6 +11,7 @@ use std::fmt;
 use api::identity::ACCESS_KEY_EXISTS;
 use client::Error;
 use serde::Serialize;
+use types::identity::{KEY_ID_RULE, SECRET_RULE};
 
 use crate::fact::Fact;
 use crate::minio_policy::excluded_buckets;
@@ -60,7 +61,7 @@ pub(crate) async fn import(import: &Import, export: &Export) -> Summary {
         let subject = format!("user {}", key.id);
         if !key.is_valid() {
             summary.skipped += 1;
-            let message = "an access key ID has 3 to 128 letters, digits, '.', '_' and '-', and a secret has 8 to 128 printable ASCII characters without spaces; add another key for this user";
+            let message = format!("an access key ID has {KEY_ID_RULE}; a secret has {SECRET_RULE}; add another key for this user");
             findings.add(Severity::Skipped, "invalid_key", subject, message);
             continue;
         }

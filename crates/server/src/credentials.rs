@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::rand;
 use client::Credentials;
+use types::identity::{KEY_ID_RULE, SECRET_RULE, is_key_id, is_secret};
 use zeroize::Zeroizing;
 
 /// Name of the credentials file in the keys folder. Its format is that of the AWS shared credentials file.
@@ -18,10 +19,10 @@ const SECRET_KEY_LEN: usize = 40;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidKey {
     /// The access key id is malformed.
-    #[error("an access key has 3 to 128 characters: letters, digits, dots, dashes and underscores")]
+    #[error("an access key has {KEY_ID_RULE}")]
     AccessKey,
     /// The secret is malformed.
-    #[error("a secret key has 8 to 128 printable ASCII characters without spaces")]
+    #[error("a secret key has {SECRET_RULE}")]
     SecretKey,
 }
 
@@ -50,21 +51,14 @@ pub enum CredentialsError {
     Malformed(PathBuf),
 }
 
-/// Checks an access key id, which appears unescaped in headers and URLs.
+/// Checks an access key id.
 pub fn check_access_key(access_key: &str) -> Result<(), InvalidKey> {
-    let harmless = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    if (3..=128).contains(&access_key.len()) && access_key.bytes().all(harmless) {
-        return Ok(());
-    }
-    Err(InvalidKey::AccessKey)
+    is_key_id(access_key).then_some(()).ok_or(InvalidKey::AccessKey)
 }
 
 /// Checks a secret key.
 pub fn check_secret_key(secret_key: &str) -> Result<(), InvalidKey> {
-    if (8..=128).contains(&secret_key.len()) && secret_key.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Ok(());
-    }
-    Err(InvalidKey::SecretKey)
+    is_secret(secret_key).then_some(()).ok_or(InvalidKey::SecretKey)
 }
 
 /// A fresh pair: 20 and 40 characters (103 and 238 bits) from the operating system's randomness.

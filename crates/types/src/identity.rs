@@ -10,6 +10,23 @@ use crate::object::cbor_bytes;
 /// What the name of a role starts with where it stands beside access key IDs, which contain no slash.
 pub const ROLE_PREFIX: &str = "role/";
 
+/// The rule of [`is_key_id`], for messages.
+pub const KEY_ID_RULE: &str = "3 to 128 characters: letters, digits, '.', '_', '-', '+' and '@'";
+/// The rule of [`is_secret`], for messages.
+pub const SECRET_RULE: &str = "8 to 128 printable ASCII characters, and no space at either end";
+
+/// Whether a new access key may have this ID. Signatures and ARNs contain it without escapes.
+#[must_use]
+pub fn is_key_id(id: &str) -> bool {
+    (3..=128).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-+@".contains(&byte))
+}
+
+/// Whether an access key may have this secret. A credentials file would lose a space at either end.
+#[must_use]
+pub fn is_secret(secret: &str) -> bool {
+    (8..=128).contains(&secret.len()) && secret.trim() == secret && secret.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
 /// What an access key or a role may do. The default is nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Rights {

@@ -329,7 +329,7 @@ function editKey(key) {
       field(
         "Access key ID",
         { name: "id", pattern: "[A-Za-z0-9._\\-]{3,128}" },
-        "3 to 128 letters, digits, dots, hyphens and underscores. Leave it empty for a random ID.",
+        "3 to 128 letters, digits and characters of . _ - + @, such as an email address. Leave it empty for a random ID.",
       ),
     field("Description", { name: "description", value: key?.description }),
     rightsFields(key?.rights),

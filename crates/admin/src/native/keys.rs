@@ -18,7 +18,7 @@ use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::dates;
 use types::command::{AccessVersion, DeleteAccessKey};
-use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
+use types::identity::{KEY_ID_RULE, SECRET_RULE, is_key_id, is_secret, IdentityChange, PreviousSecret, PutKey, Rights};
 use types::limits::TEXT_LEN_MAX;
 use types::{Op, Outcome, Refusal};
 
@@ -347,17 +347,11 @@ fn secret(chosen: Option<api::Secret>) -> S3Result<Secret> {
 }
 
 fn checked_access_key(text: String) -> S3Result<String> {
-    let fine = (3..=128).contains(&text.len())
-        && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
-    fine.then_some(text).ok_or_else(|| {
-        s3_error!(InvalidArgument, "An access key id has 3 to 128 characters: letters, digits, '.', '_' and '-'.")
-    })
+    is_key_id(&text).then_some(text).ok_or_else(|| s3_error!(InvalidArgument, "An access key id has {KEY_ID_RULE}."))
 }
 
 fn checked_secret(text: String) -> S3Result<String> {
-    let fine = (8..=128).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic());
-    fine.then_some(text)
-        .ok_or_else(|| s3_error!(InvalidArgument, "A secret has 8 to 128 printable ASCII characters and no space."))
+    is_secret(&text).then_some(text).ok_or_else(|| s3_error!(InvalidArgument, "A secret has {SECRET_RULE}."))
 }
 
 /// The length of `alphabet` must be a power of two, or some characters would be more likely than others.

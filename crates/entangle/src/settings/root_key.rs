@@ -43,7 +43,7 @@ mod tests {
             (vec![("ENTANGLE_ACCESS_KEY", "ab"), ("ENTANGLE_SECRET_KEY", "long-enough")], "3 to 128 characters"),
             (vec![("ENTANGLE_ACCESS_KEY", "a/b/c"), ("ENTANGLE_SECRET_KEY", "long-enough")], "3 to 128 characters"),
             (vec![("ENTANGLE_ACCESS_KEY", "entangle"), ("ENTANGLE_SECRET_KEY", "short")], "8 to 128 printable"),
-            (vec![("ENTANGLE_ACCESS_KEY", "entangle"), ("ENTANGLE_SECRET_KEY", "with a space")], "8 to 128 printable"),
+            (vec![("ENTANGLE_ACCESS_KEY", "entangle"), ("ENTANGLE_SECRET_KEY", "with\ta tab")], "8 to 128 printable"),
         ] {
             let refused = from_environment(&environment(&variables)).unwrap_err();
             assert!(refused.sentence.contains(complaint), "{refused}");

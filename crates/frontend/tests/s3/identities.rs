@@ -196,3 +196,19 @@ async fn a_bucket_belongs_to_every_key_that_may_create_it() {
     writer.put("/bkt").send().await.expect_error(403, "AccessDenied");
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_can_have_an_email_address_and_a_passphrase() {
+    let (server, admin) = Server::with_bucket().await;
+    let id = "ada+s3@example.org";
+    for (secret, status) in [("ends in a space ", 400), ("several plain words", 201)] {
+        let key = json!({ "access_key": id, "secret_key": secret, "rights": allow("write:s3://bkt") });
+        native(&admin, "POST", "keys", &key).send().await.expect_status(status);
+    }
+    let ada = admin.with_credentials(id, "several plain words");
+    ada.put("/bkt/k").send().await.expect_status(200);
+    ada.get("/bkt/k").send_presigned(600, &[]).await.expect_status(200);
+    admin.delete(&format!("/_entangle/v1/keys/{id}")).send().await.expect_status(204);
+    ada.get("/bkt/k").send().await.expect_error(403, "InvalidAccessKeyId");
+    server.stop().await;
+}

@@ -4,6 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use api::Secret;
 use api::identity::{NewKey, NewRights};
+use types::identity::{is_key_id, is_secret};
 use types::limits::TEXT_LEN_MAX;
 
 use super::export::{Attached, Export, ServiceAccount};
@@ -122,10 +123,7 @@ impl Planned {
 
     /// Whether Entangle accepts the ID and the secret. A dry run cannot ask it.
     pub(super) fn is_valid(&self) -> bool {
-        (3..=128).contains(&self.id.len())
-            && self.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-            && (8..=128).contains(&self.secret.0.len())
-            && self.secret.0.bytes().all(|byte| byte.is_ascii_graphic())
+        is_key_id(&self.id) && is_secret(&self.secret.0)
     }
 
     pub(super) fn request(&self) -> NewKey {
