@@ -199,7 +199,8 @@ def identities(work):
             assert after == before - lost, f"{key!r} gained {after - before} and lost {before - after}"
         for key in ("uploader", "writer"):
             uploader = Client(users.account_of(target, key))
-            assert uploader.send("PUT", "plain", "acl", headers={"x-amz-acl": "public-read"}).status == 403
+            assert uploader.send("PUT", "plain", "acl", headers={"x-amz-acl": "public-read"}).status == 200
+            assert b"AllUsers" not in Client(target).send("GET", "plain", "acl", {"acl": ""}).body
         say(f"{len(users.KEYS)} keys and anonymous clients may do what they could in MinIO, and no more")
 
 

@@ -182,6 +182,9 @@ struct Statement {
 }
 
 impl Policy {
+    /// The `Sid` that marks the strict policy of an imported user. See [`crate::Principal::voids_public_acls`].
+    pub const NO_PUBLIC_ACLS: &str = "NoPublicAcls";
+
     /// A policy that denies everything. It replaces a policy that cannot be parsed.
     pub fn closed() -> Self {
         let statement = Statement {
@@ -337,6 +340,11 @@ impl Policy {
     /// Whether it implies nothing: its allowances exclude history, and its holder needs one for every action.
     pub(crate) fn is_strict(&self) -> bool {
         self.is_strict
+    }
+
+    /// Whether it stands for the rights of a MinIO user, whose ACLs had no effect.
+    pub(crate) fn voids_public_acls(&self) -> bool {
+        self.is_strict && self.statements.iter().any(|statement| statement.sid.as_deref() == Some(Self::NO_PUBLIC_ACLS))
     }
 
     /// Whether evaluating it needs the tags of the object.

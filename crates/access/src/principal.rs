@@ -77,6 +77,12 @@ impl Principal {
         self.cluster_right() == ClusterRight::Administer
     }
 
+    /// Whether its new buckets and objects are private whatever ACL it asks for, and it cannot set a public ACL later. That is how
+    /// MinIO treats ACLs, and an imported application must neither fail nor publish data.
+    pub fn voids_public_acls(&self) -> bool {
+        self.own_policy().is_some_and(Policy::voids_public_acls)
+    }
+
     /// Whether only a bucket policy can deny the principal something.
     pub fn is_unrestricted(&self) -> bool {
         self.is_administrator() && self.own_policy().is_none()

@@ -317,6 +317,7 @@ impl Pipeline {
         if head.method == Method::PUT && find(&head.headers, "x-amz-copy-source").is_some() {
             Box::pin(self.s3.rewrite_copy_source(&mut head.headers, context)).await?;
         }
+        self.s3.drop_void_acl(&mut head.headers, &query, context)?;
         // A request that another node has made has the values of its client's request.
         let relayed = if is_signed_in { head.extensions.remove::<ConditionValues>() } else { None };
         let condition_values =

@@ -207,7 +207,7 @@ impl Translation {
         // MinIO ignores ACLs, so a user who could upload there could not publish.
         if self.allows("PutObject") || self.allows("PutObjectAcl") {
             statements.push(json!({
-                "Sid": "NoPublicAcls",
+                "Sid": Policy::NO_PUBLIC_ACLS,
                 "Effect": "Deny",
                 "Action": ["s3:PutObjectAcl", "s3:PutObjectVersionAcl"],
                 "Resource": [format!("{ARN}{objects}")],

@@ -1,13 +1,14 @@
 //! Access control lists: canned ACLs, and grants that equal one.
 
 use access::{RequestContext, reads};
+use http::HeaderMap;
 use s3s::dto::{
     AccessControlPolicy, GetBucketAclInput, GetBucketAclOutput, GetObjectAclInput, GetObjectAclOutput, Grant, Grantee,
     Permission, PutBucketAclInput, PutBucketAclOutput, PutObjectAclInput, PutObjectAclOutput, Type,
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::outcome::version_selector;
-use s3wire::request::ALL_USERS;
+use s3wire::request::{ALL_USERS, Query, find};
 use types::Op;
 use types::attributes::{BucketChange, CannedAcl, ChangeObject, ConfigureBucket, ObjectChange};
 
@@ -18,6 +19,18 @@ use crate::state::S3Api;
 const AUTHENTICATED_USERS: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
 
 impl S3Api {
+    /// Removes the ACL of a new bucket or object before authorization, if it has no effect for this caller. See
+    /// [`access::Principal::voids_public_acls`].
+    pub fn drop_void_acl(&self, headers: &mut HeaderMap, query: &Query, context: &RequestContext) -> S3Result<()> {
+        if find(headers, "x-amz-acl").is_some_and(|acl| acl != "private" && acl != "bucket-owner-full-control")
+            && query.get("acl").is_none()
+            && self.authorizer.identities.principal(&context.caller)?.voids_public_acls()
+        {
+            headers.remove("x-amz-acl");
+        }
+        Ok(())
+    }
+
     pub(crate) async fn get_bucket_acl(
         &self,
         request: S3Request<GetBucketAclInput>,

@@ -105,6 +105,11 @@ impl S3Api {
             Op::Transact(transact) => Box::pin(self.authorize_transaction(permission, transact, &mut versions)).await?,
             _ => {}
         }
+        if matches!(call.publishes, Publishes::Acl(acl) if acl != CannedAcl::Private)
+            && self.authorizer.identities.principal(&permission.caller)?.voids_public_acls()
+        {
+            return Err(s3_error!(AccessDenied, "Access Denied: the caller's policy has the statement NoPublicAcls"));
+        }
         if call.publishes != Publishes::Nothing
             && permission.is_in_bucket()
             && let Some(rules) = self.authorizer.rules(&permission.bucket)?

@@ -212,3 +212,23 @@ async fn a_key_can_have_an_email_address_and_a_passphrase() {
     ada.get("/bkt/k").send().await.expect_error(403, "InvalidAccessKeyId");
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_public_acls_of_an_imported_user_neither_fail_an_upload_nor_publish() {
+    let (server, admin) = Server::with_bucket().await;
+    let is_public = json!({ "StringNotEquals": { "s3:x-amz-acl": "private" } });
+    let statements = json!([
+        { "Effect": "Allow", "Action": "s3:*", "Resource": "*" },
+        { "Sid": "NoPublicAcls", "Effect": "Deny", "Action": "s3:PutObjectAcl", "Resource": "*", "Condition": is_public },
+    ]);
+    let rights = |is_strict| json!({ "policy": json!({ "Strict": is_strict, "Statement": statements }).to_string() });
+    let imported = add_key(&admin, "imported", rights(true)).await;
+    for path in ["/new", "/new/key"] {
+        imported.put(path).header("x-amz-acl", "public-read").send().await.expect_status(200);
+        imported.put(&format!("{path}?acl")).header("x-amz-acl", "public-read").send().await.expect_status(403);
+        admin.get(path).anonymous().send().await.expect_status(403);
+    }
+    let other = add_key(&admin, "other", rights(false)).await;
+    other.put("/new/key").header("x-amz-acl", "public-read").send().await.expect_status(403);
+    server.stop().await;
+}
