@@ -110,8 +110,12 @@ pub(crate) fn stored_headers(headers: &HeaderMap) -> HeaderMap {
         |name: &HeaderName| CONTENT_HEADERS.contains(&name.as_str()) || name.as_str().starts_with(USER_METADATA);
     let mut stored = HeaderMap::new();
     for (name, value) in headers.iter().filter(|(name, _)| is_stored(name)) {
-        stored
-            .append(name, HeaderValue::from_bytes(utf8(value.as_bytes()).as_bytes()).unwrap_or_else(|_| value.clone()));
+        let mut text = utf8(value.as_bytes());
+        // Entangle would refuse this as a malformed RFC 2047 word.
+        if name.as_str().starts_with(USER_METADATA) && text.starts_with("=?") && decoded_words(&text).is_none() {
+            text = format!("=?UTF-8?B?{}?=", BASE64.encode(&text));
+        }
+        stored.append(name, HeaderValue::from_bytes(text.as_bytes()).unwrap_or_else(|_| value.clone()));
     }
     stored
 }
@@ -186,9 +190,10 @@ fn decoded_words(text: &str) -> Option<String> {
         let mut fields = word.strip_prefix("=?")?.strip_suffix("?=")?.splitn(3, '?');
         match (fields.nth(1)?, fields.next()?) {
             ("B" | "b", encoded) => bytes.extend(BASE64.decode(encoded).ok()?),
-            (_, encoded) => {
+            ("Q" | "q", encoded) => {
                 bytes.extend(percent_decode_str(&encoded.replace('%', "%25").replace('=', "%").replace('_', " ")));
             }
+            _ => return None,
         }
     }
     Some(utf8(&bytes))
@@ -216,6 +221,15 @@ mod tests {
             headers.insert("x-amz-meta-a", HeaderValue::from_bytes(value).unwrap());
             headers.insert("server", HeaderValue::from_static("any"));
             assert_eq!(comparable_headers(&headers), [("x-amz-meta-a".to_owned(), "ü 5%".to_owned())].into());
+        }
+    }
+
+    #[test]
+    fn metadata_that_only_looks_encoded_keeps_its_text() {
+        for text in ["=?x?=", "=?a?x?c?=", "=?UTF-8?B?!?="] {
+            let headers = HeaderMap::from_iter([(HeaderName::from_static("x-amz-meta-a"), HeaderValue::from_static(text))]);
+            assert_eq!(decoded_words(stored_headers(&headers)["x-amz-meta-a"].to_str().unwrap()).unwrap(), text);
+            assert_eq!(comparable_headers(&headers)["x-amz-meta-a"], text);
         }
     }
 

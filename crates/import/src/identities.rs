@@ -1,5 +1,6 @@
 //! MinIO's users and service accounts become access keys with the same secrets.
 
+mod differences;
 mod existing;
 mod export;
 mod keys;
@@ -57,6 +58,7 @@ pub(crate) async fn import(import: &Import, export: &Export) -> Summary {
             return Summary { skipped: (export.users.len() + export.service_accounts.len()) as u64, ..summary };
         }
     };
+    differences::report(export, findings);
     for mut key in keys::plan(export) {
         let subject = format!("user {}", key.id);
         if !key.is_valid() {

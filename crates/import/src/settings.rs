@@ -31,7 +31,7 @@ const WEBSITE: Setting = ("website", "WebsiteConfiguration");
 
 /// Settings that Entangle lacks: the query parameter, the element and text that show that it is in use, and the alternative.
 const UNSUPPORTED: [(&str, &str, &str, &str); 8] = [
-    ("replication", "Rule", "", "the members of a cluster replicate every bucket"),
+    ("replication", "Rule", "", "the members of a cluster replicate every bucket, but no other store gets a copy"),
     ("logging", "LoggingEnabled", "", "use the nodes' access log"),
     ("requestPayment", "Payer", "Requester", "there is no billing"),
     ("accelerate", "Status", "Enabled", "put members or gateways near the clients"),
@@ -120,6 +120,10 @@ pub(crate) async fn prepare(bucket: &Bucket<'_>, location: Option<&str>) -> Resu
 async fn create(bucket: &Bucket<'_>, location: Option<&str>) -> Result<bool, Error> {
     let exists = match bucket.import.target.document(&bucket.path(), &[("location", "")]).await {
         Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => false,
+        Err(Error::Refused(refused)) if refused.code == "InvalidBucketName" => {
+            let message = "S3 reserves or forbids this name; copy the objects to another bucket in the source, and import that";
+            return Err(conflict("InvalidBucketName", message));
+        }
         found => found.map(|_| true)?,
     };
     if !exists && bucket.import.options.dry_run {
@@ -175,7 +179,12 @@ pub(crate) async fn finish(bucket: &Bucket<'_>) {
 }
 
 async fn carry_lifecycle(bucket: &Bucket<'_>) -> Result<(), Error> {
-    let (mut rules, losses) = lifecycle::translate(bucket.of_source(LIFECYCLE).await?.unwrap_or_default());
+    let mut given = bucket.of_source(LIFECYCLE).await?.unwrap_or_default();
+    if lifecycle::remove_transitions(&mut given) {
+        let message = "lifecycle transitions are left out; `entangle bucket placement` chooses where objects are stored";
+        bucket.note(Severity::Note, "setting_changed", message);
+    }
+    let (mut rules, losses) = lifecycle::translate(given);
     for loss in losses {
         bucket.note(Severity::Skipped, "setting_changed", loss);
     }
@@ -205,7 +214,9 @@ async fn report_unsupported(
     let Some(body) = body.filter(|body| !body.trim_ascii().is_empty()) else { return Ok(()) };
     if parse(&body)?.child(element).is_some_and(|found| text.is_empty() || found.text == text) {
         let message = format!("the setting {query} is not supported; {alternative}");
-        bucket.note(Severity::Skipped, "setting_unsupported", message);
+        // Applications do not see replication, and the source needs it until the switch-over.
+        let severity = if query == "replication" { Severity::Note } else { Severity::Skipped };
+        bucket.note(severity, "setting_unsupported", message);
     }
     Ok(())
 }

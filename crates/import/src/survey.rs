@@ -92,6 +92,15 @@ pub(crate) async fn bucket(import: &Import, Bucket { name, minio_created_ms }: &
     };
     let sample =
         sample.map_err(|fault| lacks(if versioned { "s3:ListBucketVersions" } else { "s3:ListBucket" }, fault))?;
+    // A versioned bucket may show nothing but delete markers.
+    if is_minio && (versioned || !sample.is_empty()) {
+        let cause = if versioned { "has any version or delete marker" } else { "exists" };
+        let message = format!(
+            "MinIO does not list a key such as a/b while the key a {cause}, so it is not copied; \
+             if there are such keys, remove a with all its versions and run again"
+        );
+        import.findings.add(Severity::Note, "may_hide_objects", name, message);
+    }
     if !sample.is_empty() {
         check_objects(import, name, &sample, &mut survey).await?;
     }
@@ -132,8 +141,6 @@ async fn check_objects(
         }
     }
     if survey.is_minio {
-        let message = "MinIO does not list keys below an object, such as a/b once a exists; if there are any, they are not copied";
-        report(Severity::Note, "may_hide_objects", message);
         return Ok(());
     }
     let is_shared = attributes::is_shared(source, versions[0].clone()).await;

@@ -121,6 +121,11 @@ impl Planned {
         }
     }
 
+    /// Whether the key is allowed an action on some resource.
+    pub(super) fn allows(&self, action: &str) -> bool {
+        self.rights.as_ref().is_ok_and(|rights| rights.allows(action))
+    }
+
     /// Whether Entangle accepts the ID and the secret. A dry run cannot ask it.
     pub(super) fn is_valid(&self) -> bool {
         is_key_id(&self.id) && is_secret(&self.secret.0)

@@ -105,3 +105,19 @@ fn an_export_that_would_fill_the_memory_is_refused() {
     wide["policies"]["wide"] = json!(vec![json!({}); 600_000]);
     assert!(parse(&wide, None).err().unwrap().to_string().contains("too many entries"));
 }
+
+#[test]
+fn the_report_names_the_requests_that_will_fail_and_their_keys() {
+    let mut files = files();
+    let statement = json!({ "Effect": "Allow", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": ["arn:aws:s3:::*"] });
+    files["policies"]["copy"] = json!({ "Statement": [statement] });
+    files["users"]["ada@example.org"] = json!({ "secretKey": "several plain words", "status": "enabled" });
+    files["user_mappings"]["ada@example.org"] = json!({ "policy": "copy" });
+    let findings = crate::Findings::default();
+    differences::report(&parse(&files, None).unwrap(), &findings);
+    let summary = findings.summary();
+    assert_eq!((summary.worst, summary.counts["root_not_imported"]), (Some(Severity::Note), 1));
+    for end in ["s3:GetObjectTagging; it is missing for ada@example.org", "If-Match is denied without s3:GetObject"] {
+        assert!(summary.findings.iter().any(|finding| finding.message.ends_with(end)), "{end}: {summary:?}");
+    }
+}

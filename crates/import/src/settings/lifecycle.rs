@@ -18,6 +18,16 @@ pub(super) fn translate(source: Element) -> (Element, Vec<String>) {
     (branch("LifecycleConfiguration", rules), losses)
 }
 
+/// Removes the actions that only change where objects are stored. Returns whether there were any.
+pub(super) fn remove_transitions(configuration: &mut Element) -> bool {
+    let is_transition = |part: &Element| {
+        matches!(part.name.as_str(), "Transition" | "NoncurrentVersionTransition") && !part.children.is_empty()
+    };
+    let had_any = configuration.children.iter().flat_map(|rule| &rule.children).any(is_transition);
+    configuration.children.iter_mut().for_each(|rule| rule.children.retain(|part| !is_transition(part)));
+    had_any
+}
+
 /// Disables every rule.
 pub(super) fn disable(configuration: &mut Element) {
     for part in configuration.children.iter_mut().flat_map(|rule| &mut rule.children) {
@@ -110,6 +120,15 @@ mod tests {
         let text =
             format!("<LifecycleConfiguration><Rule><Status>Enabled</Status>{rule}</Rule></LifecycleConfiguration>");
         translate(Element::parse(text.as_bytes()).unwrap())
+    }
+
+    #[test]
+    fn a_transition_is_no_loss() {
+        let actions = ["Transition", "Expiration"].map(|name| branch(name, vec![leaf("Days", "1")]));
+        let mut given = branch("LifecycleConfiguration", vec![branch("Rule", actions.into())]);
+        assert!(remove_transitions(&mut given));
+        let (rules, losses) = translate(given);
+        assert!(losses.is_empty() && rules.children[0].child("Expiration").is_some(), "{losses:?}");
     }
 
     #[test]
