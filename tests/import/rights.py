@@ -28,6 +28,9 @@ class Store:
     def allows(self, key, probe, headers):
         self.client.account = self.account if key is None else account_of(self.account, key)
         is_allowed = probe.is_allowed(self.client, self.versions, headers)
+        if is_allowed and probe.name == "publish":
+            # The upload of an imported user succeeds, but must be private.
+            return b"AllUsers" in self.root.ok("GET", probe.bucket, probe.key, {"acl": ""}).body
         if is_allowed and probe.name == "change tags":
             if OBJECTS[probe.key]:
                 self.root.configure(probe.bucket, "tagging", TAGS.format("high"), probe.key)

@@ -121,7 +121,7 @@ def beyond_minio(bucket):
     yield Probe("copy from alias", "PUT", bucket, "open/copy", headers={"x-amz-copy-source": f"{alias}/{key}"})
     fork = json.dumps({"fork": {"source": bucket, "at": {"snapshot": "before"}}}).encode()
     yield Probe("fork", "POST", "_entangle/v1/snapshots/data-fork", body=fork)
-    yield Probe("publish", "PUT", bucket, "open/a.txt", {"acl": ""}, {"x-amz-acl": "public-read"})
+    yield Probe("publish", "PUT", bucket, "open/published", headers={"x-amz-acl": "public-read"})
     yield Probe("read local bucket", "GET", "data-local", "open/a.txt")
 
 

@@ -409,7 +409,7 @@ impl Authorizer {
         let is_missing = response.as_ref().is_err_and(reveals_absence);
         let is_signed = !permission.caller.is_anonymous();
         let is_public = matches!(permission.actions.first(), Some(Action::GetObject | Action::GetObjectVersion))
- && shown.as_ref().is_some_and(|object| acl_lets_read(object.row.attributes.acl, is_signed));
+            && shown.as_ref().is_some_and(|object| acl_lets_read(object.row.attributes.acl, is_signed));
         match self.verdict(permission, &principal, Some(&rules), shown)? {
             Verdict::Refused => Err(denied()),
             _ if is_missing && !permission.may_learn_absence(&principal, &rules, self.observed(&[])) => Err(denied()),

@@ -227,7 +227,8 @@ mod tests {
     #[test]
     fn metadata_that_only_looks_encoded_keeps_its_text() {
         for text in ["=?x?=", "=?a?x?c?=", "=?UTF-8?B?!?="] {
-            let headers = HeaderMap::from_iter([(HeaderName::from_static("x-amz-meta-a"), HeaderValue::from_static(text))]);
+            let headers =
+                HeaderMap::from_iter([(HeaderName::from_static("x-amz-meta-a"), HeaderValue::from_static(text))]);
             assert_eq!(decoded_words(stored_headers(&headers)["x-amz-meta-a"].to_str().unwrap()).unwrap(), text);
             assert_eq!(comparable_headers(&headers)["x-amz-meta-a"], text);
         }

@@ -63,7 +63,9 @@ pub(crate) async fn import(import: &Import, export: &Export) -> Summary {
         let subject = format!("user {}", key.id);
         if !key.is_valid() {
             summary.skipped += 1;
-            let message = format!("an access key ID has {KEY_ID_RULE}; a secret has {SECRET_RULE}; add another key for this user");
+            let message = format!(
+                "an access key ID has {KEY_ID_RULE}; a secret has {SECRET_RULE}; add another key for this user"
+            );
             findings.add(Severity::Skipped, "invalid_key", subject, message);
             continue;
         }

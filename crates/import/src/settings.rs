@@ -121,7 +121,8 @@ async fn create(bucket: &Bucket<'_>, location: Option<&str>) -> Result<bool, Err
     let exists = match bucket.import.target.document(&bucket.path(), &[("location", "")]).await {
         Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => false,
         Err(Error::Refused(refused)) if refused.code == "InvalidBucketName" => {
-            let message = "S3 reserves or forbids this name; copy the objects to another bucket in the source, and import that";
+            let message =
+                "S3 reserves or forbids this name; copy the objects to another bucket in the source, and import that";
             return Err(conflict("InvalidBucketName", message));
         }
         found => found.map(|_| true)?,
@@ -181,7 +182,8 @@ pub(crate) async fn finish(bucket: &Bucket<'_>) {
 async fn carry_lifecycle(bucket: &Bucket<'_>) -> Result<(), Error> {
     let mut given = bucket.of_source(LIFECYCLE).await?.unwrap_or_default();
     if lifecycle::remove_transitions(&mut given) {
-        let message = "lifecycle transitions are left out; `entangle bucket placement` chooses where objects are stored";
+        let message =
+            "lifecycle transitions are left out; `entangle bucket placement` chooses where objects are stored";
         bucket.note(Severity::Note, "setting_changed", message);
     }
     let (mut rules, losses) = lifecycle::translate(given);

@@ -8,10 +8,10 @@ use node::CachedObject;
 use s3s::{S3Result, s3_error};
 use s3wire::alias::COPY_SOURCE_SNAPSHOT_HEADER;
 use s3wire::error;
-use types::{Op, OrderKey};
 use types::attributes::CannedAcl;
 use types::command::{AccessVersion, DeleteItem, SeenTags, Source};
 use types::history::Point;
+use types::{Op, OrderKey};
 
 use crate::call::{Call, Publishes};
 use crate::copy_source::SourcePlace;
@@ -120,7 +120,11 @@ impl S3Api {
     }
 
     /// Authorizes one permission of a write, and adds what the decision depends on to `versions`.
-    pub(crate) async fn authorize_into(&self, permission: &Permission, versions: &mut Vec<AccessVersion>) -> S3Result<()> {
+    pub(crate) async fn authorize_into(
+        &self,
+        permission: &Permission,
+        versions: &mut Vec<AccessVersion>,
+    ) -> S3Result<()> {
         let granted = self.authorize(permission).await?;
         if !permission.is_in_bucket() {
             return Ok(());
@@ -189,7 +193,8 @@ impl S3Api {
     ) -> S3Result<(AccessVersion, Vec<bool>)> {
         let (principal, rules) = (self.authorizer.identities.principal(&base.caller)?, self.authorizer.rules(bucket)?);
         let rules = rules.as_deref();
-        let mut version = AccessVersion::new(bucket.to_owned(), rules.map_or_else(OrderKey::default, |rules| rules.access));
+        let mut version =
+            AccessVersion::new(bucket.to_owned(), rules.map_or_else(OrderKey::default, |rules| rules.access));
         if principal.is_unrestricted() && rules.is_none_or(|rules| rules.policy.is_none()) {
             return Ok((version, vec![true; items.len()]));
         }

@@ -24,7 +24,9 @@ pub fn is_key_id(id: &str) -> bool {
 /// Whether an access key may have this secret. A credentials file would lose a space at either end.
 #[must_use]
 pub fn is_secret(secret: &str) -> bool {
-    (8..=128).contains(&secret.len()) && secret.trim() == secret && secret.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+    (8..=128).contains(&secret.len())
+        && secret.trim() == secret
+        && secret.bytes().all(|byte| matches!(byte, b' '..=b'~'))
 }
 
 /// What an access key or a role may do. The default is nothing.

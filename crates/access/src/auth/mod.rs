@@ -26,12 +26,12 @@ use s3wire::request::{Query, dates, find};
 use s3wire::signature::{Location, Signer, Version};
 
 use crate::limits::CLOCK_SKEW_SECONDS_MAX;
+pub(crate) use claims::{ADDRESS_CLAIMS, Claims, quoted};
 pub use identities::{Caller, Identities, Unsigned};
 pub use login::{Login, SignedIn, presign_get};
 pub use relayed::{Relayed, relay};
 pub(crate) use session::{Session, SourceKey};
 pub(crate) use trust::{Distrust, Trust};
-pub(crate) use claims::{ADDRESS_CLAIMS, Claims, quoted};
 
 /// Verifies signatures against the access keys of the cluster.
 #[derive(Clone)]

@@ -54,7 +54,8 @@ impl Trust {
         {
             return Err(Distrust::OtherClient { name, client: quoted(token.values(name)) });
         }
-        let accepted = self.claims.iter().map(|(name, patterns)| Ok((name.clone(), self.accept(token, name, patterns)?)));
+        let accepted =
+            self.claims.iter().map(|(name, patterns)| Ok((name.clone(), self.accept(token, name, patterns)?)));
         Ok(Session { claims: Some(accepted.collect::<Result<_, Distrust>>()?), ..session })
     }
 

@@ -240,14 +240,17 @@ impl SignOn {
 
     fn person(&self, claims: &Claims, roles: &[RoleRow]) -> S3Result<Person> {
         let names = ["email", "preferred_username", "name"].into_iter().filter(|name| !claims.is_unverified(name));
- let names = names.filter_map(|name| claims.get(name)?.as_str());
+        let names = names.filter_map(|name| claims.get(name)?.as_str());
         let mut names = names.filter(|name| (1..=TEXT_LEN_MAX).contains(&name.len()));
         let name = names.next().unwrap_or(&claims.subject).to_owned();
         // The names of the roles that refuse the person, by reason.
         let (mut trusting, mut refusing) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
         for row in roles {
-            let Some(trust) = row.role.web_identity.as_ref().filter(|_| trusting.len() < SIGN_ON_ROLES_MAX) else { break };
-            let session = SessionRequest::of_console(row).session(Some(row), claims.subject.clone()).map_err(of_token)?;
+            let Some(trust) = row.role.web_identity.as_ref().filter(|_| trusting.len() < SIGN_ON_ROLES_MAX) else {
+                break;
+            };
+            let session =
+                SessionRequest::of_console(row).session(Some(row), claims.subject.clone()).map_err(of_token)?;
             match Trust::new(trust).admit(claims, session) {
                 Ok(session) => trusting.push((row.role.name.clone(), Login::of_session(&session, &self.node))),
                 Err(reason) => refusing.entry(reason.to_string()).or_default().push(&row.role.name),
@@ -260,7 +263,9 @@ impl SignOn {
         }
         if trusting.is_empty() {
             let reasons = refusing.into_keys().take(SIGN_ON_REASONS_MAX).collect::<Vec<_>>().join("; ");
-            return Err(refused(format!("No role trusts {name} (subject {subject}): {reasons}. Ask an administrator.")));
+            return Err(refused(format!(
+                "No role trusts {name} (subject {subject}): {reasons}. Ask an administrator."
+            )));
         }
         Ok(Person { name, roles: trusting })
     }

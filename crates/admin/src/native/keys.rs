@@ -18,7 +18,7 @@ use s3s::{Body, S3Error, S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::dates;
 use types::command::{AccessVersion, DeleteAccessKey};
-use types::identity::{KEY_ID_RULE, SECRET_RULE, is_key_id, is_secret, IdentityChange, PreviousSecret, PutKey, Rights};
+use types::identity::{IdentityChange, KEY_ID_RULE, PreviousSecret, PutKey, Rights, SECRET_RULE, is_key_id, is_secret};
 use types::limits::TEXT_LEN_MAX;
 use types::{Op, Outcome, Refusal};
 

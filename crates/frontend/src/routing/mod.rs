@@ -219,7 +219,8 @@ impl Router {
     async fn expect_in_root(&self, bucket: &str) -> S3Result<()> {
         let pipeline = &self.pipeline.0;
         let request = Request::head(format!("/{bucket}")).body(RequestBody::Buffered(Bytes::new()));
-        let request = request.ok().filter(|_| catalog::is_bucket_name(bucket)).ok_or_else(|| s3_error!(NoSuchBucket))?;
+        let request =
+            request.ok().filter(|_| catalog::is_bucket_name(bucket)).ok_or_else(|| s3_error!(NoSuchBucket))?;
         match self.relay.send(pipeline, request, (GroupId::ROOT, None), &pipeline.node.config().region).await {
             Delivery::Served(response) if response.status() == StatusCode::NOT_FOUND => Err(s3_error!(NoSuchBucket)),
             Delivery::Served(response) if !response.status().is_server_error() => Ok(()),

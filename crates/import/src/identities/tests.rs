@@ -109,7 +109,8 @@ fn an_export_that_would_fill_the_memory_is_refused() {
 #[test]
 fn the_report_names_the_requests_that_will_fail_and_their_keys() {
     let mut files = files();
-    let statement = json!({ "Effect": "Allow", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": ["arn:aws:s3:::*"] });
+    let statement =
+        json!({ "Effect": "Allow", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": ["arn:aws:s3:::*"] });
     files["policies"]["copy"] = json!({ "Statement": [statement] });
     files["users"]["ada@example.org"] = json!({ "secretKey": "several plain words", "status": "enabled" });
     files["user_mappings"]["ada@example.org"] = json!({ "policy": "copy" });
