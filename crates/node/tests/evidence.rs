@@ -106,3 +106,19 @@ async fn whatever_honest_members_have_signed_accuses_nobody() {
     }
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_epoch_wakes_the_writer_of_the_trust_file() {
+    let group = Group::start(3, 1, Duration::from_millis(2)).await;
+    let node = group.node(1);
+    create_bucket(node, "photos").await;
+    let first = tokio::time::timeout(PATIENCE, node.next_policy_epoch(None)).await.unwrap();
+    let woken = async {
+        assert!(node.next_policy_epoch(first).await > first);
+        node.policy()
+    };
+    let upgrade = within(PATIENCE, async || node.change(Change::Upgrade).await.ok());
+    let (policy, _) = tokio::join!(tokio::time::timeout(2 * PATIENCE, woken), upgrade);
+    assert!(policy.unwrap().contains("quorum epoch-2"));
+    group.stop().await;
+}

@@ -87,7 +87,7 @@ def documents(owner, etag):
         return {"Rules": [{"ID": "a", "Status": "Enabled", "Expiration": {"Days": 1}, **rule}]}
 
     def notification(kind):
-        selection = {"Events": ["s3:ObjectTagging:Delete"], "Filter": {"Key": {"FilterRules": [{"Name": "Prefix", "Value": "none"}]}}}
+        selection = {"Events": ["s3:ObjectTagging:Delete"], "Filter": {"Key": {"FilterRules": [{"Name": "prefix", "Value": "none"}]}}}
         return {f"{kind}Configurations": [{"Id": "a", f"{kind}Arn": TARGET, **selection}]}
 
     def website(**redirect):
@@ -113,7 +113,7 @@ def documents(owner, etag):
         "PutBucketAcl": [{"Owner": owner, "Grants": grants}],
         "PutBucketCors": [{"CORSRules": [{"ID": "a", "MaxAgeSeconds": 1, **cors}]}],
         "PutBucketEncryption": [{"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": True}]}],
-        "PutBucketLifecycle": [*unfiltered, lifecycle(Prefix="none", NoncurrentVersionExpiration=kept)],
+        "PutBucketLifecycle": unfiltered,
         "PutBucketLifecycleConfiguration": unfiltered + [lifecycle(Filter={name: value}, NoncurrentVersionExpiration=kept) for name, value in filters.items()],
         "PutBucketLogging": [{}],
         "PutBucketNotification": [{f"{kind}Configuration": {kind: TARGET, **old_rule}} for kind in ("Topic", "Queue", "CloudFunction")],

@@ -39,7 +39,9 @@ class Walk:
             # Without its parameter, this request is a ListBuckets to another host.
             base["MaxDirectoryBuckets"] = 1
         if name not in [*understood.OPERATIONS.split(), *self.documents]:
-            self.expect("operations", "refused", name, self.send(name, base))
+            # The path of this operation reads as an invalid bucket name.
+            expect = self.expect_invalid if name == "WriteGetObjectResponse" else self.expect
+            expect("operations", "refused", name, self.send(name, base))
             return
         if name in self.documents:
             self.elements(name, base)
@@ -154,7 +156,7 @@ def sample(shape):
         case "list":
             return [sample(shape.member)]
         case "string":
-            return shape.enum[0] if shape.enum else "AAAAAA=="
+            return shape.enum[0] if shape.enum else "AAAA"
         case other:
             return {"map": {"a": "b"}, "blob": BODY, "boolean": True, "integer": 1, "long": 1, "timestamp": understood.FUTURE}[other]
 
