@@ -58,6 +58,8 @@ async fn commands_stay_with_their_node() {
             assert!(line.is_some_and(|line| line.contains("second (r2)")), "{shown:?}");
         }
     }
+    let forwarded = blocking(|| run_at(&place, first.endpoint(), "--json status --node third").succeeded());
+    assert_eq!(forwarded.json()["status"]["replica"], 3);
     assert_eq!(run("status --node fourth").code, 4);
 
     std::fs::create_dir(place.path("disk")).unwrap();
@@ -86,11 +88,16 @@ async fn commands_stay_with_their_node() {
     assert_eq!(at_first("status --node third").code, 5);
 }
 
-#[test]
-fn a_node_that_members_cannot_forward_to_is_not_answered_for() {
+#[tokio::test]
+async fn a_node_that_members_cannot_forward_to_is_not_answered_for() {
     let place = Place::new();
     let first = founded(&place);
-    let _joined = join(&place, "second", "data");
+    let joined = join(&place, "second", "data");
     let ended = run_at(&place, first.endpoint(), "disk list --node second");
     assert!(ended.code == 5 && ended.sentence().contains("is not a member"), "{ended:?}");
+
+    // Only the named node gets as far as checking the signature.
+    let anonymous = crate::support::client(&round_robin(&[&first, &first, &joined]), None).for_member(1, 2);
+    let response = anonymous.send(client::Request::new(http::Method::GET, "/_entangle/v1/status")).await.unwrap();
+    assert_eq!(response.status, 403);
 }

@@ -72,10 +72,10 @@ pub(super) fn named(node: &Node, head: &Parts, bucket: Option<String>) -> S3Resu
 fn expect_forwardable(node: &Node, other: ReplicaId) -> S3Result<()> {
     let membership = node.membership();
     let rows = node.nodes().map_err(|error| s3wire::error::read(&error))?;
-    let reason = if membership.logic < LOGIC_WITH_MEMBER_FORWARDING {
-        "that needs `entangle cluster upgrade`"
-    } else if !membership.has(other) || !membership.has(node.replica()) {
+    let reason = if !membership.has(other) || !membership.has(node.replica()) {
         "one of them is not a member"
+    } else if membership.logic < LOGIC_WITH_MEMBER_FORWARDING {
+        "that needs `entangle cluster upgrade`"
     } else if !rows.iter().any(|row| row.node.member.replica == other && !row.node.mesh.is_empty()) {
         "that node has no mesh address"
     } else {
