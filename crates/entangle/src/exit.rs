@@ -105,7 +105,7 @@ impl From<&RepositoryError> for Failure {
             E::KeyFile(..) | E::Location(_) | E::Name(..) | E::Node(_) | E::OtherGroup { .. } => Exit::Usage,
             E::Damaged(_) | E::Bodies(..) | E::Unverified(_) | E::UnreadableManifest(_) => Exit::Unverified,
             E::Empty | E::NoSuchBackup(_) | E::NoSuchBucket(..) | E::NoGroup(..) | E::Elsewhere(..) => Exit::NotFound,
-            E::Locked | E::LockLost => Exit::Unavailable,
+            E::Locked | E::LockLost | E::GroupOmitted(_) => Exit::Unavailable,
             _ => Exit::Failed,
         };
         Self::new(exit, error.to_string())

@@ -106,6 +106,9 @@ pub enum RepositoryError {
     /// No backup of the root names a backup of this group.
     #[error("no backup at this URL includes the group {0}; name that group's own repository instead")]
     NoGroup(String),
+    /// The root's snapshot has a group that the command was not told of.
+    #[error("the node did not list the group {0}, so the backup would lack it; run the backup again")]
+    GroupOmitted(String),
     /// The data comes from a later release.
     #[error("the backup needs a newer release of entangle")]
     TooNew,

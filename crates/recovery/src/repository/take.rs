@@ -124,7 +124,12 @@ async fn take_locked(
     let blobs = repository.blobs_with(|len, modified_ms| (len, modified_ms)).await?;
     let stored = Mutex::new(Stored { blobs, ..Stored::default() });
     let copier = Copier { repository, session, options, stored };
-    let Index { indexes, bytes, losses, .. } = Box::pin(copier.copy(&snapshot, report)).await?;
+    let Index { indexes, bytes, losses, followers, .. } = Box::pin(copier.copy(&snapshot, report)).await?;
+    // The caller's list of groups may come from an outdated map, so the rows of this snapshot decide.
+    let omitted = followers.into_iter().find(|(id, _)| groups.iter().all(|part| part.id != id.0));
+    if let Some((_, name)) = omitted.filter(|_| options.scope == Scope::Cluster) {
+        return Err(RepositoryError::GroupOmitted(name));
+    }
     let (oldest_reused, mut archived) = (copier.stored.lock().oldest_reused, false);
     for (_, name, len) in oldest_reused.into_iter().flatten() {
         archived |= repository.is_archived(name, len).await?;
@@ -194,6 +199,8 @@ struct Index {
     indexes: Vec<u8>,
     bytes: u64,
     losses: u64,
+    /// In the root: the other groups that have a node, with their names.
+    followers: Vec<(GroupId, String)>,
 }
 
 struct Copier<'a> {
@@ -226,6 +233,8 @@ impl Copier<'_> {
                         self.record(&mut index, blob).await?;
                         let Some(rows) = rows else { continue };
                         rows.0.iter().for_each(|(key, value)| digest.add(key, value));
+                        let followers = catalog::groups::groups(&rows)?.into_iter().filter(|row| row.is_following());
+                        index.followers.extend(followers.map(|row| (row.profile.group, row.profile.name)));
                         self.bodies(&finder.find(&rows)?, &mut index, &mut phase).await?;
                     }
                 }

@@ -14,17 +14,15 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// The root responds after a read barrier.
     pub(super) async fn read(remote: &Remote) -> Result<Self, Failure> {
+        let groups = remote.groups().await?;
         let root = remote.for_group(GroupId::ROOT.0)?;
-        match root.client.api().moves().await {
-            Ok(moves) => Ok(Self {
-                groups: moves.groups.iter().map(|load| load.group.clone()).collect(),
-                last_handover: moves.last_handover.clone(),
-            }),
+        let last_handover = match root.client.api().moves().await {
+            Ok(moves) => moves.last_handover.clone(),
             // A release before 0.4.0 moves nothing.
-            Err(error) if is_unknown_route(&error) => Ok(Self { groups: remote.groups().await?, last_handover: None }),
-            Err(error) => Err(remote.failure(&error)),
-        }
+            Err(error) if is_unknown_route(&error) => None,
+            Err(error) => return Err(remote.failure(&error)),
+        };
+        Ok(Self { groups, last_handover })
     }
 }
