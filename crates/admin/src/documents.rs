@@ -104,9 +104,11 @@ pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
             restored_bytes: Some(restored_bytes),
         }),
         garbage_bytes: Some(garbage_bytes),
-        archive: archive.map(|of| convert!(of, node::ArchiveStatus => storage::Archive {
-            entries, bytes, local_entries, retention_seconds, expired_entries,
-        })),
+        archive: archive.map(|of| {
+            // The route `storage` lists the gaps.
+            let node::ArchiveStatus { entries, bytes, local_entries, retention_seconds, expired_entries, lost_entries: _ } = of;
+            storage::Archive { entries, bytes, local_entries, retention_seconds, expired_entries }
+        }),
         restore: restore.map(|of| convert!(of, node::RestoreStatus => storage::Restore {
             repository, members, bytes, pending_bytes, waits_for,
         })),

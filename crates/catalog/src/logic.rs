@@ -85,6 +85,8 @@ const LOGIC_WITH_CLAIMS: u32 = 7;
 /// The version that archives the ledger, repairs state and ledger from peers, collects replaced bodies early, and restores
 /// bodies from a repository while it serves.
 pub const LOGIC_WITH_ARCHIVE: u32 = 7;
+/// The version in which the archive can have gaps, segments have an index of names, and a shorter retention waits a day.
+pub const LOGIC_WITH_LEDGER_GAPS: u32 = 8;
 /// The version in which buckets move between groups.
 pub const LOGIC_WITH_MOVES: u32 = 7;
 /// The version that knows batches.
@@ -184,6 +186,10 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::ConfigureStorage(ConfigureStorage::SetRule { rule: Some(rule), .. }) if rule.member_code().is_some() => {
             return LOGIC_WITH_MEMBER_CODES;
+        }
+        Op::ConfigureStorage(ConfigureStorage::AcceptLoss { .. }) => return LOGIC_WITH_LEDGER_GAPS,
+        Op::ConfigureStorage(ConfigureStorage::Archive { segment, .. }) if segment.names_len.is_some() => {
+            return LOGIC_WITH_LEDGER_GAPS;
         }
         Op::ConfigureStorage(
             ConfigureStorage::Archive { .. } | ConfigureStorage::SetRetention(_) | ConfigureStorage::SetBackupSource(_),

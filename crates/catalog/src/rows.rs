@@ -37,7 +37,7 @@ pub use moves::{Gate, Holding, Incoming, Outgoing};
 pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
 pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
-pub use storage::{ArchiveRow, RuleRow, SegmentRow, StorageRow, VaultRow};
+pub use storage::{AcceptedLoss, ArchiveRow, FormerRetention, RuleRow, SegmentRow, StorageRow, VaultRow};
 
 use minicbor::{Decode, Encode};
 use types::command::{Genesis, PutNode, PutZone, QkdPolicy, QkdScope, Told};

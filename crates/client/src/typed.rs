@@ -14,6 +14,7 @@ use api::identity::{
     Key, KeyUpdate, KeyWithSecret, Keys, NewKey, NewRole, NewSecret, Role, RoleDefinition, Roles, SecretCheck,
     SecretChecked,
 };
+use api::ledger::{AcceptLoss, WithLedger};
 use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
 use api::status::{Activity, Status};
@@ -211,6 +212,16 @@ impl Api<'_> {
     /// Sets or removes the retention of the group's ledger.
     pub async fn set_ledger_retention(self, request: &RetentionRequest) -> Result<Parsed<Storage>, Error> {
         self.send(Method::POST, "storage", request).await
+    }
+
+    /// The group's storage, with the gaps of its ledger and a retention that is not in force yet.
+    pub async fn ledger_storage(self) -> Result<Parsed<WithLedger<Storage>>, Error> {
+        self.get("storage").await
+    }
+
+    /// Starts a scrub of everything that records the ledger entries without any good copy as lost for good.
+    pub async fn accept_ledger_loss(self) -> Result<Parsed<Scrub>, Error> {
+        self.send(Method::POST, "scrub", &AcceptLoss { accept_loss: true }).await
     }
 
     /// The disks of the node.

@@ -99,6 +99,8 @@ pub struct Summary {
     pub erased_sides: u64,
     /// Side records that were not at hand.
     pub absent_sides: u64,
+    /// The runs of lost entries, of which only the roots of their tiles were checked.
+    pub gaps: Vec<core::ops::Range<u64>>,
     /// The last cut.
     pub cut: Timestamp,
     /// The state digest of the last block.
@@ -149,6 +151,7 @@ impl Walker {
                 open_sides: 0,
                 erased_sides: 0,
                 absent_sides: 0,
+                gaps: Vec::new(),
                 cut: Timestamp::ZERO,
                 state_digest: [0; 32],
                 root: crate::tree::empty_root(),
@@ -174,6 +177,24 @@ impl Walker {
         self.check(entry, side).map_err(|kind| Defect { index, kind })?;
         self.frontier.append_with(leaf_hash(entry), stored);
         self.summary.entries += 1;
+        self.check_heads(index)
+    }
+
+    /// Passes over a full tile whose entries are lost, given its root. Heads inside the tile are not checked. Panics unless
+    /// the walk is at the start of a tile.
+    pub fn skip_tile(&mut self, root: Hash, stored: impl FnMut(StoredHash)) -> Result<(), Defect> {
+        let index = self.frontier.size();
+        self.frontier.append_tile_with(root, stored);
+        (self.open, self.is_partial) = (Open::default(), true);
+        match self.summary.gaps.last_mut() {
+            Some(last) if last.end == index => last.end = self.frontier.size(),
+            _ => self.summary.gaps.push(index..self.frontier.size()),
+        }
+        self.check_heads(index)
+    }
+
+    /// Compares the root with the heads of the present size.
+    fn check_heads(&self, index: u64) -> Result<(), Defect> {
         let size = self.frontier.size();
         let met = self.heads.partition_point(|(head, _)| *head < size);
         let mut due = self.heads[met..].iter().take_while(|(head, _)| *head == size).peekable();

@@ -394,3 +394,35 @@ async fn a_member_that_was_away_erases_when_it_comes_back() {
     }
     receipts.iter().for_each(|receipt| holds(receipt, &policy));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_writer_does_not_bring_the_command_back_after_a_state_transfer() {
+    let mut group = Group::start(5, 2, Duration::from_millis(1)).await;
+    create_bucket(group.node(1), BUCKET).await;
+    within(PATIENCE, async || {
+        matches!(group.node(1).change(Change::Upgrade).await, Ok(_) | Err(node::ChangeError::Upgraded(_))).then_some(())
+    })
+    .await;
+    for replica in 1..=5 {
+        within(PATIENCE, async || group.node(replica).policy().contains("quorum epoch-2").then_some(())).await;
+    }
+    group.have_one_ledger().await;
+    group.stop_node(5).await;
+    put_telling(group.node(4), SHORT).await;
+    group.stop_node(4).await;
+    let erasure = erase(group.node(1)).await;
+    for (purged, returning) in [(3, 5), (4, 4)] {
+        within(PATIENCE, async || {
+            let members = standing(group.node(1), erasure).await.members;
+            (members.iter().filter(|member| member.done.is_ok()).count() == purged).then_some(())
+        })
+        .await;
+        group.start_node(returning);
+        group.is_ready(returning).await;
+    }
+    is_final(group.node(1), erasure).await;
+    for replica in 1..=5 {
+        group.stop_node(replica).await;
+        assert_eq!(find(&group.folder().join(replica.to_string()), &traces()), []);
+    }
+}

@@ -258,7 +258,11 @@ fn refused(reason: &WatchError) -> S3Error {
         WatchError::TooMany => s3_error!(SlowDown, "{sentence}"),
         WatchError::NoLedger => s3_error!(NotImplemented, "{sentence}"),
         WatchError::Node(reason) => error::write(reason),
-        WatchError::Position(_) | WatchError::OtherHistory | WatchError::Expired | WatchError::Read(_) => {
+        WatchError::Position(_)
+        | WatchError::OtherHistory
+        | WatchError::Expired
+        | WatchError::Lost
+        | WatchError::Read(_) => {
             tracing::error!(%reason, "cannot listen for events");
             s3_error!(InternalError)
         }

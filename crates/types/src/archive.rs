@@ -14,6 +14,8 @@ pub const TILE_ENTRIES: u64 = 256;
 pub const SEGMENT_TILES_MAX: usize = 256;
 /// The shortest retention of details, in seconds. Retries and erasures in progress need those of recent writes.
 pub const RETENTION_SECONDS_MIN: u64 = 3600;
+/// A shorter retention takes effect after this time, so that a mistake can be corrected.
+pub const RETENTION_DELAY_NS: u64 = 24 * 3600 * 1_000_000_000;
 
 /// Consecutive tiles of the ledger in one body.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -24,10 +26,10 @@ pub struct LedgerSegment {
     /// Its tiles, which follow each other in the body.
     #[n(1)]
     pub tiles: Vec<ArchivedTile>,
-    /// The body.
+    /// The body. It has no chunks if every tile is lost.
     #[n(2)]
     pub placement: Placement,
-    /// Its first entry, so that a search can choose a segment without reading it.
+    /// Its first entry, so that a search can choose a segment without reading it. Empty if that entry is lost.
     #[cbor(n(3), with = "cbor_bytes")]
     pub first_entry: Bytes,
     /// The timestamp of its last entry.
@@ -39,6 +41,9 @@ pub struct LedgerSegment {
     /// Present once the retention has removed details.
     #[n(6)]
     pub expiry: Option<Expiry>,
+    /// Bytes of the index of names, which follows the tiles in the body. From cluster version 8 on.
+    #[n(7)]
+    pub names_len: Option<u32>,
 }
 
 /// One tile of a segment.
@@ -47,7 +52,7 @@ pub struct ArchivedTile {
     /// The root over its entries.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub root: [u8; 32],
-    /// Its compressed length in bytes.
+    /// Its compressed length in bytes; 0 once an operator has accepted its loss.
     #[n(1)]
     pub len: u32,
 }
@@ -77,6 +82,22 @@ impl LedgerSegment {
         let tile = *self.tiles.get(number)?;
         let start: u64 = self.tiles[..number].iter().map(|tile| u64::from(tile.len)).sum();
         Some((tile, start..start + u64::from(tile.len)))
+    }
+
+    /// Whether a body is stored. A segment whose tiles are all lost keeps only their roots.
+    #[must_use]
+    pub fn has_body(&self) -> bool {
+        !self.placement.chunks.is_empty()
+    }
+
+    /// The runs of entries whose loss an operator has accepted, in order.
+    pub fn gaps(&self) -> impl Iterator<Item = Range<u64>> {
+        let mut next = self.first;
+        self.tiles.chunk_by(|one, other| (one.len == 0) == (other.len == 0)).filter_map(move |run| {
+            let start = next;
+            next = next.saturating_add(run.len() as u64 * TILE_ENTRIES);
+            (run[0].len == 0).then_some(start..next)
+        })
     }
 
     /// What messages call it.

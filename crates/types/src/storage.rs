@@ -158,6 +158,16 @@ pub enum ConfigureStorage {
     /// Names the repository that a restored cluster reads until it has all bodies, or forgets it. From cluster version 7 on.
     #[n(7)]
     SetBackupSource(#[n(0)] Option<Box<BackupSource>>),
+    /// Like `Archive`, but the segment lacks tiles or side records whose loss an operator accepts. From cluster version 8 on.
+    #[n(8)]
+    AcceptLoss {
+        /// The segment.
+        #[n(0)]
+        segment: Box<LedgerSegment>,
+        /// The body of the segment that it replaces.
+        #[n(1)]
+        replaces: Option<PlacementId>,
+    },
 }
 
 /// The repository of a backup whose large bodies a restored cluster still has to fetch.

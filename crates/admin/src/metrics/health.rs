@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
 type Row<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<u64>);
 
-const OF_NODE: [Row<HealthStatus>; 32] = [
+const OF_NODE: [Row<HealthStatus>; 33] = [
     ("members_reachable", Gauge, "Members that this node reaches", |health| Some(health.reachable as u64)),
     ("objects_under_replicated", Gauge, "Objects that lack copies", |health| {
         Some(health.repair.as_ref()?.under_replicated)
@@ -68,6 +68,9 @@ const OF_NODE: [Row<HealthStatus>; 32] = [
     ("ledger_archived_entries", Gauge, "Entries in the ledger's archive", |health| Some(health.archive?.entries)),
     ("ledger_archived_bytes", Gauge, "Bytes of the ledger's archive, counted once", |health| {
         Some(health.archive?.bytes)
+    }),
+    ("ledger_lost_entries", Gauge, "Ledger entries whose loss was accepted", |health| {
+        Some(health.archive?.lost_entries)
     }),
     ("ledger_local_entries", Gauge, "Ledger entries in this node's files", |health| {
         Some(health.archive?.local_entries)

@@ -37,7 +37,8 @@ impl NativeRoutes {
         let page =
             tokio::task::spawn_blocking(move || node.search_log(&query)).await.map_err(S3Error::internal_error)?;
         let page = page.map_err(|error| proof(&error))?;
-        json(StatusCode::OK, &LogPage { entries: page.entries.into_iter().map(describe).collect(), next: page.next })
+        let page = LogPage { entries: page.entries.into_iter().map(describe).collect(), next: page.next };
+        json(StatusCode::OK, &self.with_ledger(page)?)
     }
 }
 

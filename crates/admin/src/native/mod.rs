@@ -499,6 +499,7 @@ fn not_in_ledger() -> S3Error {
 fn proof(error: &ProofError) -> S3Error {
     match error {
         ProofError::Path(_) | ProofError::NotFound => not_in_ledger(),
+        ProofError::Lost => error::custom("LedgerGap", StatusCode::GONE, error::sentence(&error.to_string())),
         ProofError::Read(reason) => {
             tracing::error!(%reason, "the ledger could not be read");
             s3_error!(

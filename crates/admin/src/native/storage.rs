@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use access::RequestContext;
 use api::buckets::Usage;
+use api::ledger::{AcceptLoss, FormerRetention, Gap, WithLedger};
 use api::storage::{
     NewVault, Placement, PlacementChange, RetentionRequest, ScrubScope, Storage, StorageChange, VaultChange, VaultName,
 };
@@ -22,12 +23,24 @@ use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
     pub(super) async fn start_scrub(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
-        let scope: Option<ScrubScope> = document(context, ("scope of a scrub", SMALL_DOCUMENT_LEN_MAX))?;
-        self.node
-            .start_scrub(scope.map(|scope| (scope.bucket, scope.prefix)))
-            .await
-            .map_err(|error| refused(&error))?;
+        let expected = ("scope of a scrub", SMALL_DOCUMENT_LEN_MAX);
+        let started = match document(context, expected) {
+            Ok(AcceptLoss { accept_loss: true }) => self.node.accept_ledger_loss(context.caller.name()).await,
+            Ok(AcceptLoss { accept_loss: false }) => self.node.start_scrub(None).await,
+            Err(_) => {
+                let scope: Option<ScrubScope> = document(context, expected)?;
+                self.node.start_scrub(scope.map(|scope| (scope.bucket, scope.prefix))).await
+            }
+        };
+        started.map_err(|error| refused(&error))?;
         self.scrub_status()
+    }
+
+    pub(super) fn with_ledger<T>(&self, response: T) -> S3Result<WithLedger<T>> {
+        let gaps = self.node.ledger_gaps().map_err(|error| error::read(&error))?;
+        let former = self.node.former_retention().map_err(|error| error::read(&error))?;
+        let former = former.map(|former| FormerRetention { seconds: former.seconds, until_ms: former.until.unix_ms() });
+        Ok(WithLedger::new(response, gaps.into_iter().map(Gap::from).collect(), former))
     }
 
     pub(super) fn scrub_status(&self) -> S3Result<S3Response<Body>> {
@@ -45,10 +58,8 @@ impl NativeRoutes {
         let warnings: BTreeSet<String> = distinct.into_iter().filter_map(|rule| node.placement_warning(rule)).collect();
         let warnings = Some(warnings.into_iter().collect());
         let buckets = rules.iter().map(|(bucket, rule)| (bucket.clone(), shown(rule))).collect();
-        json(
-            StatusCode::OK,
-            &Storage { default: shown(&default), buckets, warnings, health: documents::health(node.health()) },
-        )
+        let storage = Storage { default: shown(&default), buckets, warnings, health: documents::health(node.health()) };
+        json(StatusCode::OK, &self.with_ledger(storage)?)
     }
 
     /// The groups that hold a bucket, or that have kept the placement of a deleted one.

@@ -195,7 +195,7 @@ pub(super) fn refused(reason: &WatchError) -> S3Error {
     match reason {
         WatchError::TooMany => S3Error::with_message(s3s::S3ErrorCode::SlowDown, error::sentence(&reason.to_string())),
         WatchError::Position(_) => s3_error!(InvalidArgument, "{}", error::sentence(&reason.to_string())),
-        WatchError::OtherHistory | WatchError::Expired => {
+        WatchError::OtherHistory | WatchError::Expired | WatchError::Lost => {
             error::custom("PositionGone", StatusCode::GONE, error::sentence(&reason.to_string()))
         }
         WatchError::NoLedger => s3_error!(NotImplemented, "{}", error::sentence(&reason.to_string())),

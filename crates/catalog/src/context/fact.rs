@@ -295,6 +295,10 @@ fn describe(fact: &mut Fact, command: &Command) {
                     *key = "backup-source".to_owned();
                 }
                 Op::ConfigureStorage(ConfigureStorage::SetRetention(_)) => *key = "ledger/retention".to_owned(),
+                Op::ConfigureStorage(ConfigureStorage::AcceptLoss { segment, .. }) => {
+                    *key = format!("ledger/loss/{}-{}", segment.first, segment.entries().end);
+                    segment.tiles.clear();
+                }
                 Op::ConfigureStorage(ConfigureStorage::Archive { segment, .. }) => {
                     *key = format!("ledger/archive/{}-{}", segment.first, segment.entries().end);
                     segment.tiles.clear();

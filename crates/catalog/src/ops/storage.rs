@@ -46,7 +46,9 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
             }
             ensure(rule.width() <= rule.vaults.len(), "each copy or shard needs a vault of its own")
         }
-        ConfigureStorage::Archive { segment, .. } => archive::check(segment),
+        ConfigureStorage::Archive { segment, .. } | ConfigureStorage::AcceptLoss { segment, .. } => {
+            archive::check(segment)
+        }
         ConfigureStorage::SetRetention(Some(seconds)) => {
             ensure(*seconds >= RETENTION_SECONDS_MIN, "the ledger keeps details for at least an hour")
         }
@@ -105,8 +107,10 @@ pub(crate) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outc
         }
         ConfigureStorage::Detach => detach(&mut storage, run)?,
         // No rule changes, so the generation stays.
-        ConfigureStorage::Archive { segment, replaces } => return archive::put(run, segment, *replaces),
-        ConfigureStorage::SetRetention(seconds) => storage.retention_seconds = *seconds,
+        ConfigureStorage::Archive { segment, replaces } => return archive::put(run, segment, *replaces, false),
+        // The new generation begins a repair pass, whose report no longer counts the lost body.
+        ConfigureStorage::AcceptLoss { segment, replaces } => _ = archive::put(run, segment, *replaces, true)?,
+        ConfigureStorage::SetRetention(seconds) => archive::set_retention(run, &mut storage, *seconds),
         ConfigureStorage::SetBackupSource(source) => storage.backup = source.as_deref().cloned(),
     }
     storage.generation += 1;

@@ -18,15 +18,39 @@ pub fn archive(state: &dyn StateRead) -> Result<ArchiveRow, ReadError> {
 /// The segment that holds an entry, if that is archived.
 pub fn segment_of(state: &dyn StateRead, index: u64) -> Result<Option<SegmentRow>, ReadError> {
     let mut found = None;
-    each_segment(state, index, |row| {
+    each_row(state, index, |row| {
         found = Some(row);
         ControlFlow::Break(())
     })?;
     Ok(found)
 }
 
-/// Visits the segments in order, from the one that holds the entry `from`. `state` may be any subset of the rows.
+/// The runs of entries whose loss an operator has accepted, in order.
+pub fn ledger_gaps(state: &dyn StateRead) -> Result<Vec<Range<u64>>, ReadError> {
+    let mut gaps: Vec<Range<u64>> = Vec::new();
+    let Some(loss) = archive(state)?.loss else { return Ok(gaps) };
+    each_row(state, 0, |row| {
+        for gap in row.segment.gaps() {
+            match gaps.last_mut() {
+                Some(last) if last.end == gap.start => last.end = gap.end,
+                _ => gaps.push(gap),
+            }
+        }
+        if row.segment.entries().end < loss.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(gaps)
+}
+
+/// Visits the segments that have a body, in order, from the one that holds the entry `from`. `state` may be any subset of the rows.
 pub fn each_segment(
+    state: &dyn StateRead,
+    from: u64,
+    mut visit: impl FnMut(SegmentRow) -> ControlFlow<()>,
+) -> Result<(), ReadError> {
+    each_row(state, from, |row| if row.segment.has_body() { visit(row) } else { ControlFlow::Continue(()) })
+}
+
+fn each_row(
     state: &dyn StateRead,
     from: u64,
     mut visit: impl FnMut(SegmentRow) -> ControlFlow<()>,

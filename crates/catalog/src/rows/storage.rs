@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
-use types::OrderKey;
 use types::archive::LedgerSegment;
 use types::object::cbor_bytes;
 use types::storage::{BackupSource, Rule, VaultSpec, VaultState};
+use types::{OrderKey, Timestamp};
 
 /// The external vaults and the default placement rule (`V`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -38,9 +38,31 @@ pub struct StorageRow {
     /// In a restored cluster that does not have all bodies yet, the repository that has them.
     #[n(8)]
     pub backup: Option<BackupSource>,
+    /// The longer retention that applied before `retention_seconds` was set.
+    #[n(9)]
+    pub former_retention: Option<FormerRetention>,
+}
+
+/// A retention that stays in force for a day after it was shortened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct FormerRetention {
+    /// When the shorter retention takes effect.
+    #[n(0)]
+    pub until: Timestamp,
+    /// `None`: for ever.
+    #[n(1)]
+    pub seconds: Option<u64>,
 }
 
 impl StorageRow {
+    /// The retention that is in force at a time, in seconds; `None`: for ever.
+    #[must_use]
+    pub fn retention_at(&self, now: Timestamp) -> Option<u64> {
+        self.former_retention
+            .filter(|former| now < former.until)
+            .map_or(self.retention_seconds, |former| former.seconds)
+    }
+
     /// The codes that shards on the members may have.
     #[must_use]
     pub fn codes(&self) -> &[(u8, u8)] {
@@ -88,6 +110,23 @@ pub struct ArchiveRow {
     /// Entries below this index may have lost their details to the retention.
     #[n(2)]
     pub expired: u64,
+    /// Present once an operator has accepted a loss.
+    #[n(3)]
+    pub loss: Option<AcceptedLoss>,
+}
+
+/// The totals of the losses that operators have accepted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct AcceptedLoss {
+    /// Entries in gaps. Entries that have lost only their side records do not count.
+    #[n(0)]
+    pub entries: u64,
+    /// The index after the last gap.
+    #[n(1)]
+    pub end: u64,
+    /// When the last loss was accepted.
+    #[n(2)]
+    pub at: Timestamp,
 }
 
 /// A segment of the ledger's archive (`Ls`).

@@ -16,6 +16,9 @@ pub(crate) struct ScrubArgs {
     /// Backup repository from which to repair what has no good copy in the cluster
     #[arg(long, value_name = "URL", requires = "key_file")]
     pub(crate) from: Option<PathBuf>,
+    /// Record ledger entries without any good copy as lost, so that backups and erasures work again. This cannot be undone
+    #[arg(long, conflicts_with = "objects")]
+    pub(crate) accept_loss: bool,
     #[command(flatten)]
     pub(crate) repository: RepositoryArgs,
     #[command(flatten)]
@@ -27,12 +30,15 @@ pub(crate) struct ScrubArgs {
 /// `entangle ledger retention`
 #[derive(Args, Debug)]
 pub(crate) struct LedgerRetentionArgs {
-    /// Forget the key, author and other details of older writes whose versions are gone, such as 400d. This cannot be undone
+    /// Forget the key, author and other details of older writes whose versions are gone, such as 400d or 84months. A shorter retention takes effect after 24 hours
     #[arg(long, value_name = "TIME", value_parser = retention)]
     pub(crate) keep: Option<Duration>,
     /// Keep all details from now on, as by default
     #[arg(long, conflicts_with = "keep")]
     pub(crate) off: bool,
+    /// Do not ask before shortening the retention
+    #[arg(long, requires = "keep")]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

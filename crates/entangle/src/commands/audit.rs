@@ -3,9 +3,11 @@
 use std::collections::VecDeque;
 
 use api::audit::{LogEntry, LogOutcome, LogQuery};
+use api::ledger::Gap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::retention::describe_gaps;
 use crate::cli::LedgerLogArgs;
 use crate::console::{Report, escaped};
 use crate::exit::{Exit, Failure};
@@ -17,6 +19,8 @@ use crate::when;
 #[derive(Deserialize)]
 struct Printed {
     entries: Vec<Value>,
+    #[serde(default)]
+    gaps: Vec<Gap>,
 }
 
 /// The matching entries of one group's ledger that are not printed yet.
@@ -25,6 +29,7 @@ struct Found {
     entries: VecDeque<(LogEntry, Value)>,
     /// Where the search stopped.
     next: Option<u64>,
+    gaps: Vec<Gap>,
 }
 
 impl Found {
@@ -49,15 +54,18 @@ pub(super) async fn run(args: &LedgerLogArgs, environment: &Environment) -> anyh
     let (remote, limit) = (Remote::open(&args.remote, environment)?, args.limit as usize);
     let mut groups = remote.groups().await?;
     if groups.len() < 2 {
-        let Found { entries, next } = search(&remote, query, limit).await?;
+        let Found { entries, next, gaps } = search(&remote, query, limit).await?;
         let mut text: String = entries.iter().map(|(entry, _)| line(entry, "")).collect();
+        if !gaps.is_empty() {
+            text += &format!("The ledger has lost {}.\n", describe_gaps(&gaps));
+        }
         match next {
             Some(next) => text += &format!("There may be more; continue with --from {next}."),
             None if entries.is_empty() => text += "No entry matches.",
             None => {}
         }
         let entries: Vec<Value> = entries.into_iter().map(|(_, json)| json).collect();
-        return Ok(Report::done(json!({ "entries": entries, "next": next }), text));
+        return Ok(Report::done(json!({ "entries": entries, "next": next, "gaps": gaps }), text));
     }
     if args.from > 0 {
         return Err(
@@ -79,7 +87,7 @@ pub(super) async fn run(args: &LedgerLogArgs, environment: &Environment) -> anyh
 }
 
 async fn search(remote: &Remote, mut query: LogQuery, limit: usize) -> Result<Found, Failure> {
-    let mut found = Found { entries: VecDeque::new(), next: Some(query.from) };
+    let mut found = Found { next: Some(query.from), ..Found::default() };
     while let Some(from) = found.next.filter(|_| found.entries.len() < limit) {
         (query.from, query.limit) = (from, Some((limit - found.entries.len()) as u64));
         let page = remote.request(|api| api.log(&query)).await?;
@@ -87,6 +95,7 @@ async fn search(remote: &Remote, mut query: LogQuery, limit: usize) -> Result<Fo
         let entries = page.entries.clone();
         let printed = serde_json::from_value::<Printed>(page.into_json());
         let printed = printed.map_err(|error| Failure::failed(format!("unexpected response: {error}")))?;
+        found.gaps = printed.gaps;
         found.entries.extend(entries.into_iter().zip(printed.entries));
     }
     Ok(found)
@@ -117,12 +126,16 @@ fn merge(mut results: Vec<(GroupName, Result<Found, Failure>)>, limit: usize) ->
         if let Some(next) = next {
             text += &format!("There may be more; continue with --group {} --from {next}.\n", escaped(&name));
         }
+        let gaps = found.as_ref().map(|found| found.gaps.clone()).unwrap_or_default();
+        if !gaps.is_empty() {
+            text += &format!("The ledger of the group {} has lost {}.\n", escaped(&name), describe_gaps(&gaps));
+        }
         let error = found.err().map(|failure| {
             exit = exit.or_worse(failure.exit);
             text += &format!("The entries of the group {} are missing: {}.\n", escaped(&name), failure.sentence);
             failure.sentence
         });
-        groups.push(json!({ "id": id, "name": name, "next": next, "error": error }));
+        groups.push(json!({ "id": id, "name": name, "next": next, "error": error, "gaps": gaps }));
     }
     if text.is_empty() {
         text += "No entry matches.";

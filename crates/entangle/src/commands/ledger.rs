@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::ledger::Gap;
 use client::Client;
 use ledger::entry::Entry;
 use ledger::policy::{Accepted, CheckError};
@@ -11,6 +12,7 @@ use ledger::verify::{Summary, Walker};
 use ledger::{Policy, SignedCheckpoint, origin};
 use serde_json::json;
 
+use super::retention::describe_gaps;
 use super::trust::Trust;
 use super::{every_group, policy};
 use crate::cli::{LedgerCheckpointArgs, LedgerVerifyArgs};
@@ -159,7 +161,16 @@ pub(super) async fn verify(
     let mut walker = Walker::new(vec![(size, accepted.checkpoint.root)]);
     let mut tiles = Tiles::default();
     for path in TilePath::all_of(TileKind::Entries, size) {
-        let bundle = client.tile(&path.to_string()).await?;
+        let bundle = match client.tile(&path.to_string()).await {
+            // The record of a loss follows the gap, so the last tile is never lost.
+            Err(client::Error::Refused(refused)) if refused.code == "LedgerGap" && path.range().end < size => {
+                let root = tile_root(client, path.range().start / 256, size).await?;
+                tiles.levels.remove(&0);
+                walker.skip_tile(root, |stored| tiles.push(stored)).map_err(|error| wrong(error.to_string()))?;
+                continue;
+            }
+            bundle => bundle?,
+        };
         let entries = unbundle(&bundle).map_err(|error| wrong(format!("{path}: {error}")))?;
         if entries.len() != usize::from(path.width()) {
             return Err(wrong(format!("{path} holds {} entries instead of {}", entries.len(), path.width())));
@@ -178,6 +189,14 @@ pub(super) async fn verify(
         compare(client, partial, &expected).await?;
     }
     Ok((accepted, walker.finish(None).map_err(|error| wrong(error.to_string()))?))
+}
+
+/// The root that the node has stored for a full tile of entries. The walk compares it with the checkpoint.
+async fn tile_root(client: &Client, tile: u64, size: u64) -> Result<[u8; 32], Unverified> {
+    let path = TilePath::all_of(TileKind::Hashes(1), size).find(|path| path.range().contains(&tile));
+    let path = path.ok_or_else(|| wrong("the log is too large for tile paths"))?;
+    let roots = client.tile(&path.to_string()).await?;
+    roots.as_chunks().0.get((tile % 256) as usize).copied().ok_or_else(|| wrong(format!("{path} is too short")))
 }
 
 /// Hashes that tiles have to hold, until their tile is complete.
@@ -238,11 +257,14 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
         ("signed by", format!("the log, {}", signers.join(", "))),
     ];
     let style = console.style;
-    let mut text = format!(
-        "{} {endpoint}: every entry, every tile and the signed checkpoint agree.\n\n{}",
-        style.good("The ledger is verified."),
-        columns(style, &rows)
-    );
+    let gaps: Vec<Gap> = summary.gaps.iter().cloned().map(Gap::from).collect();
+    let verdict = if gaps.is_empty() {
+        format!("{} {endpoint}: every entry", style.good("The ledger is verified."))
+    } else {
+        let head = style.bad("The ledger has gaps.");
+        format!("{head} {endpoint} reports {} as an accepted loss.\nEvery other entry", describe_gaps(&gaps))
+    };
+    let mut text = format!("{verdict}, every tile and the signed checkpoint agree.\n\n{}", columns(style, &rows));
     if !trusted {
         text.push('\n');
         text.push_str(&style.dim(
@@ -256,6 +278,7 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
         "origin": accepted.checkpoint.origin,
         "entries": summary.entries,
         "blocks": summary.blocks,
+        "gaps": gaps,
         "root": root,
         "cosigned_by": signers,
         "policy_trusted": trusted,

@@ -51,7 +51,12 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         ("keys", keys.display().to_string()),
     ];
     let head = style.good("The new node has all data that remained in");
-    let mut text = format!("{head} {from}, and the ledger verifies.\n\n{}", columns(style, &rows));
+    let ledger = if made.missing_segments > 0 {
+        "but a part of the ledger's archive is missing"
+    } else {
+        "and the ledger verifies"
+    };
+    let mut text = format!("{head} {from}, {ledger}.\n\n{}", columns(style, &rows));
     if made.group != types::GroupId::ROOT.0 {
         text.push_str(&format!(
             "\nThe node takes over group {}, and serves clients once it has copied keys and settings from the root.\n",
@@ -70,7 +75,11 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         text.push_str(&format!(
             "\n{} the bytes of {}:\n",
             style.bad("Missing:"),
-            counted(missing, "object", "objects")
+            if made.missing_segments > 0 {
+                counted(missing, "object or ledger segment", "objects or ledger segments")
+            } else {
+                counted(missing, "object", "objects")
+            }
         ));
         made.missing.iter().take(NAMED_MAX).for_each(|missing| text.push_str(&format!("  {missing}\n")));
         if made.missing.len() > NAMED_MAX {
@@ -84,5 +93,23 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
          those directories once this cluster has more members.\n\n  entangle serve {place}\n  entangle cluster token \
          {place}\n",
     ));
+    if made.unchecked_in_vaults > 0 {
+        let bodies = counted(made.unchecked_in_vaults, "body", "bodies");
+        text.push_str(&format!(
+            "\nNot checked: {bodies} in external vaults. Run `entangle scrub` once the node serves.\n"
+        ));
+    }
+    if missing > 0 {
+        text.push_str(
+            "\nOnce the node serves, and before you add members, take the missing bytes from a backup:\n\n  entangle scrub \
+             --from URL --key-file FILE\n",
+        );
+    }
+    if made.missing_segments > 0 {
+        text.push_str(
+            "\nBackups and erasures fail while a ledger segment is missing. If no backup has it, record the gap:\n\n  \
+             entangle scrub --accept-loss\n",
+        );
+    }
     Ok(Report::done(json!({ "from": from, "data": data, "keys": keys, "name": name, "report": made }), text))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::storage::{Scrub, ScrubScope};
 use recovery::repository::{Repository, RepositoryError, supply_spares};
 
+use super::retention::describe_gaps;
 use super::storage::objects;
 use super::{backup, every_group};
 use crate::bucket_path;
@@ -36,16 +37,24 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
     let check = async |remote: &Remote| {
         // Only the member that runs the scrub knows its progress and its result.
         let remote = remote.at_one_member().await;
-        let report = scrub(&remote, scope.as_ref(), console).await?;
-        let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) else {
-            let advice = "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`.";
-            let advice = if report.exit == Exit::Unverified { advice } else { "" };
-            return Ok(Report { text: format!("{}{advice}", report.text), ..report });
-        };
-        let sent = supply(&remote, args, root, console).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
-        let mut report = if sent == 0 { report } else { scrub(&remote, scope.as_ref(), console).await? };
-        report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
-        report.json["from_backups"] = sent.into();
+        // A loss is accepted only after the backups were searched.
+        let mut report = scrub(&remote, scope.as_ref(), args.accept_loss && root.is_none(), console).await?;
+        if let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) {
+            let sent =
+                supply(&remote, args, root, console).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
+            if sent > 0 || args.accept_loss {
+                report = scrub(&remote, scope.as_ref(), args.accept_loss, console).await?;
+            }
+            report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
+            report.json["from_backups"] = sent.into();
+        }
+        if args.accept_loss {
+            let gaps = remote.request(|api| api.ledger_storage()).await?.into_inner().gaps;
+            if !gaps.is_empty() {
+                report.text = format!("The ledger records {} as lost.\n{}", describe_gaps(&gaps), report.text);
+            }
+            report.json["gaps"] = serde_json::json!(gaps);
+        }
         Ok(report)
     };
     Ok(every_group::run(&remote, groups, console, check).await?)
@@ -63,8 +72,17 @@ async fn supply(remote: &Remote, args: &ScrubArgs, root: &Repository, console: C
     Ok(supply_spares(&repository, remote, backup::spool()?).await?)
 }
 
-async fn scrub(remote: &Remote, scope: Option<&ScrubScope>, console: Console) -> Result<Report, Failure> {
-    let mut scrub = remote.request(|api| api.start_scrub(scope)).await?;
+async fn scrub(
+    remote: &Remote,
+    scope: Option<&ScrubScope>,
+    accepts_loss: bool,
+    console: Console,
+) -> Result<Report, Failure> {
+    let mut scrub = if accepts_loss {
+        remote.request(|api| api.accept_ledger_loss()).await?
+    } else {
+        remote.request(|api| api.start_scrub(scope)).await?
+    };
     let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
     while !scrub.done {
         let (percent, len) = (scrub.report.running_percent.unwrap_or(0), bytes(scrub.report.bytes));
@@ -79,13 +97,34 @@ async fn scrub(remote: &Remote, scope: Option<&ScrubScope>, console: Console) ->
     if let Some(error) = &scrub.error {
         return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
     }
-    let exit = match (scrub.report.lost, scrub.report.unavailable + scrub.report.restoring.unwrap_or(0)) {
-        (0, 0) => Exit::Done,
+    let report = &scrub.report;
+    let exit = match (report.lost, report.unavailable + report.under_replicated + report.restoring.unwrap_or(0)) {
+        (0, 0) if scrub.problems.is_empty() => Exit::Done,
         (0, _) => Exit::Unavailable,
         _ => Exit::Unverified,
     };
-    let text = describe_scrub(&scrub, console.style);
+    let text = describe_scrub(&scrub, console.style) + &advice(&scrub);
     Ok(Report { exit, json: scrub.into_json(), text })
+}
+
+/// The next steps, from the one that loses nothing to those that give data up.
+fn advice(scrub: &Scrub) -> String {
+    let steps = [
+        (
+            !scrub.problems.is_empty() || scrub.report.under_replicated > 0,
+            "\nNot everything was checked and repaired. Correct the problems above, and run `entangle scrub` again.",
+        ),
+        (!scrub.objects.is_empty(), "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`."),
+        (
+            scrub.objects.iter().any(|object| object.bucket.is_empty()),
+            "\nTo give up ledger entries that no backup has: `entangle scrub --accept-loss`.",
+        ),
+        (
+            scrub.report.lost > 0 && scrub.objects.iter().any(|object| !object.bucket.is_empty()),
+            "\nTo give up a lost object: `aws s3api delete-object --bucket BUCKET --key KEY --version-id VERSION`.",
+        ),
+    ];
+    steps.into_iter().filter_map(|(applies, step)| applies.then_some(step)).collect()
 }
 
 fn describe_scrub(scrub: &Scrub, style: Style) -> String {
@@ -100,7 +139,7 @@ fn describe_scrub(scrub: &Scrub, style: Style) -> String {
     lines.extend(scrub.metadata.iter().map(|checked| {
         let (members, len) = (counted(checked.members.into(), "member", "members"), bytes(checked.bytes));
         format!(
-            "Checked the state, small objects and ledger of {members} ({len}): {} damaged, {} repaired.",
+            "Checked the state, small objects, ledger and journals of {members} ({len}): {} damaged, {} repaired.",
             checked.damaged, checked.repaired
         )
     }));

@@ -62,8 +62,14 @@ impl Frontier {
 
     /// Appends the leaves of a full tile, given their root. Panics unless the tree consists of full tiles.
     pub fn append_tile(&mut self, root: Hash) {
+        self.append_tile_with(root, |_| {});
+    }
+
+    /// Like [`Frontier::append_tile`], and passes the root and the hashes that it completes to `stored`.
+    pub fn append_tile_with(&mut self, root: Hash, mut stored: impl FnMut(StoredHash)) {
         assert!(self.size.trailing_zeros() >= TILE_HEIGHT, "a tile begins at a multiple of its width");
-        self.append_subtree(TILE_HEIGHT, root, |_| {});
+        stored(StoredHash { level: 1, index: self.size >> TILE_HEIGHT, hash: root });
+        self.append_subtree(TILE_HEIGHT, root, stored);
     }
 
     fn append_subtree(&mut self, mut height: u32, mut hash: Hash, mut stored: impl FnMut(StoredHash)) {

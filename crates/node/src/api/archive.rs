@@ -24,6 +24,8 @@ pub struct ArchiveStatus {
     pub retention_seconds: Option<u64>,
     /// The entries to which the retention was applied.
     pub expired_entries: u64,
+    /// The entries whose loss an operator has accepted.
+    pub lost_entries: u64,
 }
 
 /// A restore whose large bodies are not all in the cluster yet.
@@ -50,6 +52,7 @@ impl ArchiveStatus {
             local_entries: log.len().saturating_sub(log.floor()),
             retention_seconds: group.blobs.vaults()?.row.retention_seconds,
             expired_entries: archive.expired,
+            lost_entries: archive.loss.map_or(0, |loss| loss.entries),
         })
     }
 }
@@ -81,6 +84,16 @@ impl RestoreStatus {
 }
 
 impl Node {
+    /// The runs of ledger entries whose loss an operator has accepted, in order.
+    pub fn ledger_gaps(&self) -> Result<Vec<std::ops::Range<u64>>, ReadError> {
+        query::ledger_gaps(&self.read())
+    }
+
+    /// The longer retention that is still in force, if the retention was shortened within the last day.
+    pub fn former_retention(&self) -> Result<Option<catalog::rows::FormerRetention>, ReadError> {
+        Ok(query::storage(&self.read())?.former_retention.filter(|former| self.now() < former.until))
+    }
+
     /// Sets for how many seconds the ledger keeps the details of writes whose versions are gone; `None`: for ever.
     #[boxed]
     pub async fn set_retention(&self, principal: &str, seconds: Option<u64>) -> Result<(), StorageError> {

@@ -22,10 +22,12 @@ use crate::blobs::health::StorageCounters;
 use crate::blobs::shards::layout::Shortfall;
 use crate::blobs::vaults::{Handle, VaultTraffic};
 use crate::error::WriteError;
+use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, PassError, Purpose, peers, reports};
 use crate::host::clock;
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
+use crate::jobs::archive::loss;
 use crate::jobs::background::Background;
 use crate::jobs::health::{groups, guards};
 use crate::net::health::ClusterHealth;
@@ -114,8 +116,41 @@ pub struct ScrubStatus {
 pub(super) struct Scrub {
     began_ms: u64,
     scope: Option<(String, String)>,
+    /// The principal who accepts the losses in the ledger that the scrub finds.
+    accepted_by: Option<String>,
     pub(super) findings: Mutex<Findings>,
     ended: Mutex<Option<Result<(), String>>>,
+}
+
+impl Scrub {
+    async fn run(&self, group: &Arc<Group>) -> Result<(), String> {
+        Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
+        let Some(principal) = &self.accepted_by else { return Ok(()) };
+        let findings = self.findings.lock().clone();
+        let accepted = repair::while_running(&group.host, Box::pin(loss::accept(group, principal, &findings))).await;
+        if accepted
+            .map_err(|error| error.to_string())?
+            .map_err(|error| format!("the loss was not accepted: {error}"))?
+        {
+            *self.findings.lock() = Findings::default();
+            Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    async fn check(&self, group: &Group) -> Result<(), PassError> {
+        repair::run(group, &Purpose::Scrub(self.scope.clone()), &self.findings).await?;
+        if self.scope.is_none() {
+            let (report, membership) = (self.findings.lock().report.clone(), group.members.current());
+            let vaults = group.blobs.vaults().map_or(0, |vaults| vaults.handles.len());
+            if report.member_bytes.len() == membership.members.len() && report.vault_bytes.len() == vaults {
+                repair::tell(group, &membership, &Request::Scrubbed(self.began_ms)).await;
+            }
+            repair::publish(group, report).await;
+        }
+        let check = Box::pin(repair::metadata::check(group, self.scope.as_ref(), &self.findings));
+        Ok(repair::while_running(&group.host, check).await?)
+    }
 }
 
 /// An object that shows whether all members see the same storage.
@@ -230,6 +265,25 @@ impl Node {
     /// the same scrub, that one continues.
     #[boxed]
     pub async fn start_scrub(&self, scope: Option<(String, String)>) -> Result<(), StorageError> {
+        self.begin_scrub(scope, None).await
+    }
+
+    /// Begins a scrub of everything, which records the ledger entries without any good copy as lost for good.
+    #[boxed]
+    pub async fn accept_ledger_loss(&self, principal: &str) -> Result<(), StorageError> {
+        self.begin_scrub(None, Some(principal.to_owned())).await
+    }
+
+    /// Has every scrub call `check` with the keys directory. Its error says what would stop the next start.
+    pub fn on_scrub(&self, check: fn(&std::path::Path) -> Result<(), String>) {
+        self.group().blobs.health.metadata.lock().start_check = Some(check);
+    }
+
+    async fn begin_scrub(
+        &self,
+        scope: Option<(String, String)>,
+        accepted_by: Option<String>,
+    ) -> Result<(), StorageError> {
         self.catch_up_shared().await?;
         if let Some((bucket, _)) = &scope {
             self.bucket(bucket)?.ok_or(StorageError::NoSuchBucket)?;
@@ -237,28 +291,21 @@ impl Node {
         let group = Background::of(self.group()).begin().ok_or(WriteError::Stopping)?;
         let mut current = self.running().scrub.lock();
         if let Some(running) = current.as_ref().filter(|scrub| scrub.ended.lock().is_none()) {
-            return if running.scope == scope { Ok(()) } else { Err(StorageError::Busy) };
+            return if running.scope == scope && running.accepted_by == accepted_by {
+                Ok(())
+            } else {
+                Err(StorageError::Busy)
+            };
         }
         let began_ms = clock::now().wall_ns / 1_000_000;
-        let scrub = Arc::new(Scrub { began_ms, scope, findings: Mutex::default(), ended: Mutex::default() });
+        let scrub =
+            Arc::new(Scrub { began_ms, scope, accepted_by, findings: Mutex::default(), ended: Mutex::default() });
         *current = Some(scrub.clone());
         tokio::spawn(async move {
-            let mut ended = repair::run(&group, &Purpose::Scrub(scrub.scope.clone()), &scrub.findings).await;
-            if ended.is_ok() && scrub.scope.is_none() {
-                let (report, membership) = (scrub.findings.lock().report.clone(), group.members.current());
-                let vaults = group.blobs.vaults().map_or(0, |vaults| vaults.handles.len());
-                if report.member_bytes.len() == membership.members.len() && report.vault_bytes.len() == vaults {
-                    repair::tell(&group, &membership, &Request::Scrubbed(began_ms)).await;
-                }
-                repair::publish(&group, report).await;
-            }
-            if ended.is_ok() {
-                let check = Box::pin(repair::metadata::check(&group, scrub.scope.as_ref(), &scrub.findings));
-                ended = repair::while_running(&group.host, check).await.map_err(PassError::from);
-            }
+            let ended = scrub.run(&group).await;
             // The health in the result must not count the suspects that this scrub has cleared on other members.
             Box::pin(repair::pulse::refresh(&group)).await;
-            *scrub.ended.lock() = Some(ended.map_err(|error| error.to_string()));
+            *scrub.ended.lock() = Some(ended);
         });
         Ok(())
     }

@@ -22,7 +22,11 @@ pub(crate) struct MetadataHealth {
     /// What the last check could not repair.
     pub(crate) needs: Needs,
     pub(crate) supplied: Supplied,
+    pub(crate) start_check: Option<StartCheck>,
 }
+
+/// Reads the server's own files in the keys directory, and says what would stop the next start.
+pub(crate) type StartCheck = fn(&std::path::Path) -> Result<(), String>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Needs {

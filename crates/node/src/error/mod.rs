@@ -166,6 +166,15 @@ pub enum ProofError {
     /// The log could not be read.
     #[error("the ledger could not be read: {0}")]
     Read(String),
+    /// The entry is in a gap.
+    #[error("this part of the ledger is lost, and an operator has accepted the loss")]
+    Lost,
+}
+
+impl From<store::log::LogError> for ProofError {
+    fn from(error: store::log::LogError) -> Self {
+        if matches!(error, store::log::LogError::Lost(_)) { Self::Lost } else { Self::Read(error.to_string()) }
+    }
 }
 
 impl ProofError {

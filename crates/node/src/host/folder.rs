@@ -310,7 +310,7 @@ pub(super) fn io(path: &Path, source: std::io::Error) -> StartError {
     StartError::Io { path: path.to_owned(), source }
 }
 
-fn format_of(group: GroupId) -> String {
+pub(crate) fn format_of(group: GroupId) -> String {
     if group == GroupId::ROOT { FORMAT.to_owned() } else { format!("{GROUP_FORMAT}{group}\n") }
 }
 

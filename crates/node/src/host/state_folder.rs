@@ -19,7 +19,7 @@ pub(crate) struct StateFolder {
 impl StateFolder {
     /// A start removes all other states, and `state.current` has no checksum, so it must name a state that exists. The only
     /// one left is not taken instead: it may be an unfinished copy of a state that has been removed.
-    pub(super) fn current(root: &Path) -> Result<Self, StartError> {
+    pub(crate) fn current(root: &Path) -> Result<Self, StartError> {
         let path = root.join("state.current");
         let named = match fs::read(&path) {
             Err(missing) if missing.kind() == ErrorKind::NotFound => Some(0),

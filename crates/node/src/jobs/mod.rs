@@ -1,6 +1,6 @@
 //! Background work of a running node.
 
-mod archive;
+pub(crate) mod archive;
 mod autopilot;
 pub(crate) mod background;
 mod collect;
@@ -16,6 +16,7 @@ mod heal;
 pub(crate) mod health;
 mod history;
 mod housekeeping;
+mod journals;
 pub(crate) mod key_usage;
 mod lifecycle;
 mod markers;

@@ -10,7 +10,7 @@ use catalog::query;
 use ledger::Entry;
 use ledger::tree::Hash;
 use parking_lot::Mutex;
-use store::log::{Archive, LogError, LogRow, decode_tile};
+use store::log::{Archive, LogError, LogRow, NameIndex, decode_tile};
 use store::state::FjallState;
 use types::archive::{LedgerSegment, TILE_ENTRIES};
 use types::limits::CHUNK_LEN;
@@ -76,6 +76,9 @@ impl ArchiveReader {
 impl Archive for ArchiveReader {
     fn tile(&self, tile: u64) -> Result<Arc<[LogRow]>, LogError> {
         let segment = self.segment_of(tile * TILE_ENTRIES)?;
+        if let Some(gap) = segment.gaps().find(|gap| gap.contains(&(tile * TILE_ENTRIES))) {
+            return Err(LogError::Lost(gap));
+        }
         let body = segment.placement.id;
         if let Some(rows) = self.tiles.get(&(body, tile)) {
             return Ok(rows);
@@ -88,7 +91,27 @@ impl Archive for ArchiveReader {
 
     fn segment(&self, index: u64) -> Result<(Range<u64>, [u8; Entry::LEN]), LogError> {
         let segment = self.segment_of(index)?;
-        Ok((segment.entries(), segment.first_entry[..].try_into().map_err(|_| malformed(&segment))?))
+        let unknown = |_| segment.gaps().next().map_or_else(|| malformed(&segment), LogError::Lost);
+        Ok((segment.entries(), segment.first_entry[..].try_into().map_err(unknown)?))
+    }
+
+    fn names(&self, index: u64) -> Result<(Range<u64>, Option<NameIndex>), LogError> {
+        let segment = self.segment_of(index)?;
+        let end = segment.placement.len();
+        let bytes =
+            segment.names_len.and_then(|len| self.bytes(&segment, end.saturating_sub(len.into())..end, false).ok());
+        Ok((segment.entries(), bytes.map(|bytes| NameIndex::new(segment.first, &bytes))))
+    }
+
+    fn reload(&self, tile: u64) -> Result<(), LogError> {
+        let segment = self.segment_of(tile * TILE_ENTRIES)?;
+        let (_, range) = segment.tile_of(tile * TILE_ENTRIES).ok_or_else(|| malformed(&segment))?;
+        for number in range.start.div_ceil(CHUNK_LEN as u64)..range.end.div_ceil(CHUNK_LEN as u64) {
+            self.chunks.0.lock().retain(|(key, _)| *key != (segment.placement.id, number as u32));
+            let start = number * CHUNK_LEN as u64;
+            self.bytes(&segment, start..start + 1, true)?;
+        }
+        Ok(())
     }
 }
 

@@ -33,22 +33,39 @@ impl Files<'_> {
     /// binary search.
     pub(crate) fn seek(&self, order: OrderKey, size: u64) -> Result<(u64, Option<[u8; Entry::LEN]>), ProofError> {
         let index = self.partition_point(0..size, |entry| entry.order < order)?;
-        let entry = (index < size).then(|| self.entry_at(index)).transpose()?;
-        Ok((index, entry.filter(|bytes| Entry::from_bytes(bytes).is_ok_and(|entry| entry.order == order))))
+        if index >= size {
+            return Ok((index, None));
+        }
+        let (next, bytes) = self.next_entry(index)?;
+        match Entry::from_bytes(&bytes) {
+            Ok(entry) if entry.order == order && next < size => Ok((next, Some(bytes))),
+            _ if next > index => Err(ProofError::Lost),
+            _ => Ok((index, None)),
+        }
+    }
+
+    /// The entry at an index or, if that is in a gap, the first entry after the gap. The record of the loss is such an entry.
+    pub(crate) fn next_entry(&self, mut index: u64) -> Result<(u64, [u8; Entry::LEN]), LogError> {
+        loop {
+            match self.0.entries(index..index + 1) {
+                Err(LogError::Lost(gap)) => index = gap.end,
+                read => return Ok((index, read?.try_into().expect("one entry was read"))),
+            }
+        }
     }
 
     /// The first index of a range whose entry does not satisfy `is_before`, which must hold for a prefix of the log. Reads
-    /// only the segment of the archive in which that index lies.
+    /// only the segment of the archive in which that index lies. An entry in a gap counts like the first entry after the gap.
     pub(crate) fn partition_point(
         &self,
         mut range: Range<u64>,
         is_before: impl Fn(&Entry) -> bool,
     ) -> Result<u64, ProofError> {
-        let (floor, unreadable) = (self.0.floor(), |error: LogError| ProofError::Read(error.to_string()));
+        let floor = self.0.floor();
         let holds = |bytes: &[u8; Entry::LEN]| {
             Entry::from_bytes(bytes).map(|entry| is_before(&entry)).map_err(|error| ProofError::Read(error.to_string()))
         };
-        let segment = |index| self.0.archive().and_then(|archive| archive.segment(index)).map_err(unreadable);
+        let segment = |index| self.0.archive().and_then(|archive| archive.segment(index));
         while !range.is_empty() {
             let (middle, is_inside) = (range.start.midpoint(range.end), |index: u64| range.contains(&index));
             let (probe, entry) = if middle >= floor {
@@ -56,10 +73,15 @@ impl Files<'_> {
             } else if is_inside(floor) {
                 (floor, self.entry_at(floor)?)
             } else {
-                match segment(middle)? {
-                    (entries, first) if is_inside(entries.start) => (entries.start, first),
-                    (entries, _) if is_inside(entries.end) => (entries.end, segment(entries.end)?.1),
-                    _ => (middle, self.entry_at(middle)?),
+                let boundary = segment(middle).and_then(|(entries, first)| match entries {
+                    Range { start, .. } if is_inside(start) => Ok(Some((start, first))),
+                    Range { end, .. } if is_inside(end) => Ok(Some((end, segment(end)?.1))),
+                    _ => Ok(None),
+                });
+                match boundary {
+                    Ok(Some(boundary)) => boundary,
+                    Ok(None) | Err(LogError::Lost(_)) => (middle, self.next_entry(middle)?.1),
+                    Err(error) => return Err(error.into()),
                 }
             };
             range = if holds(&entry)? { probe + 1..range.end } else { range.start..probe };
@@ -78,9 +100,14 @@ impl Files<'_> {
     }
 
     /// Like [`LogFiles::visit_sides`], but a damaged record is an error. A search by name would otherwise pass over it.
+    /// Gaps are skipped.
     pub(crate) fn visit_sides(&self, range: Range<u64>, visit: &mut VisitSide<'_>) -> Result<(), LogError> {
         for piece in tiles(range) {
-            if piece.clone().zip(self.rows(piece)?).any(|(index, row)| visit(index, &row.side).is_break()) {
+            let rows = match self.rows(piece.clone()) {
+                Err(LogError::Lost(_)) => continue,
+                rows => rows?,
+            };
+            if piece.zip(rows).any(|(index, row)| visit(index, &row.side).is_break()) {
                 break;
             }
         }
@@ -108,7 +135,7 @@ impl Files<'_> {
 
     /// The entry at an index.
     pub(crate) fn entry_at(&self, index: u64) -> Result<[u8; Entry::LEN], ProofError> {
-        let entries = self.0.entries(index..index + 1).map_err(|error| ProofError::Read(error.to_string()))?;
+        let entries = self.0.entries(index..index + 1)?;
         entries.as_slice().try_into().map_err(|_| ProofError::NotFound)
     }
 }

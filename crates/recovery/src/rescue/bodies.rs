@@ -12,7 +12,7 @@ use node::stopped::DataFolder;
 use serde::Serialize;
 use store::state::FjallState;
 use store::vault::{ChunkName, Vault};
-use types::object::Placement;
+use types::object::{Placement, PlacementId};
 use types::state::ReadError;
 
 use super::RescueError;
@@ -48,6 +48,10 @@ impl fmt::Display for Missing {
 /// What was found.
 pub(super) struct Gathered {
     pub(super) missing: Vec<Missing>,
+    /// How many of those are segments of the ledger's archive.
+    pub(super) missing_segments: u64,
+    /// Bodies that are on none of the disks, and whose placement is in external vaults.
+    pub(super) in_vaults: u64,
     /// The disks of the old members that could not be read.
     pub(super) outages: Vec<String>,
 }
@@ -88,7 +92,8 @@ pub(super) fn gather(
     let wanted = wanted(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
     let total = wanted.iter().map(|wanted| wanted.placement.len()).sum();
     let mut phase = Phase::new(report, "bodies", total, Unit::Bytes);
-    let mut missing = Vec::new();
+    let (external, segments) = classify(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
+    let (mut missing, mut missing_segments, mut in_vaults) = (Vec::new(), 0, 0);
     for Wanted { name, placement } in wanted {
         let mut is_whole = true;
         for (index, chunk) in (0..).zip(&placement.chunks) {
@@ -105,11 +110,28 @@ pub(super) fn gather(
             let put = new.put(id, placed_at, index, bytes);
             put.map_err(|error| super::io_at(target.root())(std::io::Error::other(error.to_string())))?;
         }
-        if !is_whole {
+        if !is_whole && external.contains(&placement.id) {
+            in_vaults += 1;
+        } else if !is_whole {
+            missing_segments += u64::from(segments.contains(&placement.id));
             missing.push(name);
         }
     }
-    Ok(Gathered { missing, outages })
+    Ok(Gathered { missing, missing_segments, in_vaults, outages })
+}
+
+/// The bodies whose placement is in external vaults, and the bodies of the ledger's archive.
+fn classify(state: &FjallState) -> Result<(HashSet<PlacementId>, HashSet<PlacementId>), ReadError> {
+    let (default, rules) =
+        (query::storage(state)?.default, query::rules(state)?.into_iter().collect::<HashMap<_, _>>());
+    let (mut external, mut segments) = (HashSet::new(), HashSet::new());
+    query::each_body(state, |owner, placement| {
+        let rule = rules.get(&owner.bucket).or(default.as_ref());
+        external.extend(rule.is_some_and(|rule| !rule.vaults.is_empty()).then_some(placement.id));
+        segments.extend(owner.bucket.is_empty().then_some(placement.id));
+        ControlFlow::Continue(())
+    })?;
+    Ok((external, segments))
 }
 
 /// Every placement once, with the first that refers to it.

@@ -10,6 +10,7 @@
 //! this member signed.
 
 mod bodies;
+mod sealed;
 mod stand_in;
 pub(crate) mod successor;
 
@@ -19,7 +20,6 @@ use std::{fs, io};
 use ::bodies::keys::random;
 use catalog::query;
 use dace::{Membership, Reconfig, ReconfigError, StreamError, Vouch};
-use ledger::Entry;
 use node::clock;
 use node::config::GroupConfig;
 use node::error::StartError;
@@ -34,10 +34,11 @@ use types::groups::GroupOp;
 use types::journal::RecordKind;
 use types::sign::Signer as _;
 use types::state::ReadError;
-use types::{ClusterId, Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
+use types::{ClusterId, Command, Epoch, Op, ReplicaId, Timestamp};
 
 use super::progress::Report;
 use super::verify::{CACHE_LEN, VerifyError, hex, places_of, verify_but_bodies};
+use sealed::{Sealed, sealed_from};
 use stand_in::{Decisions, StandIns};
 
 pub use bodies::Missing;
@@ -102,6 +103,10 @@ pub struct Rescued {
     pub body_bytes: u64,
     /// Objects whose bytes are in none of the vaults.
     pub missing: Vec<Missing>,
+    /// How many of those are segments of the ledger's archive.
+    pub missing_segments: u64,
+    /// Bodies that are placed in external vaults, which a rescue does not read.
+    pub unchecked_in_vaults: u64,
 }
 
 fn as_text<S: serde::Serializer>(cluster: &ClusterId, serializer: S) -> Result<S::Ok, S::Error> {
@@ -142,9 +147,9 @@ pub enum RescueError {
     Region(String),
     /// Bodies of large objects are missing.
     #[error(
-        "the bytes of {count} objects are in none of these vaults, the first is {first}: name the data directories \
-         of more old members with --also, even incomplete ones; or continue without these bytes with \
-         --without-bodies (external vaults were not searched, and bodies in them stay readable)"
+        "the bytes of {count} objects or ledger segments are on none of these disks, the first is {first}: name the \
+         data directories of more old members with --also, even incomplete ones; or continue with --without-bodies, \
+         and then take the bytes from a backup with `entangle scrub --from`"
     )]
     Bodies {
         /// How many.
@@ -230,7 +235,8 @@ fn fill(
         write_durably(&path, &map).map_err(io_at(&path))?;
     }
     node::stopped::EpochFolders::new(target.root()).set_over(Epoch(epoch.0 - 1))?;
-    let verified = verify_but_bodies((target, rescue.group.group()), new_keys, !gathered.missing.is_empty(), report)?;
+    let may_lack_bodies = !gathered.missing.is_empty() || gathered.in_vaults > 0;
+    let verified = verify_but_bodies((target, rescue.group.group()), new_keys, may_lack_bodies, report)?;
     if let Some(finding) = verified.findings.first() {
         return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
     }
@@ -248,6 +254,8 @@ fn fill(
         bodies: verified.bodies,
         body_bytes: verified.body_bytes,
         missing: gathered.missing,
+        missing_segments: gathered.missing_segments,
+        unchecked_in_vaults: gathered.in_vaults,
     })
 }
 
@@ -304,7 +312,7 @@ pub(super) fn replay(
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
     let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0 };
-    let begun = left.go_on(sealed, floor, node).map_err(|error| match error {
+    let begun = left.go_on(sealed.decisions, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),
     })?;
@@ -372,30 +380,6 @@ struct Begun {
     replica: ReplicaId,
     epoch: Epoch,
     taken_up: u64,
-}
-
-/// The commands that a log has from an index on, at or above a timestamp, and where they were ordered.
-fn sealed_from(
-    log: &LogFiles,
-    first: u64,
-    from: Timestamp,
-    is_wanted: impl Fn(&CommandId) -> bool,
-) -> Result<Decisions, StartError> {
-    let mut sealed = Decisions::new();
-    let refused = |error: &dyn core::fmt::Display| StartError::Ledger(error.to_string());
-    for index in (first..log.len()).rev() {
-        let bytes = log.entries(index..index + 1).map_err(|error| refused(&error))?;
-        for bytes in bytes.as_chunks::<{ Entry::LEN }>().0 {
-            let entry = Entry::from_bytes(bytes).map_err(|error| refused(&error))?;
-            if entry.order.timestamp < from {
-                return Ok(sealed);
-            }
-            if !entry.is_block() && is_wanted(&entry.order.id) {
-                sealed.insert(entry.order.id, entry.order.timestamp);
-            }
-        }
-    }
-    Ok(sealed)
 }
 
 impl Left {
@@ -474,16 +458,9 @@ impl Left {
         }
         // No command is ordered below its proposal.
         let (log, oldest) = (&self.recovered.log, proposed.values().min().copied().unwrap_or(Timestamp(u64::MAX)));
-        let sealed = |first| sealed_from(log, first, oldest, |id| proposed.contains_key(id));
-        if let Ok(sealed) = sealed(0) {
-            decisions.extend(sealed);
-            return Ok((decisions, Decisions::new()));
-        }
-        decisions.extend(sealed(log.floor())?);
-        let archived = query::segment_of(self.recovered.state.as_ref(), log.floor().saturating_sub(1))?;
-        proposed.retain(|id, at| {
-            !decisions.contains_key(id) && archived.as_ref().is_none_or(|row| *at <= row.segment.last)
-        });
+        let sealed = sealed_from(log, 0, oldest, |id| proposed.contains_key(id))?;
+        proposed.retain(|_, at| sealed.may_hide(*at));
+        decisions.extend(sealed.decisions);
         Ok((decisions, proposed))
     }
 
@@ -507,7 +484,7 @@ impl Left {
     fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions) -> Result<(), Stuck> {
         let own = self.recovered.group.replica;
         // The commands of the ledger from this timestamp on.
-        let mut sealed: Option<(Timestamp, Decisions)> = None;
+        let mut sealed: Option<(Timestamp, Sealed)> = None;
         let cut = self.recovered.sealer.cut();
         loop {
             let consensus = self.recovered.replica.consensus();
@@ -517,15 +494,16 @@ impl Left {
                 first.map(|(at, id)| (epoch, id, at))
             });
             let Some((epoch, id, attached)) = first else { return Ok(()) };
-            if unknown.contains_key(&id) && !decisions.contains_key(&id) {
-                return Err(Stuck::Other("it needs archived ledger entries, which --also may find at other members"));
-            }
-            let mut at = decisions.get(&id).copied().unwrap_or(attached);
+            let mut at = decisions.get(&id).or_else(|| unknown.get(&id)).copied().unwrap_or(attached);
             if at <= cut {
                 if sealed.as_ref().is_none_or(|(from, _)| at < *from) {
                     sealed = Some((at, sealed_from(&self.recovered.log, 0, at, |_| true)?));
                 }
-                let executed = sealed.as_ref().and_then(|(_, sealed)| sealed.get(&id)).copied();
+                // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
+                // undo later writes, and had it been delayed, the readable entries after them would have it.
+                let executed = sealed
+                    .as_ref()
+                    .and_then(|(_, sealed)| sealed.decisions.get(&id).copied().or(sealed.may_hide(at).then_some(at)));
                 // Not in the stored state: it was decided above that.
                 at = executed.unwrap_or(cut.next());
             }

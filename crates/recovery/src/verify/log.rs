@@ -1,5 +1,6 @@
 //! Checks the ledger: every entry, side record, stored hash, block and signed head, and the final state.
 
+use std::ops::Range;
 use std::path::Path;
 
 use ledger::tree::Frontier;
@@ -7,6 +8,7 @@ use ledger::verify::{Defect, Walker};
 use ledger::{Entry, Handover};
 use node::stopped::{HANDOVERS, handover_files, handover_holds};
 use store::log::{LogError, LogFiles};
+use types::archive::TILE_ENTRIES;
 
 use super::{Found, Sources, hex};
 use crate::progress::{Phase, Report, Unit};
@@ -36,12 +38,20 @@ pub(super) fn check(
         None if log.is_empty() => return true,
         None => found.finding("state", "it has no seal marker, and there are ledger entries"),
     }
-    let (mut walked, mut has_archive) = (walk(sources, log, 0, progress), true);
+    // A state that cannot be read is a finding of the check of the rows.
+    let gaps = catalog::query::ledger_gaps(sources.state.as_ref()).unwrap_or_default();
+    for gap in &gaps {
+        found.note(
+            "ledger",
+            format!("entries {} to {} are lost, and an operator has accepted that", gap.start, gap.end - 1),
+        );
+    }
+    let (mut walked, mut has_archive) = (walk(sources, log, 0, &gaps, progress), gaps.is_empty());
     // A segment that should be here and is not is a finding of the check of the bodies.
     if let Err(Stop::Log(LogError::Archive(reason))) = &walked {
         let what = format!("the first {} entries are archived, and were not checked here: {reason}", log.floor());
         found.note("ledger", what);
-        (walked, has_archive) = (walk(sources, log, log.floor(), progress), false);
+        (walked, has_archive) = (walk(sources, log, log.floor(), &gaps, progress), false);
     }
     match walked {
         Ok((walker, lost)) => conclude(sources, log, (walker, lost), state_digest, found),
@@ -52,15 +62,29 @@ pub(super) fn check(
 }
 
 /// Also returns how many entries have no side record, because a backup had to leave it out.
-fn walk(sources: &Sources, log: &LogFiles, first: u64, progress: Report<'_>) -> Result<(Walker, u64), Stop> {
+fn walk(
+    sources: &Sources,
+    log: &LogFiles,
+    first: u64,
+    gaps: &[Range<u64>],
+    progress: Report<'_>,
+) -> Result<(Walker, u64), Stop> {
     let heads = sources.heads.iter().map(|head| (head.size, head.root)).collect();
     let (mut walker, mut lost) = (Walker::after(log.frontier_at(first)?, heads), 0);
     let mut phase = Phase::new(progress, "ledger", log.len() - first, Unit::Items);
-    log.verify_range(first..log.len(), &mut |_, entry, side| {
-        phase.add(1);
-        lost += u64::from(side.is_empty() && !Entry::from_bytes(entry).is_ok_and(|entry| entry.is_block()));
-        walker.push(entry, Some(side).filter(|side| !side.is_empty()), |_| {}).map_err(Stop::Defect)
-    })?;
+    let (end, mut next) = (log.len()..log.len(), first);
+    for gap in gaps.iter().filter(|gap| gap.end > first).chain([&end]) {
+        let start = gap.start.max(next);
+        log.verify_range(next..start, &mut |_, entry, side| {
+            phase.add(1);
+            lost += u64::from(side.is_empty() && !Entry::from_bytes(entry).is_ok_and(|entry| entry.is_block()));
+            walker.push(entry, Some(side).filter(|side| !side.is_empty()), |_| {}).map_err(Stop::Defect)
+        })?;
+        for root in log.hashes(1, start / TILE_ENTRIES..gap.end / TILE_ENTRIES)?.as_chunks().0 {
+            walker.skip_tile(*root, |_| {}).map_err(Stop::Defect)?;
+        }
+        next = gap.end;
+    }
     Ok((walker, lost))
 }
 

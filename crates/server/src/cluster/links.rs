@@ -52,6 +52,17 @@ pub(crate) struct Links {
     threads: MeshThreads,
 }
 
+/// Reads the files of the keys directory that [`Links::open`] needs, and changes none.
+fn check_files(keys: &Path) -> Result<(), ClusterError> {
+    Record::read(keys)?.ok_or_else(|| ClusterError::NotInCluster(keys.to_owned()))?;
+    check_complete(keys)?;
+    Identity::open(keys)?;
+    if keys.join("authority.key").exists() {
+        Authority::open(keys)?;
+    }
+    Ok(())
+}
+
 impl Links {
     /// Binds the endpoint of a node whose keys folder shows that it is of a cluster; `None` for a lone node.
     pub(crate) fn open(server: &ServerConfig) -> Result<Option<Self>, ClusterError> {
@@ -143,6 +154,7 @@ impl Links {
         }
         let _ = self.node.set(node.clone());
         if let Some(events) = self.events.take() {
+            node.on_scrub(|keys| check_files(keys).map_err(|error| error.to_string()));
             node.on_authority_change(rotation::hook(Arc::downgrade(&self.endpoint), self.keys.clone()));
             let groups = GroupPools::of_node(node.clone(), self.endpoint.group_dialer());
             let links: Arc<dyn GroupLinks> = groups.clone();

@@ -11,8 +11,8 @@ pub mod mem;
 mod real;
 
 pub use mem::MemDisk;
-pub(crate) use real::free_len;
 pub use real::{RealDisk, try_lock, usable_len};
+pub(crate) use real::{evict, free_len};
 
 /// Bytes that a disk writes in one piece, as far as this crate relies on it.
 pub const SECTOR_LEN: usize = 512;
@@ -56,6 +56,12 @@ pub trait DiskFile: Send + Sync {
     /// Extends the file with zeros to `len` bytes and takes the space for all of them now, so that a later
     /// write inside never meets a full disk. Never cuts.
     fn reserve(&self, len: u64) -> io::Result<()>;
+    /// Asks the operating system to drop its cached pages, so that the next read comes from the device.
+    fn evict(&self) {}
+    /// The device and inode, where the disk has them.
+    fn identity(&self) -> Option<(u64, u64)> {
+        None
+    }
 }
 
 /// Whether an error says that the disk (or the quota) is full.

@@ -2,7 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -117,6 +117,14 @@ pub fn try_lock(file: File, path: &Path) -> io::Result<File> {
     }
 }
 
+/// See [`DiskFile::evict`]. It is only advice, and only Linux takes it.
+pub(crate) fn evict(file: &File) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 /// A file of a [`RealDisk`].
 struct RealFile(File);
 
@@ -153,6 +161,14 @@ impl DiskFile for RealFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.set_len(len)
+    }
+
+    fn evict(&self) {
+        evict(&self.0);
+    }
+
+    fn identity(&self) -> Option<(u64, u64)> {
+        self.0.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {

@@ -16,6 +16,7 @@ use types::{ClusterId, GroupId, Incarnation, ReplicaId};
 
 mod append;
 mod begin;
+mod check;
 mod error;
 mod fuzz;
 mod layout;
@@ -36,6 +37,7 @@ mod vectors;
 
 pub use append::Journal;
 pub use begin::Beginning;
+pub use check::DamagedSegment;
 pub use error::{AppendError, EraseError, OpenError, ReadError};
 pub use fuzz::fuzz_journal;
 pub use open::{OpenReport, Torn};

@@ -87,10 +87,10 @@ impl Journal {
             }
         };
         let journal = Self {
-            disk,
+            disk: Arc::clone(&disk),
             options,
             signer,
-            shelf: Arc::new(Shelf { segments: RwLock::new(scan.segments.into()) }),
+            shelf: Arc::new(Shelf { disk, segments: RwLock::new(scan.segments.into()) }),
             stands: scan.stands,
             carried: scan.carried,
             current,

@@ -17,7 +17,7 @@ use crate::disk::DiskFile;
 /// Reads a journal. Cheap to clone.
 #[derive(Clone)]
 pub struct Reader {
-    shelf: Arc<Shelf>,
+    pub(super) shelf: Arc<Shelf>,
 }
 
 /// What is there of a record's body.

@@ -259,7 +259,7 @@ fn note_half_erased(scan: &mut Scan, passed: &Passed<'_>) {
 }
 
 /// Reads the header of a segment that is `len` bytes long; returns its length too.
-fn read_header(window: &mut Window, len: u64, place: &str) -> Result<(SegmentHeader, usize), OpenError> {
+pub(super) fn read_header(window: &mut Window, len: u64, place: &str) -> Result<(SegmentHeader, usize), OpenError> {
     let io = |source: io::Error| OpenError::Io { file: place.to_owned(), source };
     let fail = |error| match error {
         HeaderError::Foreign => OpenError::NotASegment { file: place.to_owned() },
@@ -280,6 +280,6 @@ fn read_header(window: &mut Window, len: u64, place: &str) -> Result<(SegmentHea
     Ok((header, whole_len))
 }
 
-fn damage(place: &str, offset: u64, reason: impl Into<String>) -> OpenError {
+pub(super) fn damage(place: &str, offset: u64, reason: impl Into<String>) -> OpenError {
     OpenError::Damaged { file: place.to_owned(), offset, reason: reason.into() }
 }

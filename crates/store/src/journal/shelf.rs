@@ -8,7 +8,7 @@ use types::GroupId;
 
 use super::layout::Nonce;
 use super::segment::Stand;
-use crate::disk::DiskFile;
+use crate::disk::{Disk, DiskFile};
 
 /// Bytes between two marks: what a reader passes over at most before its first record.
 const MARK_SPACING: u64 = 256 * 1024;
@@ -56,5 +56,6 @@ pub(super) fn mark(offset: u64, number: u64, stands: &BTreeMap<GroupId, Stand>) 
 
 /// All segments, oldest first.
 pub(super) struct Shelf {
+    pub(super) disk: Arc<dyn Disk>,
     pub(super) segments: RwLock<VecDeque<Segment>>,
 }

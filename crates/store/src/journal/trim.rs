@@ -33,7 +33,11 @@ impl Journal {
         while let Some(sequence) = self.droppable() {
             let name = segment_name(sequence);
             // One at a time and durably: a gap between segments would be taken for damage.
-            let removed = self.disk.remove(&name).and_then(|()| self.disk.sync_dir());
+            let removed = match self.disk.remove(&name) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+                // The scrub has a segment trimmed whose file is missing.
+                _ => self.disk.sync_dir(),
+            };
             removed.map_err(|source| self.poison(source))?;
             self.shelf.segments.write().pop_front();
         }

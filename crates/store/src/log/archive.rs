@@ -8,7 +8,7 @@ use ledger::tree::{Hash, TILE_WIDTH, leaf_hash, root_of_hashes};
 use types::limits::SIDE_LEN_MAX;
 
 use super::rows::{put_side, take_side};
-use super::{ENTRY_LEN, LogError, LogFiles, LogRow, TILE};
+use super::{ENTRY_LEN, LogError, LogFiles, LogRow, NameIndex, TILE};
 
 const VERSION: u8 = 1;
 const PLAIN_LEN_MAX: usize = TILE_WIDTH * (ENTRY_LEN + 4 + SIDE_LEN_MAX);
@@ -20,6 +20,13 @@ pub trait Archive: Send + Sync {
 
     /// The entries of the segment that holds an entry, and the first of them. Reads no segment.
     fn segment(&self, index: u64) -> Result<(Range<u64>, [u8; ENTRY_LEN]), LogError>;
+
+    /// The entries of the segment that holds an entry, and its index of names if it has one that can be read.
+    fn names(&self, index: u64) -> Result<(Range<u64>, Option<NameIndex>), LogError>;
+
+    /// Reads the chunks that begin in a tile again, past all caches. A reader that calls this for each tile in turn has
+    /// read the stored archive once.
+    fn reload(&self, tile: u64) -> Result<(), LogError>;
 }
 
 impl LogFiles {

@@ -22,7 +22,7 @@ pub(super) struct Mark {
 
 /// The file that holds two of them.
 pub(super) struct MarkFile {
-    named: Named,
+    pub(super) named: Named,
     pub(super) current: Mark,
     /// A slot did not check when it was opened. A crash may have cut its write short: then nothing relies on it. Or it
     /// was damaged later: then it may be the newer one.
@@ -111,6 +111,13 @@ impl MarkFile {
         let mut slots = [0; 2 * SECTOR_LEN];
         named.file.read_at(&mut slots, 0).map_err(|source| super::failed(&named.name, source))?;
         Ok(slots.chunks_exact(SECTOR_LEN).any(|slot| matches!(Mark::from_slot(slot), Ok(Some(_)))))
+    }
+
+    /// Whether the device still has the current mark.
+    pub(super) fn is_stored(&self) -> bool {
+        self.named.file.evict();
+        let slot = self.named.read((self.current.generation % 2) * SECTOR_LEN as u64, SECTOR_LEN);
+        slot.is_ok_and(|slot| slot == self.current.to_slot())
     }
 
     /// Makes `mark` durable as the current one.

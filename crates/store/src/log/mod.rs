@@ -15,13 +15,16 @@ use parking_lot::{Mutex, RwLock};
 
 mod archive;
 mod mark;
+mod names;
 mod open;
+mod paths;
 mod rewrite;
 mod rows;
 mod side;
 mod verify;
 
 pub use archive::{Archive, decode_tile, encode_tile};
+pub use names::NameIndex;
 pub use rewrite::{ReadRows, TileRoots};
 pub use side::VisitSide;
 pub use verify::{VerifiedLog, VisitRow};
@@ -104,6 +107,9 @@ pub enum LogError {
     /// Archived entries cannot be read.
     #[error("the ledger's archive cannot be read: {0}")]
     Archive(String),
+    /// An operator has accepted the loss of these entries.
+    #[error("ledger entries {} to {} are lost", .0.start, .0.end - 1)]
+    Lost(Range<u64>),
     /// The files cannot be rewritten now.
     #[error("the ledger's files are not ready to be rewritten")]
     NotReady,

@@ -47,6 +47,11 @@ impl RowFiles {
         Ok(side_len + sides.len() as u64)
     }
 
+    /// The files, in the order of [`NAMES`].
+    pub(super) fn all(&self) -> [&Named; 4] {
+        [&self.entries, &self.leaves, &self.side, &self.side_index]
+    }
+
     pub(super) fn sync(&self) -> Result<(), LogError> {
         [&self.entries, &self.side, &self.side_index, &self.leaves].into_iter().try_for_each(Named::sync)
     }

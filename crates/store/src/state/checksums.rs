@@ -44,6 +44,7 @@ pub(super) fn check(keyspace: &Keyspace, progress: &mut dyn FnMut(u64) -> bool) 
 /// `None` if `progress` has ended the check.
 fn checksum(path: &Path, progress: &mut dyn FnMut(u64) -> bool) -> std::io::Result<Option<u128>> {
     let (mut file, mut hasher, mut buffer) = (File::open(path)?, Xxh3::new(), vec![0; READ_LEN]);
+    crate::disk::evict(&file);
     loop {
         let len = file.read(&mut buffer)?;
         if len == 0 {

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::{VaultError, io_failed, prepare};
+use super::{Vault, VaultError, io_failed, prepare};
 use crate::marker::Marker;
 
 const FILE: &str = "disks";
@@ -36,6 +36,13 @@ pub(super) struct Entry {
     pub(super) path: PathBuf,
     pub(super) role: Role,
     pub(super) id: DiskId,
+}
+
+impl Vault {
+    /// Reads the format file and the list of disks, as a start does. Changes nothing.
+    pub fn check_layout(folder: &Path) -> Result<(), VaultError> {
+        Registry::load(folder).map(drop)
+    }
 }
 
 impl Registry {

@@ -40,7 +40,18 @@ async fn only_a_retention_forgets_old_writes_and_only_those_whose_versions_are_g
     assert!(log.out.contains("deleted-one") && log.out.contains("kept-one"), "{log:?}");
 
     assert_eq!(cluster.run(&["ledger", "retention", "--keep", "59m"]).code, 2);
-    eventually(async || cluster.run(&["ledger", "retention", "--keep", "1h"]).succeeded()).await;
+    let set = async |flag: &str| {
+        eventually(async || cluster.run(&["--json", "ledger", "retention", flag]).succeeded()).await.json()
+    };
+    assert!(set("--keep=84m").await["former_retention"].is_object());
+    assert!(set("--off").await["former_retention"].is_null());
+    let former = set("--keep=1h").await["former_retention"].clone();
+    cluster.set_clock(0, 25 * HOUR);
+    cluster.serves_at(25 * HOUR).await;
+    let repeated = set("--keep=1h").await;
+    assert_eq!((&repeated["former_retention"], &repeated["expired_entries"]), (&former, &0.into()));
+    cluster.set_clock(0, 27 * HOUR);
+    cluster.serves_at(27 * HOUR).await;
     cluster.awaits_entries("expired_entries").await;
     let has_forgotten = |log: &Ended| log.out.contains("ledger/retention") && !log.out.contains("deleted-one");
     let log = eventually(async || cluster.run(&["ledger", "log"]).provided(has_forgotten)).await;

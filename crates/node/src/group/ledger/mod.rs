@@ -196,6 +196,11 @@ impl Ledger {
         self.state.read(|rows| catalog::query::archive(rows)).map(|archive| archive.expired)
     }
 
+    /// The index after the last gap; 0 without gaps.
+    pub(crate) fn gaps_end(&self) -> Result<u64, types::state::ReadError> {
+        self.state.read(|rows| catalog::query::archive(rows)).map(|archive| archive.loss.map_or(0, |loss| loss.end))
+    }
+
     /// The key that verifies what a member signs.
     pub(crate) fn verifier(&self, of: ReplicaId) -> Option<VerifierKey> {
         let known = self.heads.lock().key(of);

@@ -31,6 +31,9 @@ impl Ledger {
         let entry = found.ok_or(ProofError::NotFound)?;
         let proof = self.prove(index, &entry, &self.better(certified, index))?;
         let side = self.log.side(index).map_err(|error| ProofError::Read(error.to_string()))?;
+        if side.is_empty() && check_side(&entry, &side).is_err() {
+            return Err(ProofError::Lost);
+        }
         check_side(&entry, &side).map_err(|error| Files(&self.log).damaged(&format!("entry {index}: {error}")))?;
         Ok(Inclusion { proof, entry, side })
     }
@@ -75,16 +78,19 @@ impl Ledger {
         if !tile.exists_at(self.head().size) {
             return Err(ProofError::NotFound);
         }
-        let read = |error: store::log::LogError| ProofError::Read(error.to_string());
         match tile.kind() {
             TileKind::Entries => {
-                let entries = self.log.entries(tile.range()).map_err(read)?;
+                // `ledger verify` must not pass on cached entries whose stored copies are gone.
+                if tile.range().start < self.log.floor() {
+                    self.log.archive()?.reload(tile.range().start / TILE_WIDTH as u64)?;
+                }
+                let entries = self.log.entries(tile.range())?;
                 let bundled =
                     bundle(entries.chunks_exact(Entry::LEN)).map_err(|error| ProofError::Read(error.to_string()))?;
                 Ok(bundled.into())
             }
             TileKind::Hashes { .. } => {
-                let hashes = self.log.hashes(tile.level(), tile.range()).map_err(read)?;
+                let hashes = self.log.hashes(tile.level(), tile.range())?;
                 self.check_tile(&tile)?;
                 Ok(hashes.into())
             }

@@ -1,5 +1,6 @@
 //! The part of `entangle scrub` that has every member check and repair its state, inline bodies and ledger.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -38,6 +39,10 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
     // Another member may have a good copy that could not be fetched.
     let condition = if members.len() == 1 { Condition::Lost } else { Condition::Unavailable };
     let (mut findings, mut totals) = (findings.lock(), MetadataTotals::default());
+    let lost = reports.iter().map(|report| {
+        report.as_ref().ok().map(|report| report.lost_entries.iter().flatten().copied().collect::<BTreeSet<u64>>())
+    });
+    findings.lost_entries = lost.reduce(|all, one| Some(&all? & &one?)).flatten();
     for (member, report) in members.iter().zip(reports) {
         let report = match report {
             Ok(report) => report,

@@ -118,6 +118,9 @@ pub struct Findings {
     /// The chunks without a good copy, which a backup may have; at most 10,000.
     #[serde(skip)]
     pub(crate) lost_chunks: Vec<WireChunk>,
+    /// The ledger entries that are damaged at every member; `None` unless every member has checked its files.
+    #[serde(skip)]
+    pub(crate) lost_entries: Option<BTreeSet<u64>>,
     #[serde(skip)]
     counted: HashSet<(OrderKey, Condition)>,
 }

@@ -12,7 +12,7 @@ use types::limits::{WATCH_PIECE_LEN_MAX, WATCH_PIECE_MAX};
 
 use super::change::Change;
 
-/// Entries that are read at a time, once one of them is of interest.
+/// Entries that are read at a time, once one of them is of interest: the rest of its tile, because the next may be lost.
 const ENTRIES_AT_A_TIME: u64 = 256;
 
 /// Which changes somebody wants to hear of.
@@ -77,14 +77,17 @@ pub(crate) fn look_through(log: &LogFiles, range: Range<u64>, filter: Option<&Fi
 /// The position in front of an entry.
 pub(crate) fn position(log: &LogFiles, index: u64) -> Result<Position, LookError> {
     let Some(last) = index.checked_sub(1) else { return Ok(Position::default()) };
-    let mut entries = Entries { log, range: last..index, first: 0, bytes: Vec::new() };
-    Ok(Position { index, timestamp: entries.at(last)?.order.timestamp })
+    // Inside a gap, the time of the next entry stands in.
+    let (_, bytes) = crate::replica::log::Files(log).next_entry(last)?;
+    let entry = Entry::from_bytes(&bytes).map_err(|error| LookError::Entry { index, reason: error.to_string() })?;
+    Ok(Position { index, timestamp: entry.order.timestamp })
 }
 
 /// Whether the log has this position: it may have another history, if it was restored from an old backup.
 pub(crate) fn has(log: &LogFiles, claimed: Position) -> Result<bool, LookError> {
     let start = Position { index: 0, timestamp: Timestamp::ZERO };
-    Ok(if claimed.index == 0 { claimed == start } else { position(log, claimed.index)? == claimed })
+    let Some(last) = claimed.index.checked_sub(1) else { return Ok(claimed == start) };
+    Ok(matches!(log.entries(last..claimed.index), Err(LogError::Lost(_))) || position(log, claimed.index)? == claimed)
 }
 
 /// Entries of a range, of which some are read ahead.
@@ -118,7 +121,7 @@ impl Entries<'_> {
         let bytes = match find(self) {
             Some(bytes) => bytes,
             None => {
-                let end = self.range.end.min(index + ENTRIES_AT_A_TIME);
+                let end = self.range.end.min((index + 1).next_multiple_of(ENTRIES_AT_A_TIME));
                 self.bytes = self.log.entries(index..end)?;
                 self.first = index;
                 find(self).ok_or(LookError::Missing(index))?

@@ -76,6 +76,9 @@ pub enum WatchError {
     /// The retention has removed changes after the position.
     #[error("the ledger's retention has removed changes after this position; list the objects, and watch from now")]
     Expired,
+    /// The ledger has a gap after the position.
+    #[error("the ledger has lost changes after this position; list the objects, and watch from now")]
+    Lost,
     /// The node has no ledger.
     #[error("this node runs without a ledger, for a benchmark: there is nothing to watch")]
     NoLedger,
@@ -102,6 +105,8 @@ pub struct Watch {
     next: Position,
     /// Whether the log here has come to that position, and has it.
     is_proved: bool,
+    /// A notification target gets the events that remain, and continues after a gap.
+    skips_gaps: bool,
     listener: Option<Arc<Listener>>,
     _permit: OwnedSemaphorePermit,
     _hurry: Hurry,
@@ -189,14 +194,17 @@ impl Watchers {
         }
         let permit = permits.clone().try_acquire_owned().map_err(|_| WatchError::TooMany)?;
         let (tokens, expired) = (Tokens::new(&self.origin), self.ledger.expired().map_err(WriteError::unreadable)?);
+        let (skips_gaps, gaps_end) =
+            (matches!(from, WatchFrom::Cursor(_)), self.ledger.gaps_end().map_err(WriteError::unreadable)?);
         let next = match from {
             WatchFrom::Now => self.sealed().await?,
             WatchFrom::Position(token) => {
-                tokens.position(&token).map_err(WatchError::from).and_then(|at| self.unexpired(at))?
+                tokens.position(&token).map_err(WatchError::from).and_then(|at| self.unexpired(at, false))?
             }
             WatchFrom::Cursor(Cursor { index, timestamp }) if index >= expired => Position { index, timestamp },
             // The retention waits for targets, so only one that was sent back to older events begins here.
-            WatchFrom::Beginning | WatchFrom::Cursor(_) => look::position(&self.ledger.log, expired)?,
+            WatchFrom::Cursor(_) => look::position(&self.ledger.log, expired)?,
+            WatchFrom::Beginning => look::position(&self.ledger.log, expired.max(gaps_end))?,
         };
         if !self.tail.begin(&self.ledger.log, self.ledger.subscribe()) {
             return Err(self.host.stop_error().into());
@@ -209,6 +217,7 @@ impl Watchers {
             tokens,
             next,
             is_proved,
+            skips_gaps,
             listener,
             _permit: permit,
             _hurry: self.ledger.demand.hurry(),
@@ -217,7 +226,10 @@ impl Watchers {
         Ok(watch)
     }
 
-    fn unexpired(&self, position: Position) -> Result<Position, WatchError> {
+    fn unexpired(&self, position: Position, skips_gaps: bool) -> Result<Position, WatchError> {
+        if !skips_gaps && position.index < self.ledger.gaps_end().map_err(WriteError::unreadable)? {
+            return Err(WatchError::Lost);
+        }
         let expired = self.ledger.expired().map_err(WriteError::unreadable)?;
         if position.index >= expired { Ok(position) } else { Err(WatchError::Expired) }
     }
@@ -307,7 +319,7 @@ impl Watch {
         let look = move || look::look_through(&log, first..until.min(first + LOOK_MAX), Some(&filter));
         let found = tokio::task::spawn_blocking(look).await.map_err(|_| WriteError::Stopping)?;
         drop(turn);
-        self.watchers.unexpired(self.next)?;
+        self.watchers.unexpired(self.next, self.skips_gaps)?;
         found.map(Some).map_err(WatchError::from)
     }
 

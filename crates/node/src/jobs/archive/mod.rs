@@ -2,13 +2,15 @@
 //!
 //! The member on duty stores closed segments as large bodies, and rewrites those that an erasure or the retention concerns
 //! (`write.rs`). Every member then reads each new segment back, and drops its entries from the local files (`trim.rs`).
+//! `loss.rs` writes segments without the entries whose loss an operator accepts.
 
+pub(crate) mod loss;
 mod trim;
 mod write;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use catalog::query;
 use catalog::rows::SegmentRow;
@@ -29,7 +31,11 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// Why a step did not complete. It is tried again.
 #[derive(Debug, thiserror::Error)]
-enum ArchiveError {
+pub(crate) enum ArchiveError {
+    #[error("the segment was refused, because another was written meanwhile; run the command again")]
+    Refused,
+    #[error("a member has not checked its ledger, and may hold a good copy; start or replace that member first")]
+    Unchecked,
     #[error("the segment of {0} differs from this member's entries, which stay here")]
     Differs(String),
     #[error(transparent)]
@@ -60,7 +66,7 @@ enum Step {
 async fn repeat(background: Background, mut step: Step) -> Option<()> {
     let mut pause = CHECK_EVERY;
     loop {
-        poll_pause(pause).await;
+        pause_unless_changed(&background, pause).await?;
         let group = background.begin()?;
         let work = async {
             match &mut step {
@@ -78,6 +84,20 @@ async fn repeat(background: Background, mut step: Step) -> Option<()> {
             }
         };
     }
+}
+
+/// A new segment may remove the cause of a failure, so it ends a long pause.
+async fn pause_unless_changed(background: &Background, pause: Duration) -> Option<()> {
+    if pause <= CHECK_EVERY {
+        poll_pause(pause).await;
+        return Some(());
+    }
+    let totals = || background.begin().map(|group| query::archive(group.state.stored_owned().as_ref()).ok());
+    let (before, began) = (totals()?, Instant::now());
+    while began.elapsed() < pause && totals()? == before {
+        poll_pause(CHECK_EVERY).await;
+    }
+    Some(())
 }
 
 /// Breaks with a segment that lacks an erasure after `after` and up to `upto`. Otherwise returns the last of those erasures.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use catalog::query;
+use ledger::side::names;
+use store::log::{LogError, LogRow};
 use store::state::State as _;
 use types::OrderKey;
 use types::archive::{LedgerSegment, TILE_ENTRIES};
@@ -37,9 +39,15 @@ pub(super) async fn step(group: &Arc<Group>, verified: &mut u64) -> Result<bool,
             state.sync()?;
             Ok::<_, ArchiveError>(log.rewrite(floor..log.len(), &mut |range| log.rows(range))?)
         };
-        blocking(drop_entries).await??;
-        tracing::debug!(floor, "dropped archived entries from the ledger's files");
-        return Ok(true);
+        match blocking(drop_entries).await? {
+            // The damage may be in the next segment, and is then dropped with that one.
+            Err(ArchiveError::Log(LogError::Damaged { .. } | LogError::Io { .. })) if next.is_some() => {}
+            result => {
+                result?;
+                tracing::debug!(floor, "dropped archived entries from the ledger's files");
+                return Ok(true);
+            }
+        }
     }
     let Some(segment) = next else { return Ok(false) };
     let (reader, end) = (group.clone(), segment.entries().end);
@@ -51,9 +59,31 @@ pub(super) async fn step(group: &Arc<Group>, verified: &mut u64) -> Result<bool,
 /// Checks that a segment has this member's entries, and every detail of them that no erasure or retention has removed.
 fn compare(group: &Group, view: &dyn StateRead, segment: &LedgerSegment) -> Result<(), ArchiveError> {
     let (log, erased) = (&group.ledger.log, query::forgotten(view, segment.entries(), OrderKey::default())?);
+    let (_, name_index) = log.archive()?.names(segment.first)?;
     for range in tiles(segment.entries().start.max(log.floor())..segment.entries().end) {
         group.host.running()?;
-        let (archived, mut own) = (log.archive()?.tile(range.start / TILE_ENTRIES)?, Files(log).rows(range.clone())?);
+        let tile = range.start / TILE_ENTRIES;
+        let root = log.hashes(1, tile..tile + 1)?;
+        if segment.tile_of(range.start).is_none_or(|(archived, _)| root != archived.root) {
+            log.suspect();
+            return Err(ArchiveError::Differs(segment.name()));
+        }
+        let archived = match log.archive()?.tile(tile) {
+            Err(LogError::Lost(_)) => continue,
+            archived => archived?,
+        };
+        // An erasure would miss a name that the index lacks.
+        let mut named = archived.iter().filter_map(|row| names(&row.side).ok().flatten());
+        if name_index.as_ref().is_some_and(|known| named.any(|(bucket, key)| !known.may_hold(bucket, key))) {
+            return Err(ArchiveError::Differs(segment.name()));
+        }
+        // A damaged row has nothing that the archive could lack.
+        let own_row = |(index, archived): (u64, &LogRow)| match Files(log).rows(index..index + 1) {
+            Ok(mut rows) => Ok(rows.remove(0)),
+            Err(_) => check_row(index, &archived.entry, &archived.side).map(|()| archived.clone()),
+        };
+        let one_by_one = |_| range.clone().zip(archived.iter()).map(own_row).collect::<Result<Vec<_>, _>>();
+        let mut own = Files(log).rows(range.clone()).or_else(one_by_one)?;
         forget(view, &erased, range.start, &mut own)?;
         for ((index, archived), own) in range.zip(archived.iter()).zip(own) {
             // An erasure that this member has seen first, or the retention, leaves one of the two with less.

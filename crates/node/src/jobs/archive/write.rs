@@ -7,12 +7,11 @@ use bytes::Bytes;
 use catalog::{notify, query};
 use ledger::Entry;
 use ledger::side::names;
-use ledger::tree::root_of_hashes;
-use store::log::{LogError, LogFiles, LogRow, decode_tile, encode_tile};
+use store::log::{LogError, LogFiles, LogRow, NameIndex, decode_tile, encode_tile};
 use store::state::{Snapshot, State as _};
 use types::archive::{ArchivedTile, Expiry, LedgerSegment, SEGMENT_TILES_MAX, TILE_ENTRIES};
 use types::fact::FactKind;
-use types::object::Body;
+use types::object::{Body, Placement, PlacementId};
 use types::state::{ReadError, StateRead};
 use types::storage::ConfigureStorage;
 use types::{Op, OrderKey, Outcome, Timestamp};
@@ -20,6 +19,7 @@ use types::{Op, OrderKey, Outcome, Timestamp};
 use super::{ArchiveError, stale_segment};
 use crate::blobs::writer::BodyWriter;
 use crate::group::handle::Group;
+use crate::host::keys::random;
 use crate::host::lifetime::{blocking, blocking_here};
 use crate::replica::archive::unreadable;
 use crate::replica::log::{Files, forget, tiles, without_readable};
@@ -39,10 +39,22 @@ pub(super) struct Writer {
 }
 
 /// A segment to write.
-struct Task {
-    entries: Range<u64>,
-    old: Option<LedgerSegment>,
-    expires: bool,
+pub(super) struct Task {
+    pub(super) entries: Range<u64>,
+    pub(super) old: Option<LedgerSegment>,
+    pub(super) expires: bool,
+}
+
+/// Returns the rows of a tile that cannot be read in the usual way, or [`LogError::Lost`] to make it a gap.
+pub(super) type Salvage = Arc<dyn Fn(Range<u64>, LogError) -> Result<Vec<LogRow>, LogError> + Send + Sync>;
+
+/// A tile that is ready to be stored. A lost tile has only its root.
+#[derive(Default)]
+struct Encoded {
+    root: [u8; 32],
+    bytes: Vec<u8>,
+    rows: Vec<LogRow>,
+    spared: u32,
 }
 
 impl Writer {
@@ -64,7 +76,7 @@ impl Writer {
             return Ok(false);
         }
         let replaces = task.old.as_ref().map(|old| old.placement.id);
-        let segment = Box::new(store(group, view, task, body).await?);
+        let segment = Box::new(store(group, view, task, body, Arc::new(|_, error| Err(error))).await?);
         let outcome =
             group.writes.execute("", Op::ConfigureStorage(ConfigureStorage::Archive { segment, replaces })).await?;
         // The next choice must see this segment, and is made from the stored state.
@@ -83,9 +95,8 @@ impl Writer {
             ControlFlow::Break(row) => return Ok(Some(rewrite(row.segment, false))),
             ControlFlow::Continue(last) => self.forgotten = last,
         }
-        let tiles = (group.host.config.storage.segment_entries / TILE_ENTRIES).clamp(1, SEGMENT_TILES_MAX as u64);
         let first = query::archive(view.as_ref())?.end;
-        let entries = first..first + tiles * TILE_ENTRIES;
+        let entries = first..first + segment_entries(group);
         if entries.end <= group.ledger.certified().head.size.min(group.ledger.log.len()) {
             return Ok(Some(Task { entries, old: None, expires: false }));
         }
@@ -94,7 +105,7 @@ impl Writer {
 
     /// The next segment that the retention concerns.
     fn expired(&mut self, view: &dyn StateRead, now: Timestamp) -> Result<Option<LedgerSegment>, ReadError> {
-        let Some(seconds) = query::storage(view)?.retention_seconds else { return Ok(None) };
+        let Some(seconds) = query::storage(view)?.retention_at(now) else { return Ok(None) };
         let (mut delivered, expired) = (u64::MAX, query::archive(view)?.expired);
         for target in notify::targets(view)? {
             delivered =
@@ -117,52 +128,93 @@ impl Writer {
     }
 }
 
+/// The entries of a new segment.
+pub(super) fn segment_entries(group: &Group) -> u64 {
+    (group.host.config.storage.segment_entries / TILE_ENTRIES).clamp(1, SEGMENT_TILES_MAX as u64) * TILE_ENTRIES
+}
+
 /// Stores the body of a segment, one tile at a time.
-async fn store(group: &Group, view: Snapshot, task: Task, mut body: BodyWriter) -> Result<LedgerSegment, ArchiveError> {
-    let erased =
-        Arc::new(blocking_here(|| query::forgotten(view.as_ref(), task.entries.clone(), OrderKey::default()))?);
-    let (mut archived, mut spared, mut first_entry, mut last) = (Vec::new(), 0, Bytes::new(), Timestamp::ZERO);
-    let mut expiry = task.old.and_then(|old| old.expiry);
-    for range in tiles(task.entries.clone()) {
-        let (log, view, erased) = (group.ledger.log.clone(), view.clone(), erased.clone());
-        let encode = move || {
-            let mut rows = read_tile(&log, range.clone(), expiry.is_some())?;
+pub(super) async fn store(
+    group: &Group,
+    view: Snapshot,
+    task: Task,
+    mut body: BodyWriter,
+    salvage: Salvage,
+) -> Result<LedgerSegment, ArchiveError> {
+    let Task { entries, old, expires } = task;
+    let erased = Arc::new(blocking_here(|| query::forgotten(view.as_ref(), entries.clone(), OrderKey::default()))?);
+    let (now, mut name_index) = (group.host.cluster_clock.now(), NameIndex::new(entries.start, &[]));
+    let mut segment = LedgerSegment {
+        first: entries.start,
+        tiles: Vec::new(),
+        placement: Placement { id: PlacementId(random()), placed_at: now, chunks: Vec::new() },
+        first_entry: old.as_ref().map(|old| old.first_entry.clone()).unwrap_or_default(),
+        // If the last entry is lost, a later time only delays the retention.
+        last: old.as_ref().map_or(now, |old| old.last),
+        forgotten: erased.last,
+        expiry: old.as_ref().and_then(|old| old.expiry),
+        names_len: None,
+    };
+    let (has_expired, mut spared) = (segment.expiry.is_some(), 0);
+    for range in tiles(entries.clone()) {
+        let (log, view, erased, salvage) = (group.ledger.log.clone(), view.clone(), erased.clone(), salvage.clone());
+        let (is_first, is_last) = (range.start == entries.start, range.end == entries.end);
+        let is_gap = old.iter().flat_map(LedgerSegment::gaps).any(|gap| gap.contains(&range.start));
+        let work = move || {
+            let read = || read_tile(&log, range.clone(), has_expired).or_else(|error| salvage(range.clone(), error));
+            let mut rows = match (!is_gap).then(read) {
+                None | Some(Err(LogError::Lost(_))) => Vec::new(),
+                Some(rows) => rows?,
+            };
             forget(view.as_ref(), &erased, range.start, &mut rows)?;
-            let spared = if task.expires { expire(view.as_ref(), &mut rows)? } else { 0 };
-            let (bytes, root) = (encode_tile(&rows), root_of_hashes(rows.iter().map(|row| row.leaf)));
-            // A rewritten segment is the only copy, so a defect here must not reach it.
-            if log.hashes(1, range.start / TILE_ENTRIES..range.end / TILE_ENTRIES)? != root
-                || decode_tile(&bytes, &root).as_ref() != Some(&rows)
-            {
-                log.suspect();
-                return Err(ArchiveError::Log(unreadable(format!(
-                    "the tile at entry {} does not match its root",
-                    range.start
-                ))));
-            }
-            Ok((bytes, root, spared, rows[0].entry, entry_of(&rows[rows.len() - 1])?.order.timestamp))
+            let spared = if expires { expire(view.as_ref(), &mut rows)? } else { 0 };
+            Ok::<_, ArchiveError>(Encoded { spared, ..encode(&log, range.start / TILE_ENTRIES, rows)? })
         };
-        let (bytes, root, kept, first, ends) = blocking(encode).await??;
-        if archived.is_empty() {
-            first_entry = Bytes::copy_from_slice(&first);
+        let tile = blocking(work).await??;
+        if let Some(row) = tile.rows.first().filter(|_| is_first) {
+            segment.first_entry = Bytes::copy_from_slice(&row.entry);
         }
-        archived.push(ArchivedTile { root, len: u32::try_from(bytes.len()).map_err(unreadable)? });
-        (spared, last) = (spared + kept, ends);
+        if let Some(row) = tile.rows.last().filter(|_| is_last) {
+            segment.last = entry_of(row)?.order.timestamp;
+        }
+        for row in &tile.rows {
+            if let Some((bucket, key)) = names(&row.side).map_err(unreadable)? {
+                name_index.insert(bucket, key);
+            }
+        }
+        segment.tiles.push(ArchivedTile { root: tile.root, len: u32::try_from(tile.bytes.len()).map_err(unreadable)? });
+        spared += tile.spared;
+        body.write(tile.bytes.into()).await?;
+    }
+    if expires {
+        segment.expiry = Some(Expiry { at: group.host.cluster_clock.now(), spared });
+    }
+    if group.cluster.logic() >= catalog::LOGIC_WITH_LEDGER_GAPS {
+        let bytes = name_index.to_bytes();
+        segment.names_len = Some(u32::try_from(bytes.len()).map_err(unreadable)?);
         body.write(bytes.into()).await?;
     }
-    if task.expires {
-        expiry = Some(Expiry { at: group.host.cluster_clock.now(), spared });
+    if segment.tiles.iter().any(|tile| tile.len > 0) {
+        let Body::Placed(placement) = body.finish().await?.body else {
+            unreachable!("an internal body is never inline")
+        };
+        segment.placement = placement;
     }
-    let Body::Placed(placement) = body.finish().await?.body else { unreachable!("an internal body is never inline") };
-    Ok(LedgerSegment {
-        first: task.entries.start,
-        tiles: archived,
-        placement,
-        first_entry,
-        last,
-        forgotten: erased.last,
-        expiry,
-    })
+    Ok(segment)
+}
+
+fn encode(log: &LogFiles, tile: u64, rows: Vec<LogRow>) -> Result<Encoded, LogError> {
+    let root: [u8; 32] = log.hashes(1, tile..tile + 1)?.try_into().expect("one hash was read");
+    if rows.is_empty() {
+        return Ok(Encoded { root, ..Encoded::default() });
+    }
+    let bytes = encode_tile(&rows);
+    // A rewritten segment is the only copy, so a defect here must not reach it.
+    if decode_tile(&bytes, &root).as_ref() != Some(&rows) {
+        log.suspect();
+        return Err(unreadable(format!("the tile at entry {} does not match its root", tile * TILE_ENTRIES)));
+    }
+    Ok(Encoded { root, bytes, rows, spared: 0 })
 }
 
 /// The local files may still have details that the archive has lost to the retention.

@@ -75,6 +75,8 @@ pub(super) enum Unfinished {
     Search(String),
     #[error("it is about to start")]
     NotBegun,
+    #[error("it purges its journals once more, now that no member can send it the erased commands")]
+    Settling,
     #[error("{0}")]
     Waiting(String),
     #[error(

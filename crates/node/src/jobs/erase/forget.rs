@@ -8,65 +8,62 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use catalog::query;
 use catalog::rows::ErasureRow;
+use futures::future::join_all;
 use parking_lot::Mutex;
-use store::journal::Writer;
 use store::log::LogFiles;
 use types::command::Told;
 use types::object::PlacementId;
 use types::state::StateRead;
-use types::{Op, OrderKey, Timestamp};
+use types::{OrderKey, Timestamp};
 
 use super::Progress;
 use super::batch::Batch;
 use super::error::EraseError;
+use super::journals::{JournalPurge, soon};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
-use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::clock::poll_pause;
-use crate::host::epochs::EpochFolders;
 use crate::host::folder::{ERASED, write_durably};
 use crate::host::lifetime::blocking_here;
 use crate::jobs::background::Background;
 use crate::jobs::{archive, collect, collect_vaults, rewrite};
-use crate::net::requests::Request;
 use crate::replica::log::{Files, may_be_forgotten, without_readable};
 
 /// How often it is looked whether something is to be forgotten.
 const EVERY: Duration = Duration::from_millis(500);
 /// After something stood in the way; twice as long each time, up to the second.
 const AGAIN: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(60)];
-/// How long something may take that is to come by itself, before it is asked for again.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for every holder to execute an erasure, and for the grants of the leases that it drops to expire.
 const LEASE_DRAIN: Duration = Duration::from_secs(4);
 /// Side records that are replaced at a time: the sealer waits meanwhile.
 const SIDES_AT_A_TIME: usize = 128;
 
 pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
-    let done = match fs::read_to_string(group.host.config.data.join(ERASED)) {
-        Ok(text) => OrderKey::from_hex(text.trim_end()).unwrap_or_default(),
-        Err(error) => {
-            if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(%error, "cannot read this node's erasure progress; starting over");
-            }
-            OrderKey::default()
+    let text = fs::read_to_string(group.host.config.data.join(ERASED)).unwrap_or_else(|error| {
+        if error.kind() != ErrorKind::NotFound {
+            tracing::warn!(%error, "cannot read this node's erasure progress; starting over");
         }
-    };
-    erasure.lock().done = done;
+        String::new()
+    });
+    let line = |number| OrderKey::from_hex(text.lines().nth(number).unwrap_or_default()).unwrap_or_default();
+    erasure.lock().done = line(0);
+    erasure.lock().settled = Some(line(1));
     tokio::spawn(run(Background::of(group), erasure));
 }
 
 async fn run(background: Background, erasure: Arc<Mutex<Progress>>) {
-    let (mut work, mut batch, mut pause) = (None, Batch::default(), EVERY);
+    let (mut work, mut settling, mut batch, mut pause) = (None, None, Batch::default(), EVERY);
     loop {
         poll_pause(pause).await;
         let Some(group) = background.begin() else { return };
-        let waits_for = step(&group, &erasure, &mut batch, &mut work).await.err().map(|error| error.to_string());
+        let purged = step(&group, &erasure, &mut batch, &mut work).await;
+        let settled = Box::pin(settle(&group, &erasure, &mut settling)).await;
+        let waits_for = purged.and(settled).err().map(|error| error.to_string());
         pause = if waits_for.is_some() { (pause * 2).clamp(AGAIN[0], AGAIN[1]) } else { EVERY };
         let mut progress = erasure.lock();
         if waits_for != progress.waits_for {
@@ -87,10 +84,7 @@ struct Work {
     outcomes_until: Timestamp,
     /// It has waited for `outcomes_until`, so more erasures may have arrived.
     has_waited: bool,
-    /// The journals, and from which segment on they tell nothing of it.
-    renewed: Option<Vec<(Weak<Writer>, u64)>>,
-    /// The journals were renewed and trimmed once, and `renewed` is the second renewal.
-    is_renewed_twice: bool,
+    journals: JournalPurge,
     /// The number of the state's folder that was written anew.
     rewritten: Option<u32>,
 }
@@ -111,29 +105,21 @@ async fn step(
         begun.has_waited = true;
         return Err(EraseError::RetryWindow);
     }
-    if begun.has_waited && begun.renewed.is_none() {
+    if begun.has_waited && !begun.journals.has_begun() {
         // The erasures that arrived meanwhile join, unless they would make these wait again.
         if let Some(larger) = begin(group, erasure, Some(now)).await? {
             *begun = larger;
         }
     }
-    if begun.renewed.is_none() {
+    if !begun.journals.has_begun() {
         // A lease of the autopilot on one of the key's directories would put that name into the new segments.
         // A member that missed the plan does not know of such a lease, so all wait while there is a pilot.
         if group.autopilot.pilot_id().is_some() || group.autopilot.follower.lock().is_draining() {
             tokio::time::sleep(LEASE_DRAIN).await;
         }
         soon(|| !group.autopilot.follower.lock().is_draining(), EraseError::JournalsNotTrimmed).await?;
-        begun.renewed = Some(renew_journals(group).await?);
     }
-    trim_journals(group, begun.renewed.as_deref().unwrap_or_default()).await?;
-    if !begun.is_renewed_twice {
-        // Until the trim above, the core still knew the erased commands and their leases. A recovery of such a command
-        // writes its body into the new segment, and that segment's header repeats the grants of the old base.
-        let renewed = begun.renewed.insert(renew_journals(group).await?);
-        begun.is_renewed_twice = true;
-        trim_journals(group, renewed).await?;
-    }
+    begun.journals.run(group).await?;
     let current = group.state.folder().number();
     if begun.rewritten != Some(current) {
         begun.rewritten = Some(rewrite::rewrite(group, rewrite::all_rows).await?);
@@ -148,13 +134,46 @@ async fn step(
         return Err(EraseError::Archived);
     }
     drop(state);
+    // No search covers a gap, so this member's files must not hold what is left of one.
+    if group.ledger.log.floor() < group.ledger.gaps_end()? {
+        return Err(EraseError::Archived);
+    }
     remove_bodies(group, erasure, &begun.placements).await?;
-    let path = group.host.config.data.join(ERASED);
-    write_durably(&path, format!("{}\n", upto.to_hex()).as_bytes())
-        .map_err(|source| EraseError::Progress { path, source })?;
-    erasure.lock().done = upto;
+    let settled = erasure.lock().settled.unwrap_or_default();
+    save(group, erasure, upto, settled)?;
     *work = None;
     tracing::info!(order = %upto.to_hex(), "erased data is purged from this node");
+    Ok(())
+}
+
+/// Purges the journals again once every member has purged its own. A state transfer does not say which commands the state
+/// contains, so this member journals an erased command anew if a late member still sends it.
+async fn settle(
+    group: &Arc<Group>,
+    erasure: &Mutex<Progress>,
+    settling: &mut Option<(OrderKey, JournalPurge)>,
+) -> Result<(), EraseError> {
+    let Progress { done, settled, .. } = erasure.lock().clone();
+    let (settled, membership) = (settled.unwrap_or_default(), group.members.current());
+    if settling.is_none() && settled < done && membership.members.len() > 1 && membership.has(group.identity.replica) {
+        let asked: Vec<_> = membership.members.iter().map(|member| super::progress(group, erasure, *member)).collect();
+        let all =
+            group.host.lifetime.unless_stopped(Box::pin(join_all(asked))).await.map_err(|_| EraseError::Stopping)?;
+        let everywhere = all.into_iter().map(|progress| progress.map_or(settled, |progress| progress.done)).min();
+        *settling = everywhere.filter(|upto| *upto > settled).map(|upto| (upto, JournalPurge::default()));
+    }
+    let Some((upto, journals)) = settling else { return Ok(()) };
+    journals.run(group).await?;
+    save(group, erasure, done, *upto)?;
+    *settling = None;
+    Ok(())
+}
+
+fn save(group: &Group, erasure: &Mutex<Progress>, done: OrderKey, settled: OrderKey) -> Result<(), EraseError> {
+    let (path, text) = (group.host.config.data.join(ERASED), format!("{}\n{}\n", done.to_hex(), settled.to_hex()));
+    write_durably(&path, text.as_bytes()).map_err(|source| EraseError::Progress { path, source })?;
+    let mut progress = erasure.lock();
+    (progress.done, progress.settled) = (done, Some(settled));
     Ok(())
 }
 
@@ -192,8 +211,7 @@ async fn begin(
             placements: Vec::new(),
             outcomes_until: Timestamp::ZERO,
             has_waited: false,
-            renewed: None,
-            is_renewed_twice: false,
+            journals: JournalPurge::default(),
             rewritten: None,
         };
         visit(&state, done, |row| {
@@ -269,59 +287,6 @@ fn forget_entries(log: &LogFiles, state: &dyn StateRead, told: &Told) -> Result<
         log.replace_sides(&sides)?;
     }
     Ok(())
-}
-
-/// Waits for something that was asked for.
-async fn soon(is_there: impl Fn() -> bool, late: EraseError) -> Result<(), EraseError> {
-    let began = Instant::now();
-    while !is_there() {
-        if began.elapsed() > TIMEOUT {
-            return Err(late);
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
-}
-
-/// Has all journals go on in new segments.
-async fn renew_journals(group: &Arc<Group>) -> Result<Vec<(Weak<Writer>, u64)>, EraseError> {
-    let writers = group.host.writers.lock().live();
-    let renew = move || {
-        let renewed = writers.iter().map(|writer| Ok((Arc::downgrade(writer), writer.renew()?)));
-        renewed.collect::<Result<_, store::journal::AppendError>>()
-    };
-    let renewed = tokio::task::spawn_blocking(renew).await.map_err(|_| EraseError::Stopping)?;
-    renewed.map_err(EraseError::from)
-}
-
-/// Waits until the segments before are gone: with them go the commands, and copies of those of other members.
-async fn trim_journals(group: &Arc<Group>, renewed: &[(Weak<Writer>, u64)]) -> Result<(), EraseError> {
-    let folders = EpochFolders::new(&group.host.config.data);
-    let are_gone = || {
-        let live = group.host.writers.lock().live().len();
-        let is_renewed = |(writer, sequence): &(Weak<Writer>, u64)| {
-            writer.upgrade().is_none_or(|writer| writer.reader().oldest() >= *sequence)
-        };
-        renewed.iter().all(is_renewed) && folders.journals().is_ok_and(|journals| journals <= live)
-    };
-    if are_gone() {
-        return Ok(());
-    }
-    ask_to_trim(group).await;
-    soon(are_gone, EraseError::JournalsNotTrimmed).await
-}
-
-/// A journal is trimmed behind something that came later, which an idle group has not, and once enough members have stored that.
-async fn ask_to_trim(group: &Arc<Group>) {
-    let (principal, request, judged) = (String::new(), None, Vec::new());
-    let barrier = WriteRequest { principal, request, op: Op::Barrier, wait: Wait::Included, judged };
-    // Where it fails, the next pass asks again.
-    let _ = tokio::time::timeout(TIMEOUT, group.writes.write(barrier)).await;
-    group.inbox.tell(Event::Store);
-    for link in group.links.nearest_first() {
-        // Who has an older build refuses, and stores it within a minute.
-        tokio::spawn(async move { link.request(Request::Store.to_bytes(), 64).await.is_ok() });
-    }
 }
 
 /// Removes bodies that were the object's, and looks how old those are that nothing refers to: one of them may be, too.

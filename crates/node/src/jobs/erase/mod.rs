@@ -8,6 +8,7 @@
 mod batch;
 mod error;
 mod forget;
+mod journals;
 mod search;
 
 use std::ops::ControlFlow;
@@ -77,6 +78,9 @@ pub(crate) struct Progress {
     /// Why this member's last search of the ledger failed.
     #[n(4)]
     pub(crate) search_failure: Option<String>,
+    /// Up to here, the journals were purged again after every member had reported `done`. Absent before release 0.5.0.
+    #[n(5)]
+    pub(crate) settled: Option<OrderKey>,
     /// When the sweep began that found `unused_since`. Not sent to other members.
     #[cbor(skip)]
     pub(crate) sweep_began: Option<std::time::Instant>,
@@ -139,12 +143,20 @@ pub(crate) async fn status(
         }
     };
     let vaults = group.blobs.vaults()?;
-    let (told, vaults) = (&all, vaults.as_ref());
-    let members = members.into_iter().map(|replica| async move {
-        let done = progress(group, own, replica).await.and_then(|progress| progress.has_forgotten(told, vaults));
+    let asked: Vec<_> = members.iter().map(|replica| progress(group, own, *replica)).collect();
+    let reports = join_all(asked).await;
+    // Until then, the members that are behind are the ones to name.
+    let must_settle = members.len() > 1
+        && reports.iter().all(|report| report.as_ref().is_ok_and(|progress| progress.done >= all.last));
+    let members = members.into_iter().zip(reports).map(|(replica, report)| {
+        let done = report.and_then(|progress| {
+            let is_settling = must_settle && progress.settled.is_some_and(|settled| settled < all.last);
+            progress.has_forgotten(&all, &vaults)?;
+            if is_settling { Err(Unfinished::Settling) } else { Ok(()) }
+        });
         Standing { replica, done: done.map_err(|error| error.to_string()) }
     });
-    Ok(Some(Erasure { entries: Some(all.entries), members: join_all(members).await }))
+    Ok(Some(Erasure { entries: Some(all.entries), members: members.collect() }))
 }
 
 /// What the state says of an erasure.

@@ -12,7 +12,7 @@ use catalog::query::{self, Erasing};
 use ledger::Entry;
 use ledger::side::names;
 use parking_lot::Mutex;
-use store::log::LogFiles;
+use store::log::{LogError, LogFiles};
 use store::state::FjallState;
 use types::command::{Erase, Told};
 use types::fact::FactKind;
@@ -30,7 +30,7 @@ use crate::replica::log::Files;
 
 /// How often it is looked whether an object is being erased.
 const EVERY: Duration = Duration::from_millis(500);
-/// The pause after a failure doubles up to this, because each search reads the whole ledger.
+/// The pause after a failure doubles up to this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(16);
 /// Objects for which the ledger is looked through together.
 const TOGETHER_MAX: usize = 1000;
@@ -42,49 +42,64 @@ pub(super) fn spawn(group: &Arc<Group>, progress: Arc<Mutex<Progress>>) {
 }
 
 async fn run(background: Background, progress: Arc<Mutex<Progress>>) {
-    let mut pause = EVERY;
+    let (mut pause, mut interrupted) = (EVERY, None);
     loop {
         poll_pause(pause).await;
         let Some(group) = background.begin() else { return };
-        let failure = pass(&group).await.err().map(|error| error.to_string());
+        let failure = pass(&group, &mut interrupted).await.err().map(|error| error.to_string());
         if let Some(reason) = &failure {
-            tracing::warn!(reason, "the ledger search for an erased object failed; it will run again");
+            tracing::warn!(reason, "the ledger search for an erased object failed; it will resume");
         }
         pause = if failure.is_some() { (pause * 2).min(RETRY_AFTER_MAX) } else { EVERY };
         progress.lock().search_failure = failure;
     }
 }
 
-async fn pass(group: &Arc<Group>) -> Result<(), EraseError> {
+/// A search for several objects. After an error it resumes at `next`.
+struct Search {
+    objects: Vec<Erasing>,
+    found: Vec<Found>,
+    next: u64,
+    /// Entries to search. They include everything that was ordered before the erasures.
+    size: u64,
+}
+
+impl Search {
+    fn begin(group: &Group) -> Result<Self, ReadError> {
+        let head = group.ledger.head();
+        let mut objects = query::erasing(group.state.stored_owned().as_ref(), TOGETHER_MAX)?;
+        objects.retain(|object| object.erasure.timestamp <= head.cut);
+        Ok(Self { found: vec![Found::default(); objects.len()], objects, next: 0, size: head.size })
+    }
+}
+
+async fn pass(group: &Arc<Group>, interrupted: &mut Option<Search>) -> Result<(), EraseError> {
+    let resumed = interrupted.take();
     if !group.duty.is_mine() {
         return Ok(());
     }
-    // All that stands below an erasure is in the log up to this head.
-    let head = group.ledger.head();
-    let state = group.state.stored_owned();
-    let mut objects = query::erasing(state.as_ref(), TOGETHER_MAX)?;
-    objects.retain(|object| object.erasure.timestamp <= head.cut);
-    if objects.is_empty() {
+    let mut current = resumed.map_or_else(|| Search::begin(group), Ok)?;
+    if current.objects.is_empty() {
         return Ok(());
     }
-    let unlisted = with_unlisted_keys(state.as_ref(), group.identity.group)?;
-    drop(state);
-    let (searching, wanted) = (group.clone(), objects.clone());
-    let goes_on = move || searching.host.running().is_ok();
-    let log = group.ledger.log.clone();
-    let found = tokio::task::spawn_blocking(move || search(&log, &wanted, head.size, &goes_on)).await;
-    let found = found.map_err(|_| EraseError::Stopping)??;
-    for (object, mut found) in objects.into_iter().zip(found) {
+    let searching = group.clone();
+    let work = move || (search(&searching.ledger.log, &mut current, &|| searching.host.running().is_ok()), current);
+    let (result, current) = tokio::task::spawn_blocking(work).await.map_err(|_| EraseError::Stopping)?;
+    let Search { objects, found, .. } = interrupted.insert(current);
+    result?;
+    let unlisted = with_unlisted_keys(group.state.stored_owned().as_ref(), group.identity.group)?;
+    for (object, found) in objects.iter().zip(found) {
         if let Some(newest) = unlisted.iter().filter(|order| **order < object.erasure).max() {
             found.outcomes_until = found.outcomes_until.max(newest.timestamp.plus_ns(RETRY_WINDOW_NS));
         }
         // Another member may have been first: then the name is not to be told once more.
-        let is_open = group.state.read(|rows| query::erasing(rows, usize::MAX).map(|open| open.contains(&object)));
+        let is_open = group.state.read(|rows| query::erasing(rows, usize::MAX).map(|open| open.contains(object)));
         if !is_open? {
             continue;
         }
-        order(group, &object, &found).await?;
+        order(group, object, found).await?;
     }
+    *interrupted = None;
     Ok(())
 }
 
@@ -113,17 +128,16 @@ struct Found {
 }
 
 /// Looks through the log once for all of them.
-fn search(
-    log: &LogFiles,
-    objects: &[Erasing],
-    size: u64,
-    goes_on: &dyn Fn() -> bool,
-) -> Result<Vec<Found>, EraseError> {
+fn search(log: &LogFiles, current: &mut Search, goes_on: &dyn Fn() -> bool) -> Result<(), EraseError> {
+    let (objects, found, next, size) = (&current.objects, &mut current.found, &mut current.next, current.size);
     let mut by_name: HashMap<&str, HashMap<&str, Vec<usize>>> = HashMap::new();
     for (place, object) in objects.iter().enumerate() {
         by_name.entry(&object.bucket).or_default().entry(&object.key).or_default().push(place);
     }
-    let (mut found, mut failed) = (vec![Found::default(); objects.len()], None);
+    let neighbour = |index| match entry_at(log, index) {
+        Err(EraseError::Log(LogError::Lost(_))) => Ok(None),
+        entry => entry.map(Some),
+    };
     let mut look = |index, side: &[u8]| -> Result<(), EraseError> {
         let Some((bucket, key)) = names(side).map_err(EraseError::malformed)? else { return Ok(()) };
         let Some(places) = by_name.get(bucket).and_then(|keys| keys.get(key)) else { return Ok(()) };
@@ -131,8 +145,8 @@ fn search(
         let has_outcome_elsewhere = match u64::from(entry.order.item) {
             // A put in a batch keeps its outcome under its own key, and `with_unlisted_keys` finds those of transactions.
             _ if entry.kind == FactKind::Put => false,
-            0 => index + 1 < size && entry_at(log, index + 1)?.order.id == entry.order.id,
-            item => entry_at(log, index.saturating_sub(item))?.kind != FactKind::Erase,
+            0 => index + 1 < size && neighbour(index + 1)?.is_none_or(|after| after.order.id == entry.order.id),
+            item => neighbour(index.saturating_sub(item))?.is_none_or(|first| first.kind != FactKind::Erase),
         };
         for place in places {
             // What was written behind the erasure is another object.
@@ -148,18 +162,28 @@ fn search(
         }
         Ok(())
     };
-    Files(log).visit_sides(0..size, &mut |index, side| match look(index, side) {
-        Ok(()) if goes_on() => ControlFlow::Continue(()),
-        Ok(()) => {
-            failed = Some(EraseError::Stopping);
-            ControlFlow::Break(())
+    while *next < size {
+        if !goes_on() {
+            return Err(EraseError::Stopping);
         }
-        Err(error) => {
-            failed = Some(EraseError::Entry { index, source: Box::new(error) });
-            ControlFlow::Break(())
+        let (entries, name_index) =
+            if *next < log.floor() { log.archive()?.names(*next)? } else { (*next..size, None) };
+        let (end, mut result) = (entries.end.min(size), Ok(()));
+        if name_index.is_none_or(|known| objects.iter().any(|object| known.may_hold(&object.bucket, &object.key))) {
+            Files(log).visit_sides(*next..end, &mut |index, side| {
+                let looked = if goes_on() { look(index, side) } else { Err(EraseError::Stopping) };
+                result = looked.map_err(|error| EraseError::Entry { index, source: Box::new(error) });
+                if result.is_err() {
+                    return ControlFlow::Break(());
+                }
+                *next = index + 1;
+                ControlFlow::Continue(())
+            })?;
         }
-    })?;
-    failed.map_or(Ok(found), Err)
+        result?;
+        *next = end;
+    }
+    Ok(())
 }
 
 pub(super) fn entry_at(log: &LogFiles, index: u64) -> Result<Entry, EraseError> {
@@ -170,6 +194,8 @@ pub(super) fn entry_at(log: &LogFiles, index: u64) -> Result<Entry, EraseError> 
 
 /// Orders that every member forgets it.
 async fn order(group: &Group, object: &Erasing, found: &Found) -> Result<(), EraseError> {
+    // Accepting a loss writes segments even while a search waits, and those may name the object.
+    let loss = group.state.read(|rows| query::archive(rows))?.loss.unwrap_or_default();
     let mut pieces = found.entries.chunks(ERASE_ENTRIES_MAX).peekable();
     loop {
         let entries = pieces.next().unwrap_or_default().to_vec();
@@ -179,7 +205,7 @@ async fn order(group: &Group, object: &Erasing, found: &Found) -> Result<(), Era
             entries,
             is_last,
             // Bodies that were written over, or whose writes came to nothing, do not say whose they are: any that waits may be of the object.
-            bodies_until: object.erasure.timestamp.plus_ns(SKEW_NS),
+            bodies_until: object.erasure.timestamp.max(loss.at).plus_ns(SKEW_NS),
             outcomes_until: found.outcomes_until,
         };
         let op = Op::Erase(Erase {
@@ -195,5 +221,55 @@ async fn order(group: &Group, object: &Erasing, found: &Found) -> Result<(), Era
         if is_last || matches!(written.outcome, Outcome::Refused(_)) {
             return Ok(());
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::ops::Range;
+
+    use store::disk::MemDisk;
+    use store::log::{Archive, LogRow, NameIndex};
+
+    use super::*;
+
+    /// Segments of one tile each: 0 has no index, 1 lacks the name, and 2 has it. Records the reads, and fails the second.
+    #[derive(Default)]
+    struct Segments(Mutex<Vec<u64>>);
+
+    impl Archive for Segments {
+        fn tile(&self, tile: u64) -> Result<Arc<[LogRow]>, LogError> {
+            let mut reads = self.0.lock();
+            reads.push(tile);
+            let row = LogRow { entry: [0; Entry::LEN], leaf: [0; 32], side: bytes::Bytes::new() };
+            if reads.len() == 2 { Err(LogError::NotReady) } else { Ok(vec![row; 256].into()) }
+        }
+
+        fn segment(&self, index: u64) -> Result<(Range<u64>, [u8; Entry::LEN]), LogError> {
+            Ok((index..index + 256, [0; Entry::LEN]))
+        }
+
+        fn names(&self, index: u64) -> Result<(Range<u64>, Option<NameIndex>), LogError> {
+            let mut known = NameIndex::new(index, &[]);
+            known.insert("photos", if index == 512 { "cat" } else { "dog" });
+            Ok((index..index + 256, (index > 0).then_some(known)))
+        }
+
+        fn reload(&self, _: u64) -> Result<(), LogError> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_search_skips_segments_without_the_name_and_resumes_after_an_error() {
+        let (log, archive) = (LogFiles::open(Arc::new(MemDisk::new())).unwrap(), Arc::new(Segments::default()));
+        log.begin_at(768, &mut |_| Ok(vec![[0; 32]])).unwrap();
+        log.set_archive(archive.clone());
+        let object = Erasing { erasure: OrderKey::default(), bucket: "photos".to_owned(), key: "cat".to_owned() };
+        let mut current = Search { objects: vec![object], found: vec![Found::default()], next: 0, size: 768 };
+        assert!(search(&log, &mut current, &|| true).is_err());
+        search(&log, &mut current, &|| true).unwrap();
+        assert_eq!(*archive.0.lock(), [0, 2, 2]);
     }
 }

@@ -1,9 +1,12 @@
-//! Checks this member's state, inline bodies and ledger files, and repairs them while it serves.
+//! Checks this member's state, inline bodies, ledger, journals and small files, and repairs them while it serves.
 //!
 //! A check runs when the scrub asks for one, and when a read has met damage. Good copies come from the other members or, on a
 //! single node, from a backup (`export/repair.rs`). Damage that stops the member is left to `api/rebuild.rs`.
 
+mod journal;
 mod ledger;
+pub(super) mod mend;
+mod start_files;
 mod state;
 
 use std::sync::Arc;
@@ -20,6 +23,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(200);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A member with peers tries an unfinished repair again after this time.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// A file that seems damaged is read again after this time, because the node itself may just be replacing it.
+const SECOND_LOOK_AFTER: Duration = Duration::from_millis(500);
 /// Damaged objects and entries that a report names.
 const NAMED_MAX: usize = 10_000;
 
@@ -53,6 +58,8 @@ pub(super) async fn run(background: Background) -> Option<()> {
         };
         let mut pass =
             Pass { group: group.clone(), supplied, report: MetadataReport::default(), needs: Needs::default() };
+        Box::pin(start_files::heal(&mut pass)).await.ok()?;
+        Box::pin(journal::heal(&mut pass)).await.ok()?;
         Box::pin(state::heal(&mut pass)).await.ok()?;
         Box::pin(ledger::heal(&mut pass)).await.ok()?;
         group.host.running().ok()?;
@@ -74,11 +81,11 @@ pub(super) async fn run(background: Background) -> Option<()> {
 
 fn log(report: &MetadataReport, before: &MetadataReport) {
     if report.repaired > 0 {
-        tracing::warn!(places = report.repaired, "repaired damage in the state or the ledger; check the disk");
+        tracing::warn!(places = report.repaired, "repaired damage in the data directory; check the disk");
     }
     if !report.unrepaired.is_empty() && report.unrepaired != before.unrepaired {
         let (places, problems) = (report.unrepaired.len(), report.problems.join("; "));
-        tracing::error!(places, problems, "the state or the ledger is damaged; `entangle scrub` names the places");
+        tracing::error!(places, problems, "files of this node are damaged; `entangle scrub` names the places");
     }
 }
 

@@ -151,12 +151,24 @@ impl Facts {
     fn problems(&self, group: &Group) -> Vec<(HealthState, String)> {
         let mut problems = self.member_problems(group);
         for vault in self.vaults.handles.iter().filter(|vault| vault.trouble().is_some()) {
-            problems.push((Degraded, format!("the vault {} is failing", vault.name())));
+            problems.push((Degraded, format!("the vault {0} is failing (`entangle vault list` shows why; if it is gone, run `entangle vault remove {0}`)", vault.name())));
         }
         for (state, count, condition) in [
-            (Unavailable, self.report.lost, "lost"),
-            (Unavailable, self.report.unavailable, "unavailable"),
-            (Degraded, self.report.under_replicated, "under-replicated"),
+            (
+                Unavailable,
+                self.report.lost,
+                "lost (`entangle scrub` lists the losses, and the commands that repair or accept them)",
+            ),
+            (
+                Unavailable,
+                self.report.unavailable,
+                "unavailable (`entangle scrub` names the members and vaults that are needed)",
+            ),
+            (
+                Degraded,
+                self.report.under_replicated,
+                "under-replicated (`entangle scrub` repairs now, or says why it cannot)",
+            ),
             (Degraded, self.report.restoring.unwrap_or(0), "not restored from the backup repository yet"),
         ] {
             let objects = if count == 1 { "object is" } else { "objects are" };
@@ -167,9 +179,17 @@ impl Facts {
         problems.extend(unapplied.map(|problem| (Degraded, problem.to_owned())));
         let (state, problem) = match (self.margins(), self.exact_census()) {
             (Some(margins), _) if !margins.is_below(intact) || !problems.is_empty() => return problems,
-            (Some(_), _) if present.is_below(intact) => (Degraded, "too few disks take writes for the erasure code"),
-            (Some(_), Some(_)) => (Degraded, "some objects survive fewer failures than their placement should give"),
-            _ => (Unknown, "no repair pass has checked the objects since the last restart or change"),
+            (Some(_), _) if present.is_below(intact) => {
+                (Degraded, "too few disks take writes for the erasure code (run `entangle disk add`)")
+            }
+            (Some(_), Some(_)) => (
+                Degraded,
+                "some objects survive fewer failures than their placement should give (run `entangle scrub`)",
+            ),
+            _ => (
+                Unknown,
+                "no repair pass has checked the objects since the last restart or change (`entangle scrub` checks them now)",
+            ),
         };
         problems.push((state, problem.to_owned()));
         problems
@@ -183,28 +203,38 @@ impl Facts {
                 problems.push(if group.links.is_up(*member) {
                     (Unknown, format!("{name} has not reported its health"))
                 } else {
-                    (Degraded, format!("{name} is unreachable"))
+                    (Degraded, format!("{name} is unreachable (start it, or run `entangle cluster replace`)"))
                 });
                 continue;
             };
-            problems.extend(pulse.reason.as_ref().map(|_| (Degraded, format!("{name} is not ready"))));
+            problems.extend(
+                pulse
+                    .reason
+                    .as_ref()
+                    .map(|_| (Degraded, format!("{name} is not ready (`entangle status --node {name}` shows why)"))),
+            );
             if pulse.disk_free < pulse.disk_reserve {
-                problems.push((Degraded, format!("the data directory of {name} is full")));
+                problems.push((
+                    Degraded,
+                    format!("the data directory of {name} is full (enlarge its volume, or delete objects)"),
+                ));
             }
             if pulse.suspect_chunks > 0 {
-                let mut problem = format!("{name} has found damaged or unreadable data that is not repaired yet");
+                let mut problem = format!(
+                    "{name} has found damaged or unreadable data that is not repaired yet (run `entangle scrub`)"
+                );
                 if self.vaults.backup.is_some() {
                     problem += ", or cannot read the backup repository; that member's own status names the cause";
                 }
                 problems.push((Degraded, problem));
             }
             for (path, state) in &pulse.disk_states {
-                problems.push((Degraded, format!("the disk {path} of {name} is {state}")));
+                problems.push((Degraded, format!("the disk {path} of {name} is {state} (see `entangle disk list --node {name}`; `entangle disk replace` replaces a failed disk)")));
             }
         }
         let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
         if members.iter().filter(is_absent).count() > self.membership.f as usize {
-            problems.push((Unavailable, "too few members are reachable for a quorum".to_owned()));
+            problems.push((Unavailable, "too few members are reachable for a quorum (start them; if they are lost for good, run `entangle cluster rescue`)".to_owned()));
         }
         problems
     }

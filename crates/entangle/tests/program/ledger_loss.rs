@@ -1,0 +1,142 @@
+//! Ledger entries without any good copy: what fails, and how `scrub --accept-loss` ends that.
+
+use std::path::PathBuf;
+
+use serde_json::json;
+use testkit::disk::{files, find};
+use testkit::ports::free_address;
+use testkit::wait::{blocking, eventually};
+
+use crate::cluster::{change, join, read_at};
+use crate::scrub::{flip, flip_text, run, succeeds};
+use crate::support::{Place, Serving};
+
+const SMALL_SEGMENTS: [&str; 2] = ["--ledger-segment", "256"];
+
+/// Overwrites one object until the node has dropped so many entries from its files. Returns the last body.
+async fn archive(place: &Place, writer: &Serving, node: &Serving, entries: u64) -> String {
+    let (writer, client) = (writer.client(), node.client_with(place, "data-keys"));
+    let mut count = 0;
+    while client.status().await.unwrap()["ledger"]["size"].as_u64().unwrap() <= entries {
+        count += 1;
+        eventually(async || writer.put_object("photos", "counter", count.to_string()).await).await;
+    }
+    blocking(|| {
+        run(place, node, "--json ledger retention").provided(|ended| {
+            ended.code == 0
+                && ended.json()["entries"].as_u64() >= Some(entries)
+                && ended.json()["local_entries"].as_u64() < Some(256)
+        })
+    });
+    count.to_string()
+}
+
+fn segments(place: &Place, data: &str) -> Vec<PathBuf> {
+    files(&place.path(data).join("vault")).into_iter().filter(|path| path.file_name().unwrap().len() > 100).collect()
+}
+
+fn is_operable(place: &Place, node: &Serving) {
+    std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
+    succeeds(place, node, "scrub");
+    succeeds(place, node, "backup --to repository --key-file key --keep 1 --verify");
+    let restored = place.run(&["restore", "--from", "repository", "--key-file", "key", "--data", "restored"]);
+    assert_eq!(restored.code, 0, "{restored:?}");
+    assert!(succeeds(place, node, "ledger log --limit 1000").out.contains("ledger/loss/0-256"));
+    blocking(|| {
+        run(place, node, "--json status")
+            .provided(|ended| ended.json()["status"]["health"]["cluster"]["state"] == "healthy")
+    });
+}
+
+#[tokio::test]
+async fn a_lost_segment_becomes_a_gap_and_a_waiting_erasure_ends() {
+    let place = Place::new();
+    let node = place.serve(&SMALL_SEGMENTS);
+    node.client().create_bucket("photos").await.unwrap();
+    node.client().put_object("photos", "early", "x").await.unwrap();
+    archive(&place, &node, &node, 256).await;
+    let first = segments(&place, "data").remove(0);
+    node.client().put_object("photos", "later", "x").await.unwrap();
+    node.client().put_object("photos", "Zq-private-Wx", "x").await.unwrap();
+    archive(&place, &node, &node, 512).await;
+    assert_eq!(succeeds(&place, &node, "--json scrub --accept-loss").json()["gaps"], json!([]));
+    succeeds(&place, &node, "ledger verify");
+
+    flip(&first, 100);
+    assert_ne!(run(&place, &node, "ledger verify").code, 0, "a cache hides the loss");
+    node.stop();
+    let node = place.serve(&SMALL_SEGMENTS);
+    succeeds(&place, &node, "erase --no-wait s3://photos/Zq-private-Wx");
+    let scrub = run(&place, &node, "scrub");
+    assert!(scrub.code == 3 && scrub.out.contains("--accept-loss"), "{scrub:?}");
+
+    let gaps = json!([{ "first": 0, "last": 255 }]);
+    assert_eq!(succeeds(&place, &node, "--json scrub --accept-loss").json()["gaps"], gaps);
+    assert_eq!(succeeds(&place, &node, "--json ledger verify").json()["gaps"], gaps);
+    succeeds(&place, &node, "erase s3://photos/Zq-private-Wx");
+    assert!(!succeeds(&place, &node, "ledger log --limit 1000").out.contains("Zq-private-Wx"));
+    assert_eq!(find(&place.path("data"), &["Zq-private-Wx"]), []);
+    succeeds(&place, &node, "receipt get s3://photos/later --out receipt");
+    assert!(run(&place, &node, "receipt get s3://photos/early --out none").err.contains("is lost"));
+    is_operable(&place, &node);
+    node.stop();
+    let verified = place.run(&["ledger", "verify", "--data", "data"]);
+    assert!(verified.code == 0 && verified.out.contains("0 to 255 are lost"), "{verified:?}");
+}
+
+#[tokio::test]
+async fn a_recent_entry_costs_its_tile_and_a_side_record_only_itself() {
+    for loses_entry in [true, false] {
+        let place = Place::new();
+        let node = place.serve(&[]);
+        node.client().create_bucket("photos").await.unwrap();
+        for key in ["Zq-damaged-Wx", "intact"] {
+            node.client().put_object("photos", key, "x").await.unwrap();
+        }
+        succeeds(&place, &node, "ledger verify");
+        if loses_entry {
+            flip(&place.path("data/ledger/entries"), 100);
+        } else {
+            flip_text(&place.path("data/ledger"), "Zq-damaged-Wx");
+        }
+        assert_eq!(run(&place, &node, "scrub").code, 3);
+        succeeds(&place, &node, "scrub --accept-loss");
+        let gaps = if loses_entry { json!([{ "first": 0, "last": 255 }]) } else { json!([]) };
+        assert_eq!(succeeds(&place, &node, "--json ledger verify").json()["gaps"], gaps);
+        assert_eq!(succeeds(&place, &node, "ledger log --since 1h").out.contains("intact"), !loses_entry);
+        node.kill();
+        is_operable(&place, &place.serve(&[]));
+    }
+}
+
+#[tokio::test]
+async fn a_member_without_the_archive_is_rescued_and_grows_again() {
+    let place = Place::new();
+    let first = place.serve(&["--bootstrap", "--mesh", &free_address(), "--ledger-segment", "256"]);
+    first.client().create_bucket("photos").await.unwrap();
+    let second = join(&place, "second", "data");
+    change(&place, &first, &["add", "second"]);
+    let last = archive(&place, &first, &second, 256).await;
+    std::fs::create_dir(place.path("external")).unwrap();
+    first.client().create_bucket("outside").await.unwrap();
+    succeeds(&place, &first, &format!("vault add near {} --region eu", place.path("external").display()));
+    succeeds(&place, &first, "bucket placement s3://outside --vaults near --force");
+    eventually(async || first.client().put_object("outside", "large", vec![7; 300_000]).await).await;
+    first.kill();
+    second.kill();
+    segments(&place, "second").iter().for_each(|path| std::fs::remove_file(path).unwrap());
+
+    let rescue =
+        format!("--json cluster rescue --from second --data new --name new --without-bodies --mesh {}", free_address());
+    let made = place.run(&rescue.split(' ').collect::<Vec<_>>());
+    let report = &made.json()["report"];
+    assert_eq!(report["missing"].as_array().map(Vec::len), Some(1), "{made:?}");
+    assert_eq!((&report["missing_segments"], &report["unchecked_in_vaults"]), (&json!(1), &json!(1)));
+    let new = place.serve(&["--data", "new"]);
+    assert_eq!(read_at(&place, &new, "counter").await, last.as_bytes(), "an old write was executed again");
+    succeeds(&place, &new, "scrub --accept-loss");
+    let third = join(&place, "third", "new");
+    change(&place, &new, &["add", "third"]);
+    assert_eq!(read_at(&place, &third, "counter").await, last.as_bytes());
+    is_operable(&place, &third);
+}

@@ -1,0 +1,53 @@
+//! Reads from a survivor's ledger where its commands were ordered.
+
+use ledger::Entry;
+use node::error::StartError;
+use store::log::{LogError, LogFiles};
+use types::{CommandId, Timestamp};
+
+use super::stand_in::Decisions;
+
+/// The commands at the end of a ledger.
+#[derive(Default)]
+pub(super) struct Sealed {
+    pub(super) decisions: Decisions,
+    /// Entries up to this time are in a part of the archive that the survivor does not hold.
+    unread_until: Option<Timestamp>,
+}
+
+impl Sealed {
+    /// Whether a command of this time may be among the entries that could not be read.
+    pub(super) fn may_hide(&self, at: Timestamp) -> bool {
+        self.unread_until.is_some_and(|until| at <= until)
+    }
+}
+
+/// The commands that a log has from an index on, at or above a timestamp.
+pub(super) fn sealed_from(
+    log: &LogFiles,
+    first: u64,
+    from: Timestamp,
+    is_wanted: impl Fn(&CommandId) -> bool,
+) -> Result<Sealed, StartError> {
+    let (mut sealed, mut oldest) = (Sealed::default(), None);
+    let refused = |error: &dyn core::fmt::Display| StartError::Ledger(error.to_string());
+    for index in (first..log.len()).rev() {
+        let bytes = match log.entries(index..index + 1) {
+            Err(LogError::Archive(_) | LogError::Lost(_)) if oldest.is_some() => {
+                return Ok(Sealed { unread_until: oldest, ..sealed });
+            }
+            bytes => bytes.map_err(|error| refused(&error))?,
+        };
+        for bytes in bytes.as_chunks::<{ Entry::LEN }>().0 {
+            let entry = Entry::from_bytes(bytes).map_err(|error| refused(&error))?;
+            if entry.order.timestamp < from {
+                return Ok(sealed);
+            }
+            oldest = Some(entry.order.timestamp);
+            if !entry.is_block() && is_wanted(&entry.order.id) {
+                sealed.decisions.insert(entry.order.id, entry.order.timestamp);
+            }
+        }
+    }
+    Ok(sealed)
+}
