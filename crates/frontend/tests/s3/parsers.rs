@@ -29,9 +29,9 @@ fn comparable(answer: Answer) -> Comparable {
     (answer.status, headers, body)
 }
 
-/// The direct parser leaves a request with an unknown `x-amz-*` header to s3s, which ignores the header.
+/// The direct parser leaves a request with this harmless header to s3s, which ignores the header.
 fn through_s3s(request: Request) -> Request {
-    request.header("x-amz-of-the-future", "1")
+    request.header("x-amz-cf-id", "1")
 }
 
 async fn expect_same(requests: Vec<(Request, u16)>) {
