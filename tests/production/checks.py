@@ -40,11 +40,13 @@ def main(package: Path, image: Path, directory: Path, cgroup: Path) -> None:
             guide.rotate_keys()
             photos = guide.through_balancer(photos.url)
             guide.practise_restore(objects)
-            guide.page.check_all_used()
             with photos.writing("upgrade") as written:
                 guide.upgrade()
             guide.wait_healthy()
             photos.check(objects | written)
+            guide.rescue()
+            photos.check(objects | written)
+            guide.page.check_all_used()
     except Exception:
         network.print_journals()
         raise
@@ -200,7 +202,16 @@ class Guide:
         for host in self.network.hosts.values():
             assert host.run("dpkg-query", "--show", "entangle-store").endswith("+1"), host.name
         assert self.shell.run("dpkg-deb --field entangle.deb Version").endswith("+1\n")
-        page.check_all_used()
+
+    def rescue(self) -> None:
+        self.shell.run("systemctl start entangle-backup.service")
+        for name in MEMBERS[:2]:
+            self.network.hosts[name].cut_power()
+            self.install_debian(name)
+        for block in split_before(self.commands("If two hosts are lost"), "( set -e"):
+            self.shell.run(block)
+        self.wait_healthy()
+        self.shell.run("entangle ledger verify --policy keys/policy --keys keys && systemctl start entangle-backup.service")
 
     def follow(self, heading: str, fails: bool = False) -> str:
         return self.shell.run(self.commands(heading), fails)

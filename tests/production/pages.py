@@ -17,7 +17,8 @@ class Page:
         for match in HEADING_OR_BLOCK.finditer((DOCS / name).read_text()):
             if match["heading"]:
                 heading = match["heading"]
-            else:
+            # Blocks of the language `text` show output.
+            elif match["language"] != "text":
                 key = heading, match["language"]
                 self.blocks[key] = self.blocks.get(key, "") + textwrap.dedent(match["text"])
         self.used: dict[tuple[str, str], None] = {}

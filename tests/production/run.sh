@@ -8,7 +8,7 @@
 #   TOOLS_DIR     keeps the hosts' image between runs; delete its directory `production` to get newer packages
 #
 # What differs from real hosts:
-#   - A single Entangle node stands in for Amazon S3, so the backup and the drill get `--store-endpoint`.
+#   - A single Entangle node stands in for Amazon S3, so the commands that use the backups get `--store-endpoint`.
 #   - The upgrade installs the same binary, in a package with a higher version.
 #   - /etc/hosts stands in for DNS, a directory of packages for Debian's mirror, and `accept-new` for the operator who
 #     confirms the SSH key of an unknown host.
