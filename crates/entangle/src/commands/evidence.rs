@@ -6,9 +6,10 @@ use ledger::evidence::{Acquittal, Convicted, Part};
 use ledger::history::CHANGES_MAX;
 use ledger::place::Place;
 use ledger::receipt::Receipt;
-use ledger::{Evidence, Handover, HistoryFile, PlaceFile, Policy, ReceiptFile, side};
+use ledger::{Evidence, Handover, HistoryFile, PlaceFile, Policy, ReceiptFile, origin, side};
+use ledger::policy::{WITNESSED, asking};
 use serde_json::{Value, json};
-use types::OrderKey;
+use types::{GroupId, OrderKey};
 
 use super::receipt::{read_bounded, write_file};
 use super::trust::Trust;
@@ -69,14 +70,12 @@ async fn history(remote: &Remote, (bucket, key): (&str, &str), from: Option<Stri
 /// What a file shows, in words and for programs, or why it does not.
 type Shown = Result<(String, Value), String>;
 
-/// What a place file, a history or evidence shows; `None`: it is none of them.
+/// What a place file, a handover or evidence shows; `None`: it is none of them.
 pub(super) fn shown(bytes: &[u8], policy: &Policy) -> Option<Shown> {
     if PlaceFile::is_one(bytes) {
         Some(place(bytes, policy))
     } else if Handover::is_one(bytes) {
         Some(hands_over(bytes, policy))
-    } else if HistoryFile::is_one(bytes) {
-        Some(changes(bytes, policy))
     } else {
         Evidence::is_one(bytes).then(|| convicts(bytes, policy))
     }
@@ -106,9 +105,21 @@ fn place(bytes: &[u8], policy: &Policy) -> Shown {
     Ok((sentence, json))
 }
 
-fn changes(bytes: &[u8], policy: &Policy) -> Shown {
+/// What a history shows. Each receipt is checked with the policy of its own group, because the object may have moved.
+pub(super) fn changes(bytes: &[u8], trust: &Trust, witnessed: bool) -> Shown {
     let file = HistoryFile::from_bytes(bytes).map_err(|error| error.to_string())?;
-    let history = file.verify(policy).map_err(|error| error.to_string())?;
+    let cluster_of = |policy: &Policy| origin::of_policy(policy).find_map(|log| origin::of_sibling(log, GroupId::ROOT));
+    let mut policies: Vec<Policy> = Vec::new();
+    for (receipt, number) in file.receipts.iter().zip(1_usize..) {
+        let alone = HistoryFile { receipts: vec![receipt.clone()] }.to_text().map_err(|error| error.to_string())?;
+        let (path, policy) = trust.for_file(alone.as_bytes()).map_err(|reason| format!("receipt {number}: {reason}"))?;
+        if policies.first().is_some_and(|first| cluster_of(first) != cluster_of(policy)) {
+            return Err(format!("receipt {number} is of another cluster"));
+        }
+        let asked = if witnessed { asking(policy, WITNESSED) } else { Some(policy.clone()) };
+        policies.push(asked.ok_or_else(|| format!("receipt {number}: {} names no witnesses", path.display()))?);
+    }
+    let history = file.verify_each(|index| &policies[index]).map_err(|error| error.to_string())?;
     let orders: Vec<String> = history.changes.iter().map(|change| change.entry.order.to_hex()).collect();
     let lines = history.lines();
     let json = json!({

@@ -8,7 +8,7 @@ use ledger::history::HISTORY_LEN_MAX;
 use ledger::policy::{CheckError, WITNESSED, asking};
 use ledger::proof::ProofCheckError;
 use ledger::receipt::{Level, Receipt, Verified, VerifyError};
-use ledger::{Handover, Policy, ReceiptFile};
+use ledger::{Handover, HistoryFile, Policy, ReceiptFile};
 use serde_json::{Value, json};
 
 use super::evidence;
@@ -73,6 +73,9 @@ pub(super) fn run_verify(
     }
     if args.witnessed && Handover::is_one(&bytes) {
         return Err(Failure::usage("witnesses do not cosign handovers; leave --witnessed out").into());
+    }
+    if HistoryFile::is_one(&bytes) {
+        return Ok(evidence::report(evidence::changes(&bytes, &trust, args.witnessed), (&args.file, path), console));
     }
     let must_be_witnessed = args.witnessed || strict.as_ref() == Some(policy);
     let asked = strict.filter(|_| args.witnessed);
