@@ -220,6 +220,8 @@ interface GroupNames {
 interface Moves {
   moves: Move[];
   groups: GroupLoad[];
+  copies?: { group: GroupName; bucket: string }[];
+  moved_since_backup?: string[];
 }
 
 interface Move {

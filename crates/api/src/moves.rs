@@ -143,3 +143,63 @@ pub struct Draining {
     /// The buckets that have to leave the group.
     pub buckets: Vec<String>,
 }
+
+/// A [`PlannedMove`] or a [`Draining`], with what release 0.5.0 has added to those responses.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Checked<T> {
+    /// The response of every release.
+    #[serde(flatten)]
+    pub plan: T,
+    /// Where each bucket goes.
+    pub moves: Option<Vec<PlannedMove>>,
+    /// What the administrator should know, including the objections that `?force` has overruled.
+    pub warnings: Option<Vec<String>>,
+}
+
+impl<T> Checked<T> {
+    /// A response with all fields.
+    #[must_use]
+    pub fn new(plan: T, moves: Vec<PlannedMove>, warnings: Vec<String>) -> Self {
+        Self { plan, moves: Some(moves), warnings: Some(warnings) }
+    }
+}
+
+/// [`Moves`], with what release 0.5.0 has added to that response.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MovesOverview {
+    /// The response of every release.
+    #[serde(flatten)]
+    pub listed: Moves,
+    /// The spare copies that former groups keep until the next complete backup.
+    pub copies: Option<Vec<SpareCopy>>,
+    /// The buckets that have changed groups since the last complete backup, if there was one.
+    pub moved_since_backup: Option<Vec<String>>,
+}
+
+impl MovesOverview {
+    /// A response with all fields.
+    #[must_use]
+    pub fn new(listed: Moves, copies: Vec<SpareCopy>, moved_since_backup: Vec<String>) -> Self {
+        Self { listed, copies: Some(copies), moved_since_backup: Some(moved_since_backup) }
+    }
+}
+
+/// A bucket's objects as they were when they left a group.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SpareCopy {
+    /// The group that keeps them.
+    pub group: GroupName,
+    /// The bucket.
+    pub bucket: String,
+}
+
+impl SpareCopy {
+    /// The copy of a bucket in a group.
+    #[must_use]
+    pub fn new(group: GroupName, bucket: String) -> Self {
+        Self { group, bucket }
+    }
+}

@@ -28,7 +28,9 @@ pub fn is_root_only(op: &Op) -> bool {
     use GroupOp::{Deliver, Move, Purge, Quarantine, Release, Restored, SpendToken, Suspend};
     match op {
         Op::Group(op) => match &**op {
-            Move { step, .. } => matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. }),
+            Move { step, .. } => {
+                matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. } | MoveStep::Inherit { .. })
+            }
             SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release => false,
             _ => true,
         },

@@ -6,7 +6,7 @@ use types::attributes::{
     StorageClass,
 };
 use types::command::{Autopilot, Command, Condition, PutObject};
-use types::groups::GroupOp;
+use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
 use types::identity::IdentityChange;
 use types::import::ImportChange;
@@ -89,6 +89,8 @@ pub const LOGIC_WITH_ARCHIVE: u32 = 7;
 pub const LOGIC_WITH_LEDGER_GAPS: u32 = 8;
 /// The version in which buckets move between groups.
 pub const LOGIC_WITH_MOVES: u32 = 7;
+/// The version in which a group keeps the rows of keys that it loses, a restored group claims nothing, and a cancelled move returns.
+pub const LOGIC_WITH_KEPT_COPIES: u32 = 8;
 /// The version that knows batches.
 pub const LOGIC_WITH_BATCHES: u32 = 5;
 /// The version whose builds read several ledger entries from one row of the state.
@@ -173,6 +175,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         {
             return LOGIC_WITH_GENERATIONS;
         }
+        Op::Group(op) if uses_kept_copy(op) => return LOGIC_WITH_KEPT_COPIES,
         Op::Group(op) if matches!(**op, GroupOp::Move { .. } | GroupOp::Drain { .. }) => return LOGIC_WITH_MOVES,
         Op::Group(_) => return LOGIC_WITH_GROUPS,
         Op::Erase(erase) if erase.spans_forks => return LOGIC_WITH_FORK_ERASURE,
@@ -230,6 +233,11 @@ pub fn logic_needed(op: &Op) -> u32 {
         | Op::BeginEpoch(_) => true,
     };
     if is_old { 1 } else { LOGIC_WITH_ATTRIBUTES }
+}
+
+fn uses_kept_copy(op: &GroupOp) -> bool {
+    use MoveStep::{Adopt, Cede, Discard, Inherit};
+    matches!(op, GroupOp::Move { step: Inherit { .. } | Discard(_) | Cede(..) | Adopt, .. })
 }
 
 fn trusts_claims(change: &IdentityChange) -> bool {

@@ -33,7 +33,7 @@ pub use history::{Base, FormerWindow, History, Proof, Rollback, Seal, SnapshotRo
 pub(crate) use history::{HoldRow, MarkRow};
 pub use identity::{AccessKeyRow, RoleRow, RotationRow};
 pub use key::{BODY_KEY_LEN, body_key};
-pub use moves::{Gate, Holding, Incoming, Outgoing};
+pub use moves::{Gate, Holding, Incoming, KeptCopy, Outgoing};
 pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
 pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};

@@ -1,9 +1,10 @@
 //! Moving buckets between groups.
 
-use api::moves::{Drain, Draining, Moves, NewMove, PlannedMove};
+use api::groups::{Purge, Purged};
+use api::moves::{Checked, Drain, Draining, Moves, MovesOverview, NewMove, PlannedMove};
 use http::Method;
 
-use crate::typed::native;
+use crate::typed::{native, with_body};
 use crate::{Api, Error, Parsed};
 
 /// Moves, splits and drains. They continue without the client.
@@ -18,7 +19,40 @@ impl Api<'_> {
         self.send(Method::POST, &format!("moves/{bucket}"), request).await
     }
 
-    /// Ends a move. Keys that have changed groups stay where they are.
+    /// Like [`Api::moves`], with the spare copies and the buckets that need a new backup.
+    pub async fn moves_overview(self) -> Result<Parsed<MovesOverview>, Error> {
+        self.get("moves").await
+    }
+
+    /// Like [`Api::move_bucket`], with the warnings. `force` accepts a new group that is degraded, too small or less redundant.
+    pub async fn move_bucket_checked(
+        self,
+        bucket: &str,
+        request: &NewMove,
+        force: bool,
+    ) -> Result<Parsed<Checked<PlannedMove>>, Error> {
+        let post = native(Method::POST, &format!("moves/{bucket}"));
+        self.call(with_body(if force { post.query("force", "") } else { post }, request)?).await
+    }
+
+    /// Like [`Api::drain_group`], with the warnings and each bucket's new groups. `force` is as for [`Api::move_bucket_checked`].
+    pub async fn drain_group_checked(
+        self,
+        group: &str,
+        request: &Drain,
+        force: bool,
+    ) -> Result<Parsed<Checked<Draining>>, Error> {
+        let post = native(Method::POST, &format!("groups/{group}/drain"));
+        self.call(with_body(if force { post.query("force", "") } else { post }, request)?).await
+    }
+
+    /// Makes a group serve its spare or orphaned copy of a bucket's missing objects.
+    pub async fn adopt_copy(self, group: &str, bucket: &str) -> Result<(), Error> {
+        let request = Purge { bucket: bucket.to_owned() };
+        self.send::<Purged>(Method::POST, &format!("groups/{group}/adopt"), &request).await.map(drop)
+    }
+
+    /// Ends a move. From cluster version 8 on, keys that have changed groups return.
     pub async fn cancel_move(self, bucket: &str) -> Result<(), Error> {
         self.client.read(native(Method::DELETE, &format!("moves/{bucket}"))).await.map(drop)
     }

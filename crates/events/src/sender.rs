@@ -3,7 +3,7 @@
 //! An event is sent only after the target has confirmed the previous one of its key. That also holds while two members send, because
 //! each starts from a recorded cursor: the target may see an event again, but never one before its predecessor.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,6 +69,8 @@ struct Sender {
     source: Source,
     /// `delivered` counts the events that are not recorded yet.
     progress: Mutex<Progress>,
+    /// For each bucket that has moved here, the freeze up to which its former groups have sent this target their events.
+    released: Mutex<HashMap<String, Timestamp>>,
 }
 
 /// An event that the target has not confirmed.
@@ -81,7 +83,7 @@ struct Pending {
 pub(crate) async fn run(shared: Arc<Shared>, target: Target) {
     let Ok(Some(recorded)) = shared.node.target_progress(&target.name) else { return };
     let progress = Mutex::new(Progress { delivered: 0, ..recorded });
-    let sender = Sender { source: Source::of(&shared.node), shared, target, progress };
+    let sender = Sender { source: Source::of(&shared.node), shared, target, progress, released: Mutex::default() };
     let deliver = async {
         loop {
             let Err(error) = sender.deliver().await;
@@ -147,7 +149,10 @@ impl Sender {
         let node = &self.shared.node;
         let row = node.has_groups().then(|| node.bucket(&change.bucket).ok()).flatten().flatten();
         let gate = row.as_ref().and_then(|row| row.gate());
-        gate.is_some_and(|gate| gate.delays_event(change.order.timestamp))
+        gate.is_some_and(|gate| {
+            gate.delays_event(change.order.timestamp)
+                && self.released.lock().get(&change.bucket).copied() != gate.awaits_events
+        })
     }
 
     /// Sends events once the former group has sent its own. The wait is limited, because two groups may wait for each other.
@@ -158,6 +163,13 @@ impl Sender {
         };
         while let Some(oldest) = held.iter().find(|event| is_held(event)) {
             self.progress.lock().waiting_since = Some(oldest.change.order.timestamp);
+            // The bucket's gate waits for all targets, of which another may be down.
+            let (node, bucket) = (&self.shared.node, &oldest.change.bucket);
+            if let Some(freeze) = node.former_events_sent(bucket, &self.target.name).await {
+                let mut released = self.released.lock();
+                released.retain(|bucket, _| node.bucket(bucket).is_ok_and(|row| row.is_some()));
+                released.insert(bucket.clone(), freeze);
+            }
             sleep(RETRY_DELAY_MIN).await;
         }
         self.send_all(sink, held).await;

@@ -93,7 +93,8 @@ impl HistoryFile {
     pub fn verify_each<'a>(&self, policy_of: impl Fn(usize) -> &'a Policy) -> Result<History, HistoryError> {
         let mut history = History { name: None, changes: Vec::new(), before: None };
         for (receipt, number) in self.receipts.iter().zip(1..) {
-            let verified = receipt.verify(policy_of(number - 1)).map_err(|error| HistoryError::Verify(number, error))?;
+            let verified =
+                receipt.verify(policy_of(number - 1)).map_err(|error| HistoryError::Verify(number, error))?;
             let is_of_log = matches!(verified.level, Level::Included { .. });
             let follows = verified.predecessor.filter(|_| is_of_log).ok_or(HistoryError::Undisclosed(number))?;
             if number > 1 && history.before != Some(verified.entry.order) {

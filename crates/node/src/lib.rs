@@ -108,5 +108,6 @@ pub use jobs::rotation::RotationError;
 pub use net::groups::{BucketMove, GroupMoves};
 pub use net::health::{Census, ClusterHealth, GroupVerdict, HealthState, Tolerance};
 pub use net::repair::{Report as RepairReport, VaultLoad};
+pub use net::survey::{BucketSurvey, Redundancy, Survey};
 pub use replica::usage::Usage;
 pub use store::vault::DiskError;

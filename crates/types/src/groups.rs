@@ -322,7 +322,7 @@ impl fmt::Display for GroupRefusal {
             Self::Exists => "a group or location of this name exists",
             Self::Replaced => "the group has been started or restored by another node",
             Self::Missing => {
-                "the group was restored from a backup that predates the move of this bucket into it; restore a later backup"
+                "the group was restored from a backup that predates the move of this bucket into it; see `entangle group list`"
             }
             Self::OutOfOrder => "the delivery does not follow the group's position",
         })

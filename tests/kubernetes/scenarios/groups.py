@@ -56,7 +56,7 @@ def second_group():
         call("DELETE", f"{CLUSTERS}/hub-eu")
         wait("the group is kept for its bucket", lambda: because(f"{CLUSTERS}/hub-eu", "Stalled", "DeletionRefused"))
         assert near.get_object(Bucket=bucket, Key="record")["Body"].read() == bytes(1 << 20)
-        entangle(administrator, "group", "drain", "eu", "--location", "america", "--no-wait")
+        entangle(administrator, "group", "drain", "eu", "--location", "america", "--force", "--no-wait")
         wait("the drained group is deleted", lambda: not call("GET", f"{CLUSTERS}/hub-eu"))
         assert far.get_object(Bucket=bucket, Key="record")["Body"].read() == bytes(1 << 20)
     finally:

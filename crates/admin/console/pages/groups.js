@@ -160,7 +160,7 @@ function orphans(group, session) {
     notice(
       "warn",
       `${group.name} holds the orphaned bucket ${bucket}`,
-      "The root has not known it since a restore. Its objects are hidden, and block a new bucket of this name. ",
+      "A restore or a lost group has left these hidden objects. Read them out with entangle bucket restore --orphan. ",
       session.admin &&
         button("Purge", () => purge(bucket), { style: "quiet caution", about: `${bucket} in ${group.name}` }),
     ),

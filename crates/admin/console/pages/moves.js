@@ -8,7 +8,11 @@ import { badge, card, name, notice, table } from "../ui.js";
 const names = (groups) => name(groups.map((group) => group.name).join(", "));
 
 /** @param {Moves} listed */
-export const loadCards = ({ groups, moves }) => [
+export const loadCards = ({ groups, moves, copies = [], moved_since_backup: moved = [] }) => [
+  moved.length > 0 && notice("warn", "Take a new backup", `Moved since the last one: ${moved.join(", ")}.`),
+  ...copies.map(({ group, bucket }) =>
+    notice("info", `${group.name} keeps a spare copy of ${bucket}`, "It is deleted after the next complete backup."),
+  ),
   card(
     { title: "Size and load", note: "Nothing moves by itself. Relieve a group with entangle bucket move or split" },
     table(
@@ -48,6 +52,6 @@ export const missing = (load) =>
     notice(
       "bad",
       `${load.group.name} lacks objects of ${bucket}`,
-      "They moved there after its backup. Restore a later backup, or give them up with entangle group purge.",
+      "Serve a copy with entangle group adopt, restore a later backup, or give them up with entangle group purge.",
     ),
   );

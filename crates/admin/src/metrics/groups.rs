@@ -30,6 +30,11 @@ pub(super) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorE
         let stuck = moves.busy.iter().filter(|busy| busy.trouble.is_some()).count();
         for (name, help, count) in [
             ("group_moving_buckets", "Buckets for which a move has work in the node's group", moves.busy.len()),
+            (
+                "group_spare_copies",
+                "Moved buckets that the node's group keeps until the next backup",
+                moves.spares.len(),
+            ),
             ("group_stuck_moves", "Moves that this node drives, and that make no progress", stuck),
             (
                 "group_missing_buckets",

@@ -43,6 +43,20 @@ impl NativeRoutes {
         {
             groups.push(also);
         }
+        // Former groups may keep a copy of the object, which must stay if its owner refuses the erasure.
+        let owner = self
+            .node
+            .map()
+            .route(&request.bucket)
+            .filter(|route| route.has_moved())
+            .map(|route| route.owner(&request.key));
+        let mut of_owner = None;
+        if let Some(owner) = owner.filter(|owner| *owner != own && groups.is_ok()) {
+            match others.repeat::<Erasure>(owner, "erasures").await {
+                Err(error) if error.status_code().is_some_and(|status| status.is_client_error()) => return Err(error),
+                result => of_owner = Some(result),
+            }
+        }
         // A group that never held the bucket must not get the key into its journal.
         if !groups.as_ref().is_ok_and(|groups| !groups.is_empty() && !groups.contains(&own)) {
             started.push(self.erase_here(context, &request).await?);
@@ -50,7 +64,11 @@ impl NativeRoutes {
         let groups = groups.map_err(|reason| incomplete(&format!("the root group cannot say where else: {reason}")))?;
         let mut failures = Vec::new();
         for group in groups.into_iter().filter(|group| *group != own) {
-            match others.repeat::<Erasure>(group, "erasures").await {
+            let result = match of_owner.take_if(|_| owner == Some(group)) {
+                Some(result) => result,
+                None => others.repeat::<Erasure>(group, "erasures").await,
+            };
+            match result {
                 Ok(erasure) => started.push(erasure),
                 Err(error) if error.status_code().is_some_and(|status| status.is_client_error()) => return Err(error),
                 Err(error) => {
@@ -101,6 +119,16 @@ impl NativeRoutes {
             let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
             match written.outcome {
                 Outcome::Refused(Refusal::AccessChanged) => reads::catch_up_shared(&self.node).await?,
+                Outcome::Refused(Refusal::Locked | Refusal::History(HistoryRefusal::KeyPreserved))
+                    if !is_owner && self.node.last_move(bucket).is_some() =>
+                {
+                    let group = name_of(&self.node.map(), self.node.group_id()).name;
+                    return Err(s3_error!(
+                        InvalidRequest,
+                        "The erasure is incomplete: the object is still locked or retained in the copy that the group {group} \
+                         keeps. Run `entangle group purge {group} {bucket}`, and erase it again."
+                    ));
+                }
                 Outcome::Refused(refusal) => return Err(refused(&refusal)),
                 _ => {
                     // The key's home may have executed the command before this node.

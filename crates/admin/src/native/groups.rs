@@ -14,7 +14,7 @@ use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::names::is_bucket_name;
 use types::command::PutNode;
-use types::groups::{GroupInfo, GroupOp, GroupState, Map, ROOT_NAME, Route};
+use types::groups::{GroupInfo, GroupOp, GroupState, Map, MoveStep, ROOT_NAME, Route};
 use types::{GroupId, Outcome};
 
 use super::keys::accept;
@@ -108,9 +108,17 @@ impl NativeRoutes {
         let op = match (method, action) {
             (Method::DELETE, "") => {
                 Box::pin(self.check_removal(group, has_parameter(uri, "discard-ledger"))).await?;
+                if !has_parameter(uri, "force") {
+                    Box::pin(self.refuse_spares(group)).await?;
+                }
                 GroupOp::Remove { group, force: has_parameter(uri, "force") }
             }
-            (Method::POST, "drain") => return json(StatusCode::OK, &Box::pin(self.drain(context, group)).await?),
+            (Method::POST, "drain") => {
+                return json(StatusCode::OK, &Box::pin(self.drain(context, group, has_parameter(uri, "force"))).await?);
+            }
+            (Method::POST, "adopt") => {
+                return json(StatusCode::OK, &Box::pin(self.adopt_copy(context, others, group)).await?);
+            }
             (Method::DELETE, "drain") => GroupOp::Drain { group, fallback: None },
             (Method::POST, "resync") => GroupOp::Resync(group),
             (Method::POST, "purge") => {
@@ -120,7 +128,9 @@ impl NativeRoutes {
                 let losses = Box::pin(self.remove_lost(context, others, &map, group)).await?;
                 return json(StatusCode::OK, &losses);
             }
-            (_, "" | "drain" | "resync" | "purge" | "remove-lost") => return Err(s3_error!(MethodNotAllowed)),
+            (_, "" | "adopt" | "drain" | "resync" | "purge" | "remove-lost") => {
+                return Err(s3_error!(MethodNotAllowed));
+            }
             _ => return Err(no_such_route()),
         };
         self.change_groups(context, op).await?;
@@ -203,7 +213,13 @@ impl NativeRoutes {
             let name = name_of(map, group).name;
             return Err(s3_error!(InvalidArgument, "The group {name} responds, so it is not lost."));
         }
-        let losses = losses_of(map, group);
+        let (mut losses, mut heirs) = (losses_of(map, group), Box::pin(self.heirs_of(map, group)).await);
+        losses.buckets.retain(|bucket| !heirs.contains_key(bucket));
+        losses.sharded_buckets.retain(|bucket| !heirs.contains_key(bucket));
+        // The removal will be refused, and must then have changed nothing.
+        if !drop_shards && !losses.sharded_buckets.is_empty() {
+            heirs.clear();
+        }
         if dry_run {
             return Ok(losses);
         }
@@ -214,6 +230,10 @@ impl NativeRoutes {
             self.change_groups(context, GroupOp::Resync(group)).await?;
         }
         let silent_s = silent_for_s.unwrap_or(SILENT_S_DEFAULT);
+        for (bucket, heir) in heirs {
+            let step = MoveStep::Inherit { lost: group, silent_s, heir };
+            self.change_groups(context, GroupOp::Move { bucket, step }).await?;
+        }
         // This ends: each step takes buckets from the group, and the first takes it out of its locations.
         loop {
             let op = GroupOp::RemoveLost { group, silent_s, drops_shards: drop_shards };
@@ -247,6 +267,7 @@ impl NativeRoutes {
                 let buckets = query::buckets(&node.read()).map_err(|error| error::read(&error))?;
                 let held = buckets.iter().filter(|(_, row)| row.route().is_none_or(|route| route.has(id)));
                 group.buckets = Some(held.count() as u64);
+                group.orphans = catalog::groups::orphans(&node.read()).map_err(|error| error::read(&error))?;
             } else if let Some(row) = rows.iter().find(|row| row.profile.group == id) {
                 (group.size, group.orphans) = (Some(row.size), row.orphans.clone());
                 if row.state != GroupState::Waiting {

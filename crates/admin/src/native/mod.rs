@@ -14,6 +14,7 @@ mod keys;
 mod leading_slash;
 mod locations;
 mod members;
+mod move_checks;
 mod moves;
 mod objects;
 mod operate;
@@ -395,7 +396,9 @@ impl NativeRoutes {
             (Method::GET, Route::GroupNames) => Box::pin(self.group_names()).await,
             (Method::GET, Route::BucketGroups(bucket)) => Box::pin(self.bucket_groups(&decode(bucket)?)).await,
             (Method::GET, Route::Moves) => Box::pin(self.list_moves(others.is_some())).await,
-            (Method::POST, Route::Move(bucket)) => Box::pin(self.start_move(&context, &decode(bucket)?)).await,
+            (Method::POST, Route::Move(bucket)) => {
+                Box::pin(self.start_move(&context, &decode(bucket)?, has_parameter(&request.uri, "force"))).await
+            }
             (Method::DELETE, Route::Move(bucket)) => Box::pin(self.cancel_move(&context, decode(bucket)?)).await,
             (Method::GET, Route::Locations) => Box::pin(self.list_locations()).await,
             (Method::POST, Route::Locations) => Box::pin(self.add_location(&context)).await,

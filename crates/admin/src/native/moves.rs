@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use access::RequestContext;
-use api::groups::GroupName;
-use api::moves::{Drain, Draining, GroupLoad, Move, MoveState, MoveTerms, Moves, NewMove, PlannedMove};
+use api::groups::{GroupName, Purge, Purged};
+use api::moves::{
+    Checked, Drain, Draining, GroupLoad, Move, MoveState, MoveTerms, Moves, MovesOverview, NewMove, PlannedMove,
+    SpareCopy,
+};
 use catalog::groups::moves;
 use catalog::query;
 use catalog::rows::BucketRow;
@@ -15,15 +18,22 @@ use node::{GroupMoves, WriteError};
 use s3s::{Body, S3Response, S3Result, s3_error};
 use s3wire::error;
 use tokio::time::{Instant, sleep};
-use types::groups::{Destination, GroupOp, GroupState, Map, MoveStep, Route, Span, Terms};
+use types::groups::{Destination, GroupOp, GroupState, Map, MoveStep, Plan, Route, Span, Terms};
 use types::{GroupId, OrderKey, Outcome, Refusal};
 
+use super::keys::accept;
+use super::move_checks::{self, Journey};
+use super::others::Others;
 use super::{NativeRoutes, document, json};
 use crate::groups::name_of;
 use crate::limits::{GROUP_REPORT_TIMEOUT, SMALL_DOCUMENT_LEN_MAX};
 
 /// How long the removal of a group waits for its last events.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(5);
+const TRANSACTIONS: &str =
+    "a transaction over several buckets is refused while they are in different groups, and buckets move one by one";
+const NEEDS_BACKUP: &str =
+    "take a backup afterwards: the existing backups of the new groups lack the objects that move";
 
 type Reports = BTreeMap<GroupId, Result<GroupMoves, String>>;
 
@@ -53,41 +63,48 @@ impl NativeRoutes {
             groups: reports.iter().map(load).collect(),
             last_handover: handover.map(OrderKey::to_hex),
         };
-        json(StatusCode::OK, &listed)
+        let mut copies = Vec::new();
+        for (id, report) in &reports {
+            let spares = report.iter().flat_map(|report| &report.spares);
+            copies.extend(spares.map(|bucket| SpareCopy::new(name_of(&map, *id), bucket.clone())));
+        }
+        let backup_ms = self.last_backup_ms();
+        let moved = buckets.into_iter().filter(|(_, row)| has_moved_since(row, backup_ms)).map(|(bucket, _)| bucket);
+        json(StatusCode::OK, &MovesOverview::new(listed, copies, moved.collect()))
     }
 
-    pub(super) async fn start_move(&self, context: &RequestContext, bucket: &str) -> S3Result<S3Response<Body>> {
+    pub(super) async fn start_move(
+        &self,
+        context: &RequestContext,
+        bucket: &str,
+        force: bool,
+    ) -> S3Result<S3Response<Body>> {
         let NewMove { location, shards, terms, dry_run } = document(context, ("move", SMALL_DOCUMENT_LEN_MAX))?;
-        let wanted = Destination { location, shards, terms: terms_of(terms) };
-        let found = self.root_buckets().await?.into_iter().find(|(name, _)| name == bucket);
-        let (_, row) = found.ok_or_else(|| error::refusal(&Refusal::NoSuchBucket))?;
-        let goal = match row.plan() {
-            Some(plan) if plan.goal.location == wanted.location => plan.goal.clone(),
-            Some(plan) => {
-                return Err(s3_error!(
-                    InvalidArgument,
-                    "The bucket is moving to {}; cancel that first.",
-                    plan.goal.location
-                ));
-            }
-            None => {
-                let goal = moves::goal(&self.node.read(), bucket, &wanted).map_err(|error| error::read(&error))?;
-                goal.map_err(|refusal| error::refusal(&refusal))?
-            }
+        let mut wanted = Destination { location, shards, terms: terms_of(terms) };
+        let (all, logic) = (self.root_buckets().await?, self.node.cluster_version());
+        let (_, row) =
+            all.iter().find(|(name, _)| name == bucket).ok_or_else(|| error::refusal(&Refusal::NoSuchBucket))?;
+        let running = running_plan(row);
+        let goal = if let Some(plan) = running {
+            wanted.terms = repeated_terms(bucket, plan, &wanted)?;
+            plan.goal.clone()
+        } else {
+            let goal = moves::goal(&self.node.read(), bucket, &wanted, logic).map_err(|error| error::read(&error))?;
+            goal.map_err(|refusal| error::refusal(&refusal))?
         };
-        let (route, map) = (route_of(&row), self.current_map().await?);
-        let share = share_to_move(&route, &goal);
-        if let [holder] = route.groups()[..]
-            && share > 0.0
-        {
-            self.refuse_obstacles(holder, vec![(bucket.to_owned(), goal.groups().len() > 1)]).await?;
+        let journey = Journey { bucket: bucket.to_owned(), route: route_of(row), goal };
+        let (planned, mut warnings) = (describe_plan(&*self.current_map().await?, &journey), Vec::new());
+        if running.is_none() && planned.share > 0.0 {
+            if let [holder] = journey.route.groups()[..] {
+                self.refuse_obstacles(holder, vec![(bucket.to_owned(), planned.to.len() > 1)]).await?;
+            }
+            warnings = self.check_moves(&all, &[journey], wanted.terms, force).await?;
         }
         if !dry_run {
             self.change_groups(context, GroupOp::Move { bucket: bucket.to_owned(), step: MoveStep::Start(wanted) })
                 .await?;
         }
-        let (from, to) = (names(&map, &route), names(&map, &goal));
-        json(StatusCode::OK, &PlannedMove { bucket: bucket.to_owned(), location: goal.location, from, to, share })
+        json(StatusCode::OK, &Checked::new(planned.clone(), vec![planned], warnings))
     }
 
     pub(super) async fn cancel_move(&self, context: &RequestContext, bucket: String) -> S3Result<S3Response<Body>> {
@@ -96,17 +113,42 @@ impl NativeRoutes {
         Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT))
     }
 
-    pub(super) async fn drain(&self, context: &RequestContext, group: GroupId) -> S3Result<Draining> {
+    pub(super) async fn drain(
+        &self,
+        context: &RequestContext,
+        group: GroupId,
+        force: bool,
+    ) -> S3Result<Checked<Draining>> {
         let Drain { location, terms, dry_run } = document(context, ("drain", SMALL_DOCUMENT_LEN_MAX))?;
-        let held = self.root_buckets().await?.into_iter().filter(|(_, row)| route_of(row).has(group));
-        let buckets: Vec<String> = held.map(|(bucket, _)| bucket).collect();
-        if !buckets.is_empty() {
-            self.refuse_obstacles(group, buckets.iter().map(|bucket| (bucket.clone(), false)).collect()).await?;
-        }
+        let (all, map, logic) = (self.root_buckets().await?, self.current_map().await?, self.node.cluster_version());
         let fallback = Destination { location: location.unwrap_or_default(), shards: None, terms: terms_of(terms) };
-        for bucket in &buckets {
-            let goal = moves::drain_goal(&self.node.read(), bucket, group, &fallback);
-            goal.map_err(|error| error::read(&error))?.map_err(|refusal| error::refusal(&refusal))?;
+        let goals = moves::drain_plan(&self.node.read(), (group, &fallback), logic, usize::MAX);
+        let goals = goals.map_err(|error| error::read(&error))?.map_err(|refusal| error::refusal(&refusal))?;
+        let mut goals: BTreeMap<String, Route> = goals.into_iter().collect();
+        let (mut planned, mut new, mut repeated) = (Vec::new(), Vec::new(), Vec::new());
+        for (bucket, row) in all.iter().filter(|(_, row)| route_of(row).has(group)) {
+            let Some(goal) = goals.remove(bucket).or_else(|| Some(row.plan()?.goal.clone())) else { continue };
+            let journey = Journey { bucket: bucket.clone(), route: route_of(row), goal };
+            planned.push(describe_plan(&map, &journey));
+            new.extend(row.plan().is_none().then_some(journey));
+            if let Some(plan) = running_plan(row) {
+                // As in the plan, the named location counts only for a bucket that leaves its own.
+                let is_named = !fallback.location.is_empty() && plan.goal.location != route_of(row).location;
+                let location = if is_named { &fallback.location } else { &plan.goal.location }.clone();
+                let mut wanted = Destination { location, ..fallback.clone() };
+                wanted.terms = repeated_terms(bucket, plan, &wanted)?;
+                if wanted.terms != plan.terms && !dry_run {
+                    repeated.push(GroupOp::Move { bucket: bucket.clone(), step: MoveStep::Start(wanted) });
+                }
+            }
+        }
+        let mut warnings = Vec::new();
+        if !new.is_empty() {
+            self.refuse_obstacles(group, new.iter().map(|journey| (journey.bucket.clone(), false)).collect()).await?;
+            warnings = self.check_moves(&all, &new, fallback.terms, force).await?;
+        }
+        for op in repeated {
+            self.change_groups(context, op).await?;
         }
         let fallback = Some(fallback);
         // This ends: each command plans moves for more buckets, and the group gets no new ones.
@@ -114,7 +156,94 @@ impl NativeRoutes {
             && self.change_groups(context, GroupOp::Drain { group, fallback: fallback.clone() }).await? != Outcome::Done
         {
         }
-        Ok(Draining { buckets })
+        let buckets = planned.iter().map(|planned| planned.bucket.clone()).collect();
+        Ok(Checked::new(Draining { buckets }, planned, warnings))
+    }
+
+    /// Makes a group serve its copy of the keys that their owners lack.
+    pub(super) async fn adopt_copy(
+        &self,
+        context: &RequestContext,
+        others: Option<&Others<'_>>,
+        group: GroupId,
+    ) -> S3Result<Purged> {
+        let Purge { bucket } = document(context, ("bucket", SMALL_DOCUMENT_LEN_MAX))?;
+        if group != self.node.group_id() {
+            let others =
+                others.ok_or_else(|| s3_error!(InvalidArgument, "The path and the header name different groups."))?;
+            return others.repeat(group, &format!("groups/{}/adopt", group.0)).await;
+        }
+        accept(&self.node.reclaim_keys(&bucket).await.map_err(|error| error::write(&error))?)?;
+        let held = moves::holding(&self.node.read(), &bucket).map_err(|error| error::read(&error))?;
+        if !held.is_some_and(|held| held.can_adopt()) {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The group has no copy of missing objects of {bucket}. A copy never replaces objects that are being served; read \
+                 it out with `entangle bucket restore --orphan` (docs/groups.md)."
+            ));
+        }
+        self.change_groups(context, GroupOp::Move { bucket, step: MoveStep::Adopt }).await?;
+        Ok(Purged { done: true })
+    }
+
+    /// The buckets of a lost group of which another group has a copy, each with that group.
+    pub(super) async fn heirs_of(&self, map: &Map, lost: GroupId) -> BTreeMap<String, GroupId> {
+        let mut heirs = BTreeMap::new();
+        if self.node.cluster_version() < moves::LOGIC_WITH_KEPT_COPIES {
+            return heirs;
+        }
+        let others = map.groups.iter().filter(|group| group.id != lost && group.state != GroupState::Waiting);
+        let asked: Vec<_> = others.map(|group| self.report(group.id)).collect();
+        for (heir, report) in join_all(asked).await {
+            for (bucket, owner) in report.map(|report| report.copies).unwrap_or_default() {
+                if owner == lost && map.route(&bucket).is_some_and(|route| route.has(lost)) {
+                    heirs.insert(bucket, heir);
+                }
+            }
+        }
+        heirs
+    }
+
+    /// Refuses to remove a group with a spare copy that stands in for a backup.
+    pub(super) async fn refuse_spares(&self, group: GroupId) -> S3Result<()> {
+        let (backup_ms, buckets) = (self.last_backup_ms(), query::buckets(&self.node.read()));
+        let mut buckets = buckets.map_err(|error| error::read(&error))?;
+        buckets.retain(|(_, row)| {
+            has_moved_since(row, backup_ms)
+                && row.hosting.as_ref().is_some_and(|hosting| hosting.visited.contains(&group))
+        });
+        if !buckets.is_empty()
+            && let (_, Ok(report)) = self.report(group).await
+        {
+            buckets.retain(|(bucket, _)| report.spares.contains(bucket));
+        }
+        let Some((bucket, _)) = buckets.first() else { return Ok(()) };
+        Err(s3_error!(
+            InvalidArgument,
+            "The bucket {bucket} has moved since the last backup, and the group keeps its spare copy. Take a backup first, or \
+             give the copy up with --force."
+        ))
+    }
+
+    /// Returns the warnings about new moves, unless they are refused.
+    async fn check_moves(
+        &self,
+        all: &[(String, BucketRow)],
+        new: &[Journey],
+        terms: Terms,
+        force: bool,
+    ) -> S3Result<Vec<String>> {
+        let mut warnings = Box::pin(move_checks::check(&self.node, new, terms, force)).await?;
+        let sources: BTreeSet<GroupId> = new.iter().flat_map(|journey| journey.route.groups()).collect();
+        let neighbours =
+            all.iter().filter(|(_, row)| route_of(row).groups().iter().any(|group| sources.contains(group)));
+        warnings.extend((neighbours.count() > 1).then(|| TRANSACTIONS.to_owned()));
+        warnings.extend(self.last_backup_ms().map(|_| NEEDS_BACKUP.to_owned()));
+        Ok(warnings)
+    }
+
+    fn last_backup_ms(&self) -> Option<u64> {
+        self.node.health().cluster.last_backup_ms
     }
 
     /// Refuses to remove a group whose ledger has the receipts of buckets that have moved away, or that has yet to send their events.
@@ -181,6 +310,36 @@ impl NativeRoutes {
             if found.len() > 1 { format!(" {} more buckets cannot move.", found.len() - 1) } else { String::new() };
         Err(error::custom("BucketCannotMove", StatusCode::CONFLICT, format!("{bucket}: {reason}.{more}")))
     }
+}
+
+/// The move in progress, unless it only brings back the keys of a cancelled one.
+fn running_plan(row: &BucketRow) -> Option<&Plan> {
+    row.hosting.as_ref().filter(|hosting| !hosting.is_returning())?.plan.as_ref()
+}
+
+/// The terms after a second command for a moving bucket. Only the rate can change.
+fn repeated_terms(bucket: &str, plan: &Plan, wanted: &Destination) -> S3Result<Terms> {
+    let groups = plan.goal.groups().len();
+    let difference = if plan.goal.location != wanted.location {
+        format!("to {}", plan.goal.location)
+    } else if wanted.shards.is_some_and(|shards| groups == 1 || ![0, groups].contains(&usize::from(shards))) {
+        format!("to another number of groups ({groups})")
+    } else if wanted.terms.default_placement && !plan.terms.default_placement {
+        "without --default-placement".to_owned()
+    } else {
+        return Ok(Terms { rate: wanted.terms.rate, ..plan.terms });
+    };
+    Err(s3_error!(InvalidArgument, "The bucket {bucket} is moving {difference}; cancel that first."))
+}
+
+fn has_moved_since(row: &BucketRow, backup_ms: Option<u64>) -> bool {
+    let handed_over = row.hosting.as_ref().and_then(|hosting| hosting.handed_over);
+    handed_over.zip(backup_ms).is_some_and(|(moved, backup_ms)| moved.unix_ms() >= backup_ms)
+}
+
+fn describe_plan(map: &Map, Journey { bucket, route, goal }: &Journey) -> PlannedMove {
+    let (from, to, share) = (names(map, route), names(map, goal), share_to_move(route, goal));
+    PlannedMove { bucket: bucket.clone(), location: goal.location.clone(), from, to, share }
 }
 
 fn terms_of(terms: MoveTerms) -> Terms {

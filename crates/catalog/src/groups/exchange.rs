@@ -16,7 +16,7 @@ use types::state::{ReadError, StateRead};
 use types::{Epoch, GroupId, Op, ReplicaId};
 
 use super::{lookup, moves, subject};
-use crate::logic::LOGIC_WITH_GENERATIONS;
+use crate::logic::{LOGIC_WITH_GENERATIONS, LOGIC_WITH_KEPT_COPIES};
 use crate::query;
 use crate::rows::key::groups as place;
 use crate::rows::{GroupRow, OutboxRow, Row, TaskRow};
@@ -123,7 +123,17 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
             (outbox.head, Some(page), items)
         }
     };
-    let delivery = Delivery { follows: report.step, profile: row.profile, term: outbox.term, sequence, page, items };
+    let is_provisional = logic >= LOGIC_WITH_KEPT_COPIES
+        && (sequence < outbox.head || moves::unheard_groups(state)?.iter().any(|name| *name != row.profile.name));
+    let delivery = Delivery {
+        follows: report.step,
+        profile: row.profile,
+        term: outbox.term,
+        sequence,
+        page,
+        items,
+        is_provisional,
+    };
     Ok(Reply::Deliver(Box::new(delivery)))
 }
 

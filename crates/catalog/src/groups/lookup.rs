@@ -9,7 +9,7 @@ use types::{GroupId, ReplicaId};
 
 use crate::query::{self, row};
 use crate::rows::key::{self, groups as place};
-use crate::rows::{DirectoryRow, GroupRow, NodeRow, Row, StandingRow};
+use crate::rows::{DirectoryRow, GroupRow, Holding, NodeRow, Row, StandingRow};
 
 /// What any group knows about itself; `None` in the root.
 pub fn standing(state: &dyn StateRead) -> Result<Option<StandingRow>, ReadError> {
@@ -22,6 +22,16 @@ pub fn orphans(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
     query::visit_prefix(state, place::ALL_ORPHANS, |place, _| {
         found.push(key::read_named(&place[1..])?);
         Ok(if found.len() < ORPHANS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
+    Ok(found)
+}
+
+/// What any group holds of the buckets that are moving or have moved, by name.
+pub fn holdings(state: &dyn StateRead) -> Result<Vec<(String, Holding)>, ReadError> {
+    let mut found = Vec::new();
+    query::visit_prefix(state, key::moves::ALL_HOLDINGS, |place, value| {
+        found.push((key::read_named(&place[1..])?, Holding::from_value(value)?));
+        Ok(ControlFlow::Continue(()))
     })?;
     Ok(found)
 }

@@ -19,9 +19,12 @@ use crate::rows::{BucketRow, TaskKind, key};
 pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> Result<Outcome, Stop> {
     let row = bucket_row(&run.draft, &op.bucket)?;
     row.ensure_settled()?;
+    ensure_no_orphan(&row)?;
     if !new_task::remote_groups(&row).is_empty() {
-        // The root may hold a shard too.
-        ensure_deletable(&run.draft, &op.bucket, &row)?;
+        // The root may hold a shard too. With a spare copy it has none, and the copy goes with the bucket.
+        if !row.gate().is_some_and(|gate| gate.has_spare) {
+            ensure_deletable(&run.draft, &op.bucket, &row)?;
+        }
         let keeps_limits = retained::keeps_limits(run, &op.bucket, row.quota)?;
         let pending = new_task::begin(run, &op.bucket, row, TaskKind::Close { keeps_limits })?;
         // The deletion gets its ledger entry when the groups have accepted it.
@@ -41,6 +44,7 @@ pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> R
 /// Checks whether this group could delete its part of a bucket, and changes nothing.
 pub(super) fn ensure_deletable(draft: &Draft<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
     row.ensure_settled()?;
+    ensure_no_orphan(row)?;
     history::ensure_unconfigured(row)?;
     ensure_no_objects(draft, bucket)?;
     drop_uploads(&mut Draft::new(draft), bucket, COMMAND_ROWS_MAX)
@@ -61,6 +65,10 @@ pub(super) fn drop_upload(draft: &mut Draft<'_>, place: Vec<u8>) -> Result<(), R
     }
     draft.delete(Table::Catalog, place);
     Ok(())
+}
+
+fn ensure_no_orphan(row: &BucketRow) -> Result<(), Refusal> {
+    if row.gate().is_some_and(|gate| gate.has_orphan) { Err(Refusal::BucketNotEmpty) } else { Ok(()) }
 }
 
 fn ensure_no_objects(draft: &Draft<'_>, bucket: &str) -> Result<(), Stop> {

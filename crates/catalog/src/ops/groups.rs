@@ -1,12 +1,13 @@
 //! `*` The commands for several groups.
 //!
 //! The root executes `adopt`, `directory`, `lost`, `outbox` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
-//! All of them execute `holding` and `moves`.
+//! All of them execute `holding`, `kept` and `moves`.
 
 mod adopt;
 mod deliver;
 mod directory;
 mod holding;
+mod kept;
 mod lost;
 mod moves;
 mod outbox;
@@ -20,13 +21,14 @@ pub(crate) use outbox::publish;
 pub(crate) use validate::check;
 
 use types::fact::Fact;
-use types::groups::{GroupOp, Position};
+use types::groups::{GroupOp, MoveStep, Position};
 use types::{Outcome, Refusal};
 
 use super::standing::ensure_in_range;
 use super::{cluster, storage};
 use crate::context::{Run, Stop};
 use crate::groups;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::rows::{StandingRow, TokenRow};
 
 pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outcome, Stop> {
@@ -52,6 +54,9 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
             }
         }
         (None, GroupOp::Drain { group, fallback }) => return moves::order::drain(run, *group, fallback.as_ref(), fact),
+        (None, GroupOp::Move { bucket, step: MoveStep::Inherit { lost: group, silent_s, heir } }) => {
+            lost::inherit(run, bucket, (*group, *silent_s), *heir, fact)?;
+        }
         (_, GroupOp::Move { bucket, step }) => return moves::apply(run, bucket, step, fact),
         (_, GroupOp::Quarantine) => storage::set_quarantine(run, true)?,
         (_, GroupOp::Release) => storage::set_quarantine(run, false)?,
@@ -61,8 +66,12 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (Some(standing), GroupOp::Restored { founder }) => {
             ensure_in_range(standing.group, *founder)?;
             holding::restored(run)?;
+            let is_unsure = run.command.logic >= LOGIC_WITH_KEPT_COPIES;
             // The backup may be of a term that the present root never had.
-            deliver::suspend(run, StandingRow { founder: *founder, position: Position::default(), ..standing })?;
+            deliver::suspend(
+                run,
+                StandingRow { founder: *founder, position: Position::default(), is_unsure, ..standing },
+            )?;
         }
         (Some(standing), GroupOp::Suspend) => deliver::suspend(run, standing)?,
         (Some(standing), GroupOp::Deliver { delivery, ledger_end }) => {

@@ -63,6 +63,17 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
 }
 
 pub(crate) fn configure(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
+    // The target of a move copies the rule once, at the start.
+    if let ConfigureStorage::SetRule { bucket: Some(bucket), .. } = op
+        && run.command.logic >= groups::moves::LOGIC_WITH_KEPT_COPIES
+        && let Some(row) = query::bucket(&run.draft, bucket)?
+    {
+        ensure(row.plan().is_none(), "the bucket is moving; change its placement afterwards, or cancel the move")?;
+    }
+    apply(run, op)
+}
+
+fn apply(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
     let mut storage = query::storage(&run.draft)?;
     match op {
         ConfigureStorage::AddVault { vault, sealed_key } => {
@@ -139,7 +150,7 @@ pub(super) fn inherit_rule(run: &mut Run<'_>, bucket: &str, rule: &Rule) -> Resu
 /// Removes the rule of a bucket that has left this group.
 pub(super) fn forget_rule(run: &mut Run<'_>, bucket: &str) -> Result<(), Stop> {
     if query::rule(&run.draft, bucket)?.is_some() {
-        configure(run, &ConfigureStorage::SetRule { bucket: Some(bucket.to_owned()), rule: None, force: false })?;
+        apply(run, &ConfigureStorage::SetRule { bucket: Some(bucket.to_owned()), rule: None, force: false })?;
     } else {
         // This begins a repair pass. Otherwise the group's health would still count the bucket's objects.
         let mut storage = query::storage(&run.draft)?;

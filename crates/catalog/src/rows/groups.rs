@@ -135,6 +135,9 @@ pub struct StandingRow {
     /// Whether its copied rows may lack acknowledged changes. It must not serve clients then.
     #[n(5)]
     pub is_stale: bool,
+    /// From a restore until a delivery that is not provisional: its buckets may have moved to a group that has not reported.
+    #[cbor(n(6), skip_if = "is_default")]
+    pub is_unsure: bool,
 }
 
 /// The route of a bucket, and the state of one group's part of it. Part of the bucket's row.
@@ -170,6 +173,12 @@ pub struct Hosting {
     /// Present once a move has concerned the group that stores this row.
     #[n(9)]
     pub gate: Option<Gate>,
+    /// The route before the present move. It outlives a cancellation, because a source may report a handover afterwards.
+    #[n(10)]
+    pub origin: Option<Route>,
+    /// When keys last changed groups, by the root's clock, which also dates the backups.
+    #[n(11)]
+    pub handed_over: Option<Timestamp>,
 }
 
 /// See [`Hosting::state`].
@@ -231,6 +240,12 @@ pub enum TaskKind {
 }
 
 impl Hosting {
+    /// Whether the plan brings back the keys of a cancelled move.
+    #[must_use]
+    pub fn is_returning(&self) -> bool {
+        self.plan.as_ref().is_some_and(|plan| Some(&plan.goal) == self.origin.as_ref())
+    }
+
     pub(super) fn admits(&self, key: Option<&str>) -> Result<(), Refusal> {
         let is_owner = || key.map_or_else(|| self.route.has(self.here), |key| self.route.owner(key) == self.here);
         match self.state {

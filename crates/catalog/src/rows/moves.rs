@@ -5,7 +5,8 @@ use types::groups::{Bookmark, FrozenBucket, GroupRefusal, Plan, Route, Span, Ten
 use types::object::PlacementId;
 use types::{GroupId, OrderKey, Refusal, ReplicaId, Timestamp};
 
-use super::codec::Row;
+use super::codec::{Row, is_default};
+use super::history::History;
 
 /// What one group holds of a bucket that is moving or has moved (`Xh`). It is never sent to another group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -46,6 +47,32 @@ pub struct Holding {
     /// When the route last changed here.
     #[n(11)]
     pub changed: Timestamp,
+    /// Hidden rows that must not be deleted yet.
+    #[n(12)]
+    pub kept: Option<KeptCopy>,
+    /// From a restore until the root sends the bucket. The route may be that of a move which other restores have undone.
+    #[cbor(n(13), skip_if = "is_default")]
+    pub is_restored: bool,
+    /// During that time, the tenure that the group had given away before its backup.
+    #[n(14)]
+    pub withdrawn: Option<Tenure>,
+}
+
+/// The rows of keys that a group does not serve, as they were when it last had them whole.
+///
+/// A *spare* copy follows the group's own handover, and lasts until the next backup. Any other copy is an *orphan*, and lasts until
+/// an administrator adopts or purges it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct KeptCopy {
+    /// Their hashes.
+    #[n(0)]
+    pub spans: Vec<Span>,
+    /// The time of the handover, by the root's clock; `None` for an orphan.
+    #[n(1)]
+    pub spare_since: Option<Timestamp>,
+    /// The history from the bucket's row, if all keys are in the copy.
+    #[n(2)]
+    pub history: Option<Box<History>>,
 }
 
 /// See [`Holding::outgoing`].
@@ -109,6 +136,12 @@ pub struct Gate {
     /// See [`Holding::changed`].
     #[n(6)]
     pub changed: Timestamp,
+    /// Whether the group keeps a spare copy.
+    #[cbor(n(7), skip_if = "is_default")]
+    pub has_spare: bool,
+    /// Whether it keeps an orphan.
+    #[cbor(n(8), skip_if = "is_default")]
+    pub has_orphan: bool,
 }
 
 impl Gate {
@@ -132,6 +165,45 @@ impl Holding {
         self.route.at(hash).is_some_and(|shard| shard.group == self.here) && !self.lacks(hash)
     }
 
+    /// Whether the kept copy has a hash.
+    #[must_use]
+    pub fn keeps(&self, hash: u16) -> bool {
+        self.kept.as_ref().is_some_and(|kept| kept.spans.iter().any(|span| span.contains(hash)))
+    }
+
+    /// The time of the handover, if the group keeps a spare copy.
+    #[must_use]
+    pub fn spare_since(&self) -> Option<Timestamp> {
+        self.kept.as_ref()?.spare_since
+    }
+
+    /// Whether the group keeps an orphan.
+    #[must_use]
+    pub fn has_orphan(&self) -> bool {
+        self.kept.as_ref().is_some_and(|kept| kept.spare_since.is_none())
+    }
+
+    /// Whether the kept copy has keys that the group owns and cannot serve.
+    #[must_use]
+    pub fn can_adopt(&self) -> bool {
+        self.missing.iter().flat_map(|span| span.hashes()).any(|hash| self.keeps(hash))
+    }
+
+    /// The spans of the kept copy that other groups own, each with its owner.
+    #[must_use]
+    pub fn kept_for_others(&self) -> Vec<(GroupId, Span)> {
+        let mut found = Vec::new();
+        for owner in self.route.groups().into_iter().filter(|owner| *owner != self.here) {
+            let is_owned = |hash| self.keeps(hash) && self.route.at(hash).is_some_and(|shard| shard.group == owner);
+            found.extend(Span::matching(is_owned).into_iter().map(|span| (owner, span)));
+        }
+        found
+    }
+
+    pub(crate) fn hides_rows(&self) -> bool {
+        self.incoming.is_some() || self.leftovers.is_some() || self.kept.is_some()
+    }
+
     pub(crate) fn lacks(&self, hash: u16) -> bool {
         self.missing.iter().any(|span| span.contains(hash))
     }
@@ -151,10 +223,12 @@ impl Holding {
             closed: frozen.map(|outgoing| outgoing.transfer.span).or(arriving),
             missing: if self.missing.is_empty() { Vec::new() } else { Span::matching(is_lost) },
             leaving: self.outgoing.as_ref().map(|outgoing| outgoing.transfer.span),
-            hides: self.incoming.is_some() || self.leftovers.is_some(),
+            hides: self.hides_rows(),
             is_busy: self.is_busy(),
             awaits_events: self.awaits_events.map(|(_, freeze)| freeze.timestamp),
             changed: self.changed,
+            has_spare: self.spare_since().is_some(),
+            has_orphan: self.has_orphan(),
         }
     }
 }

@@ -8,6 +8,7 @@ mod exchange;
 mod formats;
 mod history;
 mod lost;
+mod moves;
 mod restore;
 mod routes;
 

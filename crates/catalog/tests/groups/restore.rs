@@ -6,9 +6,9 @@ use types::command::VersionSelector;
 use super::*;
 
 impl Cluster {
-    fn restore(&mut self, group: GroupId, backup: MemoryState) {
+    pub(super) fn restore(&mut self, group: GroupId, backup: MemoryState) {
         self.at(group).state = backup;
-        let founder = node(ReplicaId(group.first_replica().0 + 100), "eu");
+        let founder = node(ReplicaId(group.first_replica().0 + 100), if group == US { "us" } else { "eu" });
         self.done(group, GroupOp::Restored { founder: founder.member.replica });
         if group != ROOT {
             self.done(ROOT, found(group, founder, 2));

@@ -202,6 +202,9 @@ pub(crate) struct BucketRestoreArgs {
     /// Allow a bucket that exists. Keys with other contents there are left alone, and listed
     #[arg(long, requires = "into")]
     pub(crate) merge: bool,
+    /// Read the orphan or spare copy in the group whose repository --from names, instead of the bucket that clients see
+    #[arg(long)]
+    pub(crate) orphan: bool,
     /// Also restore retention and legal holds. Nobody can delete a version in compliance mode before its date
     #[arg(long)]
     pub(crate) with_locks: bool,

@@ -22,7 +22,9 @@ pub(crate) enum GroupCommand {
     Remove(GroupRemoveArgs),
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),
-    /// Permanently delete the objects of an orphaned bucket, which a restore has left in a group, or give up missing ones
+    /// Serve a bucket's missing objects from the orphan or spare copy in a group
+    Adopt(GroupPurgeArgs),
+    /// Permanently delete a group's orphan or spare copy of a bucket, or give up missing objects
     Purge(GroupPurgeArgs),
 }
 
@@ -73,7 +75,7 @@ pub(crate) struct TokenArgs {
 pub(crate) struct GroupRemoveArgs {
     /// Name or number of the group
     pub(crate) name: String,
-    /// Continue even if the group holds orphaned buckets
+    /// Continue even if the group holds orphaned buckets or spare copies
     #[arg(long)]
     pub(crate) force: bool,
     /// Continue even if its ledger has the receipts of objects that have moved away; no new proofs exist for them
@@ -95,12 +97,12 @@ pub(crate) struct GroupRemoveArgs {
     pub(crate) remote: RemoteArgs,
 }
 
-/// `entangle group purge`
+/// `entangle group adopt` and `entangle group purge`
 #[derive(Args, Debug)]
 pub(crate) struct GroupPurgeArgs {
     /// Name or number of the group
     pub(crate) name: String,
-    /// The orphaned bucket, as `group list` names it
+    /// The bucket, as `group list` names it
     pub(crate) bucket: String,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,

@@ -57,10 +57,13 @@ pub(crate) struct MoveArgs {
     /// Store bodies by the new groups' default placement instead of the bucket's own
     #[arg(long)]
     pub(crate) default_placement: bool,
+    /// Accept a new group that is degraded, short of space, or less redundant
+    #[arg(long, conflicts_with = "cancel")]
+    pub(crate) force: bool,
     /// Return at once; `entangle group list` shows the progress
     #[arg(long)]
     pub(crate) no_wait: bool,
-    /// Stop. Keys that have changed groups stay where they are
+    /// Stop, and bring back the keys of buckets that have moved only in part
     #[arg(long)]
     pub(crate) cancel: bool,
     #[command(flatten)]

@@ -5,9 +5,9 @@ use std::path::Path;
 use ledger::evidence::{Acquittal, Convicted, Part};
 use ledger::history::CHANGES_MAX;
 use ledger::place::Place;
+use ledger::policy::{WITNESSED, asking};
 use ledger::receipt::Receipt;
 use ledger::{Evidence, Handover, HistoryFile, PlaceFile, Policy, ReceiptFile, origin, side};
-use ledger::policy::{WITNESSED, asking};
 use serde_json::{Value, json};
 use types::{GroupId, OrderKey};
 
@@ -112,7 +112,8 @@ pub(super) fn changes(bytes: &[u8], trust: &Trust, witnessed: bool) -> Shown {
     let mut policies: Vec<Policy> = Vec::new();
     for (receipt, number) in file.receipts.iter().zip(1_usize..) {
         let alone = HistoryFile { receipts: vec![receipt.clone()] }.to_text().map_err(|error| error.to_string())?;
-        let (path, policy) = trust.for_file(alone.as_bytes()).map_err(|reason| format!("receipt {number}: {reason}"))?;
+        let (path, policy) =
+            trust.for_file(alone.as_bytes()).map_err(|reason| format!("receipt {number}: {reason}"))?;
         if policies.first().is_some_and(|first| cluster_of(first) != cluster_of(policy)) {
             return Err(format!("receipt {number} is of another cluster"));
         }

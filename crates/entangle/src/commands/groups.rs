@@ -24,19 +24,23 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
     match command {
         GroupCommand::Add(args) => add(args, console, environment).await,
         GroupCommand::Token(args) => token(args, console, environment).await,
+        GroupCommand::Adopt(args) => Box::pin(super::moves::adopt(args, environment)).await,
         GroupCommand::Purge(args) => purge(args, console, environment).await,
         GroupCommand::List(args) => {
             let remote = Remote::open(&args.remote, environment)?;
             // Only the root knows of moves, and the list matters most while the root is away.
-            let (listed, moves) = tokio::join!(remote.request(|api| api.groups()), remote.request(|api| api.moves()));
+            let (listed, moves) =
+                tokio::join!(remote.request(|api| api.groups()), remote.request(|api| api.moves_overview()));
             let listed = listed?;
             let mut text = describe(&listed.groups, console.style);
             let mut json = listed.into_json();
             match moves {
                 Ok(moves) => {
                     text += &super::moves::describe(&moves, console.style);
-                    json["moves"] = json!(moves.moves);
-                    json["loads"] = json!(moves.groups);
+                    json["moves"] = json!(moves.listed.moves);
+                    json["copies"] = json!(moves.copies);
+                    json["moved_since_backup"] = json!(moves.moved_since_backup);
+                    json["loads"] = json!(moves.listed.groups);
                 }
                 Err(failure) => text += &format!("\n  sizes and moves are unknown: {failure}\n"),
             }
@@ -132,8 +136,10 @@ async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environmen
     let (bucket, mut progress) = (escaped(&request.bucket), Progress::new(&console));
     progress.say(format!("deleting the objects of {bucket}"));
     while !remote.request(|api| api.purge_whole_orphan(&args.name, &request)).await?.done {}
-    let text =
-        format!("The group {} has given up what was orphaned or missing of the bucket {bucket}.", escaped(&args.name));
+    let text = format!(
+        "The group {} has given up what was orphaned, spare or missing of the bucket {bucket}.",
+        escaped(&args.name)
+    );
     Ok(Report::done(json!({ "group": args.name, "bucket": request.bucket }), text))
 }
 
@@ -157,7 +163,8 @@ async fn remove_lost(args: &GroupRemoveArgs, console: Console, environment: &Env
     }
     let losses = remote.request(|api| api.remove_lost_group(&args.name, &request)).await?;
     let text = format!(
-        "The group {name} is removed.{}\nIts disks hold the cluster's keys. Unless they are destroyed, run \
+        "The group {name} is removed.{}\nIf another group has a copy of one of its buckets, `entangle status` says how to \
+         adopt that.\nThe removed group's disks hold the cluster's keys. Unless they are destroyed, run \
          `entangle cluster rotate-keys`.",
         describe_losses(&losses)
     );
@@ -217,7 +224,7 @@ fn describe(groups: &[Group], style: Style) -> String {
         notes.extend(lag_note(&group.name, group.pending_changes.unwrap_or(0), group.lag_ms.unwrap_or(0), style));
         if !group.orphans.is_empty() {
             notes += &format!(
-                "  {} holds orphaned buckets, which the root does not know: {}; `entangle group purge` deletes one\n",
+                "  {} holds orphaned buckets: {}; `entangle group adopt` replaces missing objects, and `group purge` deletes one\n",
                 style.bad(&name),
                 escaped(&group.orphans.join(", "))
             );
@@ -262,7 +269,7 @@ mod tests {
   us     3       forming         1 of 3 joined  any         -        -
   eu: no member responds
   eu has not confirmed 1 change for 45 s, and may accept revoked keys
-  eu holds orphaned buckets, which the root does not know: old; `entangle group purge` deletes one
+  eu holds orphaned buckets: old; `entangle group adopt` replaces missing objects, and `group purge` deletes one
 "
         );
     }

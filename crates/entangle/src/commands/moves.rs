@@ -1,22 +1,25 @@
-//! `entangle bucket move`, `entangle bucket split` and `entangle group drain`, and the moves in `entangle group list`.
+//! `entangle bucket move`, `bucket split`, `group drain` and `group adopt`, and the moves in `group list` and `status`.
 
 use std::time::{Duration, Instant};
 
 use api::groups::GroupName;
-use api::moves::{Drain, Move, MoveState, MoveTerms, Moves, NewMove, PlannedMove};
+use api::moves::{Drain, Move, MoveState, MoveTerms, MovesOverview, NewMove, PlannedMove};
 use serde_json::json;
 
 use crate::bucket_path;
-use crate::cli::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
+use crate::cli::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, GroupPurgeArgs, MoveArgs};
 use crate::console::{Align, Console, Report, Style, bytes, count, counted, escaped, table};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
 use crate::remote::Remote;
 use crate::settings::Environment;
+use crate::signals::Shutdown;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a command that waits puts up with a node that does not respond.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How long `entangle status` waits for the root, which in turn waits for the other groups.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const WEAKER: &str = "A bucket in several groups has weaker guarantees:
   a listing is no longer one instant: each group's keys are read at their own time
   a transaction is refused if its keys are in different groups
@@ -40,11 +43,13 @@ pub(super) async fn run(
     let Some(location) = args.location.clone() else { return cancel(&remote, bucket, common, console).await };
     let shards = split.map(|split| split.shards.unwrap_or(0));
     let mut request = NewMove { location, shards, terms: terms(common), dry_run: true };
-    let preview = remote.request(|api| api.move_bucket(bucket, &request)).await?;
-    let is_weakened = preview.from.len() == 1 && preview.to.len() > 1;
+    let preview = remote.request(|api| api.move_bucket_checked(bucket, &request, common.force)).await?;
+    warn(preview.warnings.as_deref(), console);
+    let is_weakened = preview.plan.from.len() == 1 && preview.plan.to.len() > 1;
     if common.dry_run {
         let weaker = if is_weakened { format!("\n{WEAKER}") } else { String::new() };
-        let text = format!("{}{weaker}\nNothing was changed.", describe_plan(&preview, size_of(&remote, bucket).await));
+        let text =
+            format!("{}{weaker}\nNothing was changed.", describe_plan(&preview.plan, size_of(&remote, bucket).await));
         return Ok(Report::done(preview.into_json(), text));
     }
     if is_weakened {
@@ -55,10 +60,11 @@ pub(super) async fn run(
         }
     }
     request.dry_run = false;
-    let plan = remote.request(|api| api.move_bucket(bucket, &request)).await?;
+    let begun = remote.request(|api| api.move_bucket_checked(bucket, &request, common.force)).await?;
+    let plan = begun.plan.clone();
     if common.no_wait {
         let text = format!("{}\nThe move has begun. {CONTINUES}", describe_plan(&plan, size_of(&remote, bucket).await));
-        return Ok(Report::done(plan.into_json(), text));
+        return Ok(Report::done(begun.into_json(), text));
     }
     wait(&remote, &[bucket.to_owned()], &plan.to, console).await?;
     let found = remote.request(|api| api.bucket_groups(bucket)).await?;
@@ -70,7 +76,7 @@ pub(super) async fn run(
     }
     let text =
         format!("s3://{} is in the location {}, in {}.", escaped(bucket), escaped(&plan.location), names(&plan.to));
-    Ok(Report::done(plan.into_json(), text))
+    Ok(Report::done(begun.into_json(), text))
 }
 
 pub(super) async fn drain(
@@ -93,18 +99,22 @@ pub(super) async fn drain(
         return Ok(Report::done(json!({ "group": args.name }), text));
     }
     let request = Drain { location: args.location.clone(), terms: terms(&args.common), dry_run: args.common.dry_run };
-    let draining = remote.request(|api| api.drain_group(&args.name, &request)).await?;
-    let buckets = counted(draining.buckets.len() as u64, "bucket", "buckets");
+    let draining = remote.request(|api| api.drain_group_checked(&args.name, &request, args.common.force)).await?;
+    warn(draining.warnings.as_deref(), console);
+    let buckets = counted(draining.plan.buckets.len() as u64, "bucket", "buckets");
     let text = if args.common.dry_run {
-        let listed: String = draining.buckets.iter().map(|bucket| format!("\n  {}", escaped(bucket))).collect();
+        let listed: String = match &draining.moves {
+            Some(moves) => moves.iter().map(|plan| format!("\n  {}", describe_plan(plan, None))).collect(),
+            None => draining.plan.buckets.iter().map(|bucket| format!("\n  {}", escaped(bucket))).collect(),
+        };
         format!("{buckets} would leave the group {name}.{listed}\nNothing was changed.")
     } else if args.common.no_wait {
         format!("The group {name} gets no new buckets, and has begun to move {buckets}. {CONTINUES}")
     } else {
-        wait(&remote, &draining.buckets, &[], console).await?;
+        wait(&remote, &draining.plan.buckets, &[], console).await?;
         let preview = Drain { dry_run: true, ..request.clone() };
-        let left = remote.request(|api| api.drain_group(&args.name, &preview)).await?;
-        if let Some(bucket) = left.buckets.first() {
+        let left = remote.request(|api| api.drain_group_checked(&args.name, &preview, true)).await?;
+        if let Some(bucket) = left.plan.buckets.first() {
             return Err(Failure::failed(format!(
                 "a move was cancelled, so the group {name} still holds the bucket {bucket}"
             ))
@@ -117,12 +127,30 @@ pub(super) async fn drain(
     Ok(Report::done(draining.into_json(), text))
 }
 
+pub(super) async fn adopt(args: &GroupPurgeArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let (remote, bucket) = (Remote::open(&args.remote, environment)?, bucket_path::name(&args.bucket));
+    remote.request(|api| api.adopt_copy(&args.name, bucket)).await?;
+    let text = format!(
+        "The group {} serves its copy of s3://{}, which lacks any later writes. Take a backup, and see `entangle status`: the \
+         bucket may be outside its location.",
+        escaped(&args.name),
+        escaped(bucket)
+    );
+    Ok(Report::done(json!({ "group": args.name, "bucket": bucket }), text))
+}
+
+fn warn(warnings: Option<&[String]>, console: Console) {
+    for warning in warnings.unwrap_or_default() {
+        console.remark(&format!("warning: {}", escaped(warning)));
+    }
+}
+
 async fn cancel(remote: &Remote, bucket: &str, args: &MoveArgs, console: Console) -> anyhow::Result<Report> {
     remote.request(|api| api.cancel_move(bucket)).await?;
     if args.no_wait {
         return Ok(Report::done(json!({ "bucket": bucket }), format!("The move is cancelled. {CONTINUES}")));
     }
-    // A handover that the source has decided still takes place.
+    // A handover that the source has decided still takes place, and its keys then return.
     wait(remote, &[bucket.to_owned()], &[], console).await?;
     let found = remote.request(|api| api.bucket_groups(bucket)).await?;
     let text = format!("s3://{} is not moving. It is in {}.", escaped(bucket), names(&found.groups));
@@ -130,7 +158,17 @@ async fn cancel(remote: &Remote, bucket: &str, args: &MoveArgs, console: Console
 }
 
 /// Returns when no group has work for these buckets, and the groups in `needed` have said so.
-async fn wait(remote: &Remote, buckets: &[String], needed: &[GroupName], console: Console) -> Result<(), Failure> {
+async fn wait(remote: &Remote, buckets: &[String], needed: &[GroupName], console: Console) -> anyhow::Result<()> {
+    let mut signals = Shutdown::listen()?;
+    let (_, number) = tokio::select! {
+        ended = Box::pin(follow(remote, buckets, needed, console)) => return Ok(ended?),
+        signal = signals.next() => signal,
+    };
+    console.remark("The move continues without this command. `entangle status` shows it, and --cancel stops it.");
+    std::process::exit(128 + number)
+}
+
+async fn follow(remote: &Remote, buckets: &[String], needed: &[GroupName], console: Console) -> Result<(), Failure> {
     let (mut progress, mut heard, mut told) = (Progress::new(&console), Instant::now(), None);
     loop {
         match remote.request(|api| api.moves()).await {
@@ -163,17 +201,17 @@ async fn wait(remote: &Remote, buckets: &[String], needed: &[GroupName], console
 }
 
 /// The lines below the table of `entangle group list`.
-pub(super) fn describe(listed: &Moves, style: Style) -> String {
+pub(super) fn describe(overview: &MovesOverview, style: Style) -> String {
     let unknown = || "-".to_owned();
     let (mut rows, mut notes) = (Vec::new(), String::new());
-    for load in &listed.groups {
+    for load in &overview.listed.groups {
         let name = escaped(&load.group.name);
         if load.draining {
             notes += &format!("  {name} is draining, and gets no new buckets\n");
         }
         if !load.missing.is_empty() {
             notes += &format!(
-                "  {} lacks objects that moved to it after its backup: {}; restore a later backup, or give them up with \
+                "  {} lacks objects that moved to it after its backup: {}; adopt a copy, restore a later backup, or give them up with \
                  `entangle group purge`\n",
                 style.bad(&name),
                 escaped(&load.missing.join(", "))
@@ -182,11 +220,38 @@ pub(super) fn describe(listed: &Moves, style: Style) -> String {
         let writes = load.writes_per_s.map_or_else(unknown, |rate| format!("{rate:.0}"));
         rows.push([name, load.objects.map_or_else(unknown, count), load.bytes.map_or_else(unknown, bytes), writes]);
     }
-    for running in &listed.moves {
+    notes += &describe_moves(overview, style);
+    format!("\n{}{notes}", table(style, Align::Left, ["group", "objects", "size", "writes/s"], rows))
+}
+
+/// The lines of `entangle status` in a cluster of several groups.
+pub(super) async fn describe_status(remote: &Remote, style: Style) -> String {
+    let lines = match tokio::time::timeout(STATUS_TIMEOUT, remote.request(|api| api.moves_overview())).await {
+        Ok(Ok(overview)) => describe_moves(&overview, style),
+        _ => "  unknown; see `entangle group list`\n".to_owned(),
+    };
+    if lines.is_empty() { lines } else { format!("\n  {}\n{lines}", style.bold("moves")) }
+}
+
+/// A line for each move, and for what moves have left.
+fn describe_moves(overview: &MovesOverview, style: Style) -> String {
+    let mut notes = String::new();
+    for running in &overview.listed.moves {
         let trouble = running.trouble.as_ref().map(|trouble| format!("; {}", style.bad(&escaped(trouble))));
         notes += &format!("  {}{}\n", describe_move(running), trouble.unwrap_or_default());
     }
-    format!("\n{}{notes}", table(style, Align::Left, ["group", "objects", "size", "writes/s"], rows))
+    for copy in overview.copies.iter().flatten() {
+        let (group, bucket) = (escaped(&copy.group.name), escaped(&copy.bucket));
+        notes += &if overview.listed.groups.iter().any(|load| load.missing.contains(&copy.bucket)) {
+            format!("  {group} keeps a spare copy of {bucket}; serve it with `entangle group adopt {group} {bucket}`\n")
+        } else {
+            format!("  {group} keeps a spare copy of {bucket} until the next backup\n")
+        };
+    }
+    if let Some(moved) = overview.moved_since_backup.as_ref().filter(|moved| !moved.is_empty()) {
+        notes += &format!("  moved since the last backup: {}; run `entangle backup`\n", escaped(&moved.join(", ")));
+    }
+    notes
 }
 
 fn describe_move(running: &Move) -> String {

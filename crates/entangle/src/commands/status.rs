@@ -7,7 +7,7 @@ use api::mesh::{PeerLink, RoundTrip};
 use api::status::{Peer, Status, Witness};
 use serde_json::json;
 
-use crate::cli::StatusArgs;
+use crate::cli::{RemoteArgs, StatusArgs};
 use crate::console::{Align, Console, Report, Style, bytes, columns, count, escaped, table};
 use crate::exit::Exit;
 use crate::remote::{Remote, node_name};
@@ -17,7 +17,12 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
     let status = remote.request(|api| api.status_with_members()).await?;
     let endpoint = remote.client.endpoint().to_string();
-    let text = describe(&status, &endpoint, args.verbose, console.style);
+    let mut text = describe(&status, &endpoint, args.verbose, console.style);
+    if status.groups.is_some() && !console.json {
+        // Only the root knows of moves, whichever group and node the command is about.
+        let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
+        text += &Box::pin(super::moves::describe_status(&root, console.style)).await;
+    }
     let exit = match cluster_health(&status).map(|health| &health.state) {
         _ if !status.ready => Exit::Unavailable,
         _ if !args.check => Exit::Done,

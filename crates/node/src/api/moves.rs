@@ -1,15 +1,19 @@
 //! The methods of [`Node`] for buckets that move, or have moved, between groups.
 
 use async_recursion::async_recursion as boxed;
+use catalog::groups::moves::{self, LOGIC_WITH_KEPT_COPIES};
 use types::state::ReadError;
-use types::{GroupId, OrderKey, Timestamp};
+use types::storage::Rule;
+use types::{GroupId, OrderKey, Outcome, Timestamp};
 
 use super::Node;
 use crate::error::WriteError;
 use crate::group::cluster::{CALL_TIMEOUT, error_of};
 use crate::group::ledger::receipt::RECEIPT_TIMEOUT;
-use crate::jobs::moves::report;
+use crate::jobs::health::survey;
+use crate::jobs::moves::{kept, report};
 use crate::net::groups::{Call, GroupMoves};
+use crate::net::survey::Survey;
 
 impl Node {
     /// The size, the load and the moves of a group, which may be this node's own.
@@ -48,6 +52,32 @@ impl Node {
         }
         let called = Box::pin(self.group().cluster.call(id, &Call::Obstacles(buckets), CALL_TIMEOUT)).await;
         called.map_err(|failure| error_of(id, failure))
+    }
+
+    /// Whether a group can give or take these buckets, each with the placement that it would bring. Needs cluster version 8.
+    #[boxed]
+    pub async fn survey(&self, id: GroupId, buckets: Vec<(String, Option<Rule>)>) -> Result<Survey, WriteError> {
+        if id == self.group_id() {
+            return survey::of(self.group(), &buckets).await;
+        }
+        let called = Box::pin(self.group().cluster.call(id, &Call::Survey(buckets), 2 * CALL_TIMEOUT)).await;
+        called.map_err(|failure| error_of(id, failure))
+    }
+
+    /// Makes this group the owner of those keys of its kept copy that their present owners lack.
+    #[boxed]
+    pub async fn reclaim_keys(&self, bucket: &str) -> Result<Outcome, WriteError> {
+        kept::reclaim(self.group(), bucket).await
+    }
+
+    /// The time of the freeze before a bucket came here, if its former groups have sent one target all their events.
+    #[boxed]
+    pub async fn former_events_sent(&self, bucket: &str, target: &str) -> Option<Timestamp> {
+        let group = self.group();
+        let awaited = group.state.read_shared(|rows| moves::holding(rows, bucket)).ok()??.awaits_events;
+        let (source, freeze) = awaited.filter(|_| self.cluster_version() >= LOGIC_WITH_KEPT_COPIES)?;
+        let call = Call::EventsSentTo(bucket.to_owned(), freeze, target.to_owned());
+        Box::pin(group.cluster.call::<bool>(source, &call, CALL_TIMEOUT)).await.ok()?.then_some(freeze.timestamp)
     }
 
     /// When this group last learned that keys of a bucket have changed groups, if ever.

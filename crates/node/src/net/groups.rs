@@ -8,9 +8,10 @@ use futures::future::BoxFuture;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::command::{AccessVersion, RequestToken};
-use types::groups::{Adoption, Founding, GroupInfo, Map, Pull, Reply, Report, Term};
+use types::groups::{Adoption, Founding, GroupInfo, Map, Pull, Reply, Report, Span, Term};
 use types::identity::Rotation;
 use types::limits::COMMAND_LEN_MAX;
+use types::storage::Rule;
 use types::{GroupId, Op, OrderKey, Outcome};
 
 use super::requests::SecretRequest;
@@ -109,6 +110,16 @@ pub(crate) enum Call {
     /// The receipt file of an entry, if it exists and, where they are given, has this bucket and key.
     #[n(35)]
     Receipt(#[n(0)] OrderKey, #[n(1)] Option<(String, String)>),
+    /// A [`Survey`](super::survey::Survey) for these buckets, each with the placement that it would bring. This and the
+    /// following calls exist from cluster version 8 on.
+    #[n(36)]
+    Survey(#[n(0)] Vec<(String, Option<Rule>)>),
+    /// Asks the recipient's group to give the sender's group the keys of this span that it lacks: [`Outcome`].
+    #[n(37)]
+    Cede(#[n(0)] String, #[n(1)] Span),
+    /// Like [`Call::EventsSent`], for the notification target of this name.
+    #[n(38)]
+    EventsSentTo(#[n(0)] String, #[n(1)] OrderKey, #[n(2)] String),
 }
 
 /// The size and the load of a group, and its part in moves.
@@ -129,6 +140,12 @@ pub struct GroupMoves {
     /// The buckets whose former group has yet to send events, each with that group.
     #[n(4)]
     pub awaited: Vec<(String, GroupId)>,
+    /// The buckets of which it keeps a spare copy until the next backup.
+    #[cbor(n(5), skip_if = "Vec::is_empty")]
+    pub spares: Vec<String>,
+    /// The buckets of which it has any whole copy of keys that another group owns, each with that group.
+    #[cbor(n(6), skip_if = "Vec::is_empty")]
+    pub copies: Vec<(String, GroupId)>,
 }
 
 /// See [`GroupMoves::busy`].

@@ -22,6 +22,7 @@ pub(crate) mod requests;
 pub(crate) mod round_trip;
 pub(crate) mod seals;
 pub(crate) mod spares;
+pub(crate) mod survey;
 
 use std::time::Duration;
 

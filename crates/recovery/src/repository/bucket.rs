@@ -94,6 +94,32 @@ impl BackupBucket {
         Ok(opened)
     }
 
+    /// Like [`BackupBucket::open`], for the orphan or the spare copy that the backup's own group keeps of the bucket.
+    #[boxed]
+    pub async fn open_orphan(
+        repository: &Repository,
+        backup: Option<&str>,
+        (bucket, prefix): (&str, &str),
+        spool: File,
+    ) -> Result<Self, RepositoryError> {
+        let (shard, backup, settings) = Shard::open(repository, backup, (bucket, prefix), spool).await?;
+        let mut settings =
+            settings.ok_or_else(|| RepositoryError::NoSuchBucket(backup.id.clone(), bucket.to_owned()))?;
+        let name = bucket.to_owned();
+        let route = shard.catalog.query(move |rows| moves::route_of_copy(rows, &name)).await?;
+        match (&mut settings.row.hosting, route) {
+            (Some(hosting), Some(route)) => hosting.route = route,
+            (Some(hosting), None) if hosting.state != catalog::rows::ShardState::Open => {}
+            _ => {
+                return Err(unverified(format_args!(
+                    "group {} has no orphan of {bucket} in the backup {}",
+                    shard.group, backup.id
+                )));
+            }
+        }
+        Ok(Self { backup, settings, bucket: bucket.to_owned(), prefix: prefix.to_owned(), shards: vec![shard] })
+    }
+
     /// The groups that hold objects of the bucket, and whose backups have not been added.
     #[must_use]
     pub fn absent_groups(&self) -> Vec<GroupId> {

@@ -103,6 +103,10 @@ mutants! {
     WriteUnheard = "move-write-unheard", TWO_OWNERS;
     /// A restored source still claims the handover that it had decided before its backup.
     KeepGiven = "move-keep-given", MISSING;
+    /// A restored group claims the routes in its backup, although other restores have undone those moves.
+    TrustRestored = "move-trust-restored", TWO_OWNERS;
+    /// A restored group takes writes before every other group has reported to a restored root.
+    WriteUnsure = "move-write-unsure", TWO_OWNERS;
     /// The target sends its events without waiting for those of the source.
     SettleEarly = "move-settle-early", EARLY_EVENT;
 }

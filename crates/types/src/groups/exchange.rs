@@ -198,6 +198,10 @@ pub struct Delivery {
     /// In a page, by strictly rising subject; otherwise in the order of the outbox.
     #[n(5)]
     pub items: Vec<Item>,
+    /// Whether the routes may be out of date even after this delivery: more changes follow, or a restored root has not heard from
+    /// another group. From cluster version 8 on.
+    #[cbor(n(6), skip_if = "core::ops::Not::not")]
+    pub is_provisional: bool,
 }
 
 /// The interval of subjects that a page of a full copy replaces.

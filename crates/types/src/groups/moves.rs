@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 use super::map::{Route, Span};
 use crate::object::{PlacementId, cbor_bytes};
 use crate::storage::Rule;
-use crate::{GroupId, OrderKey, ReplicaId};
+use crate::{GroupId, OrderKey, ReplicaId, Timestamp};
 
 /// Routes in one report.
 pub const CLAIMS_MAX: usize = 100;
@@ -93,13 +93,13 @@ pub struct Claim {
     pub route: Route,
 }
 
-/// See [`GroupOp::Move`](super::GroupOp::Move). The root executes the first two.
+/// See [`GroupOp::Move`](super::GroupOp::Move). The root executes the numbers below 10.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum MoveStep {
     /// Begins a move or a split, or changes the terms of the same one.
     #[n(0)]
     Start(#[n(0)] Destination),
-    /// Ends a move. Spans that were handed over stay where they are.
+    /// Ends a move. From cluster version 8 on, spans that were handed over return.
     #[n(1)]
     Cancel {
         /// Only while this is the present transfer.
@@ -108,6 +108,19 @@ pub enum MoveStep {
         /// Why it cannot succeed.
         #[n(1)]
         reason: Option<String>,
+    },
+    /// Gives the keys of a lost group to a group that has a copy of them. From cluster version 8 on.
+    #[n(2)]
+    Inherit {
+        /// The lost group.
+        #[n(0)]
+        lost: GroupId,
+        /// It must have left a change unconfirmed for this many seconds.
+        #[n(1)]
+        silent_s: u32,
+        /// The group with the copy.
+        #[n(2)]
+        heir: GroupId,
     },
     /// The source begins to queue the changes of this transfer.
     #[n(10)]
@@ -166,6 +179,16 @@ pub enum MoveStep {
     /// Either group deletes some of the rows that a transfer has left.
     #[n(30)]
     Clear,
+    /// A former source gives up the spare copy that it has kept since this handover. This and the following steps exist from
+    /// cluster version 8 on.
+    #[n(31)]
+    Discard(#[n(0)] Timestamp),
+    /// An owner gives keys of this span, whose rows it lacks, to a group that has a copy of them.
+    #[n(32)]
+    Cede(#[n(0)] Span, #[n(1)] GroupId),
+    /// An owner serves its kept copy of the keys whose rows it lacks.
+    #[n(33)]
+    Adopt,
 }
 
 /// Where the next page begins.

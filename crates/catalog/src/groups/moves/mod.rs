@@ -9,35 +9,27 @@ pub(crate) mod kinds;
 mod page;
 mod plan;
 
-use core::ops::ControlFlow;
-
-use types::groups::{CLAIMS_MAX, Claim, MoveStep, Pull, Pulled, Route, RowPage, Shard, Span};
+use types::groups::{CLAIMS_MAX, Claim, MoveStep, Pull, Pulled, Route, RowPage, Shard, Span, Tenure};
 use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead};
 use types::{GroupId, OrderKey, ReplicaId, Timestamp};
 
 pub use kinds::is_following;
 pub use page::PageLimits;
-pub use plan::{drain_goal, goal, obstacle};
+pub(crate) use plan::{drain_goal, stays_in};
+pub use plan::{drain_plan, goal, misplaced_buckets, obstacle};
+
+pub use super::lookup::holdings;
+pub use crate::logic::LOGIC_WITH_KEPT_COPIES;
 
 use super::lookup;
-use crate::rows::key::{self, moves as place};
-use crate::rows::{Holding, PinRow, Row};
+use crate::rows::key::moves as place;
+use crate::rows::{Holding, PinRow};
 use crate::{history, notify, query};
 
 /// What a group holds of a bucket that is moving or has moved.
 pub fn holding(state: &dyn StateRead, bucket: &str) -> Result<Option<Holding>, ReadError> {
     if crate::check::is_bucket_name(bucket) { query::row(state, &place::holding(bucket)) } else { Ok(None) }
-}
-
-/// The same for all such buckets, by name.
-pub fn holdings(state: &dyn StateRead) -> Result<Vec<(String, Holding)>, ReadError> {
-    let mut found = Vec::new();
-    query::visit_prefix(state, place::ALL_HOLDINGS, |place, value| {
-        found.push((key::read_named(&place[1..])?, Holding::from_value(value)?));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(found)
 }
 
 /// The buckets of which a restore has lost keys that had moved to this group.
@@ -57,10 +49,15 @@ pub fn unheard_groups(state: &dyn StateRead) -> Result<Vec<String>, ReadError> {
     Ok(unheard.map(|row| row.profile.name).collect())
 }
 
-/// One of those, if it may have keys of this bucket. The root then must not change, give away or erase its own copy.
+/// In a restored group: words for a silent group that may have keys of this bucket. The restored copy then must not be changed,
+/// given away or erased.
 pub fn possible_owner(state: &dyn StateRead, bucket: &str) -> Result<Option<String>, ReadError> {
-    let Some(name) = unheard_groups(state)?.into_iter().next() else { return Ok(None) };
-    let restored = lookup::generation(state)?.map(|generation| generation.since);
+    let (name, generation) = match lookup::standing(state)? {
+        Some(standing) => (standing.is_unsure.then(|| "another group".to_owned()), standing.position.term.generation),
+        None => (unheard_groups(state)?.first().map(|name| format!("the group {name}")), lookup::generation(state)?),
+    };
+    let Some(name) = name else { return Ok(None) };
+    let restored = generation.map(|generation| generation.since);
     let is_in_backup = query::bucket(state, bucket)?.is_some_and(|row| Some(row.created.timestamp) <= restored);
     Ok(is_in_backup.then_some(name))
 }
@@ -77,6 +74,18 @@ pub fn has_keys(state: &dyn StateRead, bucket: &str, group: GroupId, route: &Rou
     Ok(shares.all(|(hash, shard)| {
         let is_served = held.holds(hash) && held.route.at(hash).is_some_and(|own| own.since >= shard.since);
         is_served || copy.is_some_and(|(span, freeze)| span.contains(hash) && shard.is_since(freeze))
+    }))
+}
+
+/// A route that gives a group the keys of its kept copy, and all others to no group. `None` if it keeps no copy.
+pub fn route_of_copy(state: &dyn StateRead, bucket: &str) -> Result<Option<Route>, ReadError> {
+    let since = Some(Tenure { count: 1, id: OrderKey::default() });
+    Ok(holding(state, bucket)?.filter(|held| held.kept.is_some()).map(|held| {
+        held.route.rebuilt(|first, _| Shard {
+            first,
+            group: if held.keeps(first) { held.here } else { GroupId(0) },
+            since,
+        })
     }))
 }
 
@@ -216,7 +225,20 @@ pub fn respond(
 pub fn reaction(holding: &Holding, pull: &Pull, pulled: Pulled) -> Option<MoveStep> {
     let id = pull.transfer.id;
     match pulled {
-        Pulled::Begun(founder, rule) => Some(MoveStep::Open { id, founder, rule }),
+        Pulled::Begun(..) if holding.has_orphan() => {
+            let reason = "the new group holds an orphan of the bucket; see `entangle group list`".to_owned();
+            Some(MoveStep::Cancel { id: Some(id), reason: Some(reason) })
+        }
+        // A spare copy makes way only now, because a source begins only if it has the keys.
+        Pulled::Begun(founder, rule) => {
+            let is_wanted = holding.plan.as_ref().is_some_and(|plan| plan.transfer.id == id);
+            Some(
+                holding
+                    .spare_since()
+                    .filter(|_| is_wanted)
+                    .map_or(MoveStep::Open { id, founder, rule }, MoveStep::Discard),
+            )
+        }
         Pulled::Refused(reason) => Some(MoveStep::Cancel { id: Some(id), reason: Some(reason) }),
         // Members that a restore had replaced before the transfer began know nothing of it.
         Pulled::Unknown(founder) => {
@@ -246,7 +268,7 @@ pub(crate) fn hindrance(
         return Ok(Some(Pulled::Wait("the source does not serve the keys".to_owned())));
     }
     if let Some(group) = possible_owner(state, bucket)? {
-        return Ok(Some(Pulled::Wait(format!("the group {group} has not reported since the root was restored"))));
+        return Ok(Some(Pulled::Wait(format!("{group} has not reported since the root was restored"))));
     }
     let row = query::bucket(state, bucket)?.unwrap_or_default();
     if row.base().is_some_and(|base| base.is_settling) {
@@ -284,15 +306,34 @@ fn is_owned(state: &dyn StateRead, body: PlacementId) -> Result<bool, ReadError>
 
 /// Whether every notification target has the events that a source had before a freeze.
 pub fn has_sent_events(state: &dyn StateRead, bucket: &str, freeze: OrderKey) -> Result<bool, ReadError> {
-    let is_waiting = |holding: Holding| {
-        holding.awaits_events.is_some_and(|(_, earlier)| earlier < freeze)
-            || holding.outgoing.is_some_and(|outgoing| outgoing.given.is_some_and(|given| given.id == freeze))
-    };
-    if is_stale(state)? || holding(state, bucket)?.is_some_and(is_waiting) {
+    Ok(earlier_source(state, bucket, freeze)?.is_none() && has_sent_own_events(state, bucket, freeze, None)?)
+}
+
+/// The group from which a source itself awaits events of the time before a freeze, and the freeze in that group.
+pub fn earlier_source(
+    state: &dyn StateRead,
+    bucket: &str,
+    freeze: OrderKey,
+) -> Result<Option<(GroupId, OrderKey)>, ReadError> {
+    Ok(holding(state, bucket)?.and_then(|held| held.awaits_events).filter(|(_, earlier)| *earlier < freeze))
+}
+
+/// Whether one notification target, or with `None` each, has the events of this group's writes before a freeze.
+pub fn has_sent_own_events(
+    state: &dyn StateRead,
+    bucket: &str,
+    freeze: OrderKey,
+    target: Option<&str>,
+) -> Result<bool, ReadError> {
+    let given = holding(state, bucket)?.and_then(|held| held.outgoing?.given);
+    if is_stale(state)? || given.is_some_and(|given| given.id == freeze) {
         return Ok(false);
     }
     // A group that loses keys repeats its rules, so the sets before the repetition become obsolete.
-    let rules = notify::rules(state, bucket)?;
+    let mut rules = notify::rules(state, bucket)?;
+    for (_, set) in &mut rules.0 {
+        set.retain(|rule| target.is_none_or(|target| rule.target == target));
+    }
     let needed = &rules.0[notify::obsolete(state, &rules)?..];
     Ok(needed.len() < 2 || needed[0].0 > freeze)
 }

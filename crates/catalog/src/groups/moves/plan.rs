@@ -8,13 +8,87 @@ use types::state::{ReadError, StateRead};
 use types::{GroupId, Refusal};
 
 use crate::groups::lookup;
-use crate::rows::GroupRow;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::rows::key::groups as place;
+use crate::rows::{BucketRow, GroupRow};
 use crate::{history, query};
 
 /// In the root: the route that a bucket has at the end of a move. Groups that already hold a part keep as much as they can.
-pub fn goal(state: &dyn StateRead, bucket: &str, wanted: &Destination) -> Result<Result<Route, Refusal>, ReadError> {
-    goal_among(state, bucket, wanted, lookup::groups(state)?)
+pub fn goal(
+    state: &dyn StateRead,
+    bucket: &str,
+    wanted: &Destination,
+    logic: u32,
+) -> Result<Result<Route, Refusal>, ReadError> {
+    goal_among(state, bucket, wanted, expected_groups(state, logic)?)
+}
+
+/// Buckets, each with its route at the end of a move.
+type Goals = Vec<(String, Route)>;
+
+/// In the root: the goals of the first `max` buckets that a drain has yet to send away. The command and its dry run both use this.
+pub fn drain_plan(
+    state: &dyn StateRead,
+    (leaving, fallback): (GroupId, &Destination),
+    logic: u32,
+    max: usize,
+) -> Result<Result<Goals, Refusal>, ReadError> {
+    let (mut held, mut groups, mut goals) = (query::buckets(state)?, expected_groups(state, logic)?, Vec::new());
+    held.retain(|(_, row)| stays_in(row, leaving));
+    if let Some((bucket, _)) = held.iter().find(|(_, row)| row.plan().is_some()) {
+        return Ok(Err(Refusal::Invalid(format!(
+            "the bucket {bucket} is moving to this group; wait for that, or run `entangle bucket move {bucket} --cancel`"
+        ))));
+    }
+    for (bucket, row) in held.into_iter().take(max) {
+        let goal = match drain_goal(state, &bucket, (leaving, fallback), groups.clone())? {
+            Ok(goal) => goal,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        if logic >= LOGIC_WITH_KEPT_COPIES {
+            count_arrival(&mut groups, &row, &goal);
+        }
+        goals.push((bucket, goal));
+    }
+    Ok(Ok(goals))
+}
+
+/// In the root: the buckets that are not moving and have keys outside their location, each with that location.
+pub fn misplaced_buckets(state: &dyn StateRead) -> Result<Vec<(String, String)>, ReadError> {
+    let (locations, mut found) = (lookup::rows::<Location>(state, place::ALL_LOCATIONS)?, Vec::new());
+    for (bucket, held) in lookup::holdings(state)?.into_iter().filter(|(_, held)| held.plan.is_none()) {
+        let route = held.route;
+        let location = locations.iter().find(|location| location.name == route.location);
+        if location.is_some_and(|location| route.shards.iter().any(|shard| !location.groups.contains(&shard.group))) {
+            found.push((bucket, route.location));
+        }
+    }
+    Ok(found)
+}
+
+/// Whether a bucket has keys in a group once its present move, if any, has ended.
+pub(crate) fn stays_in(row: &BucketRow, group: GroupId) -> bool {
+    row.plan().map(|plan| &plan.goal).or(row.route()).map_or(group == GroupId::ROOT, |route| route.has(group))
+}
+
+/// The groups, whose numbers of buckets include those that are on their way. Otherwise every move would choose the same group.
+fn expected_groups(state: &dyn StateRead, logic: u32) -> Result<Vec<GroupRow>, ReadError> {
+    let mut groups = lookup::groups(state)?;
+    if logic >= LOGIC_WITH_KEPT_COPIES {
+        for (_, row) in query::buckets(state)? {
+            if let Some(plan) = row.plan() {
+                count_arrival(&mut groups, &row, &plan.goal);
+            }
+        }
+    }
+    Ok(groups)
+}
+
+fn count_arrival(groups: &mut [GroupRow], bucket: &BucketRow, goal: &Route) {
+    for row in groups {
+        let group = row.profile.group;
+        row.buckets += u32::from(goal.has(group) && bucket.route().is_none_or(|route| !route.has(group)));
+    }
 }
 
 fn goal_among(
@@ -33,13 +107,13 @@ fn goal_among(
 }
 
 /// Like [`goal`], for a bucket that must leave a group. It stays in its location if that has another group.
-pub fn drain_goal(
+pub(crate) fn drain_goal(
     state: &dyn StateRead,
     bucket: &str,
-    leaving: GroupId,
-    fallback: &Destination,
+    (leaving, fallback): (GroupId, &Destination),
+    mut others: Vec<GroupRow>,
 ) -> Result<Result<Route, Refusal>, ReadError> {
-    let (row, mut others) = (query::bucket(state, bucket)?.unwrap_or_default(), lookup::groups(state)?);
+    let row = query::bucket(state, bucket)?.unwrap_or_default();
     others.retain(|row| row.profile.group != leaving);
     if let Some(location) = row.plan().map(|plan| &plan.goal).or(row.route()).and_then(Route::location) {
         let wanted = Destination { location: location.to_owned(), ..fallback.clone() };

@@ -41,6 +41,8 @@ pub(super) fn deliver(
         // Otherwise the same subjects come again, and those that were applied cost little.
         standing.position.sequence = delivery.sequence;
     }
+    let is_applied = standing.position.phase == Phase::Complete && standing.position.sequence == delivery.sequence;
+    standing.is_unsure &= delivery.is_provisional || !is_applied;
     (standing.profile, standing.step) = (Some(delivery.profile.clone()), run.order(0));
     run.draft.put_row(place::STANDING, &standing);
     Ok(())

@@ -9,7 +9,7 @@ use types::groups::{
 use types::state::{ReadError, Table};
 use types::{GroupId, Refusal, ReplicaId};
 
-use super::moves::order;
+use super::moves::{clear, order};
 use super::{outbox, tasks};
 use crate::check::ensure;
 use crate::context::{Run, Stop};
@@ -101,6 +101,9 @@ pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(
     }
     if let Some(orphan) = row.orphans.first().filter(|_| !force) {
         return Err(invalid(format!("the group {name} holds the orphaned bucket {orphan}; purge it first")));
+    }
+    if row.is_unheard {
+        outbox::publish_heard(run, group)?;
     }
     outbox::clear(run, group, &mut row);
     // The row stays for its founder, from whom the group's ledger is verified.
@@ -205,6 +208,9 @@ pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result
     if (next.state, &next.members) != (row.state, &row.members) {
         touch_map(run)?;
     }
+    if row.is_unheard && !next.is_unheard {
+        outbox::publish_heard(run, report.group)?;
+    }
     // A restored root has no other record of the buckets that were created after its backup.
     for orphan in next.orphans.iter().filter(|orphan| !row.orphans.contains(orphan)) {
         routes::remember_owners(run, orphan, &[report.group])?;
@@ -220,7 +226,7 @@ pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result
     if report.founder > row.fence {
         order::cancel_all(run, Some(report.group), RESTORED)?;
     }
-    tasks::record(run, report.group, &report.verdicts, fact)?;
+    tasks::record(run, report.group, &report.verdicts, fact, clear::force)?;
     report.claims.iter().try_for_each(|claim| order::record(run, claim, fact))
 }
 

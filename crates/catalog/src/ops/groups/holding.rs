@@ -1,16 +1,19 @@
 //! `*` What a group holds of a bucket: following the root's route without ever going back, and beginning to serve a span.
 
-use types::OrderKey;
+use bytes::Bytes;
 use types::command::Versioning;
 use types::groups::{Bookmark, Plan, Route, Shard, Span};
 use types::state::{ReadError, Table};
+use types::{OrderKey, Timestamp};
 
+use super::kept;
 use crate::context::{Run, Stop};
 use crate::groups::moves;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::notify;
 use crate::query;
 use crate::rows::key::{self, moves as place};
-use crate::rows::{BucketRow, Holding, LeavingRow, Row};
+use crate::rows::{BucketRow, Holding, LeavingRow, Row, ShardState};
 
 /// Follows the root's row of a bucket, which was just stored here. `before` is the route of the row that it has replaced.
 pub(super) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> Result<(), Stop> {
@@ -22,8 +25,9 @@ pub(super) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> 
         None if sent.visited.is_empty() => return Ok(()),
         None => Holding { created, here: sent.here, route: before.unwrap_or_default(), ..Holding::default() },
     };
-    // A restored root has lost tenures. A group that lacks the rows of one has nothing to defend.
-    let known = |hash| held.route.at(hash).filter(|_| !held.lacks(hash));
+    // A restored root has lost tenures. A group that lacks the rows of one has nothing to defend. Neither has a restored
+    // group: its backup may be of a move that was undone, and the keys' present owner may have taken writes since.
+    let known = |hash| held.route.at(hash).filter(|_| !held.lacks(hash) && !held.is_restored);
     let mut route =
         sent.route.rebuilt(|hash, sent| known(hash).filter(|known| known.since > sent.since).unwrap_or(sent));
     let is_ahead =
@@ -31,9 +35,13 @@ pub(super) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> 
     if is_ahead {
         (route.location, route.strict) = (held.route.location.clone(), held.route.strict);
     }
-    take_route(run, bucket, &mut held, route)?;
+    take_route(run, bucket, &mut held, route, sent.handed_over)?;
     held.is_ahead = is_ahead;
     take_plan(&mut held, sent.plan);
+    // Beside keys that stay, hidden rows would count towards the quota and hold up the bucket's lifecycle.
+    if held.route.has(held.here) && held.plan.as_ref().is_none_or(|plan| plan.goal.has(held.here)) {
+        kept::discard_spare(&mut held);
+    }
     store(run, bucket, held)
 }
 
@@ -42,6 +50,11 @@ pub(super) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<b
     let Some(mut held) = moves::holding(&run.draft, bucket)?.filter(|held| held.created == row.created) else {
         return Ok(false);
     };
+    if held.is_restored && held.route.has_moved() {
+        let route = Route { shards: Route::in_root().shards, ..held.route.clone() };
+        take_route(run, bucket, &mut held, route, None)?;
+    }
+    kept::discard_spare(&mut held);
     // A span that has arrived is served as soon as the clock allows.
     let has_share = held.arrived().is_some() || Span::ALL.hashes().any(|hash| held.holds(hash));
     held.is_ahead = held.route.has_moved() && has_share;
@@ -53,24 +66,45 @@ pub(super) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<b
 /// In a restored group: takes back the spans that it had given away. The root has either recorded that, and says so before the
 /// group serves again, or it has fenced the group's earlier members. The target may then have dropped its copy.
 pub(super) fn restored(run: &mut Run<'_>) -> Result<(), Stop> {
+    let follows_root = run.command.logic >= LOGIC_WITH_KEPT_COPIES;
     for (bucket, mut held) in moves::holdings(&run.draft)? {
+        if follows_root {
+            let given = held.outgoing.as_ref().and_then(|outgoing| outgoing.given);
+            (held.is_restored, held.is_ahead, held.withdrawn) = (true, false, given.or(held.withdrawn));
+        }
         if held.outgoing.is_some() {
             end_outgoing(&mut held);
-            store(run, &bucket, held)?;
+        } else if !follows_root {
+            continue;
         }
+        store(run, &bucket, held)?;
     }
     Ok(())
 }
 
-fn take_route(run: &mut Run<'_>, bucket: &str, held: &mut Holding, route: Route) -> Result<(), Stop> {
-    let (here, has_hidden_rows) = (held.here, held.incoming.is_some() || held.leftovers.is_some());
+fn take_route(
+    run: &mut Run<'_>,
+    bucket: &str,
+    held: &mut Holding,
+    route: Route,
+    handed_over: Option<Timestamp>,
+) -> Result<(), Stop> {
+    let (here, has_hidden_rows) = (held.here, held.hides_rows());
     let owns = |route: &Route, hash| route.at(hash).is_some_and(|shard| shard.group == here);
-    let is_newer =
-        |hash| route.at(hash).and_then(|shard| shard.since) > held.route.at(hash).and_then(|shard| shard.since);
+    let since = |route: &Route, hash| route.at(hash).and_then(|shard| shard.since);
+    let is_newer = |hash| {
+        let (sent, known) = (since(&route, hash), since(&held.route, hash));
+        sent > known || (held.is_restored && sent != known)
+    };
     // Without a new tenure, the span is that of a new bucket or of a lost group, and begins empty.
     let is_missing = |hash| if owns(&held.route, hash) { held.lacks(hash) } else { is_newer(hash) || has_hidden_rows };
     let missing = Span::matching(|hash| owns(&route, hash) && is_missing(hash));
-    let has_lost = Span::ALL.hashes().any(|hash| held.holds(hash) && !owns(&route, hash));
+    let lost = Span::matching(|hash| held.holds(hash) && !owns(&route, hash));
+    let is_given = lost.iter().flat_map(|span| span.hashes()).all(|hash| {
+        let outgoing = held.outgoing.as_ref().filter(|outgoing| outgoing.transfer.span.contains(hash));
+        outgoing.is_some_and(|outgoing| outgoing.given.is_some())
+            || (held.withdrawn.is_some() && held.withdrawn == since(&route, hash))
+    });
     let is_decided = held.outgoing.as_ref().is_some_and(|outgoing| {
         let since = route.at(outgoing.transfer.span.first).and_then(|shard| shard.since);
         outgoing.transfer.span.hashes().any(|hash| !owns(&route, hash))
@@ -82,11 +116,19 @@ fn take_route(run: &mut Run<'_>, bucket: &str, held: &mut Holding, route: Route)
     if is_decided {
         end_outgoing(held);
     }
-    if has_lost {
-        held.leftovers = Some(Bookmark::default());
+    if !lost.is_empty() {
+        let keeps = run.command.logic >= LOGIC_WITH_KEPT_COPIES || held.is_restored;
+        let spare_since = is_given.then_some(handed_over.unwrap_or(run.timestamp));
+        if !(keeps && kept::set_aside(run, bucket, held, &lost, spare_since)?) {
+            held.leftovers = Some(Bookmark::default());
+        }
         notify::repeat_rules(run, bucket)?;
     }
-    (held.route, held.missing) = (route, missing);
+    (held.route, held.missing, held.is_restored, held.withdrawn) = (route, missing, false, None);
+    // A spare copy of keys that have come back without their rows may be the only one.
+    if held.can_adopt() {
+        held.kept.iter_mut().for_each(|kept| kept.spare_since = None);
+    }
     Ok(())
 }
 
@@ -120,8 +162,15 @@ pub(super) fn store(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Resul
     if let Some(freeze) = held.arrived().filter(|freeze| freeze.timestamp < run.timestamp) {
         activate(run, &mut held, &mut row, freeze)?;
     }
-    if !held.route.has(held.here) {
-        row.history = None;
+    if !held.route.has(held.here)
+        && let (Some(history), Some(kept)) = (row.history.take(), &mut held.kept)
+    {
+        kept.history = Some(history);
+    }
+    if held.has_orphan() {
+        run.draft.put(Table::Catalog, key::groups::orphan(bucket), Bytes::new());
+    } else if row.shard_state() == ShardState::Open && row.gate().is_some_and(|gate| gate.has_orphan) {
+        run.draft.delete(Table::Catalog, key::groups::orphan(bucket));
     }
     if let Some(hosting) = &mut row.hosting {
         (hosting.route, hosting.gate) = (held.route.clone(), Some(held.gate()));

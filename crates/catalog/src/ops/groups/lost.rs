@@ -1,6 +1,7 @@
 //! `*` Removing a group that is lost for good, and so cannot confirm the deletion of its buckets.
 
 use types::fact::Fact;
+use types::groups::{Claim, GroupRefusal, Shard, Tenure};
 use types::history::Progress;
 use types::{GroupId, Outcome};
 
@@ -15,6 +16,7 @@ use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, GroupRow};
 use crate::{groups, query};
 
+const LOST: &str = "one of its groups is lost";
 const NS_PER_S: u64 = 1_000_000_000;
 
 /// If the group returns between two steps, it keeps what it has lost so far as orphans.
@@ -35,7 +37,7 @@ pub(super) fn remove(
         return Err(invalid(format!("the bucket {bucket} has a shard in {name}; accept its loss with --drop-shards")));
     }
     directory::leave_locations(run, group)?;
-    order::cancel_all(run, Some(group), "one of its groups is lost")?;
+    order::cancel_all(run, Some(group), LOST)?;
     run.facts.push(whole.clone());
     for (bucket, _) in held.iter().filter(|(_, row)| heir(row, group).is_none()) {
         if !clear::force(run, bucket)? {
@@ -55,6 +57,29 @@ pub(super) fn remove(
     }
     directory::remove(run, group, true)?;
     Ok(Outcome::Done)
+}
+
+/// Gives a lost group's keys of one bucket to a group that has a copy. They are missing there until the copy is adopted.
+pub(super) fn inherit(
+    run: &mut Run<'_>,
+    bucket: &str,
+    (group, silent_s): (GroupId, u32),
+    heir: GroupId,
+    whole: &Fact,
+) -> Result<(), Stop> {
+    ensure(group != GroupId::ROOT && group != heir, "the lost group is neither the root nor its own heir")?;
+    let lost = standing::load_group(run, group)?;
+    ensure_silent(run, &lost, silent_s)?;
+    standing::load_group(run, heir)?;
+    order::cancel_all(run, Some(group), LOST)?;
+    let (row, id) = (bucket_row(&run.draft, bucket)?, run.order(0));
+    let route = row.route().ok_or(GroupRefusal::OutOfOrder)?;
+    // Above the tenure of any handover that the lost group has decided and not reported.
+    let count = route.shards.iter().filter_map(|shard| Some(shard.since?.count)).max();
+    let since = Some(Tenure { count: count.unwrap_or(0).saturating_add(2), id });
+    let route =
+        route.rebuilt(|_, shard| if shard.group == group { Shard { group: heir, since, ..shard } } else { shard });
+    order::record(run, &Claim { bucket: bucket.to_owned(), created: row.created, route }, whole)
 }
 
 /// Polls leave no trace in the state, but a group in contact confirms every change at once.

@@ -7,6 +7,7 @@ use types::{GroupId, Timestamp};
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups::{self, subject};
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::rows::key::groups as place;
 use crate::rows::{GroupRow, OutboxRow};
 
@@ -27,6 +28,16 @@ pub(super) fn publish_bucket(run: &mut Run<'_>, bucket: &str) -> Result<(), Read
     let subject = Subject::Bucket(bucket.to_owned());
     let recipients = groups::recipients(&run.draft, &subject)?;
     send(run, recipients, &subject);
+    Ok(())
+}
+
+/// Causes a delivery to all other groups once a restored root no longer waits for this one. Restored groups are read-only until then.
+pub(super) fn publish_heard(run: &mut Run<'_>, heard: GroupId) -> Result<(), ReadError> {
+    if run.command.logic >= LOGIC_WITH_KEPT_COPIES {
+        let mut recipients = groups::recipients(&run.draft, &Subject::Rotation)?;
+        recipients.retain(|row| row.profile.group != heard);
+        send(run, recipients, &Subject::Rotation);
+    }
     Ok(())
 }
 

@@ -8,10 +8,12 @@ use types::state::{ReadError, Table};
 use types::{Outcome, Refusal};
 
 use super::moves::clear;
-use super::{deliver, shard};
+use super::{deliver, holding, kept, shard};
 use crate::context::{Run, Stop, bucket_row, versions};
 use crate::draft::Draft;
+use crate::groups::moves;
 use crate::lock::Removal;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::{bucket, history};
 use crate::query::{self, Name};
 use crate::rows::{BucketRow, ShardState, StandingRow, key};
@@ -19,9 +21,27 @@ use crate::rows::{BucketRow, ShardState, StandingRow, key};
 pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str) -> Result<Outcome, Stop> {
     let row = query::bucket(&run.draft, name)?;
     let state = row.as_ref().map(BucketRow::shard_state);
-    if state == Some(ShardState::Open)
-        && row.as_ref().and_then(BucketRow::gate).is_some_and(|gate| !gate.missing.is_empty())
-    {
+    let is_open = state == Some(ShardState::Open);
+    let lacks_keys = is_open && row.as_ref().and_then(BucketRow::gate).is_some_and(|gate| !gate.missing.is_empty());
+    if let Some(mut held) = moves::holding(&run.draft, name)?.filter(|held| held.kept.is_some()) {
+        if let Some((fork, _)) = crate::history::forks(&run.draft, name)?.first() {
+            return Err(
+                Refusal::Invalid(format!("the fork {fork} reads from the copy; delete or purge it first")).into()
+            );
+        }
+        kept::discard(&mut held);
+        let has_share = held.route.has(held.here);
+        holding::store(run, name, held)?;
+        // The group's job deletes the rows. A later command could find nothing left to purge, and fail.
+        if !lacks_keys && (is_open || !has_share) {
+            run.draft.delete(Table::Catalog, key::groups::orphan(name));
+            return Ok(Outcome::Done);
+        }
+    }
+    if lacks_keys {
+        if run.command.logic >= LOGIC_WITH_KEPT_COPIES {
+            kept::ensure_sure(run, name)?;
+        }
         return Ok(if clear::give_up_missing(run, name)? { Outcome::Done } else { progress(0) });
     }
     let standing = standing.ok_or_else(|| Refusal::Invalid("the root has no orphaned buckets".to_owned()))?;

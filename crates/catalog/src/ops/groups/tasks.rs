@@ -1,7 +1,7 @@
 //! `*` Tasks at the root: changes to a bucket that depend on rows which only its groups have.
 
 use types::fact::{Fact, FactDetail, FactKind};
-use types::groups::Verdict;
+use types::groups::{GroupRefusal, Verdict};
 use types::limits::COMMAND_ROWS_MAX;
 use types::state::{ReadError, Table};
 use types::{GroupId, OrderKey, Outcome};
@@ -9,6 +9,7 @@ use types::{GroupId, OrderKey, Outcome};
 use super::outbox;
 use crate::context::{Run, Stop, bucket_row};
 use crate::groups::exchange;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::new_task::{all_tasks, remote_groups};
 use crate::ops::{bucket, retained, routes};
 use crate::rows::key::{self, groups as place};
@@ -17,8 +18,17 @@ use crate::rows::{BucketRow, ShardState, Task, TaskKind, TaskRow};
 /// The most buckets that one command deletes. Each has a ledger entry.
 pub(super) const DELETIONS_MAX: usize = 256;
 
+/// Deletes some of a bucket's hidden rows, and returns whether none is left.
+type Clear = fn(&mut Run<'_>, &str) -> Result<bool, Stop>;
+
 /// Counts the verdicts of a group. Those that exceed the limits of one command are reported again.
-pub(super) fn record(run: &mut Run<'_>, group: GroupId, verdicts: &[Verdict], whole: &Fact) -> Result<(), Stop> {
+pub(super) fn record(
+    run: &mut Run<'_>,
+    group: GroupId,
+    verdicts: &[Verdict],
+    whole: &Fact,
+    clear: Clear,
+) -> Result<(), Stop> {
     run.facts.push(whole.clone());
     for verdict in verdicts {
         if run.facts.len() > DELETIONS_MAX || run.draft.changed() >= COMMAND_ROWS_MAX {
@@ -28,8 +38,10 @@ pub(super) fn record(run: &mut Run<'_>, group: GroupId, verdicts: &[Verdict], wh
         let is_accepted = !matches!(verdict.outcome, Outcome::Refused(_));
         task.waiting.retain(|other| is_accepted && *other != group);
         if task.waiting.is_empty() {
-            task.outcome = Some(verdict.outcome.clone());
-            finish(run, &task.bucket, is_accepted, whole)?;
+            let must_wait = is_accepted && !clear_spare_for_close(run, &task.bucket, clear)?;
+            task.outcome =
+                Some(if must_wait { Outcome::Refused(GroupRefusal::Busy.into()) } else { verdict.outcome.clone() });
+            finish(run, &task.bucket, is_accepted && !must_wait, whole)?;
         }
         run.draft.put_row(place::task(verdict.task), &task);
     }
@@ -80,6 +92,18 @@ pub(super) fn discard(run: &mut Run<'_>, name: &str, row: &BucketRow, whole: &Fa
         run.draft.delete(Table::Catalog, place::task(task.order));
     }
     delete(run, name, row, false, whole)
+}
+
+/// Gives up the root's spare copy of a bucket that its owners have closed. Returns whether no row of it is left. Otherwise the
+/// root's job deletes the rest, and the client tries again.
+fn clear_spare_for_close(run: &mut Run<'_>, name: &str, clear: Clear) -> Result<bool, Stop> {
+    let row = bucket_row(&run.draft, name)?;
+    let is_close = matches!(row.task(), Some(Task { kind: TaskKind::Close { .. }, .. }));
+    if is_close && row.hides_rows() && run.command.logic >= LOGIC_WITH_KEPT_COPIES {
+        clear(run, name)
+    } else {
+        Ok(true)
+    }
 }
 
 fn finish(run: &mut Run<'_>, name: &str, is_accepted: bool, whole: &Fact) -> Result<(), Stop> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{backups, buckets, history, objects, storage};
+use super::{backups, buckets, history, moves, objects, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::SEGMENT_ENTRIES;
@@ -41,6 +41,7 @@ pub(super) fn check(run: &mut Run) -> Result<()> {
     run.note("", checked);
     let verified = run.live.cli(0, "ledger verify")?;
     run.note("", Check::Record.that(verified.is_ok(), "the ledger does not verify", verified));
+    moves::purge_spare_copies(run)?;
     clock::advance(GARBAGE_AGE)?;
     delete_everything(run)?;
     space(run)

@@ -90,8 +90,8 @@ fn prepare(run: &mut Run) -> Result<Option<&'static str>> {
     }
     run.memory.movers.extend(run.live.groups());
     run.live.require(&format!("location add {ROOT} --groups {ROOT} --replace"))?;
-    // Each group has vaults of its own.
-    Ok(Some(if run.layout.has("vaults") { "--default-placement" } else { "" }))
+    // Each group has vaults of its own, and may have fewer members than the others.
+    Ok(Some(if run.layout.has("vaults") { "--force --default-placement" } else { "--force" }))
 }
 
 /// Waits until nothing moves, and tells the model where the buckets are.
@@ -106,5 +106,26 @@ fn settle(run: &mut Run) -> Result<()> {
         bucket.location = found["location"].as_str().map(str::to_owned);
         bucket.is_sharded = texts(&found["groups"], "name").len() > 1;
     }
+    // The model does not know the locks and the retained snapshots in a spare copy, which can hold up an erasure.
+    if run.operated.contains(&"snapshot") || run.model.buckets.values().any(|bucket| bucket.has_object_lock) {
+        purge_spare_copies(run)?;
+    }
     Ok(())
+}
+
+/// Gives up the copies that former groups keep until the next backup, and waits until their rows are gone.
+pub(super) fn purge_spare_copies(run: &mut Run) -> Result<()> {
+    if run.memory.movers.is_empty() {
+        return Ok(());
+    }
+    Ok(run.live.wait(|live| {
+        let listed = live.document("moves")?;
+        for copy in items(&listed["copies"]) {
+            let (group, bucket) = (&copy["group"]["id"], copy["bucket"].as_str().unwrap_or_default());
+            live.cli(live.serving_in(ROOT)?, &format!("group purge {group} {bucket}"))?;
+        }
+        let is_gone = items(&listed["copies"]).is_empty()
+            && items(&listed["moves"]).iter().all(|found| found["state"] == "failed");
+        Ok(Check::Recovery.that(is_gone, "a spare copy stays", listed.to_string()))
+    })??)
 }

@@ -50,8 +50,14 @@ pub(super) async fn run(
     let found = destination::inspect(&target).await?;
     // A newer backup may have arrived since the interrupted run.
     let backup = args.backup.as_deref().or(found.unfinished_backup(bucket));
-    let mut source = BackupBucket::open(&repository, backup, (bucket, prefix), super::backup::spool()?).await?;
-    let others = groups::add_all(&mut source, bucket, args, console).await?;
+    let spool = super::backup::spool()?;
+    let (source, others) = if args.orphan {
+        (BackupBucket::open_orphan(&repository, backup, (bucket, prefix), spool).await?, groups::Others::default())
+    } else {
+        let mut source = BackupBucket::open(&repository, backup, (bucket, prefix), spool).await?;
+        let others = groups::add_all(&mut source, bucket, args, console).await?;
+        (source, others)
+    };
     let mut progress = Progress::new(&console);
     let contents = Contents::of(&source, &mut progress).await?;
     progress.hide();

@@ -134,7 +134,7 @@ impl Cluster {
         }
     }
 
-    /// Refuses to change a bucket of a restored root while it may have moved to a group that has not reported.
+    /// Refuses to change a bucket of a restored group while it may have moved to a group that has not reported.
     pub(crate) fn ensure_unmoved(&self, bucket: &str) -> Result<(), WriteError> {
         if !self.standing.has_unheard_groups() {
             return Ok(());
@@ -142,7 +142,7 @@ impl Cluster {
         let owner = self.state.read_shared(|rows| catalog::groups::moves::possible_owner(rows, bucket));
         owner.map_err(WriteError::unreadable)?.map_or(Ok(()), |group| {
             Err(WriteError::NotReady(format!(
-                "the root group was restored, and the bucket may since have moved to the group {group}, which has not \
+                "the root group was restored, and the bucket may since have moved to {group}, which has not \
                  reported; start or restore that group, or remove it with `entangle group remove --lost`"
             )))
         })

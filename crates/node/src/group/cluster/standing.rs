@@ -120,10 +120,13 @@ impl Standing {
         })
     }
 
-    /// Whether this is a restored root to which a running group has not reported. A row that cannot be read counts as yes.
+    /// Whether this group was restored, and a running group may not have reported to a restored root. A row that cannot be read
+    /// counts as yes.
     pub(crate) fn has_unheard_groups(&self) -> bool {
-        self.is_root
-            && self.read_cached(&self.cached_unheard, |rows| Ok(!groups::moves::unheard_groups(rows)?.is_empty()))
+        self.read_cached(&self.cached_unheard, |rows| match groups::standing(rows)? {
+            Some(standing) => Ok(standing.is_unsure),
+            None => Ok(!groups::moves::unheard_groups(rows)?.is_empty()),
+        })
     }
 
     #[inline]

@@ -28,6 +28,7 @@ impl Writes {
         match op {
             Op::DeleteObjects(delete) => delete.items.iter().try_for_each(|item| holds((&delete.bucket, &item.key))),
             Op::Transact(transact) => transact.operations.iter().try_for_each(|operation| holds(operation.key())),
+            Op::Erase(erase) if erase.told.is_none() => self.cluster.ensure_unmoved(&erase.bucket),
             // An erasure also runs in former owners, and the jobs of a bucket's history name no client's key.
             Op::Erase(_) => Ok(()),
             Op::History(history) => self.cluster.ensure_unmoved(&history.bucket),

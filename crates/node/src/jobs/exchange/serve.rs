@@ -9,7 +9,7 @@ use types::{GroupId, OrderKey, Outcome, ReplicaId};
 use super::{adopt, outbox, rescued, usage};
 use crate::group::cluster::failure_of;
 use crate::group::handle::Group;
-use crate::jobs::moves::{report, source};
+use crate::jobs::moves::{kept, report, source};
 use crate::jobs::rotation;
 use crate::net::groups::{Call, Failure, Heard};
 use crate::net::requests::{decode, encode};
@@ -30,6 +30,13 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
         Call::Pull(pull, rate) if pull.transfer.to == from => ok(Box::pin(source::pull(group, *pull, rate)).await?),
         Call::Chunk(chunk) => ok(Box::pin(source::chunk(group, chunk)).await?),
         Call::EventsSent(bucket, freeze) => ok(source::has_sent_events(group, &bucket, freeze).await?),
+        Call::EventsSentTo(bucket, freeze, target) => {
+            ok(Box::pin(source::has_sent_events_to(group, bucket, freeze, target)).await?)
+        }
+        Call::Survey(buckets) => {
+            ok(Box::pin(crate::jobs::health::survey::of(group, &buckets)).await.map_err(Failure::declined)?)
+        }
+        Call::Cede(bucket, span) => ok(Box::pin(kept::cede(group, bucket, span, from)).await?),
         Call::Moves(of_duty) if !of_duty || group.duty.is_mine() => {
             ok(report::of(group).await.map_err(Failure::declined)?)
         }

@@ -9,12 +9,16 @@
 //! | `verdict.rs` | the state and the figures of this group |
 //! | `groups.rs` | those of the other groups, and of the cluster |
 //! | `permit.rs` | whether a member may be stopped |
+//! | `moves.rs` | what restores and moves have left for an administrator |
+//! | `survey.rs` | whether the group can give or take a bucket |
 //! | `guards.rs` | whether a drain or a replacement lowers a figure for good |
 
 pub(crate) mod groups;
 pub(crate) mod guards;
+mod moves;
 pub(crate) mod permit;
 pub(super) mod promise;
+pub(crate) mod survey;
 mod verdict;
 
 use std::time::{Duration, Instant};

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use bodies::survival::domains_within;
-use catalog::groups::moves;
 use catalog::rows::NodeRow;
 use dace::Membership;
 use types::ReplicaId;
 use types::command::PutNode;
-use types::state::{ReadError, StateRead};
+use types::state::ReadError;
 
 use super::promise::Promise;
 use crate::blobs::vaults::Vaults;
@@ -38,14 +37,6 @@ pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     }
 }
 
-/// What a restore has left of the buckets that have moved.
-fn move_problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)>, ReadError> {
-    let lacks = |bucket| (Unavailable, format!("objects of {bucket} that moved here after the backup are missing"));
-    let waits = |name| (Degraded, format!("restored objects are read-only until the group {name} has reported"));
-    let incomplete = moves::incomplete_buckets(rows)?.into_iter().map(lacks);
-    Ok(incomplete.chain(moves::unheard_groups(rows)?.into_iter().map(waits)).collect())
-}
-
 /// Everything that the health of a group follows from.
 pub(super) struct Facts {
     pub(super) membership: Arc<Membership>,
@@ -66,7 +57,7 @@ impl Facts {
             nodes: group.members.nodes()?,
             vaults: group.blobs.vaults()?,
             report: report.unwrap_or_default(),
-            move_problems: group.state.read_shared(move_problems)?,
+            move_problems: group.state.read_shared(super::moves::problems)?,
         })
     }
 

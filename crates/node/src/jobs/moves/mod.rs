@@ -5,8 +5,10 @@
 //! | `mod.rs` | starts a task for each bucket that has work |
 //! | `target.rs` | pulls pages and bodies, and chooses the moment of the freeze |
 //! | `source.rs` | serves those calls |
+//! | `kept.rs` | gives up spare copies, and adopts copies |
 //! | `report.rs` | describes the group's moves |
 
+pub(crate) mod kept;
 pub(crate) mod report;
 pub(crate) mod source;
 mod target;
@@ -80,6 +82,7 @@ async fn supervise(group: &Group, background: &Background) {
                 interval = FROZEN_INTERVAL;
             }
             if moves::next(&bucket, &holding, group.host.cluster_clock.now()).is_some_and(|work| is_mine(group, &work))
+                || (kept::expired_spare(group, &holding).is_some() && group.duty.is_mine())
             {
                 let start = || tokio::spawn(drive(background.clone(), bucket.clone(), copies.clone()));
                 tasks.entry(bucket.clone()).or_insert_with(start);
@@ -125,6 +128,12 @@ async fn drive(background: Background, bucket: String, copies: Arc<Semaphore>) -
 /// Does the next piece of work. Returns whether there was one.
 async fn step(group: &Arc<Group>, bucket: &str, target: &mut Target<'_>) -> Result<bool, MoveError> {
     let Some(holding) = group.state.read_shared(|rows| moves::holding(rows, bucket))? else { return Ok(false) };
+    // The copy stays if a group does not respond, and the next look asks again.
+    if let Some(since) = kept::expired_spare(group, &holding).filter(|_| !holding.is_busy() && group.duty.is_mine())
+        && Box::pin(kept::may_discard(group, bucket, &holding)).await == Ok(true)
+    {
+        return execute(group, bucket, MoveStep::Discard(since)).await.map(|()| true);
+    }
     let now = group.host.cluster_clock.now();
     let Some(work) = moves::next(bucket, &holding, now).filter(|work| is_mine(group, work)) else { return Ok(false) };
     if !matches!(work, Work::Pull(_)) {

@@ -15,8 +15,9 @@ use types::{Refusal, Timestamp};
 use super::{MoveError, execute, is_removed};
 use crate::blobs::renew::Named;
 use crate::error::WriteError;
-use crate::group::cluster::error_of;
 use crate::group::handle::Group;
+use crate::group::repair::pulse;
+use crate::jobs::health::survey;
 use crate::net::groups::Call;
 
 const PULL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -43,11 +44,21 @@ pub(super) struct Target<'a> {
     /// The last rounds that have emptied the queue, and the duration of the last.
     current: (u32, Duration),
     last_freeze: Option<Instant>,
+    /// Whether the root has failed to respond before a freeze, and has not responded since.
+    awaits_root: bool,
 }
 
 impl<'a> Target<'a> {
     pub(super) fn new(group: &'a Group, bucket: &'a str, copies: Arc<Semaphore>) -> Self {
-        Self { group, bucket, copies, permit: None, current: (0, Duration::ZERO), last_freeze: None }
+        Self {
+            group,
+            bucket,
+            copies,
+            permit: None,
+            current: (0, Duration::ZERO),
+            last_freeze: None,
+            awaits_root: false,
+        }
     }
 
     /// Lets another bucket be copied.
@@ -73,6 +84,7 @@ impl<'a> Target<'a> {
         let rate = holding.plan.as_ref().and_then(|plan| plan.terms.rate).filter(|_| is_copying);
         self.last_freeze.take_if(|_| is_copying);
         pull.freeze_ms = if is_copying { None } else { self.freeze_ms() };
+        Box::pin(self.check_conditions(&pull, is_copying)).await?;
         let (began, seen) = (Instant::now(), group.state.overlay.shared_generation());
         let call = Call::Pull(Box::new(pull.clone()), rate);
         let (pulled, source_now): (Pulled, Timestamp) =
@@ -104,6 +116,21 @@ impl<'a> Target<'a> {
             Pulled::Wait(reason) => Err(MoveError::Waiting(reason)),
             other => self.react(moves::reaction(holding, &pull, other), transfer).await,
         }
+    }
+
+    /// Waits instead of filling this group's disks, or of closing the span for a handover that the root cannot record.
+    async fn check_conditions(&mut self, pull: &Pull, is_copying: bool) -> Result<(), MoveError> {
+        if is_copying && survey::free_len(self.group, &pulse::recent(self.group)) == 0 {
+            let reason =
+                "the new group is short of space, and keeps the rest for its clients; add space, or cancel the move";
+            return Err(MoveError::Waiting(reason.to_owned()));
+        }
+        if pull.freeze_ms.is_some() || self.awaits_root {
+            let asked = self.group.cluster.refresh_map().await;
+            self.awaits_root = asked.is_err();
+            asked.map_err(|error| MoveError::Waiting(format!("the handover waits for the root group: {error}")))?;
+        }
+        Ok(())
     }
 
     async fn react(&self, step: Option<MoveStep>, transfer: Transfer) -> Result<(), MoveError> {
@@ -143,13 +170,24 @@ impl<'a> Target<'a> {
             for body in bodies {
                 pairs.extend(group.state.read(|rows| moves::to_store(rows, bucket, &body))?.map(|new| (body, new)));
             }
-            let pace = &pace;
+            let (pace, unread) = (&pace, &Mutex::new(None));
             let fetch = move |chunk: WireChunk| async move {
                 pace.wait(chunk.chunk.len.into()).await;
                 let called = group.cluster.call::<Value>(transfer.from, &Call::Chunk(chunk), CHUNK_TIMEOUT).await;
-                called.map(|Value(bytes)| bytes).map_err(|failure| error_of(transfer.from, failure))
+                called
+                    .map(|Value(bytes)| bytes)
+                    .map_err(|failure| WriteError::Body(unread.lock().insert(failure).to_string()))
             };
-            Box::pin(group.blobs.store_moved(bucket, &pairs, fetch)).await?;
+            let stored = Box::pin(group.blobs.store_moved(bucket, &pairs, fetch)).await;
+            // This text reaches logs and other regions, so it leaves the object's key to the scrub.
+            if let Some(failure) = unread.lock().take() {
+                return Err(MoveError::Waiting(format!(
+                    "the body of an object cannot be read from the source ({failure}); if it is lost, `entangle scrub --group {}` \
+                     names the object, and the move continues once you have replaced or deleted it",
+                    transfer.from
+                )));
+            }
+            stored?;
         }
         pace.wait(page.rows.iter().map(MovedRow::held_len).sum::<usize>() as u64).await;
         let named = Named::new(&group.blobs, pairs.into_iter().map(|(_, body)| (bucket.to_owned(), body)).collect());

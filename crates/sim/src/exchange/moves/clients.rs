@@ -62,7 +62,11 @@ impl Clients {
         let owner = GROUPS.into_iter().find(|group| serves(sites.of(*group), key)).filter(|_| !self.random.one_in(4));
         let site = sites.of_mut(owner.unwrap_or_else(|| *self.random.pick(&GROUPS)));
         if is_unsure(site) {
-            log.count("refused by a restored root");
+            log.count(if site.group == GroupId::ROOT {
+                "refused by a restored root"
+            } else {
+                "refused by a restored group"
+            });
             return Ok(());
         }
         let op = self.op(site, key, driver);
@@ -176,6 +180,7 @@ impl Clients {
         let erase = Erase { bucket: BUCKET.to_owned(), key: erasing.key.to_owned(), told: None, spans_forks: false };
         // A group that has no current copy of the root's rows refuses all clients.
         let is_done = !read(groups::standing(&site.state)).is_some_and(|row| row.is_stale)
+            && !is_unsure(site)
             && site.execute(Op::Erase(erase)) == Outcome::Done;
         row.inspect(|row| site.write(bucket_write(BUCKET, row)));
         if !is_done {

@@ -9,7 +9,8 @@ mod events;
 mod oracle;
 
 use catalog::groups::{self, moves};
-use catalog::testing::holding_write;
+use catalog::rows::{Holding, StandingRow};
+use catalog::testing::{holding_write, standing_write};
 use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
 use types::groups::{Destination, GroupOp, Location, MoveStep, Route, Span};
 use types::{ClusterId, GroupId, Op, Outcome};
@@ -28,7 +29,7 @@ use events::Events;
 use oracle::{BUCKET, Floors, Oracle};
 
 /// Situations that a batch of seeds must reach.
-pub const MOVE_COVERAGE: [&str; 23] = [
+pub const MOVE_COVERAGE: [&str; 29] = [
     "written",
     "written while leaving",
     "refused while frozen",
@@ -52,6 +53,12 @@ pub const MOVE_COVERAGE: [&str; 23] = [
     "refused by a restored root",
     "backed up in a handover",
     "missing keys given up",
+    "refused by a restored group",
+    "undone move restored",
+    "spare copy discarded",
+    "orphan purged",
+    "copy adopted",
+    "keys returning",
 ];
 
 /// Steps of a run for each of [`Options::steps`]. A transfer takes many messages.
@@ -168,6 +175,7 @@ impl World {
             restores,
             30,
             10,
+            6,
         ]) {
             0 => self.clients.request(sites, &mut self.driver, (&mut self.oracle, &mut self.events), log)?,
             1 => self.driver.work(sites, index, log),
@@ -186,6 +194,7 @@ impl World {
             14 => self.give_up_missing(group),
             15 => self.events.send(&mut sites.all[index])?,
             16 => self.oracle.check_backup(sites, log)?,
+            17 => self.decide_on_copy(group),
             _ => {}
         }
         self.observe()?;
@@ -241,6 +250,9 @@ impl World {
             let step = MoveStep::Cancel { id: None, reason: None };
             done(self.sites.root_mut(), GroupOp::Move { bucket: BUCKET.to_owned(), step });
             self.log.note(|| "cancelled".to_owned());
+            if self.sites.root().bucket(BUCKET).is_some_and(|row| row.plan().is_some()) {
+                self.log.count("keys returning");
+            }
         }
     }
 
@@ -251,13 +263,21 @@ impl World {
         // A recent backup is more often from the same transfer.
         let recent = self.backups.len().min(if self.random.one_in(2) { 3 } else { usize::MAX });
         let chosen = self.backups.len() - 1 - self.random.index(recent);
-        self.restore_from(chosen);
+        if !self.random.one_in(5) {
+            return self.restore_from(chosen);
+        }
+        // All groups go back together, which undoes the moves that later backups have.
+        for group in GROUPS.into_iter().rev() {
+            if let Some(backup) = self.backups[..=chosen].iter().rposition(|(site, ..)| site.group == group) {
+                self.restore_from(backup);
+            }
+        }
     }
 
     fn restore_from(&mut self, chosen: usize) {
         let (backup, bodies, floors) = &self.backups[chosen];
         if self.is_of_lost_timeline(backup) {
-            return;
+            self.log.count("undone move restored");
         }
         let (group, replaced) = (backup.group, self.sites.index(backup.group));
         self.log.note(|| format!("site {} replaces site {replaced}", self.sites.all.len()));
@@ -288,6 +308,12 @@ impl World {
         {
             site.write(holding_write(BUCKET, &held));
         }
+        if let (Some(Mutant::TrustRestored), Some(held)) = (self.mutant, read(moves::holding(&site.state, BUCKET))) {
+            site.write(holding_write(BUCKET, &Holding { is_restored: false, ..held }));
+        }
+        if self.mutant == Some(Mutant::WriteUnsure) && group != GroupId::ROOT {
+            site.write(standing_write(&StandingRow { is_unsure: false, ..site.standing() }));
+        }
         done(&mut site, Op::PutNode(node));
         self.sites.all.push(site);
         self.events.restore(group);
@@ -306,7 +332,7 @@ impl World {
         }
     }
 
-    /// Whether a backup has keys from a move that earlier restores have undone in all groups. The manual rules such a mix out.
+    /// Whether a backup has keys from a move that earlier restores have undone in all groups.
     fn is_of_lost_timeline(&self, backup: &Site) -> bool {
         let Some(held) = read(moves::holding(&backup.state, BUCKET)) else { return false };
         let root = self.sites.root();
@@ -316,7 +342,39 @@ impl World {
         backup.group != GroupId::ROOT && !root.group_row(backup.group).is_unheard && Span::ALL.hashes().any(is_newer)
     }
 
+    /// Does with a kept copy what the next backup or an administrator would.
+    fn decide_on_copy(&mut self, group: GroupId) {
+        let held = read(moves::holding(&self.sites.of(group).state, BUCKET)).filter(|held| held.kept.is_some());
+        let Some(held) = held.filter(|_| self.have_all_reported()) else { return };
+        let execute =
+            |site: &mut Site, step| site.execute(GroupOp::Move { bucket: BUCKET.to_owned(), step }) == Outcome::Done;
+        for (owner, span) in held.kept_for_others() {
+            if execute(self.sites.of_mut(owner), MoveStep::Cede(span, group)) {
+                self.log.note(|| format!("group {owner} cedes {span:?} to group {group}"));
+                return self.oracle.cede(group);
+            }
+        }
+        let site = self.sites.of_mut(group);
+        self.log.note(|| format!("group {group} decides on {held:?}"));
+        if execute(site, MoveStep::Adopt) {
+            self.oracle
+                .adopt(&Span::matching(|hash| held.keeps(hash) && held.missing.iter().any(|span| span.contains(hash))));
+            self.log.count("copy adopted");
+        } else if held.spare_since().is_some_and(|since| execute(site, MoveStep::Discard(since))) {
+            self.log.count("spare copy discarded");
+        } else if held.missing.is_empty() && site.execute(GroupOp::Purge(BUCKET.to_owned())) == Outcome::Done {
+            self.log.count("orphan purged");
+        }
+    }
+
+    fn have_all_reported(&self) -> bool {
+        read(moves::unheard_groups(&self.sites.root().state)).is_empty()
+    }
+
     fn give_up_missing(&mut self, group: GroupId) {
+        if !self.have_all_reported() {
+            return;
+        }
         let site = self.sites.of_mut(group);
         let missing = site.bucket(BUCKET).and_then(|row| Some(row.gate()?.missing.clone())).unwrap_or_default();
         if !missing.is_empty() && site.execute(GroupOp::Purge(BUCKET.to_owned())) == Outcome::Done {
@@ -337,6 +395,8 @@ impl World {
                 let index = self.sites.index(group);
                 self.driver.round(&mut self.sites, index, &mut self.log);
                 self.events.send(&mut self.sites.all[index])?;
+                self.observe()?;
+                self.decide_on_copy(group);
                 self.observe()?;
                 self.give_up_missing(group);
             }

@@ -49,6 +49,8 @@ struct Past {
     server: GroupId,
     /// The floors of the groups that were restored and have not served it since. A restored root may return it to one of them.
     restored_floors: BTreeMap<GroupId, usize>,
+    /// An administrator has adopted a copy, which must be whole as of some earlier time.
+    is_adopted: bool,
 }
 
 pub(super) struct Oracle {
@@ -121,7 +123,19 @@ impl Oracle {
     pub(super) fn give_up(&mut self, spans: &[Span]) {
         for (_, past) in self.keys.iter_mut().filter(|(key, _)| spans.iter().any(|span| span.holds(key))) {
             past.states.push(Seen::default());
-            past.floor = None;
+            (past.floor, past.last_write) = (None, OrderKey::default());
+        }
+    }
+
+    /// An owner gives a group keys without their rows.
+    pub(super) fn cede(&mut self, to: GroupId) {
+        self.restored.insert(to);
+    }
+
+    /// An administrator has adopted a copy of these spans.
+    pub(super) fn adopt(&mut self, spans: &[Span]) {
+        for (_, past) in self.keys.iter_mut().filter(|(key, _)| spans.iter().any(|span| span.holds(key))) {
+            (past.is_adopted, past.last_write) = (true, OrderKey::default());
         }
     }
 
@@ -142,14 +156,19 @@ impl Oracle {
             if let Some(other) = others.first() {
                 return Err(format!("{key} {TWO_OWNERS}: groups {} and {}", site.group, other.group));
             }
-            past.server = site.group;
             let own_floor = past.restored_floors.remove(&site.group).filter(|_| self.restored.contains(&GroupId::ROOT));
+            if core::mem::replace(&mut past.server, site.group) != site.group && own_floor.is_some() {
+                past.last_write = OrderKey::default();
+            }
             past.floor = past.floor.into_iter().chain(own_floor).min();
             let (seen, last) = (seen(site, key), past.states.len() - 1);
             if seen.versions.iter().any(|(order, ..)| self.erased.contains(order)) {
                 return Err(format!("{key} {ERASED} in group {}", site.group));
             }
-            if !past.states[past.floor.take().unwrap_or(last)..].contains(&seen) {
+            // An erasure also changes the snapshots in a copy, while nobody serves it.
+            let is_adopted = core::mem::take(&mut past.is_adopted)
+                && past.states.iter().any(|state| (&state.versions, &state.parts) == (&seen.versions, &seen.parts));
+            if !past.states[past.floor.take().unwrap_or(last)..].contains(&seen) && !is_adopted {
                 return Err(format!(
                     "{key} in group {} {CHANGED}: {seen:?} instead of {:?}",
                     site.group, past.states[last]
@@ -229,9 +248,9 @@ pub(super) fn serves(site: &Site, key: &str) -> bool {
     site.bucket(BUCKET).is_some_and(|row| row.admits(Some(key)).is_ok()) && !is_unsure(site)
 }
 
-/// Whether this is a restored root that only serves reads of its backup, because the bucket may have moved since.
+/// Whether this is a restored group that only serves reads of its backup, because the bucket may have moved since.
 pub(super) fn is_unsure(site: &Site) -> bool {
-    site.group == GroupId::ROOT && read(moves::possible_owner(&site.state, BUCKET)).is_some()
+    read(moves::possible_owner(&site.state, BUCKET)).is_some()
 }
 
 /// Newest first.

@@ -11,7 +11,7 @@ use crate::context::{Run, Stop, bodies};
 use crate::draft::Draft;
 use crate::groups::moves::kinds::{self, CLEARED_STAGES, SNAPSHOT, STAGES, UPLOAD};
 use crate::groups::{self, moves};
-use crate::ops::groups::{deliver, holding, shard};
+use crate::ops::groups::{deliver, holding, kept, shard};
 use crate::ops::{bucket, storage};
 use crate::query;
 use crate::rows::key::{self, moves as place};
@@ -31,7 +31,7 @@ pub(super) fn step(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Result
     {
         held.leftovers = clear_rows(&mut run.draft, bucket, &held, bookmark)?;
     }
-    let (is_done, has_share) = (!held.is_busy(), held.route.has(held.here));
+    let (is_done, has_share) = (!held.is_busy(), held.route.has(held.here) || held.kept.is_some());
     holding::store(run, bucket, held)?;
     if is_done && !has_share {
         leave(run, bucket)?;
@@ -42,7 +42,11 @@ pub(super) fn step(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Result
 /// Gives up whatever a group does for the move of a bucket that is about to be deleted, or whose lost keys are given up, and
 /// deletes some of the rows. Returns whether nothing is left.
 pub(in crate::ops::groups) fn force(run: &mut Run<'_>, bucket: &str) -> Result<bool, Stop> {
-    let Some(mut held) = moves::holding(&run.draft, bucket)?.filter(Holding::is_busy) else { return Ok(true) };
+    let Some(mut held) = moves::holding(&run.draft, bucket)? else { return Ok(true) };
+    kept::discard(&mut held);
+    if !held.is_busy() {
+        return Ok(true);
+    }
     if held.outgoing.is_some() {
         holding::end_outgoing(&mut held);
     }
@@ -92,14 +96,15 @@ fn clear_rows(
     held: &Holding,
     mut at: Bookmark,
 ) -> Result<Option<Bookmark>, ReadError> {
-    let holds_all = Span::ALL.hashes().all(|hash| held.holds(hash));
+    let stays = |hash| held.holds(hash) || held.keeps(hash);
+    let holds_all = Span::ALL.hashes().all(stays);
     while let Some(&tag) = STAGES[..CLEARED_STAGES].get(usize::from(at.stage)) {
         let rows = first_rows(draft, &kinds::prefix(tag, (bucket, held.created)), &at.from.0)?;
         for (visits, (place, value)) in (1..).zip(rows) {
             if visits == VISITS_MAX || draft.changed() >= 4 * VISITS_MAX {
                 return Ok(Some(Bookmark { from: Value(place), ..at }));
             }
-            if kinds::object_of(&place)?.map_or(holds_all, |object| held.holds(Route::hash(&object))) {
+            if kinds::object_of(&place)?.map_or(holds_all, |object| stays(Route::hash(&object))) {
                 continue;
             }
             if let Some(version) = kinds::owned_version(tag, &value)? {

@@ -18,7 +18,7 @@ use types::fact::Fact;
 use types::groups::{Destination, FREEZE_MS_MAX, GroupRefusal, MoveStep, REASON_LEN_MAX, is_name};
 use types::{Outcome, Refusal};
 
-use super::holding;
+use super::{holding, kept};
 use crate::check::{self, ensure};
 use crate::context::{Run, Stop};
 use crate::groups::moves;
@@ -33,6 +33,7 @@ pub(super) fn check(bucket: &str, step: &MoveStep) -> Result<(), Refusal> {
             ensure(reason.len() <= REASON_LEN_MAX, "the reason is too long")
         }
         MoveStep::Freeze { within_ms, .. } => ensure(*within_ms <= FREEZE_MS_MAX, "a freeze lasts at most 4 s"),
+        MoveStep::Inherit { silent_s, .. } => ensure(*silent_s > 0, "a lost group must be silent for at least 1 s"),
         MoveStep::Store(page) => target::check(page),
         _ => Ok(()),
     }
@@ -73,7 +74,17 @@ fn apply_here(run: &mut Run<'_>, bucket: &str, step: &MoveStep, whole: &Fact) ->
             return target::pin_all(run, bucket, &held, *id, bodies).map(|()| Outcome::Done);
         }
         MoveStep::Store(page) => target::store(run, bucket, &mut held, page),
-        MoveStep::Abandon(id) => target::abandon(&mut held, *id),
+        MoveStep::Abandon(id) => target::abandon(run, bucket, &mut held, *id),
+        MoveStep::Discard(since) if held.spare_since() == Some(*since) => {
+            kept::discard(&mut held);
+            Ok(())
+        }
+        MoveStep::Discard(_) => Err(GroupRefusal::OutOfOrder.into()),
+        MoveStep::Cede(span, to) => {
+            return source::cede(run, bucket, held, (*span, *to), whole).map(|()| Outcome::Done);
+        }
+        MoveStep::Adopt => kept::adopt(run, bucket, &mut held),
+        MoveStep::Inherit { .. } => Err(Refusal::WrongGroup.into()),
         MoveStep::Settle(freeze) => {
             held.awaits_events.take_if(|(_, awaited)| awaited == freeze);
             Ok(())

@@ -1,13 +1,13 @@
 //! `*` The source of a transfer. It alone decides whether a frozen span is given away or served again.
 
 use types::fact::Fact;
-use types::groups::{Claim, GroupRefusal, Tenure};
+use types::groups::{Claim, GroupRefusal, Span, Tenure, Transfer};
 use types::{GroupId, OrderKey};
 
 use super::order;
 use crate::context::{Run, Stop};
 use crate::groups::moves;
-use crate::ops::groups::holding;
+use crate::ops::groups::{holding, kept};
 use crate::rows::{Holding, Outgoing};
 
 pub(super) fn begin(run: &Run<'_>, bucket: &str, held: &mut Holding, id: OrderKey) -> Result<(), Stop> {
@@ -46,6 +46,25 @@ pub(super) fn give(
         Some(route) => order::record(run, &Claim { bucket: bucket.to_owned(), created, route }, whole),
         None => Ok(()),
     }
+}
+
+/// Gives away the first missing hashes of a span. No client can use them, so no copy and no freeze is needed.
+pub(super) fn cede(
+    run: &mut Run<'_>,
+    bucket: &str,
+    mut held: Holding,
+    (wanted, to): (Span, GroupId),
+    whole: &Fact,
+) -> Result<(), Stop> {
+    let missing = Span::matching(|hash| wanted.contains(hash) && held.lacks(hash));
+    let span = *missing.first().filter(|_| to != held.here).ok_or(GroupRefusal::OutOfOrder)?;
+    if held.outgoing.is_some() || held.incoming.is_some() || held.is_ahead {
+        return Err(GroupRefusal::Busy.into());
+    }
+    kept::ensure_sure(run, bucket)?;
+    let transfer = Transfer { id: run.order(0), span, from: held.here, to };
+    held.outgoing = Some(Outgoing { transfer, frozen: Some((transfer.id, run.timestamp)), given: None });
+    give(run, bucket, held, transfer.id, whole)
 }
 
 fn undecided(outgoing: &mut Option<Outgoing>, freeze: OrderKey) -> Result<&mut Outgoing, GroupRefusal> {

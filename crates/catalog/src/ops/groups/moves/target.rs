@@ -17,7 +17,8 @@ use crate::groups::moves::is_following;
 use crate::groups::moves::kinds::{
     self, COMPLETION, CURRENT, HOLD, PAST, SETTINGS, SNAPSHOT, TOMBSTONE, UPLOAD, VERSION, WINDOW,
 };
-use crate::ops::groups::holding;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
+use crate::ops::groups::{holding, kept};
 use crate::ops::storage;
 use crate::query;
 use crate::retry::WindowRow;
@@ -73,7 +74,7 @@ pub(super) fn open(
     rule: Option<&Rule>,
 ) -> Result<(), Stop> {
     let plan = held.plan.as_ref().filter(|plan| plan.transfer.id == id && plan.transfer.to == held.here);
-    let is_free = !held.is_busy() && held.awaits_events.is_none();
+    let is_free = !held.is_busy() && held.awaits_events.is_none() && held.kept.is_none();
     let plan = plan.filter(|plan| is_free && !plan.transfer.span.hashes().any(|hash| held.holds(hash)));
     let plan = plan.ok_or(GroupRefusal::OutOfOrder)?;
     if let Some(rule) = rule.filter(|_| !plan.terms.default_placement) {
@@ -83,12 +84,21 @@ pub(super) fn open(
     Ok(())
 }
 
-pub(super) fn abandon(held: &mut Holding, id: OrderKey) -> Result<(), Stop> {
+pub(super) fn abandon(run: &Run<'_>, bucket: &str, held: &mut Holding, id: OrderKey) -> Result<(), Stop> {
     let has_id = |incoming: &Incoming| {
         incoming.transfer.id == id || incoming.complete.as_ref().is_some_and(|end| end.freeze == id)
     };
-    let is_meant = held.incoming.as_ref().is_some_and(has_id) && held.arrived().is_none();
-    is_meant.then(|| holding::drop_incoming(held)).ok_or(GroupRefusal::OutOfOrder.into())
+    let incoming = held.incoming.clone().filter(|incoming| has_id(incoming) && held.arrived().is_none());
+    let Incoming { transfer, complete, .. } = incoming.ok_or(GroupRefusal::OutOfOrder)?;
+    holding::drop_incoming(held);
+    // The source was removed, so a complete copy may be the only one.
+    if let Some(end) = complete.filter(|_| transfer.id == id && run.command.logic >= LOGIC_WITH_KEPT_COPIES)
+        && kept::set_aside(run, bucket, held, &[transfer.span], None)?
+        && let Some(copy) = &mut held.kept
+    {
+        copy.history = BucketRow::from_value(&end.row.0)?.history;
+    }
+    Ok(())
 }
 
 pub(super) fn pin_all(

@@ -1,6 +1,6 @@
 //! Restores from backups that predate a move.
 
-use testkit::wait::eventually;
+use testkit::wait::{ensure, eventually};
 
 use super::{back_up, check, client_of, done, filled, restore, save_token, words};
 use crate::groups::refusal;
@@ -18,6 +18,66 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
     let client = client_of(&root, &cluster.credentials());
     assert_eq!(eventually(async || client.read_object("plain", "changed", 10).await).await, "new");
     check(&client, "plain", "plain").await;
+
+    // The root has not given its restored objects away, so it keeps them.
+    let run = |line: &str| {
+        let line = format!("--json {line} --keys new-root-keys --endpoint {}", root.endpoint());
+        done(&cluster.place.run(&words(&line)))
+    };
+    assert!(run("status").to_string().contains("entangle group purge root plain"));
+    run("backup --to later --key-file backup.key");
+    run("bucket restore s3://plain --orphan --location europe --from later --key-file backup.key");
+    assert_eq!(client.read_object("plain-restored", "changed", 10).await.unwrap(), "old");
+    run("group purge root plain");
+    assert_eq!(run("group list")["groups"][0]["orphans"], serde_json::json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spare_copy_stands_in_for_the_backup_until_there_is_a_new_one() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    cluster.json("root-1", &words("snapshot create s3://plain v1"));
+    done(&back_up(&cluster, ""));
+    let line = words("bucket move plain --location europe");
+    assert!(cluster.json("root-1", &line)["warnings"].to_string().contains("take a backup"));
+    assert_eq!(cluster.run("root-1", &words("group adopt root plain")).code, 1, "the bucket lacks nothing");
+    cluster.kill("eu-1");
+    save_token(&cluster, "root-1");
+    let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
+    let client = cluster.client("root-1");
+    check(&client, "placed", "placed").await;
+    assert_eq!(back_up(&cluster, "").code, 3, "a backup that lacks the bucket must not end the copy");
+    cluster.json("root-1", &words("group adopt root plain"));
+    check(&client, "plain", "plain").await;
+    check(&client, "plain--v1-s3alias", "plain").await;
+
+    eventually(async || {
+        let ended = cluster.run("root-1", &line);
+        ensure(ended.code == 0, format!("{ended:?}"))
+    })
+    .await;
+    assert_eq!(cluster.json("root-1", &words("group list"))["copies"][0]["bucket"], "plain");
+    done(&back_up(&cluster, ""));
+    eventually(async || {
+        let listed = cluster.json("root-1", &words("group list"));
+        ensure(listed["loads"][0]["objects"] == 0, listed)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_group_leaves_its_bucket_to_the_group_with_a_spare_copy() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move plain --location europe"));
+    cluster.kill("eu-1");
+    let removed = eventually(async || {
+        let ended = cluster.run("root-1", &words("--json group remove eu --lost --silent-for 1 --yes"));
+        if ended.code == 0 { Ok(ended.json()) } else { Err(format!("{ended:?}")) }
+    })
+    .await;
+    assert_eq!(removed["losses"]["buckets"], serde_json::json!(["placed"]));
+    cluster.json("root-1", &words("group adopt root plain"));
+    check(&cluster.client("root-1"), "plain", "plain").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

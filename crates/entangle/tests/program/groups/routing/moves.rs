@@ -122,6 +122,11 @@ async fn a_busy_bucket_is_moved_split_and_joined_again_and_keeps_everything() {
     client.complete_multipart_upload(&upload, &[first, second], http::HeaderMap::new()).await.unwrap();
     assert!(client.read_object("plain", "parts", 6 << 20).await.unwrap()[..5 << 20] == pattern(5 << 20));
     client.receipt("plain", "key-1", None).await.unwrap();
+    client.put_object("plain", "watched", "y").await.unwrap();
+    done(&cluster, "ledger policy --out-dir policies");
+    done(&cluster, "ledger prove s3://plain/watched --out history");
+    let verify = |policy| cluster.place.run(&["receipt", "verify", "history", "--policy", policy]).code;
+    assert_eq!((verify("policies"), verify("us-1-keys/policy")), (0, 3), "each receipt needs its group's policy");
     let loads = done(&cluster, "group list")["loads"].take();
     assert_eq!((&loads[0]["objects"], &loads[1]["objects"]), (&json!(0), &json!(0)), "{loads}");
 
@@ -234,4 +239,96 @@ async fn a_drained_group_serves_its_receipts_until_it_is_removed() {
     assert!(gone.status == 404 && gone.message.contains("its group removed"), "{gone:?}");
     done(&cluster, "group drain root --location america");
     refused(&cluster, "bucket create late", "root group is draining");
+}
+
+/// Waits until the only move is held up for a reason with these words.
+async fn await_trouble(client: &Client, words: &str) {
+    eventually(async || {
+        let listed = client.api().moves().await.unwrap().into_json();
+        ensure(listed["moves"][0]["trouble"].to_string().contains(words), listed)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_checks_the_placement_the_redundancy_and_the_space_of_its_target() {
+    let mut cluster = cluster().await;
+    for vault in ["east", "west"] {
+        std::fs::create_dir(cluster.place.path(vault)).unwrap();
+        done(
+            &cluster,
+            &format!("vault add {vault} {} --region {vault} --group root", cluster.place.path(vault).display()),
+        );
+    }
+    done(&cluster, "bucket placement s3://plain --vaults east,west");
+    let line = "bucket move plain --location europe --dry-run";
+    refused(&cluster, &format!("{line} --force"), "has no vault");
+    refused(&cluster, &format!("{line} --default-placement"), "less redundancy");
+    let warnings = done(&cluster, &format!("{line} --default-placement --force"))["warnings"].to_string();
+    assert!(warnings.contains("less redundancy") && warnings.contains("transaction"), "{warnings}");
+
+    // Clients can still write, but moves leave them half as much again as the reserve.
+    let free = cluster.json("eu-1", &["status"])["status"]["space"]["disk_free"].as_u64().unwrap();
+    cluster.stop("eu-1");
+    cluster.restart("eu-1", &["--disk-reserve", &(free / 5 * 4).to_string()]).await;
+    let client = cluster.client("root-1");
+    eventually(async || client.put_object("paris", "key", "x").await).await;
+    refused(&cluster, "bucket move texas --location europe", "free space");
+    done(&cluster, "bucket move texas --location europe --force --no-wait");
+    await_trouble(&client, "short of space").await;
+    refused(&cluster, "bucket move texas --location europe --default-placement", "cancel that first");
+    eventually(async || {
+        let status = cluster.run("root-1", &["status"]).out;
+        ensure(status.contains("texas to the group eu"), status)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_body_and_a_lost_root_hold_up_a_move_but_not_its_bucket() {
+    let mut cluster = cluster().await;
+    let client = cluster.client("eu-1");
+    client.put_object("paris", "lost", pattern(200_000)).await.unwrap();
+    cluster.stop("eu-1");
+    let folders = std::fs::read_dir(cluster.place.path("eu-1/vault")).unwrap().map(Result::unwrap);
+    for folder in folders.filter(|folder| folder.file_name().len() == 2) {
+        std::fs::read_dir(folder.path()).unwrap().for_each(|file| std::fs::remove_file(file.unwrap().path()).unwrap());
+    }
+    cluster.restart("eu-1", &[]).await;
+    eventually(async || cluster.client("root-1").put_object("paris", "key", "x").await).await;
+    done(&cluster, "bucket move paris --location america --no-wait");
+    await_trouble(&client, "entangle scrub").await;
+
+    cluster.kill("root-1");
+    client.delete_object("paris", "lost").await.unwrap();
+    eventually(async || {
+        let log = std::fs::read_to_string(cluster.place.path("us-1.log")).unwrap();
+        ensure(log.contains("the handover waits for the root group"), "the copy is not complete")
+    })
+    .await;
+    client.put_object("paris", "key", "y").await.unwrap();
+    cluster.restart("root-1", &[]).await;
+    eventually(async || ensure(groups_of(&client, "paris").await == ["us"], "the bucket has not moved")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_target_delays_no_other_target_after_a_move() {
+    let cluster = cluster().await;
+    let (client, (url, mut delivered)) = (cluster.client("root-1"), webhook());
+    done(&cluster, &format!("target add good {url}"));
+    done(&cluster, &format!("target add dead {}/no/hook", cluster.endpoint("root-1")));
+    let rules = ["good", "dead"].map(|target| {
+        format!("<QueueConfiguration><Queue>arn:aws:sqs:::{target}</Queue><Event>s3:ObjectCreated:*</Event></QueueConfiguration>")
+    });
+    let subscribe = request("PUT /plain?notification", &[("x-amz-skip-destination-validation", "true")]);
+    send(&client, subscribe.body(format!("<NotificationConfiguration>{}</NotificationConfiguration>", rules.concat())))
+        .await
+        .ok();
+    client.put_object("plain", "before", "x").await.unwrap();
+    done(&cluster, "bucket move plain --location europe");
+    client.put_object("plain", "after", "x").await.unwrap();
+    for key in ["before", "after"] {
+        let event = timeout(LIMIT, delivered.recv()).await.unwrap().unwrap();
+        assert_eq!(event["Records"][0]["s3"]["object"]["key"], key);
+    }
 }

@@ -1,0 +1,49 @@
+//! The problems that restores and moves leave for an administrator, each with the command that ends it.
+
+use catalog::groups::{self, moves};
+use types::groups::ROOT_NAME;
+use types::state::{ReadError, StateRead};
+
+use crate::net::health::HealthState::{self, Degraded, Unavailable};
+
+pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)>, ReadError> {
+    let (standing, mut problems) = (groups::standing(rows)?, Vec::new());
+    let own = standing.as_ref().and_then(|row| row.profile.as_ref()).map_or(ROOT_NAME, |profile| &profile.name);
+    let incomplete = moves::incomplete_buckets(rows)?;
+    for bucket in &incomplete {
+        let advice = if moves::holding(rows, bucket)?.is_some_and(|held| held.can_adopt()) {
+            format!("serve this group's copy with `entangle group adopt {own} {bucket}`")
+        } else {
+            format!(
+                "adopt a copy if `entangle group list` shows one, restore a later backup, or give them up with \
+                 `entangle group purge {own} {bucket}`"
+            )
+        };
+        problems.push((Unavailable, format!("objects of {bucket} that moved here are missing; {advice}")));
+    }
+    for bucket in groups::orphans(rows)?.iter().filter(|bucket| !incomplete.contains(bucket)) {
+        let problem = format!(
+            "the group holds an orphan of the bucket {bucket}; read out what you need (docs/groups.md), and delete it \
+             with `entangle group purge {own} {bucket}`"
+        );
+        problems.push((Degraded, problem));
+    }
+    for name in moves::unheard_groups(rows)? {
+        let problem = format!(
+            "restored objects are read-only until the group {name} has reported; start or restore it, or give it up \
+             with `entangle group remove {name} --lost`"
+        );
+        problems.push((Degraded, problem));
+    }
+    if standing.as_ref().is_some_and(|row| row.is_unsure && !row.is_stale) {
+        problems
+            .push((Degraded, "restored objects are read-only until every group has reported to the root".to_owned()));
+    }
+    for (bucket, location) in moves::misplaced_buckets(rows)? {
+        let problem = format!(
+            "the bucket {bucket} has objects outside its location; run `entangle bucket move {bucket} --location {location}`"
+        );
+        problems.push((Degraded, problem));
+    }
+    Ok(problems)
+}

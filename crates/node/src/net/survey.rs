@@ -1,0 +1,60 @@
+//! What a group tells the root before a move is planned (`docs/formats/moves.md`).
+
+use minicbor::{Decode, Encode};
+use types::storage::Rule;
+
+use super::health::GroupVerdict;
+
+/// The state of a group that is to give or to take buckets.
+#[derive(Clone, Debug, Encode, Decode)]
+pub struct Survey {
+    /// Its health.
+    #[n(0)]
+    pub health: GroupVerdict,
+    /// The bytes that moves may still store on all its members together.
+    #[n(1)]
+    pub free_len: u64,
+    /// Whether it can acknowledge witnessed writes.
+    #[n(2)]
+    pub has_witnesses: bool,
+    /// One entry for each bucket in the call.
+    #[n(3)]
+    pub buckets: Vec<BucketSurvey>,
+}
+
+/// How a group stores a bucket, or would store it.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub struct BucketSurvey {
+    /// The bytes that it has of the bucket, with those of its history; `None` while it counts.
+    #[n(0)]
+    pub len: Option<u64>,
+    /// The bucket's own placement there.
+    #[n(1)]
+    pub rule: Option<Rule>,
+    /// What the bucket survives there.
+    #[n(2)]
+    pub redundancy: Redundancy,
+    /// The bytes on the members for each byte of a large body.
+    #[n(3)]
+    pub overhead: f64,
+    /// Why the group can neither give nor take the bucket.
+    #[n(4)]
+    pub obstacle: Option<String>,
+}
+
+/// The failures that a bucket survives while its group is intact.
+#[derive(Clone, Copy, Debug, Default, Encode, Decode)]
+pub struct Redundancy {
+    /// Members.
+    #[n(0)]
+    pub members: u32,
+    /// Regions of members.
+    #[n(1)]
+    pub regions: u32,
+    /// Copies or shards of a large body.
+    #[n(2)]
+    pub pieces: u32,
+    /// Whether large bodies survive the loss of a region.
+    #[n(3)]
+    pub bodies_survive_region: bool,
+}
