@@ -47,9 +47,10 @@ fn run(page: &str) -> String {
 /// Runs the blocks of a page in a Bash without options, as a reader does, up to the first that ends with a failure.
 fn follow(page: &str, obstacle: Option<&str>) -> String {
     let guide = std::fs::read_to_string(format!("../../docs/{page}")).unwrap();
-    // The guide's ports are fixed, so it gets a loopback address that no other process uses.
+    // The guide's ports are fixed, so it gets a loopback address that no other process or test uses.
     let [_, a, b, c] = std::process::id().to_be_bytes();
-    let script = shell_blocks(&guide).replace("127.0.0.1", &format!("127.{}.{b}.{c}", a | 0x80));
+    let network = if obstacle.is_some() { 0xc0 } else { 0x80 };
+    let script = shell_blocks(&guide).replace("127.0.0.1", &format!("127.{}.{b}.{c}", a | network));
 
     let place = Place::new();
     if let Some(name) = obstacle {
