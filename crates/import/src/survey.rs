@@ -97,7 +97,7 @@ pub(crate) async fn bucket(import: &Import, Bucket { name, minio_created_ms }: &
         let cause = if versioned { "has any version or delete marker" } else { "exists" };
         let message = format!(
             "MinIO does not list a key such as a/b while the key a {cause}, so it is not copied; \
-             if there are such keys, remove a with all its versions and run again"
+             if there are such keys, copy a to another key, remove all versions of a, and run again"
         );
         import.findings.add(Severity::Note, "may_hide_objects", name, message);
     }
