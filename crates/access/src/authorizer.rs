@@ -450,7 +450,7 @@ pub fn reads_object_tags(principal: &Principal, rules: Option<&Rules>) -> bool {
     principal.reads_object_tags() || rules.is_some_and(Rules::reads_object_tags)
 }
 
-fn reads_version_id(principal: &Principal, rules: Option<&Rules>) -> bool {
+pub(crate) fn reads_version_id(principal: &Principal, rules: Option<&Rules>) -> bool {
     let of_bucket = rules.and_then(|rules| rules.policy.as_ref());
     [principal.own_policy(), principal.session_policy(), of_bucket].into_iter().flatten().any(Policy::reads_version_id)
 }

@@ -30,6 +30,7 @@ mod principal;
 pub mod reads;
 mod rules;
 pub mod sts;
+mod versions;
 mod watchers;
 
 pub use action::Action;

@@ -105,7 +105,7 @@ impl NativeRoutes {
                 None => self.node.group_id() == GroupId::ROOT,
             };
             if is_owner {
-                judged.push(self.authorizer.authorize(&permission).await?);
+                judged.push(self.authorizer.authorize_all_versions(&permission).await?);
             }
             let spans_forks = history::erasure_spans_forks(&self.node.read(), bucket, self.node.cluster_version());
             let spans_forks = spans_forks.map_err(|error| error::read(&error))?;

@@ -111,11 +111,18 @@ impl NativeRoutes {
             }
         };
         let permission = context.native_permission().to(action, bucket, &key);
+        let addressed = match &change {
+            ImportChange::Marker(_) => None,
+            ImportChange::Update { version, .. } | ImportChange::Remove(version) => Some(*version),
+        };
         let change = ObjectChange::Import(Box::new(change));
         let op = Op::ChangeObject(ChangeObject { bucket: bucket.to_owned(), key, version: None, change });
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let mut judged = self.administrator_versions(context)?;
-            judged.push(self.authorizer.authorize(&permission).await?);
+            judged.push(match addressed {
+                None => self.authorizer.authorize(&permission).await?,
+                Some(order) => self.authorizer.authorize_version(&permission, order).await?,
+            });
             let principal = context.caller.name().to_owned();
             let request = WriteRequest { principal, request: None, op: op.clone(), wait: Wait::Commit, judged };
             let written = self.node.write(request).await.map_err(|error| error::write(&error))?;

@@ -10,6 +10,8 @@ use crate::group::{send_until_served as send, start_with_delay};
 use crate::principals::{add_key, native};
 use crate::server::Server;
 
+const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+
 /// A key that may do anything under `own/`, and elsewhere only to objects with the tag `scan=clean`.
 async fn limited_key(admin: &Client) -> Client {
     let is_clean = json!({ "StringEquals": { "s3:ExistingObjectTag/scan": "clean" } });
@@ -78,8 +80,7 @@ async fn no_write_reads_or_changes_a_version_that_replaces_the_authorized_one() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operation_is_authorized_by_what_the_earlier_ones_leave() {
     let (server, admin) = Server::with_bucket().await;
-    let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-    admin.put("/bkt?versioning").body(versioning).send().await.expect_status(200);
+    admin.put("/bkt?versioning").body(VERSIONING).send().await.expect_status(200);
     let limited = limited_key(&admin).await;
     put(&admin, "key", "denied").send().await.expect_status(200);
     put(&admin, "other", "clean").send().await.expect_status(200);
@@ -111,5 +112,25 @@ async fn a_part_copy_is_authorized_by_the_tags_of_its_source() {
         let part = limited.put(&format!("/bkt/own/parts?partNumber=1&uploadId={upload}"));
         part.header("x-amz-copy-source", "/bkt/key").send().await.expect_status(status);
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_denial_protects_an_older_version_from_erasures_and_imports() {
+    let (server, admin) = Server::with_bucket().await;
+    admin.put("/bkt?versioning").body(VERSIONING).send().await.expect_status(200);
+    let old = put(&admin, "key", "denied").send().await.header("x-amz-version-id").to_owned();
+    put(&admin, "key", "clean").send().await.expect_status(200);
+    let policy = json!({ "Statement": {
+        "Effect": "Deny", "Principal": "*", "Action": "s3:DeleteObjectVersion", "Resource": "arn:aws:s3:::bkt/*",
+        "Condition": { "StringEquals": { "s3:ExistingObjectTag/scan": "denied" } },
+    } });
+    admin.put("/bkt?policy").body(policy.to_string()).send().await.expect_status(204);
+    let remove = json!({ "remove": { "key": "key", "order": old } });
+    native(&admin, "POST", "imports/bkt", &remove).send().await.expect_status(403);
+    let erase = || native(&admin, "POST", "erasures", &json!({ "bucket": "bkt", "key": "key" }));
+    erase().send().await.expect_status(403);
+    admin.delete(&format!("/bkt/key?tagging&versionId={old}")).send().await.expect_status(204);
+    erase().send().await.expect_status(202);
     server.stop().await;
 }
