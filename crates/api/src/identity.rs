@@ -149,7 +149,7 @@ pub struct Rights {
     pub allow: Vec<String>,
     /// An identity policy, as JSON text.
     pub policy: Option<String>,
-    /// The parts of the policy that have no effect. Since 0.3.0.
+    /// The parts of the policy that have no effect. Since 0.3.0. From 0.5.0 on also the claims of a role that may be unverified.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policy_warnings: Vec<String>,
 }

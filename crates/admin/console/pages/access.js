@@ -238,7 +238,7 @@ const policyWarnings = (rights) =>
   !!rights?.policy_warnings?.length &&
   notice(
     "warn",
-    "Parts of the policy have no effect",
+    "These rights may not work as you intend",
     rights.policy_warnings.map((warning) => h("div", "", name(warning))),
   );
 

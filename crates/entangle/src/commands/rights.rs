@@ -62,6 +62,13 @@ pub(super) fn read_document(flag: &str, path: &Path) -> Result<String, Failure> 
 
 /// Rows for `columns`. A node of an older build sends no rights: all its keys are administrators.
 pub(super) fn rows(rights: Option<&Rights>) -> Vec<(&'static str, String)> {
+    let mut rows = granted_rows(rights);
+    let warnings = rights.into_iter().flat_map(|rights| &rights.policy_warnings);
+    rows.extend(warnings.map(|warning| ("warning", escaped(warning))));
+    rows
+}
+
+fn granted_rows(rights: Option<&Rights>) -> Vec<(&'static str, String)> {
     let Some(rights) = rights.filter(|rights| !rights.admin) else {
         return vec![("rights", "administrator: all buckets, keys and cluster settings".to_owned())];
     };
@@ -73,7 +80,6 @@ pub(super) fn rows(rights: Option<&Rights>) -> Vec<(&'static str, String)> {
     if let Some(policy) = &rights.policy {
         rows.push(("policy", serde_json::from_str::<Value>(policy).unwrap_or_default().to_string()));
     }
-    rows.extend(rights.policy_warnings.iter().map(|warning| ("warning", escaped(warning))));
     if rows.is_empty() {
         rows.push(("rights", "only what bucket policies allow".to_owned()));
     }

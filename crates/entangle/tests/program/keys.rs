@@ -162,3 +162,13 @@ async fn no_command_prints_control_or_bidirectional_characters() {
     }
     assert_eq!(run(&["roles", "show", "reader", "--json"]).json()["description"], NAME);
 }
+
+#[test]
+fn an_administrator_role_that_trusts_an_address_gets_a_warning() {
+    let place = Place::new();
+    let node = crate::cluster::founded(&place);
+    let role = ["roles", "add", "admins", "--admin", "--claim", "email=*@example.org", "--audience", "entangle"];
+    let flags = ["--issuer", "http://127.0.0.1:1", "--endpoint", node.endpoint(), "--keys", "data-keys"];
+    let ended = place.run(&[&role[..], &flags[..]].concat());
+    assert!(ended.code == 0 && ended.out.contains("email_verified=true"), "{ended:?}");
+}
