@@ -24,12 +24,15 @@ impl Claims {
         Self { subject, token, user_info: Map::new() }
     }
 
-    /// Adds claims, and replaces none.
+    /// Adds claims. Those of the token take precedence, except for the verification of an address that the token lacks.
     pub(crate) fn add_user_info(&mut self, mut user_info: Map<String, Value>) {
         // The verification of another address says nothing about the one in the token.
         for name in ADDRESS_CLAIMS {
+            let flag = format!("{name}_verified");
             if self.token.get(name).zip(user_info.get(name)).is_some_and(|(own, other)| own != other) {
-                user_info.insert(format!("{name}_verified"), Value::Bool(false));
+                user_info.insert(flag, Value::Bool(false));
+            } else if !self.token.contains_key(name) && user_info.contains_key(&flag) {
+                self.token.remove(&flag);
             }
         }
         self.user_info = user_info;
@@ -45,10 +48,17 @@ impl Claims {
         self.get(name).is_none() || (ADDRESS_CLAIMS.contains(&name) && self.get(&format!("{name}_verified")).is_none())
     }
 
-    /// Whether the provider says that it has not verified this address. Some providers send the flag as text.
-    pub(crate) fn is_unverified(&self, name: &str) -> bool {
+    /// If a claim holds an address that the provider has not verified, the name of the flag that says so. Providers can repeat the
+    /// address in other claims, such as `preferred_username`. Only `sub` is the provider's own choice.
+    pub(crate) fn unverified_by(&self, name: &str) -> Option<String> {
+        let text = |claim: &str| self.get(claim).and_then(Value::as_str);
+        let repeats = |address: &str| {
+            name != "sub" && text(name).zip(text(address)).is_some_and(|(own, other)| own.eq_ignore_ascii_case(other))
+        };
+        // Some providers send the flag as text.
         let is_true = |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
-        ADDRESS_CLAIMS.contains(&name) && self.get(&format!("{name}_verified")).is_some_and(|flag| !is_true(flag))
+        let addresses = ADDRESS_CLAIMS.into_iter().filter(|&address| address == name || repeats(address));
+        addresses.map(|address| format!("{address}_verified")).find(|flag| self.get(flag).is_some_and(|sent| !is_true(sent)))
     }
 
     /// Whether an ID token was issued to another client, which has only named this one among its audiences.

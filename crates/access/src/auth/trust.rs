@@ -16,8 +16,8 @@ pub(crate) enum Distrust {
     Referenced(String),
     #[error("the claim {name} has no accepted value (the provider sent {sent})")]
     Mismatch { name: String, sent: String },
-    #[error("the claim {0} is not verified ({0}_verified is not true)")]
-    Unverified(String),
+    #[error("the claim {name} is not verified ({flag} is not true)")]
+    Unverified { name: String, flag: String },
     #[error("the claim {name} names another client ({client}), and the role does not list {name} among its claims")]
     OtherClient { name: &'static str, client: String },
 }
@@ -61,8 +61,8 @@ impl Trust {
 
     /// The first value of a claim that matches.
     fn accept(&self, token: &Claims, name: &str, patterns: &[Pattern]) -> Result<String, Distrust> {
-        if token.is_unverified(name) && !self.names(&format!("{name}_verified")) {
-            return Err(Distrust::Unverified(name.to_owned()));
+        if let Some(flag) = token.unverified_by(name).filter(|flag| !self.names(flag)) {
+            return Err(Distrust::Unverified { name: name.to_owned(), flag });
         }
         let value = token.values(name).find(|value| value.len() <= TEXT_LEN_MAX && matches_any(patterns, value));
         value.ok_or_else(|| mismatch(token, name))

@@ -105,11 +105,35 @@ async fn an_unverified_address_gives_neither_a_role_nor_a_name() {
     for changes in [
         json!({ "token": { "email_verified": false } }),
         json!({ "token": { "email_verified": "false" } }),
+        json!({ "token": { "email_verified": false, "preferred_username": "ada@example.org" } }),
         json!({ "userinfo": { "email_verified": false } }),
         json!({ "userinfo": { "email": "ada@other.example", "email_verified": true } }),
     ] {
         let text = sign_on(&browser, &issuer, &changes).await.expect_code(403, "SignInFailed").text();
         assert!(text.contains("email_verified is not true") && !text.contains("ada@"), "{changes}: {text}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_address_stays_unverified_in_another_claim_or_document() {
+    let (server, issuer) = start().await;
+    let (admin, browser) = (server.client(), Browser::new(&server));
+    let named = |name: &str, is_verified: bool| json!({ "token": { "upn": name, "email_verified": is_verified } });
+    let phone = |is_verified: bool| {
+        let userinfo = json!({ "phone_number": "+1", "phone_number_verified": is_verified });
+        json!({ "token": { "phone_number_verified": true }, "userinfo": userinfo })
+    };
+    for (required, changes, status) in [
+        (json!({ "upn": ["*"] }), named("Ada@example.org", false), 403),
+        (json!({ "upn": ["*"] }), named("ada@example.org", true), 200),
+        (json!({ "upn": ["*"] }), named("ada", false), 200),
+        (json!({ "upn": ["*"], "email_verified": ["*"] }), named("ada@example.org", false), 200),
+        (json!({ "phone_number": ["+1"] }), phone(false), 403),
+        (json!({ "phone_number": ["+1"] }), phone(true), 200),
+    ] {
+        put_role(&admin, "staff", role_of_claims(&issuer, "write:s3://bkt", &required)).await;
+        sign_on(&browser, &issuer, &changes).await.expect_status(status);
     }
     server.stop().await;
 }
