@@ -354,6 +354,8 @@ for (const [colorScheme, width] of [
 test("a limited key sees its limits, and loses its session with the key", async () => {
   await visit(page, "access");
   await button("Create key").click();
+  await dialog().getByLabel("Access key ID").fill("ada+app@example.org");
+  await expect(dialog().locator("input[name=id]:valid")).toHaveCount(1);
   await submit("Create", { "Access key ID": "viewer", "Bucket and prefix": "photos/trip/" });
   const first = await dialog().locator("code").last().textContent();
   await button("Done").click();

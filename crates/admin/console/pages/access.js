@@ -328,7 +328,7 @@ function editKey(key) {
     !key &&
       field(
         "Access key ID",
-        { name: "id", pattern: "[A-Za-z0-9._\\-]{3,128}" },
+        { name: "id", pattern: "[A-Za-z0-9._+@\\-]{3,128}" },
         "3 to 128 letters, digits and characters of . _ - + @, such as an email address. Leave it empty for a random ID.",
       ),
     field("Description", { name: "description", value: key?.description }),
