@@ -58,7 +58,9 @@ impl Claims {
         // Some providers send the flag as text.
         let is_true = |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
         let addresses = ADDRESS_CLAIMS.into_iter().filter(|&address| address == name || repeats(address));
-        addresses.map(|address| format!("{address}_verified")).find(|flag| self.get(flag).is_some_and(|sent| !is_true(sent)))
+        addresses
+            .map(|address| format!("{address}_verified"))
+            .find(|flag| self.get(flag).is_some_and(|sent| !is_true(sent)))
     }
 
     /// Whether an ID token was issued to another client, which has only named this one among its audiences.

@@ -239,7 +239,8 @@ impl SignOn {
     }
 
     fn person(&self, claims: &Claims, roles: &[RoleRow]) -> S3Result<Person> {
-        let names = ["email", "preferred_username", "name"].into_iter().filter(|name| claims.unverified_by(name).is_none());
+        let names =
+            ["email", "preferred_username", "name"].into_iter().filter(|name| claims.unverified_by(name).is_none());
         let names = names.filter_map(|name| claims.get(name)?.as_str());
         let mut names = names.filter(|name| (1..=TEXT_LEN_MAX).contains(&name.len()));
         let name = names.next().unwrap_or(&claims.subject).to_owned();

@@ -60,7 +60,8 @@ async fn an_unknown_subresource_is_not_taken_for_another_operation() {
     for target in ["/?future", "/bkt?future", "/bkt?versions&future", "/bkt/k?future", "/bkt/k?lambdaArn=a"] {
         client.get(target).send().await.expect_error(501, "NotImplemented");
     }
-    for target in ["/bkt/k?tagging&future", "/bkt/k?legal-hold=1", "/bkt/k?uploadId=a&partNumber=1"] {
+    for target in ["/bkt/k?futureV2", "/bkt/k?tagging&future", "/bkt/k?legal-hold=1", "/bkt/k?uploadId=a&partNumber=1"]
+    {
         client.delete(target).send().await.expect_error(405, "MethodNotAllowed");
     }
     server.stop().await;
@@ -87,6 +88,8 @@ async fn what_sdks_proxies_and_applications_add_is_accepted() {
     for target in ["/bkt/k?1700000000", "/bkt/k?v2", "/bkt/k?utm_source=", "/bkt/k?session=a&location=home"] {
         client.get(target).send().await.expect_status(200);
     }
+    client.get("/bkt/k?X-Trace=").send().await.expect_status(200);
+    client.delete("/bkt/k?tagging&user_id=").send().await.expect_status(204);
     client.get("/bkt/k?download").anonymous().send().await.expect_status(200);
     server.stop().await;
 }

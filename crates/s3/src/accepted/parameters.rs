@@ -29,7 +29,11 @@ const SELECTORS: [&str; 12] = [
 pub(crate) fn check(operation: &str, method: &Method, uri: &Uri, is_anonymous: bool) -> S3Result<()> {
     // Web pages link to public objects with any query, such as `?download`.
     let is_link = is_anonymous && matches!(operation, "GetObject" | "HeadObject");
-    let is_subresource = |name: &str| !is_link && !name.starts_with("x-") && (!method.is_safe() || is_word(name));
+    // A write with any unknown subresource is routed to one of these, and would create, replace or delete the resource itself.
+    let is_fallback =
+        matches!(operation, "CopyObject" | "CreateBucket" | "DeleteBucket" | "DeleteObject" | "PutObject");
+    let is_subresource =
+        |name: &str| !is_link && !matches!(name.get(..2), Some("x-" | "X-")) && (is_fallback || is_word(name));
     for (name, value) in form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()) {
         let selects = SELECTORS.contains(&&*name) || (value.is_empty() && is_subresource(&name));
         if selects && !taken_by(operation).contains(&&*name) {
