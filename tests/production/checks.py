@@ -72,7 +72,7 @@ class Guide:
         self.repeat("Create a certificate", keeping="/srv/setup/ca.key")
         with self.replaced("entangle.deb", "not a package"):
             self.follow("Install the members", fails=True)
-        assert not self.network.hosts["node-2"].path("/root/entangle.deb").exists(), "the block continued after the failure"
+        assert "entangle.deb" not in self.network.hosts["node-2"].run("sh", "-c", "ls ~"), "the block continued after the failure"
         self.shell.run("sed -i s/us-east-1/first-site/ node-1.toml")
         self.follow("Install the members")
         self.follow("Form the cluster")
