@@ -260,7 +260,8 @@ impl NativeRoutes {
             return Err(s3_error!(
                 InvalidArgument,
                 "The group's ledger may have the receipts of objects that have moved away, for example in {bucket}. Keep the \
-                 group running, or give up new proofs for them with --discard-ledger."
+                 group running, or give up new proofs for them with --discard-ledger. Before that, save its trust file \
+                 (`entangle ledger policy --out-dir DIR`) and its audit log (`entangle ledger log`), which go with it."
             ));
         }
         let heirs: BTreeSet<GroupId> = left.iter().flat_map(|(_, row)| route_of(row).groups()).collect();

@@ -203,13 +203,27 @@ impl Call<'_> {
             }
             HistoryChange::Detach {} => Change::Detach,
             HistoryChange::Drop {} => Change::Drop,
-            HistoryChange::Seal { name } => Change::Seal { name, salt: node::keys::random() },
+            HistoryChange::Seal { name } => {
+                if self.is_sealed_by_removed_group(&name).await? {
+                    node.change_history(author, self.bucket, Change::Unseal { name: name.clone() }).await?;
+                }
+                Change::Seal { name, salt: node::keys::random() }
+            }
             HistoryChange::Unseal { name } => Change::Unseal { name },
         };
         Ok(match node.change_history(author, self.bucket, change).await?.outcome {
             Outcome::Snapshot(taken) => self.changed(&source, Some(taken.name)),
             _ => self.changed(&source, None),
         })
+    }
+
+    /// Such a seal has no proof any more, because its ledger entry has gone with the group.
+    async fn is_sealed_by_removed_group(&self, name: &str) -> Result<bool, HistoryError> {
+        let node = &self.routes.node;
+        let snapshot = catalog::history::snapshot(&node.read(), self.bucket, name)?;
+        let Some(group) = snapshot.and_then(|row| row.seal?.proof?.order.group()) else { return Ok(false) };
+        let is_unknown = node.has_groups() && node.map().group(group).is_none();
+        Ok(is_unknown && node.refresh_map().await?.group(group).is_none())
     }
 
     /// `source` is the bucket that has the snapshot.

@@ -216,6 +216,8 @@ async fn a_drained_group_serves_its_receipts_until_it_is_removed() {
     for bucket in ["paris", "wide"] {
         fill(&client, bucket).await;
     }
+    done(&cluster, "snapshot create s3://paris v1");
+    done(&cluster, "snapshot seal s3://paris v1");
     refused(&cluster, "group remove eu", "drain it");
     refused(&cluster, "group drain eu --dry-run", "--location");
     done(&cluster, &format!("target add hook {}/no/hook", cluster.endpoint("root-1")));
@@ -237,6 +239,8 @@ async fn a_drained_group_serves_its_receipts_until_it_is_removed() {
     }
     let gone = refusal(client.receipt("paris", "key-1", None).await);
     assert!(gone.status == 404 && gone.message.contains("its group removed"), "{gone:?}");
+    done(&cluster, "snapshot seal s3://paris v1");
+    done(&cluster, "snapshot export s3://paris v1 export");
     done(&cluster, "group drain root --location america");
     refused(&cluster, "bucket create late", "root group is draining");
 }
