@@ -16,6 +16,7 @@ fn run_against(place: &Place, command: &str, response: &Value) -> Ended {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (endpoint, body) = (format!("http://{}", listener.local_addr().unwrap()), response.to_string());
     let (asked, was_asked) = std::sync::mpsc::channel();
+    let is_status = command.starts_with("status");
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = BufReader::new(stream.unwrap());
@@ -23,8 +24,8 @@ fn run_against(place: &Place, command: &str, response: &Value) -> Ended {
                 stream.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
             let len = head.iter().find_map(|line| line.strip_prefix("content-length: "));
             stream.read_exact(&mut vec![0; len.map_or(0, |len| len.parse().unwrap())]).unwrap();
-            // The earlier releases lack this route.
-            let is_unknown = head[0].contains("/group-names");
+            // The earlier releases lack the first route. Commands ask for the second only to stay with one member.
+            let is_unknown = head[0].contains("/group-names") || (head[0].contains("/status") && !is_status);
             let (status, body) = if is_unknown { (404, "<Code>NoSuchRoute</Code>") } else { (200, body.as_str()) };
             if !is_unknown {
                 asked.send(()).unwrap();

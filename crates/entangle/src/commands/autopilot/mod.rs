@@ -29,9 +29,14 @@ pub(super) async fn run(
     Ok(match command {
         AutopilotCommand::Status(args) => {
             let remote = open(&args.remote)?.at_node(&args.node).await?;
-            let node = remote.request(|api| api.status()).await?;
-            let report = report(remote.at_replica(node.replica).request(|api| api.autopilot()).await?, status, style);
-            Report { text: format!("As seen by node {}\n\n{}", node_name(&node), report.text), ..report }
+            // The status only names the node. The request below reports any error.
+            let node = remote.client.api().status().await.ok();
+            let (remote, head) = match node {
+                Some(node) => (remote.at_replica(node.replica), format!("As seen by node {}\n\n", node_name(&node))),
+                None => (remote, String::new()),
+            };
+            let report = report(remote.request(|api| api.autopilot()).await?, status, style);
+            Report { text: head + &report.text, ..report }
         }
         AutopilotCommand::Explain(args) => {
             let prefix = zone_of(&args.range)?;
