@@ -87,7 +87,8 @@ impl NativeRoutes {
     ) -> S3Result<S3Response<Body>> {
         let file = self.node.receipt_file(order, names).await.map_err(|error| error::write(&error))?;
         let file = file.ok_or_else(|| {
-            let message = "There is no such receipt. Its entry may be erased, or its group removed with its ledger.";
+            let message =
+                "There is no such receipt. Its entry may be erased or lost, or its group removed with its ledger.";
             error::custom("NotInLedger", StatusCode::NOT_FOUND, message)
         })?;
         let mut response = text(file.into_bytes());

@@ -77,7 +77,7 @@ async fn a_lost_segment_becomes_a_gap_and_a_waiting_erasure_ends() {
     assert!(!succeeds(&place, &node, "ledger log --limit 1000").out.contains("Zq-private-Wx"));
     assert_eq!(find(&place.path("data"), &["Zq-private-Wx"]), []);
     succeeds(&place, &node, "receipt get s3://photos/later --out receipt");
-    assert!(run(&place, &node, "receipt get s3://photos/early --out none").err.contains("is lost"));
+    assert!(run(&place, &node, "receipt get s3://photos/early --out none").err.contains("erased or lost"));
     is_operable(&place, &node);
     node.stop();
     let verified = place.run(&["ledger", "verify", "--data", "data"]);

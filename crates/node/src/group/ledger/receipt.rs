@@ -23,7 +23,7 @@ impl Ledger {
         let late = |_| WriteError::NotReady("its ledger has not reached this order key yet".to_owned());
         tokio::time::timeout(RECEIPT_TIMEOUT, self.wait_included(order)).await.map_err(late)?;
         let inclusion = match self.inclusion(order) {
-            Err(ProofError::NotFound) => return Ok(None),
+            Err(ProofError::NotFound | ProofError::Lost) => return Ok(None),
             found => found.map_err(unusable)?,
         };
         if inclusion.side.is_empty() {
