@@ -65,7 +65,10 @@ async fn refresh(group: &Group, other: &GroupInfo) {
     let asked = tokio::time::timeout(AGE_MAX / 2, ask(group, other)).await;
     let mut verdicts =
         asked.unwrap_or_else(|_| Err(Failure::declined("the request timed out"))).unwrap_or_else(|failure| {
-            let problem = format!("no member of the group responds with a quorum: {failure}");
+            let problem = format!(
+                "no member of the group responds with a quorum: {failure} (start its members; if they are lost \
+                 for good, run `entangle cluster rescue` or `entangle restore`)"
+            );
             vec![unmeasured(other.id, &other.name, HealthState::Unavailable, problem)]
         });
     if group.cluster.is_root()
@@ -88,12 +91,18 @@ async fn refresh(group: &Group, other: &GroupInfo) {
 /// What only the root knows of a group: its members may all work while it does not follow the root.
 fn exchange_problem(root: &Group, other: &GroupInfo) -> Option<(HealthState, &'static str)> {
     if other.state == GroupState::Forming {
-        return Some((HealthState::Degraded, "the group is forming: it lacks members or a copy of the root's keys"));
+        return Some((
+            HealthState::Degraded,
+            "the group is forming: it lacks members or a copy of the root's keys (run `entangle serve --join`)",
+        ));
     }
     let Ok(lag) = root.cluster.lag(other.id) else {
         return Some((HealthState::Unknown, "the root cannot read which changes the group has confirmed"));
     };
-    (lag? > LAG_MAX).then_some((HealthState::Degraded, "the group is behind the root, and may accept revoked keys"))
+    (lag? > LAG_MAX).then_some((
+        HealthState::Degraded,
+        "the group is behind the root, and may accept revoked keys (check its network path to the root)",
+    ))
 }
 
 async fn ask(group: &Group, other: &GroupInfo) -> Result<Vec<GroupVerdict>, Failure> {

@@ -16,8 +16,8 @@ use crate::net::health::Margins;
 
 const CODE_UNAPPLIED: &str =
     "a bucket with an erasure code has no redundancy on one disk; add disks or members, or change its placement";
-const VAULTS_UNAPPLIED: &str =
-    "a bucket that is placed in vaults gets a single copy on this node until the restored cluster is released";
+const VAULTS_UNAPPLIED: &str = "a bucket that is placed in vaults gets a single copy on this node until the restored cluster is released \
+     (run `entangle cluster release` only if it replaces its source)";
 
 #[derive(Default)]
 pub(super) struct Promise {
