@@ -186,6 +186,17 @@ impl Connection {
         }
     }
 
+    /// Fails if the credentials file names another endpoint than the vault's. Sends nothing.
+    #[boxed]
+    pub async fn check_endpoint(&self) -> Result<(), ExternalError> {
+        let (file, address) = (self.credentials.clone(), self.address.clone());
+        let checked = blocking(move || {
+            let location = Location::parse(&address.url, address.endpoint.as_deref())?;
+            location.check_endpoint(&read_credentials(file.as_deref())?)
+        });
+        checked.await.map_err(|error| ExternalError::Failed(error.to_string()))?
+    }
+
     /// Reads the credentials again, and builds a new client if they changed.
     #[boxed]
     pub async fn reload(&self) -> Result<External, ExternalError> {
@@ -212,6 +223,10 @@ impl Connection {
                 return Ok(same);
             }
             let location = Location::parse(&address.url, address.endpoint.as_deref())?;
+            // The data is at the vault's own endpoint, so a refusal would only make it unreadable.
+            if let Err(error) = location.check_endpoint(&settings) {
+                tracing::warn!(vault = %address.name, %error, "a vault's own endpoint overrides its credentials file");
+            }
             location.connect(&address.folder, &settings).map(|client| (settings, client))
         });
         let connected = connected.await.map_err(|error| ExternalError::Failed(error.to_string()))??;

@@ -10,6 +10,7 @@ use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;
 use types::Op;
 use types::command::{CopyObject, Erase, Source};
+use types::storage::VaultSpec;
 
 use crate::cloud::{Cloud, code_over_three};
 use crate::storage::{self, LEN, TIMEOUT, eager, reports, rule, scrub};
@@ -243,5 +244,28 @@ async fn an_idle_cluster_sends_its_vaults_at_most_100_requests_an_hour() {
     clouds[0].state().objects.clear();
     within(10 * TIMEOUT, async || node.health().vaults[0].unrecognised.then_some(())).await;
     println!("an emptied vault was noticed after {:?}", emptied.elapsed());
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_endpoint_in_the_credentials_refuses_a_new_vault_and_spares_one_in_use() {
+    let (mut group, clouds) = start(eager(), 1).await;
+    let keys = group.node(1).config().keys.clone();
+    group.stop_node(1).await;
+    for name in storage::CLOUDS.into_iter().chain(["new"]) {
+        let text = "AWS_ACCESS_KEY_ID=edited\nAWS_SECRET_ACCESS_KEY=test-secret\nAWS_ENDPOINT_URL=http://127.0.0.1:1\n";
+        std::fs::write(keys.join(format!("vaults/{name}.env")), text).unwrap();
+    }
+    group.start_node(1);
+    group.is_ready(1).await;
+    storage::reads_all(group.node(1), 1).await;
+    assert!(clouds.iter().flat_map(|cloud| cloud.seen("GET", ".v1")).any(|seen| seen.access_key == "edited"));
+
+    let cloud = Cloud::default();
+    let endpoint = Some(cloud.listen().await);
+    let spec = VaultSpec { name: "new".to_owned(), url: "s3://bucket".to_owned(), region: "a".to_owned(), endpoint };
+    let refusal = group.node(1).add_vault("", spec).await.unwrap_err().to_string();
+    assert!(refusal.contains("names another endpoint"), "{refusal}");
+    assert!(cloud.state().requests.is_empty());
     group.stop().await;
 }

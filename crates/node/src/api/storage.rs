@@ -391,6 +391,7 @@ impl Node {
     async fn test_vault(&self, spec: &VaultSpec) -> Result<TestObject, String> {
         let (group, membership, token) = (self.group(), self.membership(), random());
         let vault = peers::candidate(group, spec.clone()).ok_or("the cluster key does not work")?;
+        vault.check_endpoint().await.map_err(|error| format!("{}: {error}", self.label(self.replica())))?;
         let written = vault.call(|client| async move { client.put_probe(&token).await }).await;
         written.map_err(|failure| format!("{}: {}", self.label(self.replica()), failure.source))?;
         let request = Request::TestVault(spec.clone(), PlacementId(token));

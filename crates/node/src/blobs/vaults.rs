@@ -364,6 +364,11 @@ impl Handle {
         }
     }
 
+    /// Fails if the credentials file names another endpoint than the vault's.
+    pub(crate) async fn check_endpoint(&self) -> Result<(), ExternalError> {
+        self.shared.connection.check_endpoint().await
+    }
+
     /// Reads the credentials again.
     pub(crate) async fn reload(&self) -> Result<(), VaultFailure> {
         let connection = &self.shared.connection;

@@ -89,7 +89,7 @@ impl Cloud {
         self.state().requests.iter().filter(|seen| seen.kind == kind && seen.key.ends_with(end)).cloned().collect()
     }
 
-    async fn listen(&self) -> String {
+    pub async fn listen(&self) -> String {
         let (listener, cloud) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self.clone());
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move {

@@ -63,7 +63,10 @@ impl Repository {
         };
         let settings = settings.without_request_timeout();
         let endpoint = endpoint.or_else(|| settings.endpoint().filter(|_| !url.starts_with('/')));
-        let store = Location::parse(&url, endpoint).and_then(|location| location.connect("", &settings));
+        let store = Location::parse(&url, endpoint).and_then(|location| {
+            location.check_endpoint(&settings)?;
+            location.connect("", &settings)
+        });
         Ok(Self {
             store: Store::new(store.map_err(RepositoryError::Location)?, url.starts_with('/')),
             key,

@@ -81,6 +81,21 @@ impl Location {
         Ok(Self(Target::Cloud { provider, bucket: bucket.to_owned(), prefix: prefix.to_owned(), endpoint }))
     }
 
+    /// Fails if the credentials file names another service than this location, which is where requests go.
+    pub fn check_endpoint(&self, settings: &Settings) -> Result<(), ExternalError> {
+        let Target::Cloud { endpoint, .. } = &self.0 else { return Ok(()) };
+        let endpoint = endpoint.as_deref();
+        let wants_emulator = endpoint.is_none() && settings.in_file("use_emulator").is_some_and(|value| value != "false");
+        if !wants_emulator && settings.endpoint().is_none_or(|named| Some(named) == endpoint) {
+            return Ok(());
+        }
+        // The file's value is not shown, because it may carry a token.
+        Err(config(format!(
+            "its credentials file names another endpoint than {}; remove that line, or name the same endpoint in both places",
+            endpoint.unwrap_or("the provider's default")
+        )))
+    }
+
     /// Builds a client for a folder below this location. A backup repository has no folder. Blocks while it loads
     /// certificates; sends nothing.
     pub fn connect(&self, folder: &str, settings: &Settings) -> Result<External, ExternalError> {
@@ -92,7 +107,6 @@ impl Location {
                 (Arc::new(store.with_fsync(true)) as Arc<dyn ObjectStore>, "", Some(Arc::new(root.clone())))
             }
             Target::Cloud { provider, bucket, prefix, endpoint } => {
-                check_endpoint(endpoint.as_deref(), settings)?;
                 let built = cloud(*provider, bucket, endpoint.as_deref(), settings, folder.is_empty())?;
                 (built.map_err(|error| config(describe(&error, &secrets)))?, prefix.as_str(), None)
             }
@@ -102,19 +116,6 @@ impl Location {
         let threads = Arc::new(tokio::sync::Semaphore::new(DIRECTORY_THREADS_MAX));
         Ok(External { store, folder, directory, threads, secrets })
     }
-}
-
-/// Ignoring an address in the credentials file would send the requests to another service than its author meant.
-fn check_endpoint(endpoint: Option<&str>, settings: &Settings) -> Result<(), ExternalError> {
-    let wants_emulator = endpoint.is_none() && settings.in_file("use_emulator").is_some_and(|value| value != "false");
-    if !wants_emulator && settings.endpoint().is_none_or(|named| Some(named) == endpoint) {
-        return Ok(());
-    }
-    // The file's value is not shown, because it may carry a token.
-    Err(config(format!(
-        "its credentials file names another endpoint than {}; remove that line, or name the same endpoint in both places",
-        endpoint.unwrap_or("the provider's default")
-    )))
 }
 
 fn cloud(

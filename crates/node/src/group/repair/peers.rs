@@ -190,5 +190,8 @@ async fn test_vault(group: &Group, spec: VaultSpec, token: PlacementId) -> Optio
         return Some("its name is not valid".to_owned());
     }
     let Some(vault) = candidate(group, spec) else { return Some("the cluster key does not work".to_owned()) };
+    if let Err(error) = vault.check_endpoint().await {
+        return Some(error.to_string());
+    }
     vault.probe(Some(token.0)).await.err().map(|failure| failure.source.to_string())
 }
