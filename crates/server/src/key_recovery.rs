@@ -15,8 +15,9 @@ use crate::credentials::{self, CredentialsError};
 use crate::error::ServerError;
 use crate::root_key::put_root_key;
 
-/// The file with the key that is to be stored. It becomes the credentials file.
-pub const REQUEST_FILE: &str = "credentials.new";
+/// The file with the key that is to be stored. It becomes the credentials file. The name must be one that no operator
+/// would give a spare credentials file, because the key in it would become an administrator.
+pub const REQUEST_FILE: &str = "add-administrator.request";
 /// The former credentials file, which may be the only copy of a secret that still works.
 const FORMER_FILE: &str = "credentials.old";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +28,7 @@ pub fn request(keys: &Path, owner: &Metadata) -> Result<Credentials, Credentials
     if let Some(waiting) = credentials::read(&path)? {
         return Ok(waiting);
     }
-    let (key, draft) = (credentials::generate()?, keys.join("credentials.draft"));
+    let (key, draft) = (credentials::generate()?, keys.join("add-administrator.draft"));
     // Only an interrupted request leaves this file. If it cannot be removed, writing it reports the error.
     let _ = fs::remove_file(&draft);
     credentials::write(&draft, &key)?;

@@ -71,7 +71,10 @@ fn the_keys_directory_gives_a_new_administrator() {
     place.run(&words("cluster rotate-keys --access-keys --grace 0s", serving.endpoint())).succeeded().unwrap();
     assert_eq!(place.run(&words("keys add app", serving.endpoint())).code, 1);
     assert_eq!(place.run(&["keys", "recover", "--keys", "data"]).code, 2);
+    let spare = client::Credentials::new("revoked", "a-revoked-secret");
+    server::credentials::write(&place.path("data-keys/credentials.new"), &spare).unwrap();
     recover("3m").succeeded().unwrap();
+    assert!(!place.run(&words("keys list", serving.endpoint())).succeeded().unwrap().out.contains("revoked"));
     place.run(&words("keys add app", serving.endpoint())).succeeded().unwrap();
     assert!(!serving.log().contains(serving.credentials().secret_key()));
 
