@@ -5,6 +5,7 @@ import http.client
 import http.server
 import ssl
 import threading
+import time
 
 import packaged
 from harness import nodes, processes, signing
@@ -22,6 +23,7 @@ class Relay(http.server.BaseHTTPRequestHandler):
             body = response.read()
         if not self.path.startswith("/minio/health/"):
             test.received.append(self.headers)
+            time.sleep(int(self.headers.get("x-delay", 0)))
             if test.instead_of_response:
                 test.instead_of_response.pop()()
                 return
@@ -43,7 +45,7 @@ class Test:
         self.received, self.instead_of_response = [], []
 
     @contextlib.contextmanager
-    def running(self, addresses=packaged.SERVERS):
+    def running(self, addresses=packaged.SERVERS, **settings):
         """Starts a new proxy, which has not yet seen a server fail."""
         with contextlib.ExitStack() as stack:
             for address in addresses:
@@ -56,7 +58,7 @@ class Test:
                     server.socket = context.wrap_socket(server.socket, server_side=True)
                 threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
                 stack.callback(server.shutdown)
-            stack.enter_context(self.proxy(self.directory))
+            stack.enter_context(self.proxy(self.directory, **settings))
             self.received.clear()
             yield
             assert not self.instead_of_response
@@ -79,6 +81,11 @@ class Test:
                 status = self.proxied(method, target, body)
                 assert (status, len(self.received)) == (502, 1), f"a {method} was sent {len(self.received)} times, and got {status}"
                 assert self.direct("GET", key) == (200, b"another client's")
+
+    def slow_command(self):
+        with self.running(timeout="3s"):
+            status = self.proxied("POST", "/_entangle/v1/members", b'{"upgrade": false}', {"x-delay": "5"})
+            assert status == 200, f"a command that outlasts the usual timeout got {status}"
 
     def unchanged_requests(self, bucket):
         # nginx refuses a path that leads above its root.
@@ -108,6 +115,7 @@ def main():
                 assert test.direct("PUT", f"/{name}")[0] == 200
                 test.lost_responses(f"/{name}")
                 test.unchanged_requests(f"/{name}")
+                test.slow_command()
                 print(f"ok: {name}")
 
 

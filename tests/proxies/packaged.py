@@ -1,4 +1,4 @@
-"""Runs the proxy configurations of `deploy` with only the paths of their certificates changed."""
+"""Runs the proxy configurations of `deploy` with only the paths of their certificates, and optionally their timeout, changed."""
 
 import contextlib
 import os
@@ -23,15 +23,15 @@ def prepare(directory):
     (directory / "s3.pem").write_text((directory / "ca.crt").read_text() + (directory / "s3.key").read_text())
 
 
-def haproxy(directory):
+def haproxy(directory, timeout="120s"):
     path = directory / "haproxy.cfg"
-    path.write_text((DEPLOY / path.name).read_text().replace("/etc/haproxy", str(directory)))
+    path.write_text((DEPLOY / path.name).read_text().replace("120s", timeout).replace("/etc/haproxy", str(directory)))
     return _running(directory, ["haproxy", "-db", "-f", path])
 
 
-def nginx(directory):
+def nginx(directory, timeout="120s"):
     path = directory / "nginx.conf"
-    packaged = (DEPLOY / path.name).read_text().replace("/etc/nginx", str(directory))
+    packaged = (DEPLOY / path.name).read_text().replace("120s", timeout).replace("/etc/nginx", str(directory))
     temporary = "".join(f"{kind}_temp_path {directory}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     main = f"daemon off; master_process off; user root root; pid {directory}/nginx.pid; error_log stderr; events {{}}"
     path.write_text(f"{main} http {{ access_log off; {temporary}\n{packaged} }}")
