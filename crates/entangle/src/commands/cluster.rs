@@ -15,6 +15,7 @@ pub(super) fn run_init(args: &ClusterInitArgs, console: Console) -> anyhow::Resu
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
     let (region, mesh) = (region(&flag(&args.region, "region"))?, reached(&flag(&args.mesh, "mesh"))?);
     let keys = keys_folder(args.keys.clone(), &args.data)?;
+    recovery::backup::refuse_incomplete(&args.data)?;
     let identity = bootstrap(&Bootstrap {
         data: &args.data,
         keys: &keys,

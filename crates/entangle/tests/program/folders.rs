@@ -98,6 +98,7 @@ fn no_empty_store_is_created_where_a_restore_or_a_rescue_has_failed() {
         ("c", &["cluster", "rescue", "--from", "nowhere"]),
     ] {
         assert_ne!(place.run(&[command, &["--data", data]].concat()).code, 0);
+        assert_eq!(place.run(&["cluster", "init", "--data", data]).code, 1);
         let serve = ["serve", "--data", data, "--s3", "127.0.0.1:0", "--admin", "off", "--log", "off"];
         for flags in [&[][..], &["--bootstrap", "--mesh", "127.0.0.1:0"]] {
             let refused = place.run(&[&serve[..], flags].concat());
