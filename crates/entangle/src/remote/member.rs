@@ -18,10 +18,15 @@ const LOGIC_WITH_NAMED_MEMBERS: u32 = 8;
 impl Remote {
     /// The same connection, for requests that depend on each other. They all go to the member that responds first.
     pub(crate) async fn at_one_member(&self) -> Self {
+        self.at_named_member().await.0
+    }
+
+    /// Like [`Remote::at_one_member`], with the member's name if it is known.
+    pub(crate) async fn at_named_member(&self) -> (Self, Option<String>) {
         match self.client.api().status().await {
-            Ok(status) => self.at_replica(status.replica),
+            Ok(status) => (self.at_replica(status.replica), Some(node_name(&status))),
             // A key or a gateway that is refused the status may still be allowed the requests themselves.
-            Err(_) => Self { client: self.client.clone(), connection: self.connection.clone() },
+            Err(_) => (Self { client: self.client.clone(), connection: self.connection.clone() }, None),
         }
     }
 
@@ -78,8 +83,12 @@ impl Remote {
             })?;
             found.extend(matching(&listed.nodes, name));
         }
+        let is_own =
+            status.mesh.as_ref().is_some_and(|mesh| mesh.name == name) || name == format!("r{}", status.replica);
         match found[..] {
             [replica] => Ok(replica),
+            // The list lacks a node outside a cluster, and one that has just founded its cluster.
+            [] if is_own => Ok(status.replica),
             [] => Err(Failure::new(
                 Exit::NotFound,
                 format!("there is no node {name:?}; `entangle cluster nodes` lists them"),

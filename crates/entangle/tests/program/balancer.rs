@@ -75,9 +75,10 @@ async fn commands_stay_with_their_node() {
     assert!(drained["replica"] == 2 && drained["disks"][0]["drained"] == true, "{drained}");
     blocking(|| run_at(&place, second.endpoint(), "disk remove disk").succeeded());
 
-    for command in ["scrub", "ledger verify", "ledger verify --node third", "ledger checkpoint --node third"] {
+    for command in ["scrub", "ledger verify", "ledger checkpoint --node third"] {
         succeed(command);
     }
+    assert!(succeed("ledger verify --node third").out.contains("node third (r3)"));
 
     blocking(|| run("status --check").succeeded());
     third.kill();
@@ -92,6 +93,10 @@ async fn commands_stay_with_their_node() {
 async fn a_node_that_members_cannot_forward_to_is_not_answered_for() {
     let place = Place::new();
     let first = founded(&place);
+    let status = run_at(&place, first.endpoint(), "--json status").json();
+    for name in [status["status"]["mesh"]["name"].as_str().unwrap(), "r1"] {
+        run_at(&place, first.endpoint(), &format!("disk list --node {name}")).succeeded().unwrap();
+    }
     let joined = join(&place, "second", "data");
     let ended = run_at(&place, first.endpoint(), "disk list --node second");
     assert!(ended.code == 5 && ended.sentence().contains("is not a member"), "{ended:?}");

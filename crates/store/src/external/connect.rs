@@ -85,7 +85,8 @@ impl Location {
     pub fn check_endpoint(&self, settings: &Settings) -> Result<(), ExternalError> {
         let Target::Cloud { endpoint, .. } = &self.0 else { return Ok(()) };
         let endpoint = endpoint.as_deref();
-        let wants_emulator = endpoint.is_none() && settings.in_file("use_emulator").is_some_and(|value| value != "false");
+        let wants_emulator =
+            endpoint.is_none() && settings.in_file("use_emulator").is_some_and(|value| value != "false");
         if !wants_emulator && settings.endpoint().is_none_or(|named| Some(named) == endpoint) {
             return Ok(());
         }

@@ -199,10 +199,9 @@ impl Facts {
                 continue;
             };
             problems.extend(
-                pulse
-                    .reason
-                    .as_ref()
-                    .map(|_| (Degraded, format!("{name} is not ready (`entangle status --node {name}` shows why)"))),
+                pulse.reason.as_ref().map(|_| {
+                    (Degraded, format!("{name} is not ready (`entangle status` at its own address shows why)"))
+                }),
             );
             if pulse.disk_free < pulse.disk_reserve {
                 problems.push((
