@@ -57,6 +57,9 @@ const OVERLAP: Argument = ("overlap", "", "0 2 4");
 /// Backups begin so many milliseconds into a move. `slow` limits its rate instead.
 const BACKUP: Argument = ("backup", "backups", "no no no no 0 50 150 400 slow");
 
+/// This node is killed while the keys are copied.
+const VICTIM: Argument = ("victim", "kills", "no no no no no 0 1 2 3 4");
+
 const fn kind(
     name: &'static str,
     class: Class,
@@ -136,13 +139,15 @@ pub(super) static KINDS: &[Kind] = {
         kind("replace-member", Operator, "membership", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("add-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
         kind("remove-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
-        kind("move", CalmOperator, "regrouping", 6, &[BUCKET, NODE, RUN, MS, OVERLAP, BACKUP, ("cancel", "", "no no no yes")]),
-        kind("split", CalmOperator, "regrouping", 3, &[BUCKET, RUN, MS, OVERLAP, BACKUP]),
+        kind("move", CalmOperator, "regrouping", 6, &[BUCKET, NODE, RUN, MS, OVERLAP, BACKUP, VICTIM, ("cancel", "", "no no no yes"), ("rival", "", "no no no yes")]),
+        kind("split", CalmOperator, "regrouping", 3, &[BUCKET, RUN, MS, OVERLAP, BACKUP, VICTIM]),
         kind("drain-group", CalmOperator, "regrouping", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("backup", Operator, "backups", 5, &[RUN, MS, OVERLAP, ("keep", "", "2 1 3"), ("verify", "", "no yes")]),
         kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS]),
         kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS]),
-        kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes")]),
+        kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes")]),
+        kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE]),
+        kind("rescue-copy", CalmOperator, "rescues", 1, &[NODE]),
 
         kind("kill", Fault, "kills", 3, &[NODE]),
         kind("reboot", Fault, "kills", 2, &[("disks", "", "same same reordered copied")]),

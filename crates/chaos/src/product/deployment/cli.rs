@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fs::File;
 use std::io::{Read as _, Seek as _};
-use std::process::{Child, Command};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -82,14 +82,34 @@ impl Deployment {
 
     pub(crate) fn spawn(&self, mut command: Command) -> Result<Running> {
         let output = tempfile::tempfile_in(&self.make.folder)?;
-        let words: Vec<_> = command.get_args().skip(1).map(|word| word.to_string_lossy()).collect();
+        let words: Vec<_> = command.get_args().filter(|word| *word != "--json").map(|word| word.to_string_lossy()).collect();
         let line = words.join(" ");
         self.trace(&format!("  entangle {line}"));
         let child = command.stdout(output.try_clone()?).stderr(self.host.trace.try_clone()?).spawn()?;
         Ok(Running { child, output, line })
     }
 
+    /// What a command prints for a person, whatever its exit code.
+    pub(crate) fn text_of(&mut self, member: usize, line: &str) -> Result<String> {
+        let node = &self.members[member].node;
+        let mut command = node.command();
+        command.env("ENTANGLE_ENDPOINT", node.endpoint()).args(line.split_whitespace());
+        let (_, text) = self.output_of(&mut self.spawn(command)?)?;
+        self.trace(&text);
+        Ok(text)
+    }
+
     pub(crate) fn finish(&mut self, mut running: Running) -> Result<Ran> {
+        let (status, text) = self.output_of(&mut running)?;
+        let (Some(code), Ok(json)) = (status.code(), serde_json::from_str(&text)) else {
+            return Err(Check::Outcome.violation("a command prints no result", (&running.line, status, text)).into());
+        };
+        let ran = Ran { code, json, is_retry: false, line: running.line.clone() };
+        self.trace(&format!("  {ran:?}"));
+        Ok(ran)
+    }
+
+    fn output_of(&mut self, running: &mut Running) -> Result<(ExitStatus, String)> {
         let began = Instant::now();
         let status = loop {
             if let Some(status) = running.child.try_wait()? {
@@ -104,12 +124,7 @@ impl Deployment {
         let mut text = String::new();
         running.output.rewind()?;
         running.output.read_to_string(&mut text)?;
-        let (Some(code), Ok(json)) = (status.code(), serde_json::from_str(&text)) else {
-            return Err(Check::Outcome.violation("a command prints no result", (&running.line, status, text)).into());
-        };
-        let ran = Ran { code, json, is_retry: false, line: running.line.clone() };
-        self.trace(&format!("  {ran:?}"));
-        Ok(ran)
+        Ok((status, text))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::product::plan::Step;
 use crate::product::run::Run;
 use crate::rig::node::Node;
 
-const REPOSITORY: &str = "../repository --key-file ../backup.key";
+pub(super) const REPOSITORY: &str = "../repository --key-file ../backup.key";
 
 pub(super) fn back_up(run: &mut Run, step: &Step) -> Result<()> {
     write_private(run, "backup.key", &blake3::hash(b"backup").to_hex())?;
@@ -104,16 +104,21 @@ fn restore_beside(run: &mut Run, step: &Step, backup: &Backup) -> Result<()> {
     audit::everything(run, Depth::Sample)
 }
 
-/// Loses all members of a group right after a backup, and restores the group in their place.
+/// Loses all members of a group right after a backup, and restores the group in their place. With `alive`, the old
+/// members run until the restored node serves.
 pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
     let (backup, (_, group), mut node) = (fresh(run)?, run.member(step), run.live.new_node()?);
     let sponsor = run.live.groups().into_iter().find(|other| *other != group);
     let token = sponsor.map(|other| run.live.members[run.live.serving_in(&other)?].node.token()).transpose()?;
     restore_node(run, step, &backup, &group, &node, token.as_deref())?;
     let (size, had_gateway) = (run.live.size(&group), run.live.gateway.take().is_some());
-    run.live.members.retain(|member| member.group != group);
+    let mut old: Vec<Member> = run.live.members.extract_if(.., |member| member.group == group).collect();
+    if !step.has("alive") {
+        old.clear();
+    }
     node.start(None)?;
     run.live.admit(node, &group)?;
+    drop(old);
     let member = run.live.serving_in(&group)?;
     if run.live.document_at(member, "status")?["quarantined"] == true {
         run.live.require("cluster release")?;
@@ -221,7 +226,7 @@ fn choose(run: &mut Run, step: &Step) -> Result<Backup> {
     backup.cloned().map_or_else(|| fresh(run), Ok)
 }
 
-fn fresh(run: &mut Run) -> Result<Backup> {
+pub(super) fn fresh(run: &mut Run) -> Result<Backup> {
     back_up(run, &"backup".parse()?)?;
     run.memory.backups.last().cloned().context("no backup is listed")
 }

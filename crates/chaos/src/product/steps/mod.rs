@@ -12,6 +12,7 @@ mod moves;
 mod objects;
 mod operate;
 mod races;
+mod rescues;
 mod sign_on;
 mod storage;
 
@@ -133,6 +134,8 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "restore-bucket" => backups::restore_bucket(run, step),
         "restore-drill" => backups::drill(run, step),
         "restore-group" => backups::restore_group(run, step),
+        "lose-quorum" => rescues::lose_quorum(run, step),
+        "rescue-copy" => rescues::serve_copy(run, step),
         other => bail!("the step {other} is not implemented"),
     }?;
     match step.get("bucket") {

@@ -8,7 +8,7 @@ use super::backups;
 use super::history::snapshots;
 use super::operate::{conclude, operate};
 use crate::product::deployment::ROOT;
-use crate::product::deployment::cli::{items, texts};
+use crate::product::deployment::cli::{UNAVAILABLE, items, texts};
 use crate::product::memory::Backup;
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
@@ -16,17 +16,23 @@ use crate::product::run::Run;
 
 /// The most backups during one move. The repository keeps as many.
 const BACKUPS_MAX: usize = 3;
+/// Long enough for a move to reach its handover without the victim.
+const OUTAGE: Duration = Duration::from_secs(3);
 
 /// Moves a bucket into the group of a node. With `cancel`, it first begins a move and gives it up.
 pub(super) fn relocate(run: &mut Run, step: &Step) -> Result<()> {
     let Some(flags) = prepare(run)? else { return Ok(()) };
     let (name, (_, group)) = (run.bucket(step.get("bucket")), run.member(step));
     let line = format!("bucket move s3://{name} --location {group} {flags}");
+    if step.has("rival") {
+        move_to_all(run, &name, flags)?;
+    }
     if step.has("cancel") && run.live.cli(run.live.serving_in(ROOT)?, &format!("{line} --no-wait --rate 4KiB"))?.is_ok()
     {
         run.live.require(&format!("bucket move s3://{name} --cancel"))?;
     }
     back_up_meanwhile(run, step, &line, &name)?;
+    kill_meanwhile(run, step, &line)?;
     let (expected, ran) = (Verdict::surely_if(run.memory.forks == 0), operate(run, step, &line)?);
     settle(run)?;
     let has_moved = run.model.buckets[&name].location.as_ref() == Some(&group);
@@ -44,6 +50,7 @@ pub(super) fn split(run: &mut Run, step: &Step) -> Result<()> {
     run.live.require(&format!("location add {location} --groups {} --shards {count} --replace", groups.join(",")))?;
     let line = format!("bucket split s3://{name} --location {location} --yes {flags}");
     back_up_meanwhile(run, step, &line, &name)?;
+    kill_meanwhile(run, step, &line)?;
     let ran = operate(run, step, &line)?;
     settle(run)?;
     // History that was given up may not be pruned yet.
@@ -64,6 +71,43 @@ pub(super) fn drain(run: &mut Run, step: &Step) -> Result<()> {
     let is_empty = run.model.buckets.values().all(|bucket| bucket.location.as_ref() != Some(&group));
     conclude(run, step, &ran, Verdict::surely_if(run.memory.forks == 0), is_empty);
     run.live.require(&format!("group drain {group} --cancel")).map(drop)
+}
+
+/// Orders a move to every group at once. The bucket must end where a command that succeeded has sent it.
+fn move_to_all(run: &mut Run, name: &str, flags: &str) -> Result<()> {
+    let (root, mut commands, mut granted) = (run.live.serving_in(ROOT)?, Vec::new(), Vec::new());
+    for group in run.live.groups() {
+        let line = format!("bucket move s3://{name} --location {group} --no-wait {flags}");
+        commands.push((run.live.spawn(run.live.command(root, &line))?, group));
+    }
+    let mut is_unknown = false;
+    for (running, group) in commands {
+        let ran = run.live.finish(running)?;
+        is_unknown |= ran.code == UNAVAILABLE;
+        granted.extend(ran.is_ok().then_some(Some(group)));
+    }
+    if granted.is_empty() {
+        granted.push(run.model.buckets[name].location.clone());
+    }
+    settle(run)?;
+    let location = run.model.buckets[name].location.clone();
+    let is_as_told = is_unknown || granted.contains(&location);
+    run.note(name, Check::Outcome.that(is_as_told, "a bucket ends where no command sent it", (location, granted)));
+    Ok(())
+}
+
+/// If the step names a victim: begins a move, and kills that node for a while.
+fn kill_meanwhile(run: &mut Run, step: &Step, line: &str) -> Result<()> {
+    let root = run.live.serving_in(ROOT)?;
+    if step.get("victim") == "no" || !run.live.cli(root, &format!("{line} --no-wait --rate 128KiB"))?.is_ok() {
+        return Ok(());
+    }
+    let member = step.number("victim") % run.live.members.len();
+    run.live.trace(&format!("  {} is killed", run.live.members[member].node.name()));
+    run.live.kill(member)?;
+    std::thread::sleep(OUTAGE);
+    run.live.members[member].node.start(None)?;
+    run.live.await_ready()
 }
 
 /// If the step asks for it: begins a move, backs up again and again while it runs, and restores each backup.
