@@ -82,7 +82,8 @@ impl Deployment {
 
     pub(crate) fn spawn(&self, mut command: Command) -> Result<Running> {
         let output = tempfile::tempfile_in(&self.make.folder)?;
-        let words: Vec<_> = command.get_args().filter(|word| *word != "--json").map(|word| word.to_string_lossy()).collect();
+        let words: Vec<_> =
+            command.get_args().filter(|word| *word != "--json").map(|word| word.to_string_lossy()).collect();
         let line = words.join(" ");
         self.trace(&format!("  entangle {line}"));
         let child = command.stdout(output.try_clone()?).stderr(self.host.trace.try_clone()?).spawn()?;
