@@ -93,7 +93,7 @@ test("lists keys with their rights and last use, searches them, and disables one
   await write();
 
   await button("Edit backup").click();
-  await expect(page.getByRole("dialog")).toContainText(/have no effect.*ec2/);
+  await expect(page.getByRole("dialog")).toContainText(/may not work as you intend.*ec2/);
   await page.keyboard.press("Escape");
 });
 
