@@ -54,7 +54,14 @@ impl NativeRoutes {
         if let Some(owner) = owner.filter(|owner| *owner != own && groups.is_ok()) {
             match others.repeat::<Erasure>(owner, "erasures").await {
                 Err(error) if error.status_code().is_some_and(|status| status.is_client_error()) => return Err(error),
-                result => of_owner = Some(result),
+                Err(error) => {
+                    let (name, reason) = (name_of(&self.node.map(), owner).name, trouble(&error));
+                    return Err(incomplete(&format!(
+                        "the group {name} has not begun ({})",
+                        reason.trim_end_matches('.')
+                    )));
+                }
+                Ok(erasure) => of_owner = Some(erasure),
             }
         }
         // A group that never held the bucket must not get the key into its journal.
@@ -65,7 +72,7 @@ impl NativeRoutes {
         let mut failures = Vec::new();
         for group in groups.into_iter().filter(|group| *group != own) {
             let result = match of_owner.take_if(|_| owner == Some(group)) {
-                Some(result) => result,
+                Some(erasure) => Ok(erasure),
                 None => others.repeat::<Erasure>(group, "erasures").await,
             };
             match result {

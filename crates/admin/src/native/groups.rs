@@ -213,9 +213,8 @@ impl NativeRoutes {
             let name = name_of(map, group).name;
             return Err(s3_error!(InvalidArgument, "The group {name} responds, so it is not lost."));
         }
-        let (mut losses, mut heirs) = (losses_of(map, group), Box::pin(self.heirs_of(map, group)).await);
-        losses.buckets.retain(|bucket| !heirs.contains_key(bucket));
-        losses.sharded_buckets.retain(|bucket| !heirs.contains_key(bucket));
+        // A bucket with an heir is still a loss: the copy may be old, or have only some of the keys.
+        let (losses, mut heirs) = (losses_of(map, group), Box::pin(self.heirs_of(map, group, drop_shards)).await?);
         // The removal will be refused, and must then have changed nothing.
         if !drop_shards && !losses.sharded_buckets.is_empty() {
             heirs.clear();

@@ -187,21 +187,47 @@ impl NativeRoutes {
     }
 
     /// The buckets of a lost group of which another group has a copy, each with that group.
-    pub(super) async fn heirs_of(&self, map: &Map, lost: GroupId) -> BTreeMap<String, GroupId> {
+    pub(super) async fn heirs_of(
+        &self,
+        map: &Map,
+        lost: GroupId,
+        ignores_silence: bool,
+    ) -> S3Result<BTreeMap<String, GroupId>> {
         let mut heirs = BTreeMap::new();
         if self.node.cluster_version() < moves::LOGIC_WITH_KEPT_COPIES {
-            return heirs;
+            return Ok(heirs);
         }
         let others = map.groups.iter().filter(|group| group.id != lost && group.state != GroupState::Waiting);
         let asked: Vec<_> = others.map(|group| self.report(group.id)).collect();
-        for (heir, report) in join_all(asked).await {
-            for (bucket, owner) in report.map(|report| report.copies).unwrap_or_default() {
-                if owner == lost && map.route(&bucket).is_some_and(|route| route.has(lost)) {
-                    heirs.insert(bucket, heir);
+        let reports: Reports = join_all(asked).await.into_iter().collect();
+        let backup_ms = self.last_backup_ms();
+        for (bucket, row) in self.root_buckets().await? {
+            let Some(hosting) = row.hosting.as_ref().filter(|hosting| hosting.route.has(lost)) else { continue };
+            let mut keepers = Vec::new();
+            for (group, report) in &reports {
+                let is_target = row.plan().is_some_and(|plan| plan.transfer.to == *group);
+                let is_former = hosting.visited.contains(group) && has_moved_since(&row, backup_ms);
+                match report {
+                    Ok(report) if report.copies.iter().any(|(name, owner)| *name == bucket && *owner == lost) => {
+                        keepers.push((is_target, report.spares.contains(&bucket), *group));
+                    }
+                    Err(_) if (is_target || is_former) && !ignores_silence => {
+                        let name = name_of(map, *group).name;
+                        return Err(s3_error!(
+                            InvalidArgument,
+                            "The group {name} may have the last copy of {bucket}, and does not respond. Start it, or give \
+                             that copy up with --drop-shards."
+                        ));
+                    }
+                    _ => {}
                 }
             }
+            // The copy in a move's target is the newest, and a spare copy is better than an orphan.
+            if let Some((_, _, heir)) = keepers.into_iter().max() {
+                heirs.insert(bucket, heir);
+            }
         }
-        heirs
+        Ok(heirs)
     }
 
     /// Refuses to remove a group with a spare copy that stands in for a backup.

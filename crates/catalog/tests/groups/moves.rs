@@ -100,6 +100,21 @@ fn the_backup_of_an_undone_move_becomes_an_orphan() {
 }
 
 #[test]
+fn a_purge_respects_the_locks_of_a_move_that_the_root_does_not_know() {
+    let mut cluster = Cluster::new();
+    cluster.done(ROOT, ops::create_locked_bucket(BUCKET));
+    let before = cluster.state(ROOT).clone();
+    cluster.move_to("us");
+    cluster.at(US).written(ops::put("key", "body"));
+    cluster.at(US).run(ops::hold("key", None, true));
+    cluster.restore(ROOT, before);
+    cluster.restore(US, cluster.state(US).clone());
+    cluster.settle();
+    assert!(cluster.holding(US).has_orphan());
+    assert_eq!(cluster.refused(US, GroupOp::Purge(BUCKET.to_owned())), Refusal::Locked);
+}
+
+#[test]
 fn a_restored_source_waits_for_a_silent_group_and_then_keeps_an_orphan() {
     let mut cluster = Cluster::with_object();
     let [root, source] = [ROOT, EU].map(|group| cluster.state(group).clone());

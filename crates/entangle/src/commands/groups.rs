@@ -163,7 +163,7 @@ async fn remove_lost(args: &GroupRemoveArgs, console: Console, environment: &Env
     }
     let losses = remote.request(|api| api.remove_lost_group(&args.name, &request)).await?;
     let text = format!(
-        "The group {name} is removed.{}\nIf another group has a copy of one of its buckets, `entangle status` says how to \
+        "The group {name} is removed.{}\nA bucket remains if another group has an earlier copy of it, and `entangle status` says how to \
          adopt that.\nThe removed group's disks hold the cluster's keys. Unless they are destroyed, run \
          `entangle cluster rotate-keys`.",
         describe_losses(&losses)

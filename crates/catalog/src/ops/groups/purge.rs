@@ -29,6 +29,12 @@ pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str
                 Refusal::Invalid(format!("the fork {fork} reads from the copy; delete or purge it first")).into()
             );
         }
+        // The root does not know the bucket here, so this may be the only copy of a locked version.
+        if let Some(row) = row.as_ref().filter(|row| !is_open && row.lock.is_some())
+            && let (deleted, false) = delete_versions(run, name, row)?
+        {
+            return Ok(progress(deleted));
+        }
         kept::discard(&mut held);
         let has_share = held.route.has(held.here);
         holding::store(run, name, held)?;
@@ -56,19 +62,9 @@ pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str
     }
     history::discard(run, name)?;
     let row = bucket_row(&run.draft, name)?;
-    let mut deleted = 0;
-    for place in first_rows(&run.draft, &key::objects(name, ""))? {
-        let (_, object) = key::read_object(&place)?;
-        // History rows that are not pruned yet keep the bytes that they need.
-        let object = Name::of(&row, name, &object, run.order(0));
-        while let Some(current) = versions::current(&run.draft, object)? {
-            if is_exhausted(run, deleted) {
-                return Ok(progress(deleted));
-            }
-            let (order, removal) = (current.order, Removal { now: run.timestamp, bypass: false });
-            versions::remove(&mut run.draft, object, current, order, removal)?;
-            deleted += 1;
-        }
+    let (mut deleted, is_done) = delete_versions(run, name, &row)?;
+    if !is_done {
+        return Ok(progress(deleted));
     }
     for place in first_rows(&run.draft, &key::uploads(name, ""))? {
         if is_exhausted(run, deleted) {
@@ -83,6 +79,25 @@ pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str
         deliver::copy_again(run, standing);
     }
     Ok(Outcome::Done)
+}
+
+/// Deletes some versions, unless one is locked. Returns their number, and whether none is left.
+fn delete_versions(run: &mut Run<'_>, name: &str, row: &BucketRow) -> Result<(usize, bool), Stop> {
+    let mut deleted = 0;
+    for place in first_rows(&run.draft, &key::objects(name, ""))? {
+        let (_, object) = key::read_object(&place)?;
+        // History rows that are not pruned yet keep the bytes that they need.
+        let object = Name::of(row, name, &object, run.order(0));
+        while let Some(current) = versions::current(&run.draft, object)? {
+            if is_exhausted(run, deleted) {
+                return Ok((deleted, false));
+            }
+            let (order, removal) = (current.order, Removal { now: run.timestamp, bypass: false });
+            versions::remove(&mut run.draft, object, current, order, removal)?;
+            deleted += 1;
+        }
+    }
+    Ok((deleted, true))
 }
 
 fn is_exhausted(run: &Run<'_>, deleted: usize) -> bool {

@@ -75,7 +75,7 @@ async fn a_lost_group_leaves_its_bucket_to_the_group_with_a_spare_copy() {
         if ended.code == 0 { Ok(ended.json()) } else { Err(format!("{ended:?}")) }
     })
     .await;
-    assert_eq!(removed["losses"]["buckets"], serde_json::json!(["placed"]));
+    assert_eq!(removed["losses"]["buckets"], serde_json::json!(["placed", "plain"]));
     cluster.json("root-1", &words("group adopt root plain"));
     check(&cluster.client("root-1"), "plain", "plain").await;
 }
