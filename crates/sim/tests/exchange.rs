@@ -19,7 +19,7 @@ fn seeds_pass_and_reach_every_situation() {
 fn moves_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
     // In 113, a restored root forgets the bucket's move while the target waits for its clock.
-    for seed in (0..12).chain([113]) {
+    for seed in (0..15).chain([113]) {
         let report = run(Options { moves: true, ..Options::new(seed) });
         reached.extend(report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason)).counts.into_keys());
     }
