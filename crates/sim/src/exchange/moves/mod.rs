@@ -68,7 +68,8 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 pub(super) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut world = World::new(options);
-    match (0..options.steps * LENGTH).try_for_each(|_| world.step()).and_then(|()| world.repair()) {
+    let repaired = (0..options.steps * LENGTH).try_for_each(|_| world.step()).and_then(|()| world.repair());
+    match repaired.and_then(|()| world.restore_across_move()) {
         Ok(()) => Ok(world.log.report),
         Err(reason) => Err(Box::new(Failure { seed: options.seed, reason, lines: world.log.report.lines })),
     }
@@ -222,6 +223,33 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Chance seldom takes both the root and a source back to before a whole move. The target then is either silent, or goes back
+    /// with them and is later restored to after the move.
+    fn restore_across_move(&mut self) -> Checked {
+        let [root, mut source, mut target] = GROUPS;
+        if oracle::serves(self.sites.of(target), oracle::KEYS[0]) {
+            (source, target) = (target, source);
+        }
+        let location = LOCATIONS.into_iter().find(|(_, groups)| groups.len() == 1 && groups[0] == target.0);
+        let Some((location, _)) = location.filter(|_| self.restores) else { return Ok(()) };
+        let first = self.backups.len();
+        [target, source, root].into_iter().for_each(|group| self.back_up(group));
+        let step = MoveStep::Start(Destination { location: location.to_owned(), ..Destination::default() });
+        self.sites.root_mut().execute(GroupOp::Move { bucket: BUCKET.to_owned(), step });
+        self.repair()?;
+        self.back_up(target);
+        let is_silent = self.random.one_in(2);
+        (first + usize::from(is_silent)..first + 3).for_each(|backup| self.restore_from(backup));
+        if !is_silent {
+            self.repair()?;
+            self.restore_from(first + 3);
+        }
+        let sender = self.sites.index(if is_silent { source } else { target });
+        while self.network.round(&mut self.sites, sender, &mut self.log) {}
+        self.observe()?;
+        self.repair()
     }
 
     fn observe(&mut self) -> Checked {
