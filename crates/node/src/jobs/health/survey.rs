@@ -62,7 +62,7 @@ fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>)
         match vaults.row.vault(name).filter(|vault| vault.state == VaultState::Active) {
             Some(vault) => regions.push(vault.spec.region.as_str()),
             None => {
-                obstacle = Some(format!("has no vault {name} for the placement; add it, or use --default-placement"))
+                obstacle = Some(format!("has no vault {name} for the placement; add it, or use --default-placement"));
             }
         }
     }
