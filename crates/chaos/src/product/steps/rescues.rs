@@ -18,7 +18,7 @@ const COPY_RUNS_FOR: Duration = Duration::from_secs(8);
 /// Loses all members of a group but one, right after a backup. The product's own advice must bring everything back.
 pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
     let (survivor, group) = run.member(step);
-    let size = run.live.size(&group);
+    let size = with_peer(&mut run.live, &group)?;
     // A drain that was not awaited would keep the cluster degraded.
     (0..run.live.members.len()).try_for_each(|member| super::storage::end_drains(run, member))?;
     backups::fresh(run)?;
@@ -48,7 +48,8 @@ pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
         return Ok(());
     }
     run.meet(step);
-    let (member, _) = run.member(step);
+    let (member, group) = run.member(step);
+    with_peer(&mut run.live, &group)?;
     run.live.kill(member)?;
     let name = run.live.members[member].node.name();
     let mut copy = rescue(&mut run.live, &name)?;
@@ -64,6 +65,14 @@ pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
     run.live.require(&format!("keys remove {key}"))?;
     run.operated.insert(step.kind.name);
     Ok(())
+}
+
+/// The only member of a group cannot be rescued, so it gets a peer. Returns the group's size.
+fn with_peer(live: &mut Deployment, group: &str) -> Result<usize> {
+    if live.size(group) == 1 {
+        live.add_member(group)?;
+    }
+    Ok(live.size(group))
 }
 
 /// Builds a new node from a stopped one. It adds `--without-bodies` only if the refusal names that flag.
