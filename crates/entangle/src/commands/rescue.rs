@@ -93,10 +93,19 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
          those directories once this cluster has more members.\n\n  entangle serve {place}\n  entangle cluster token \
          {place}\n",
     ));
+    if made.doubtful > 0 {
+        let commands = counted(made.doubtful, "delayed command", "delayed commands");
+        text.push_str(&format!(
+            "\nPossibly lost: {commands} of the journal. Only the missing ledger segments could say whether the state \
+             includes them. If another member's directory survives, rescue again with --also before you serve.\n"
+        ));
+    }
     if made.unchecked_in_vaults > 0 {
         let bodies = counted(made.unchecked_in_vaults, "body", "bodies");
         text.push_str(&format!(
-            "\nNot checked: {bodies} in external vaults. Run `entangle scrub` once the node serves.\n"
+            "\nNot checked: {bodies} with a placement in external vaults. After a recent change of placement, some may \
+             be only on other members' disks. Keep those disks until `entangle scrub` passes on the new node; if it does \
+             not, rescue again with --also.\n"
         ));
     }
     if missing > 0 {

@@ -114,6 +114,9 @@ pub(crate) struct MetadataReport {
     /// The ledger entries in the member's files that are damaged, and of which it found no good copy.
     #[n(5)]
     pub(crate) lost_entries: Option<Vec<u64>>,
+    /// The first entry in the member's files, and the index after the last.
+    #[n(6)]
+    pub(crate) held_entries: Option<(u64, u64)>,
 }
 
 /// The response to `Request::CheckMetadata`.

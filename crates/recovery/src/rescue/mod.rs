@@ -88,6 +88,8 @@ pub struct Rescued {
     pub members_before: Vec<u32>,
     /// Commands that stood in its journals above its stored state, and are in the new one.
     pub taken_up: u64,
+    /// Delayed commands that were not executed, because only missing ledger segments could say whether the state has them.
+    pub doubtful: u64,
     /// Entries of the ledger.
     pub tree_size: u64,
     /// The root over them, in hex.
@@ -211,7 +213,7 @@ fn fill(
     };
     let Replay { recovered, begun, members_before, signed } =
         replay((source, keys, &rescue.also), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
-    let Begun { replica, epoch, taken_up } = begun;
+    let Begun { replica, epoch, taken_up, doubtful } = begun;
     let regions = successor::regions(recovered.state.as_ref()).unwrap_or_default();
     // The catalog has then refused the node, and the new epoch has a member without a key.
     if !regions.is_empty() && !regions.contains(&rescue.region) {
@@ -247,6 +249,7 @@ fn fill(
         epoch: epoch.0,
         members_before,
         taken_up,
+        doubtful,
         tree_size: head.size,
         root: hex(&head.root),
         signed_size: signed.map_or(0, |(size, _)| size),
@@ -311,7 +314,7 @@ pub(super) fn replay(
     // What was sealed and not made durable in the state says best where commands were ordered.
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
-    let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0 };
+    let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0, doubtful: 0 };
     let begun = left.go_on(sealed.decisions, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),
@@ -373,6 +376,8 @@ struct Left {
     changed: Option<Membership>,
     /// Commands that were executed above the stored state.
     executed: u64,
+    /// See [`Rescued::doubtful`].
+    doubtful: u64,
 }
 
 /// The new node is the only member.
@@ -380,6 +385,7 @@ struct Begun {
     replica: ReplicaId,
     epoch: Epoch,
     taken_up: u64,
+    doubtful: u64,
 }
 
 impl Left {
@@ -421,7 +427,7 @@ impl Left {
         let began = self.changed.take().filter(|changed| changed.members == [replica]);
         let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
         self.recovered.sealer.checkpoint()?;
-        Ok(Begun { replica, epoch: began.epoch, taken_up })
+        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful: self.doubtful })
     }
 
     fn execute(&mut self, op: Op) -> Result<(), Stuck> {
@@ -500,7 +506,10 @@ impl Left {
                     sealed = Some((at, sealed_from(&self.recovered.log, 0, at, |_| true)?));
                 }
                 // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
-                // undo later writes, and had it been delayed, the readable entries after them would have it.
+                // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
+                let is_doubtful =
+                    sealed.as_ref().is_some_and(|(_, sealed)| sealed.may_hide(at) && !sealed.may_hide(attached));
+                self.doubtful += u64::from(is_doubtful && !decisions.contains_key(&id));
                 let executed = sealed
                     .as_ref()
                     .and_then(|(_, sealed)| sealed.decisions.get(&id).copied().or(sealed.may_hide(at).then_some(at)));

@@ -43,6 +43,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
         report.as_ref().ok().map(|report| report.lost_entries.iter().flatten().copied().collect::<BTreeSet<u64>>())
     });
     findings.lost_entries = lost.reduce(|all, one| Some(&all? & &one?)).flatten();
+    findings.member_reports = reports.iter().flatten().cloned().collect();
     for (member, report) in members.iter().zip(reports) {
         let report = match report {
             Ok(report) => report,

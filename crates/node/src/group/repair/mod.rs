@@ -33,7 +33,7 @@ use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::host::lifetime::Stopping;
 use crate::host::{Host, clock};
-use crate::net::repair::Report;
+use crate::net::repair::{MetadataReport, Report};
 use crate::net::requests::Request;
 use census::Tally;
 use inventory::{Inventory, Tracked};
@@ -121,6 +121,9 @@ pub struct Findings {
     /// The ledger entries that are damaged at every member; `None` unless every member has checked its files.
     #[serde(skip)]
     pub(crate) lost_entries: Option<BTreeSet<u64>>,
+    /// What each member has reported of its own files.
+    #[serde(skip)]
+    pub(crate) member_reports: Vec<MetadataReport>,
     #[serde(skip)]
     counted: HashSet<(OrderKey, Condition)>,
 }

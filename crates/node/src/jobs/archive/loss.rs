@@ -29,6 +29,7 @@ use crate::group::handle::Group;
 use crate::group::repair::Findings;
 use crate::host::lifetime::blocking_here;
 use crate::jobs::heal::mend::{Unmended, mend};
+use crate::net::repair::MetadataReport;
 use crate::replica::archive::unreadable;
 use crate::replica::log::Files;
 
@@ -41,13 +42,17 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 struct Evidence {
     chunks: BTreeSet<(PlacementId, u32)>,
     entries: BTreeSet<u64>,
+    members: Vec<MetadataReport>,
 }
 
 /// Returns whether there was a loss to accept.
 pub(crate) async fn accept(group: &Arc<Group>, principal: &str, findings: &Findings) -> Result<bool, ArchiveError> {
     let chunks = findings.lost_chunks.iter().map(|chunk| (chunk.placement, chunk.index)).collect();
-    let evidence =
-        Arc::new(Evidence { chunks, entries: findings.lost_entries.clone().ok_or(ArchiveError::Unchecked)? });
+    let evidence = Arc::new(Evidence {
+        chunks,
+        entries: findings.lost_entries.clone().ok_or(ArchiveError::Unchecked)?,
+        members: findings.member_reports.clone(),
+    });
     let mut damaged = Vec::new();
     blocking_here(|| {
         query::each_segment(&group.state.view(), 0, |row| {
@@ -127,7 +132,7 @@ async fn write(group: &Arc<Group>, principal: &str, task: Task, evidence: &Arc<E
     let salvage: Salvage =
         Arc::new(
             move |range, error| {
-                if evidence.covers(old.as_ref(), &range) { remains(&reader, range) } else { Err(error) }
+                if evidence.covers(old.as_ref(), &range) { remains(&reader, &evidence, range) } else { Err(error) }
             },
         );
     let segment = Box::new(store(group, view, task, body, salvage).await?);
@@ -142,19 +147,38 @@ async fn write(group: &Arc<Group>, principal: &str, task: Task, evidence: &Arc<E
 }
 
 /// What the members' own files still have of a tile. The entries must be complete, and side records may be missing.
-fn remains(group: &Group, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
+fn remains(group: &Group, evidence: &Evidence, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
     let (log, tile) = (&group.ledger.log, range.start / TILE_ENTRIES);
+    let mut unmended = Unmended::default();
     let rows = if range.start >= log.floor() {
-        mend(group, &Supplied::default(), range.clone(), &mut Unmended::default())
+        mend(group, &Supplied::default(), range.clone(), &mut unmended)
     } else {
         group.state.spares.ledger_rows(range.clone()).next().unwrap_or_default()
     };
     let is_complete =
         !rows.is_empty() && log.hashes(1, tile..tile + 1)? == root_of_hashes(rows.iter().map(|row| row.leaf));
+    // A request that failed looks like a member without a copy, so the members' reports must confirm each loss.
+    let are_lost = |indexes: &[u64]| indexes.iter().all(|index| evidence.no_member_holds(*index));
+    let is_confirmed = if is_complete {
+        are_lost(&unmended.sides)
+    } else {
+        are_lost(&unmended.entries) && range.clone().any(|index| evidence.no_member_holds(index))
+    };
+    if !is_confirmed {
+        return Err(unreadable("a member has a good copy that could not be fetched; run the command again"));
+    }
     if is_complete { Ok(rows) } else { Err(LogError::Lost(range)) }
 }
 
 impl Evidence {
+    /// Whether every member has reported that its files lack an entry, or that the entry is damaged there.
+    fn no_member_holds(&self, index: u64) -> bool {
+        self.members.iter().all(|report| {
+            report.held_entries.is_some_and(|(first, end)| !(first..end).contains(&index))
+                || report.lost_entries.as_ref().is_some_and(|lost| lost.contains(&index))
+        })
+    }
+
     /// Whether it explains why a tile cannot be read.
     fn covers(&self, segment: Option<&LedgerSegment>, tile: &Range<u64>) -> bool {
         match segment {

@@ -40,6 +40,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         (outcome, result)
     };
     let (Outcome { bytes, damaged, is_repaired, lost }, result) = blocking(work).await?;
+    pass.report.held_entries = Some((pass.group.ledger.log.floor(), pass.group.ledger.log.len()));
     pass.report.bytes += bytes;
     pass.report.damaged += damaged;
     if let Err(error) = result {

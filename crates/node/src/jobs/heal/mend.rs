@@ -16,9 +16,9 @@ use crate::replica::log::{Files, check_side};
 #[derive(Default)]
 pub(crate) struct Unmended {
     /// Entries whose side record is lost.
-    pub(super) sides: Vec<u64>,
+    pub(crate) sides: Vec<u64>,
     /// Entries that differ from their leaf hash. Only the root tells which of the two is damaged.
-    pub(super) entries: Vec<u64>,
+    pub(crate) entries: Vec<u64>,
 }
 
 /// `range` lies in one tile. A side record without a good copy is empty. The caller must compare the entries with a root.
