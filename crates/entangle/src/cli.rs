@@ -333,6 +333,9 @@ pub(crate) struct LedgerVerifyArgs {
     /// Check the ledger, journal, state and bodies in this data directory of a stopped node
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "access_key", "profile", "ca", "node"])]
     pub(crate) data: Option<PathBuf>,
+    /// Pass although these entries are lost, as the operator has confirmed; may be repeated
+    #[arg(long, value_name = "GROUP:FIRST-LAST", conflicts_with = "data")]
+    pub(crate) allow_gap: Vec<String>,
     #[command(flatten)]
     pub(crate) node: NodeArgs,
     #[command(flatten)]

@@ -41,7 +41,7 @@ pub(super) async fn run_verify(
         Err(failure) if is_named || failure.exit != Exit::Usage => return Err(failure.into()),
         Err(_) => None,
     };
-    let audit = Audit { trust, is_named, console };
+    let audit = Audit { trust, is_named, allowed_gaps: args.allow_gap.clone(), console };
     let groups = match remote.groups().await {
         // A public ledger can be read without an access key, and the list of groups cannot.
         Err(failure) if failure.exit == Exit::Failed && remote.is_anonymous() => Vec::new(),
@@ -65,6 +65,7 @@ struct Audit {
     trust: Option<Trust>,
     /// The user has named the policies, so a group's own word cannot stand in for them.
     is_named: bool,
+    allowed_gaps: Vec<String>,
     console: Console,
 }
 
@@ -86,7 +87,10 @@ impl Audit {
                 let mut progress = Progress::new(&console);
                 match verify(&remote.client, &policy, |done, total| progress.show("entries", done, total, false)).await
                 {
-                    Ok((accepted, summary)) => return Ok(describe(console, &endpoint, trusted, &accepted, &summary)),
+                    Ok((accepted, summary)) => match self.refuse_gaps(&accepted, &summary) {
+                        Some(reason) => reason,
+                        None => return Ok(describe(console, &endpoint, trusted, &accepted, &summary)),
+                    },
                     Err(Unverified::Unreachable(error)) => return Err(remote.failure(&error)),
                     Err(Unverified::Wrong(reason)) => reason,
                 }
@@ -97,6 +101,17 @@ impl Audit {
         let text = format!("{} {reason}.", console.style.bad("The ledger does not verify:"));
         let json = json!({ "verified": false, "endpoint": endpoint, "reason": reason });
         Ok(Report { exit: Exit::Unverified, json, text })
+    }
+
+    /// A node's claim of a gap is not signed, and could hide any history. So the user must name each gap.
+    fn refuse_gaps(&self, accepted: &Accepted, summary: &Summary) -> Option<String> {
+        let group = origin::group_of(&accepted.checkpoint.origin).unwrap_or(types::GroupId::ROOT.0);
+        let gaps = summary.gaps.iter().map(|gap| format!("{group}:{}-{}", gap.start, gap.end - 1));
+        let flags: Vec<String> =
+            gaps.filter(|gap| !self.allowed_gaps.contains(gap)).map(|gap| format!("--allow-gap={gap}")).collect();
+        (!flags.is_empty()).then(|| {
+            format!("the node reports entries as lost; if the operator confirms that, add `{}`", flags.join(" "))
+        })
     }
 
     /// The policy of a group, and whether it rests on more than that group's word.

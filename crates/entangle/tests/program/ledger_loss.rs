@@ -72,7 +72,11 @@ async fn a_lost_segment_becomes_a_gap_and_a_waiting_erasure_ends() {
 
     let gaps = json!([{ "first": 0, "last": 255 }]);
     assert_eq!(succeeds(&place, &node, "--json scrub --accept-loss").json()["gaps"], gaps);
-    assert_eq!(succeeds(&place, &node, "--json ledger verify").json()["gaps"], gaps);
+    for command in ["ledger verify", "ledger verify --allow-gap=2:0-255"] {
+        let refused = run(&place, &node, command);
+        assert!(refused.code == 3 && refused.out.contains("--allow-gap=1:0-255"), "{refused:?}");
+    }
+    assert_eq!(succeeds(&place, &node, "--json ledger verify --allow-gap=1:0-255").json()["gaps"], gaps);
     succeeds(&place, &node, "erase s3://photos/Zq-private-Wx");
     assert!(!succeeds(&place, &node, "ledger log --limit 1000").out.contains("Zq-private-Wx"));
     assert_eq!(find(&place.path("data"), &["Zq-private-Wx"]), []);
@@ -82,6 +86,9 @@ async fn a_lost_segment_becomes_a_gap_and_a_waiting_erasure_ends() {
     node.stop();
     let verified = place.run(&["ledger", "verify", "--data", "data"]);
     assert!(verified.code == 0 && verified.out.contains("0 to 255 are lost"), "{verified:?}");
+    std::fs::create_dir_all(place.path("data/handovers")).unwrap();
+    std::fs::write(place.path("data/handovers/2"), "invalid").unwrap();
+    assert_eq!(place.run(&["ledger", "verify", "--data", "data"]).code, 3, "a gap excuses no other defect");
 }
 
 #[tokio::test]
@@ -102,7 +109,7 @@ async fn a_recent_entry_costs_its_tile_and_a_side_record_only_itself() {
         assert_eq!(run(&place, &node, "scrub").code, 3);
         succeeds(&place, &node, "scrub --accept-loss");
         let gaps = if loses_entry { json!([{ "first": 0, "last": 255 }]) } else { json!([]) };
-        assert_eq!(succeeds(&place, &node, "--json ledger verify").json()["gaps"], gaps);
+        assert_eq!(succeeds(&place, &node, "--json ledger verify --allow-gap=1:0-255").json()["gaps"], gaps);
         assert_eq!(succeeds(&place, &node, "ledger log --since 1h").out.contains("intact"), !loses_entry);
         node.kill();
         is_operable(&place, &place.serve(&[]));

@@ -8,6 +8,7 @@ use ledger::verify::{Defect, Walker};
 use ledger::{Entry, Handover};
 use node::stopped::{HANDOVERS, handover_files, handover_holds};
 use store::log::{LogError, LogFiles};
+use types::Epoch;
 use types::archive::TILE_ENTRIES;
 
 use super::{Found, Sources, hex};
@@ -46,7 +47,7 @@ pub(super) fn check(
             format!("entries {} to {} are lost, and an operator has accepted that", gap.start, gap.end - 1),
         );
     }
-    let (mut walked, mut has_archive) = (walk(sources, log, 0, &gaps, progress), gaps.is_empty());
+    let (mut walked, mut has_archive) = (walk(sources, log, 0, &gaps, progress), true);
     // A segment that should be here and is not is a finding of the check of the bodies.
     if let Err(Stop::Log(LogError::Archive(reason))) = &walked {
         let what = format!("the first {} entries are archived, and were not checked here: {reason}", log.floor());
@@ -149,10 +150,11 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, has_archive: bool,
         let place = format!("{HANDOVERS}/{epoch}");
         let handover = std::fs::read(path).ok().and_then(|text| Handover::from_bytes(&text).ok());
         let head = handover.as_ref().and_then(|handover| handover.checkpoint().ok());
-        if head.is_some_and(|head| head.checkpoint().size > log.len()) {
+        let size = head.map(|head| head.checkpoint().size);
+        if size.is_some_and(|size| size > log.len()) {
             found.note(place, "it is for a longer ledger than is stored here, as after a crash; it was not checked");
         } else if !handover.is_some_and(|it| handover_holds(&it, epoch, sources.state.as_ref(), log)) {
-            if !has_archive {
+            if !has_archive || size.is_some_and(|size| needs_lost_entries(sources, log, epoch, size)) {
                 found.note(place, "it needs archived entries that are not here; it was not checked");
                 continue;
             }
@@ -162,4 +164,18 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, has_archive: bool,
             );
         }
     }
+}
+
+/// Whether a gap holds the end of a handover's checkpoint of `size` entries, or the start of the epoch before `epoch`.
+fn needs_lost_entries(sources: &Sources, log: &LogFiles, epoch: Epoch, size: u64) -> bool {
+    let epoch_at = |index: u64| {
+        let bytes: [u8; Entry::LEN] = log.entries(index..index + 1).ok()?.try_into().ok()?;
+        Entry::from_bytes(&bytes).ok().map(|entry| entry.epoch.0)
+    };
+    catalog::query::ledger_gaps(sources.state.as_ref()).unwrap_or_default().iter().any(|gap| {
+        // The command that begins an epoch is two entries before that epoch's first entry.
+        let before = gap.start.checked_sub(1).and_then(epoch_at).unwrap_or(1);
+        let after = epoch_at(gap.end + 1).unwrap_or(u32::MAX);
+        gap.contains(&size) || (before + 1..=after).contains(&epoch.0.saturating_sub(1))
+    })
 }
