@@ -188,6 +188,7 @@ impl Clients {
         }
         log.note(|| format!("group {} has erased {}", site.group, erasing.key));
         oracle.record(site);
+        oracle.record_claimed(site, erasing.key);
         if !erasing.left.is_empty() {
             self.erasing = Some(erasing);
         } else if erasing.route == route(sites) && erasing.sites == sites.all.len() {

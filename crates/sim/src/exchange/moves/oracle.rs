@@ -73,6 +73,14 @@ impl Oracle {
         }
     }
 
+    /// Notes an erasure in a group that owns the key, and hides it until a restored root has recorded the group's claim.
+    pub(super) fn record_claimed(&mut self, site: &Site, key: &'static str) {
+        let held = read(moves::holding(&site.state, BUCKET));
+        if !serves(site, key) && held.is_some_and(|held| held.is_ahead && held.holds(Route::hash(key))) {
+            self.keys.entry(key).or_default().states.push(seen(site, key));
+        }
+    }
+
     /// Versions and events are sorted by their order keys.
     pub(super) fn record_order(&mut self, site: &Site, key: &'static str) -> Checked {
         let past = self.keys.entry(key).or_default();
@@ -165,10 +173,14 @@ impl Oracle {
             if seen.versions.iter().any(|(order, ..)| self.erased.contains(order)) {
                 return Err(format!("{key} {ERASED} in group {}", site.group));
             }
+            // A backup from before a split can have snapshots. Clients of a sharded bucket see none, and they go with the orphan.
+            let is_split = self.restored.contains(&site.group)
+                && read(groups::route(&site.state, BUCKET)).is_some_and(|route| route.is_sharded())
+                && (&past.states[last].versions, &past.states[last].parts) == (&seen.versions, &seen.parts);
             // An erasure also changes the snapshots in a copy, while nobody serves it.
             let is_adopted = core::mem::take(&mut past.is_adopted)
                 && past.states.iter().any(|state| (&state.versions, &state.parts) == (&seen.versions, &seen.parts));
-            if !past.states[past.floor.take().unwrap_or(last)..].contains(&seen) && !is_adopted {
+            if !past.states[past.floor.take().unwrap_or(last)..].contains(&seen) && !is_adopted && !is_split {
                 return Err(format!(
                     "{key} in group {} {CHANGED}: {seen:?} instead of {:?}",
                     site.group, past.states[last]
