@@ -334,6 +334,18 @@ pub fn has_sent_own_events(
     for (_, set) in &mut rules.0 {
         set.retain(|rule| target.is_none_or(|target| rule.target == target));
     }
+    // If keys have come back since, this group holds back its later events, and its cursors may never pass the repetition. The two
+    // groups would wait for each other, although only the events before the freeze matter.
+    if holding(state, bucket)?.and_then(|held| held.awaits_events).is_some_and(|(_, later)| later > freeze) {
+        let mut have_passed = true;
+        for rule in rules.0.iter().flat_map(|(_, set)| set) {
+            let progress = notify::progress(state, &rule.target)?;
+            have_passed &= progress.is_none_or(|progress| progress.cursor.timestamp > freeze.timestamp);
+        }
+        if have_passed {
+            return Ok(true);
+        }
+    }
     let needed = &rules.0[notify::obsolete(state, &rules)?..];
     Ok(needed.len() < 2 || needed[0].0 > freeze)
 }
