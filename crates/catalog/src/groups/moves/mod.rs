@@ -203,6 +203,12 @@ pub fn respond(
     if is_stale(state)? {
         return Ok(Pulled::Wait("the source has no current copy of the root's rows".to_owned()));
     }
+    // A restored source may have forgotten a handover that another group is about to claim, so the target must keep its copy.
+    if pull.complete.is_some()
+        && let Some(group) = possible_owner(state, &pull.bucket)?
+    {
+        return Ok(Pulled::Wait(format!("{group} has not reported since the root was restored")));
+    }
     let (id, founder) = (pull.transfer.id, founder(state)?);
     let Some(holding) = holding(state, &pull.bucket)? else { return Ok(Pulled::Unknown(founder)) };
     let route = proposed(&holding).unwrap_or_else(|| holding.route.clone());
