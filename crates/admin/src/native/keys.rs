@@ -373,7 +373,8 @@ mod tests {
             assert!(checked_access_key(bad.to_owned()).is_err(), "{bad}");
         }
         assert!(checked_secret("pa$$w0rd/+=".to_owned()).is_ok());
-        for bad in ["short", "with space", "tab\tttttt", &"a".repeat(129)] {
+        assert!(checked_secret("with space".to_owned()).is_ok());
+        for bad in ["short", " leading space", "trailing space ", "tab\tttttt", &"a".repeat(129)] {
             assert!(checked_secret(bad.to_owned()).is_err(), "{bad}");
         }
         let made = random_text(40, b"abcdefgh").unwrap();
