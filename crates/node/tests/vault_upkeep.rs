@@ -22,6 +22,8 @@ async fn start(config: StorageConfig, objects: u64) -> (Group, [Cloud; 3]) {
     let group = storage::start(3, config, 0).await;
     let keys = [1, 2, 3].map(|node| group.node(node).config().keys.as_path());
     let clouds = code_over_three(group.node(1), &keys).await;
+    // A member that has not executed the new placement yet would store the bodies on the members.
+    within(TIMEOUT, async || group.node(2).placements().await.ok()).await;
     for seed in 0..objects {
         put(group.node(2), "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
     }
@@ -249,7 +251,7 @@ async fn an_idle_cluster_sends_its_vaults_at_most_100_requests_an_hour() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_endpoint_in_the_credentials_refuses_a_new_vault_and_spares_one_in_use() {
-    let (mut group, clouds) = start(eager(), 1).await;
+    let (mut group, clouds) = start(StorageConfig { cache_len: 0, ..eager() }, 1).await;
     let keys = group.node(1).config().keys.clone();
     group.stop_node(1).await;
     for name in storage::CLOUDS.into_iter().chain(["new"]) {
@@ -258,8 +260,11 @@ async fn another_endpoint_in_the_credentials_refuses_a_new_vault_and_spares_one_
     }
     group.start_node(1);
     group.is_ready(1).await;
-    storage::reads_all(group.node(1), 1).await;
-    assert!(clouds.iter().flat_map(|cloud| cloud.seen("GET", ".v1")).any(|seen| seen.access_key == "edited"));
+    within(TIMEOUT, async || {
+        storage::reads_all(group.node(1), 1).await;
+        clouds.iter().flat_map(|cloud| cloud.seen("GET", ".v1")).find(|seen| seen.access_key == "edited")
+    })
+    .await;
 
     let cloud = Cloud::default();
     let endpoint = Some(cloud.listen().await);
