@@ -2,6 +2,7 @@
 //! just so; and a size of the ledger has one root, whoever has signed it, and whatever happened since.
 
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
@@ -26,9 +27,15 @@ pub(crate) struct Promises {
     entries: Mutex<HashSet<[u8; Entry::LEN]>>,
     roots: Mutex<BTreeMap<u64, Hash>>,
     read: tokio::sync::Mutex<Frontier>,
+    gaps: Vec<Range<u64>>,
 }
 
 impl Promises {
+    /// For a ledger that has lost these entries. Only the roots of their tiles are read.
+    pub(crate) fn with_gaps(gaps: Vec<Range<u64>>) -> Self {
+        Self { gaps, ..Self::default() }
+    }
+
     /// Notes the value of a header `x-entangle-receipt`.
     pub(crate) fn note(&self, receipt: &str) -> anyhow::Result<()> {
         let bytes = BASE64.decode(receipt).context("a receipt that is no base64")?;
@@ -106,6 +113,10 @@ impl Promises {
         let mut frontier = self.read.lock().await;
         let known = frontier.size();
         for tile in TilePath::all_of(TileKind::Entries, size).filter(|tile| tile.range().end > known) {
+            if self.gaps.iter().any(|gap| gap.contains(&tile.range().start)) {
+                frontier.append_tile(tile_root(client, tile.index(), size).await?);
+                continue;
+            }
             let bundle = client.tile(&tile.to_string()).await.with_context(|| format!("{tile} of the ledger"))?;
             for (_, entry) in tile.range().zip(unbundle(&bundle)?).filter(|(index, _)| *index >= known) {
                 frontier.append(leaf_hash(entry));
@@ -123,4 +134,13 @@ impl Promises {
         ensure!(size < frontier.size() || frontier.root() == *root, "the entries do not give the root at size {size}");
         Ok(())
     }
+}
+
+/// The root of a full tile of entries, from the level above it.
+async fn tile_root(client: &Client, tile: u64, size: u64) -> anyhow::Result<Hash> {
+    let path = TilePath::all_of(TileKind::Hashes(1), size).find(|path| path.range().contains(&tile));
+    let path = path.context("a gap is not a full tile")?;
+    let roots = client.tile(&path.to_string()).await.with_context(|| format!("{path} of the ledger"))?;
+    let root = roots.as_chunks().0.get(usize::try_from(tile - path.range().start)?);
+    root.copied().with_context(|| format!("{path} is too short"))
 }

@@ -60,6 +60,11 @@ const BACKUP: Argument = ("backup", "backups", "no no no no 0 50 150 400 slow");
 /// This node is killed while the keys are copied.
 const VICTIM: Argument = ("victim", "kills", "no no no no no 0 1 2 3 4");
 
+/// What a loss meets besides a large and a small object, all newer than any backup.
+const EXPOSED: Argument = ("with", "", "nothing segment segment segment upload snapshot spare-copy");
+/// Whether a backup has the buckets of the model before a loss.
+const BACKED_UP: Argument = ("backup", "backups", "no no yes");
+
 const fn kind(
     name: &'static str,
     class: Class,
@@ -145,8 +150,12 @@ pub(super) static KINDS: &[Kind] = {
         kind("backup", Operator, "backups", 5, &[RUN, MS, OVERLAP, ("keep", "", "2 1 3"), ("verify", "", "no yes")]),
         kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS]),
         kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS]),
-        kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes")]),
-        kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE]),
+        kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes"), ("mounted", "rescues", "yes no")]),
+        kind("restore-after-move", CalmOperator, "rescues", 3, &[NODE, ("restore", "", "source target undone unheard")]),
+        kind("overtake-backup", CalmOperator, "rescues", 1, &[]),
+        kind("lose-bodies", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, ("how", "", "flip delete")]),
+        kind("rot-journals", CalmOperator, "rescues", 1, &[NODE]),
+        kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP]),
         kind("rescue-copy", CalmOperator, "rescues", 1, &[NODE]),
 
         kind("kill", Fault, "kills", 3, &[NODE]),

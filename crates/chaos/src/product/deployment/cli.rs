@@ -7,11 +7,14 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
 
 use super::{Deployment, Member};
 use crate::product::model::verdict::{Check, Reported};
 
+/// The exit code for lost or damaged data.
+pub(crate) const UNVERIFIED: i32 = 3;
 /// The exit code after which a retry may succeed.
 pub(crate) const UNAVAILABLE: i32 = 5;
 /// A command may wait for a member that is down. After this long, the faults end.
@@ -126,6 +129,12 @@ impl Deployment {
         running.output.rewind()?;
         running.output.read_to_string(&mut text)?;
         Ok((status, text))
+    }
+}
+
+impl Running {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 }
 

@@ -1,12 +1,15 @@
 //! Backups, and the three ways to restore one.
 
+use std::fs;
+
 use anyhow::{Context as _, Result};
 
 use super::keys::write_private;
 use super::operate::{operate, operate_at};
+use super::scratch::Scratch;
 use super::storage;
 use crate::product::audit::{self, Depth};
-use crate::product::deployment::cli::{Ran, texts};
+use crate::product::deployment::cli::{Ran, UNVERIFIED, texts};
 use crate::product::deployment::s3::{delete, get};
 use crate::product::deployment::{Deployment, Member, ROOT};
 use crate::product::memory::Backup;
@@ -22,7 +25,7 @@ use crate::rig::node::Node;
 pub(super) const REPOSITORY: &str = "../repository --key-file ../backup.key";
 
 pub(super) fn back_up(run: &mut Run, step: &Step) -> Result<()> {
-    write_private(run, "backup.key", &blake3::hash(b"backup").to_hex())?;
+    write_key(run)?;
     let (keep, flag) = (step.number("keep"), if step.has("verify") { "--verify" } else { "" });
     let member = run.live.any_member();
     let (ran, states) = operate_at(run, step, member, &format!("backup --to {REPOSITORY} --keep {keep} {flag}"))?;
@@ -42,6 +45,10 @@ pub(super) fn back_up(run: &mut Run, step: &Step) -> Result<()> {
     backups.retain(|backup| kept.contains(&backup.id));
     run.note("", Check::Backup.that(has_newest, "a backup that must be kept is not listed", listing.to_string()));
     Ok(())
+}
+
+pub(super) fn write_key(run: &Run) -> Result<()> {
+    write_private(run, "backup.key", &blake3::hash(b"backup").to_hex())
 }
 
 /// Backs up while a bucket moves. [`check_taken_in_move`] restores the result.
@@ -83,18 +90,28 @@ pub(super) fn drill(run: &mut Run, step: &Step) -> Result<()> {
     restore_beside(run, step, &backup)
 }
 
-fn restore_beside(run: &mut Run, step: &Step, backup: &Backup) -> Result<()> {
+/// Restores and starts all groups as a second cluster.
+pub(super) fn start_copy(run: &mut Run, step: &Step, backup: &Backup) -> Result<Deployment> {
     let mut copy = run.live.beside(&format!("drill{}", run.model.serial()))?;
-    for group in &backup.groups {
-        let (mut node, token) = (copy.new_node()?, copy.members.first().map(|root| root.node.token()).transpose()?);
-        restore_node(run, step, backup, group, &node, token.as_deref())?;
-        node.start(None)?;
-        copy.members.push(Member { node, group: group.clone() });
-        if group == ROOT {
-            copy.document_at(0, "maintenance")?;
-        }
-    }
+    backup.groups.iter().try_for_each(|group| add_to_copy(run, step, backup, group, &mut copy))?;
     copy.await_ready()?;
+    Ok(copy)
+}
+
+/// Restores and starts one group of a second cluster. The root comes first.
+pub(super) fn add_to_copy(run: &mut Run, step: &Step, backup: &Backup, group: &str, copy: &mut Deployment) -> Result<()> {
+    let (mut node, token) = (copy.new_node()?, copy.members.first().map(|root| root.node.token()).transpose()?);
+    restore_node(run, step, backup, group, &node, token.as_deref())?;
+    node.start(None)?;
+    copy.members.push(Member { node, group: group.to_owned() });
+    if group == ROOT {
+        copy.document_at(0, "maintenance")?;
+    }
+    Ok(())
+}
+
+fn restore_beside(run: &mut Run, step: &Step, backup: &Backup) -> Result<()> {
+    let mut copy = start_copy(run, step, backup)?;
     for (name, bucket) in &backup.states[0].buckets {
         // The copy applies the lifecycle rules of its backup, which may be due by now.
         let is_expiring = bucket.settings.rule.is_some_and(|rule| rule.day < run.model.day);
@@ -104,26 +121,38 @@ fn restore_beside(run: &mut Run, step: &Step, backup: &Backup) -> Result<()> {
     audit::everything(run, Depth::Sample)
 }
 
-/// Loses all members of a group right after a backup, and restores the group in their place. With `alive`, the old
-/// members run until the restored node serves.
+/// Loses all members of a group right after a backup, and restores the group.
 pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
-    let (backup, (_, group), mut node) = (fresh(run)?, run.member(step), run.live.new_node()?);
+    let (_, group) = run.member(step);
+    let scratch = (step.get("mounted") == "no").then(|| Scratch::create(run, &group)).transpose()?;
+    let backup = fresh(run)?;
+    replace_group(run, step, &backup, &group)?;
+    scratch.map_or(Ok(()), |scratch| scratch.finish(run, "a restore loses an object"))
+}
+
+/// Restores a group in place of its members. With `alive`, the old members run until the restored node serves.
+pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: &str) -> Result<()> {
+    let mut node = run.live.new_node()?;
     let sponsor = run.live.groups().into_iter().find(|other| *other != group);
     let token = sponsor.map(|other| run.live.members[run.live.serving_in(&other)?].node.token()).transpose()?;
-    restore_node(run, step, &backup, &group, &node, token.as_deref())?;
-    let (size, had_gateway) = (run.live.size(&group), run.live.gateway.take().is_some());
+    restore_node(run, step, backup, group, &node, token.as_deref())?;
+    let (size, had_gateway) = (run.live.size(group), run.live.gateway.take().is_some());
     let mut old: Vec<Member> = run.live.members.extract_if(.., |member| member.group == group).collect();
     if !step.has("alive") {
         old.clear();
     }
-    node.start(None)?;
-    run.live.admit(node, &group)?;
+    if step.get("mounted") == "no" {
+        start_unmounted(run, node, group)?;
+    } else {
+        node.start(None)?;
+        run.live.admit(node, group)?;
+    }
     drop(old);
-    let member = run.live.serving_in(&group)?;
+    let member = run.live.serving_in(group)?;
     if run.live.document_at(member, "status")?["quarantined"] == true {
         run.live.require("cluster release")?;
     }
-    (1..size).try_for_each(|_| run.live.add_member(&group))?;
+    (1..size).try_for_each(|_| run.live.add_member(group))?;
     run.live.wait(|live| {
         let restore = live.document_at(member, "status")?["health"]["restore"].take();
         Ok(Check::Recovery.that(restore.is_null(), "a restore onto a cluster does not end", restore.to_string()))
@@ -140,6 +169,19 @@ pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
         storage::remove_inherited_vaults(run, &step.plain(), member)?;
     }
     if had_gateway { run.live.start_gateway() } else { Ok(()) }
+}
+
+/// Starts a restored node while its repository is an empty directory. Its bodies are then unavailable, but not lost.
+fn start_unmounted(run: &mut Run, mut node: Node, group: &str) -> Result<()> {
+    let (path, aside) = (run.directory.join("repository"), run.directory.join("unmounted"));
+    fs::rename(&path, &aside)?;
+    fs::create_dir(&path)?;
+    node.start(None)?;
+    run.live.admit(node, group)?;
+    let scrub = run.live.complete(run.live.command(run.live.serving_in(group)?, "scrub"))?;
+    run.note("", Check::Backup.that(scrub.code != UNVERIFIED, "an unmounted repository makes objects lost", scrub));
+    fs::remove_dir_all(&path)?;
+    Ok(fs::rename(&aside, &path)?)
 }
 
 fn restore_into_live(
@@ -182,7 +224,7 @@ fn restore_node(
     if group != ROOT {
         line += &format!(" --group {group}");
     }
-    if step.has("spread") {
+    if step.has("spread") || step.get("mounted") == "no" {
         line += &format!(" --members {}", run.live.size(group));
     }
     if let Some(token) = token {

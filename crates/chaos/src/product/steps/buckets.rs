@@ -211,6 +211,6 @@ fn setting(name: &str, subresource: &str, document: Option<String>) -> Request {
 }
 
 /// Wraps content in XML elements, the outermost first.
-fn nested(elements: &str, content: &str) -> String {
+pub(super) fn nested(elements: &str, content: &str) -> String {
     elements.rsplit(' ').fold(content.to_owned(), |inner, name| format!("<{name}>{inner}</{name}>"))
 }

@@ -23,7 +23,7 @@ const GARBAGE_AGE: Duration = Duration::from_secs(3 * 3600);
 
 pub(super) fn check(run: &mut Run) -> Result<()> {
     run.live.heal()?;
-    (0..run.live.members.len()).try_for_each(|member| storage::end_drains(run, member))?;
+    storage::end_all_drains(run)?;
     audit::await_rollbacks(run)?;
     health(run)?;
     run.memory.sources.clear();
@@ -39,8 +39,8 @@ pub(super) fn check(run: &mut Run) -> Result<()> {
     backups::check_all(run)?;
     let checked = run.receipts.check_ledgers(&mut run.live)?;
     run.note("", checked);
-    let verified = run.live.cli(0, "ledger verify")?;
-    run.note("", Check::Record.that(verified.is_ok(), "the ledger does not verify", verified));
+    let verified = run.receipts.verify_ledgers(&mut run.live)?;
+    run.note("", verified);
     moves::purge_spare_copies(run)?;
     clock::advance(GARBAGE_AGE)?;
     delete_everything(run)?;
@@ -85,8 +85,8 @@ fn erasures(run: &mut Run) -> Result<()> {
         let is_named = texts(&log["entries"], "key").contains(&key);
         run.note(&key, Check::Access.that(!is_named, "the ledger names an erased key", log.to_string()));
         if !run.model.copied.contains(&key) {
-            let files: Vec<_> =
-                directories(&run.live).iter().flat_map(|path| testkit::disk::find(path, &[&key])).collect();
+            let paths = run.live.groups().into_iter().flat_map(|group| directories(&run.live, &group));
+            let files: Vec<_> = paths.flat_map(|path| testkit::disk::find(&path, &[&key])).collect();
             run.note(&key, Check::Access.that(files.is_empty(), "a file names an erased key", files));
         }
     }
@@ -125,8 +125,7 @@ fn space(run: &mut Run) -> Result<()> {
             let archive = live.document_at(live.serving_in(&group)?, "status")?["health"]["archive"].take();
             segments += archive["entries"].as_u64().unwrap_or(0) / SEGMENT_ENTRIES;
         }
-        let files = directories(live).into_iter().flat_map(|path| testkit::disk::files(&path));
-        let files = files.filter(|file| is_body(file.strip_prefix(&live.make.folder).unwrap_or(file)));
+        let files = live.groups().into_iter().flat_map(|group| bodies(live, &group));
         let left: BTreeMap<_, _> = files.map(|file| (placement_of(&file), file)).collect();
         Ok(Check::Recovery.that(left.len() as u64 == segments, "deleted data keeps its space", (segments, left)))
     })?;
@@ -150,6 +149,12 @@ fn await_collection(live: &mut Deployment, check: impl Fn(&mut Deployment) -> Re
     })
 }
 
+/// The files of a group's large bodies and archive segments.
+pub(super) fn bodies(live: &Deployment, group: &str) -> Vec<PathBuf> {
+    let files = directories(live, group).into_iter().flat_map(|path| testkit::disk::files(&path));
+    files.filter(|file| is_body(file.strip_prefix(&live.make.folder).unwrap_or(file))).collect()
+}
+
 /// Chunks, shards and pieces lie in a vault, below a directory that is named by two hex digits.
 fn is_body(file: &Path) -> bool {
     let mut below = file.iter().map(|name| name.as_encoded_bytes()).skip_while(|name| !name.starts_with(b"vault"));
@@ -162,9 +167,9 @@ fn placement_of(file: &Path) -> String {
     path.rsplit(['/', '-']).find(|part| part.len() == 32).unwrap_or(&path).to_owned()
 }
 
-/// The data directories and disks of the members, and the vaults.
-fn directories(live: &Deployment) -> Vec<PathBuf> {
-    let nodes = live.members.iter().map(|member| &member.node);
+/// The data directories and disks of a group's members, and its vaults.
+fn directories(live: &Deployment, group: &str) -> Vec<PathBuf> {
+    let nodes = live.members.iter().filter(|member| member.group == group).map(|member| &member.node);
     let own = nodes.flat_map(|node| node.disks().chain([node.folder().join(node.name())]));
-    own.chain(live.vaults.iter().map(|vault| live.vault_path(&vault.1))).collect()
+    own.chain(live.vaults_of(group).iter().map(|vault| live.vault_path(vault))).collect()
 }

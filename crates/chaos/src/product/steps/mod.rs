@@ -1,5 +1,6 @@
 //! Carries out the steps of a plan.
 
+mod advice;
 mod backups;
 mod buckets;
 mod end;
@@ -7,13 +8,16 @@ mod faults;
 mod history;
 mod imports;
 mod keys;
+mod losses;
 mod members;
 mod moves;
 mod objects;
 mod operate;
 mod races;
 mod rescues;
+mod scratch;
 mod sign_on;
+mod stale_backups;
 mod storage;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -118,7 +122,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "placement" => storage::place(run, step),
         "leases" => storage::lease(run, step),
         "scrub" => storage::scrub(run, step),
-        "archive" => storage::archive(run),
+        "archive" => storage::archive_in(run, &run.bucket("main")),
         "drain-disk" => storage::drain_disk(run, step),
         "drain-vault" => storage::drain_vault(run, step),
         "maintenance" => members::maintain(run, step),
@@ -134,6 +138,10 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "restore-bucket" => backups::restore_bucket(run, step),
         "restore-drill" => backups::drill(run, step),
         "restore-group" => backups::restore_group(run, step),
+        "restore-after-move" => stale_backups::restore_after_move(run, step),
+        "overtake-backup" => stale_backups::overtake_backup(run, step),
+        "lose-bodies" => losses::lose_bodies(run, step),
+        "rot-journals" => losses::rot_journals(run, step),
         "lose-quorum" => rescues::lose_quorum(run, step),
         "rescue-copy" => rescues::serve_copy(run, step),
         other => bail!("the step {other} is not implemented"),

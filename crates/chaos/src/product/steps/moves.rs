@@ -73,6 +73,17 @@ pub(super) fn drain(run: &mut Run, step: &Step) -> Result<()> {
     run.live.require(&format!("group drain {group} --cancel")).map(drop)
 }
 
+/// Moves a bucket that the model does not hold.
+pub(super) fn send(run: &mut Run, bucket: &str, group: &str) -> Result<()> {
+    let flags = prepare(run)?.unwrap_or_default();
+    run.live.require(&format!("bucket move s3://{bucket} --location {group} {flags}")).map(drop)
+}
+
+/// Gives the root a location of its name, as the other groups have.
+pub(super) fn add_root_location(run: &mut Run) -> Result<()> {
+    run.live.require(&format!("location add {ROOT} --groups {ROOT} --replace")).map(drop)
+}
+
 /// Orders a move to every group at once. The bucket must end where a command that succeeded has sent it.
 fn move_to_all(run: &mut Run, name: &str, flags: &str) -> Result<()> {
     let (root, mut commands, mut granted) = (run.live.serving_in(ROOT)?, Vec::new(), Vec::new());
@@ -127,15 +138,20 @@ fn back_up_meanwhile(run: &mut Run, step: &Step, line: &str, bucket: &str) -> Re
     taken.iter().try_for_each(|backup| backups::check_taken_in_move(run, backup, bucket))
 }
 
-/// Gives the root a location of its name, as the other groups have. Returns the flags for a move; `None` with a single group.
+/// Returns the flags for a move; `None` with a single group.
 fn prepare(run: &mut Run) -> Result<Option<&'static str>> {
     if run.live.groups().len() < 2 {
         return Ok(None);
     }
     run.memory.movers.extend(run.live.groups());
-    run.live.require(&format!("location add {ROOT} --groups {ROOT} --replace"))?;
-    // Each group has vaults of its own, and may have fewer members than the others.
-    Ok(Some(if run.layout.has("vaults") { "--force --default-placement" } else { "--force" }))
+    add_root_location(run)?;
+    // Each group has vaults of its own, and may have fewer members than the others. Release 0.4.0 does not check the latter.
+    Ok(Some(match (run.live.document("status")?["version"] == "0.4.0", run.layout.has("vaults")) {
+        (true, true) => "--default-placement",
+        (true, false) => "",
+        (false, true) => "--force --default-placement",
+        (false, false) => "--force",
+    }))
 }
 
 /// Waits until nothing moves, and tells the model where the buckets are.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::backups::{self, REPOSITORY};
+use super::advice;
+use super::losses::Exposed;
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::model::verdict::Check;
@@ -15,18 +16,12 @@ use crate::rig::node::Node;
 /// Long enough for a rescued copy to reach the other groups.
 const COPY_RUNS_FOR: Duration = Duration::from_secs(8);
 
-/// Loses all members of a group but one, right after a backup. The product's own advice must bring everything back.
+/// Loses all members of a group but one, which may lack bodies and archive segments.
 pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
     let (survivor, group) = run.member(step);
     let size = with_peer(&mut run.live, &group)?;
-    // A drain that was not awaited would keep the cluster degraded.
-    (0..run.live.members.len()).try_for_each(|member| super::storage::end_drains(run, member))?;
-    backups::fresh(run)?;
-    // Receipts are checked before the loss, and the survivor must have executed every write that the model knows.
-    let checked = run.receipts.check_ledgers(&mut run.live)?;
-    run.note(&group, checked);
-    run.live.route_at(survivor, "checkpoint")?;
-    run.meet(step);
+    let exposed = Exposed::prepare(run, step, &group)?;
+    await_caught_up(&mut run.live, survivor, &group)?;
     let had_gateway = run.live.gateway.take().is_some();
     run.live.kill(survivor)?;
     let old = run.live.members.remove(survivor);
@@ -34,10 +29,10 @@ pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
     let mut node = rescue(&mut run.live, &old.node.name())?;
     node.start(None)?;
     run.live.admit(node, &group)?;
-    follow_advice(&mut run.live, &group, |state| state == "healthy" || state == "degraded")?;
+    let mut deleted = advice::follow(run, &group, "a rescue", &["healthy", "degraded"])?;
     (1..size).try_for_each(|_| run.live.add_member(&group))?;
-    follow_advice(&mut run.live, &group, |state| state == "healthy")?;
-    run.operated.insert(step.kind.name);
+    deleted.extend(advice::follow(run, &group, "a rescue", &["healthy"])?);
+    exposed.conclude(run, step, &deleted)?;
     if had_gateway { run.live.start_gateway() } else { Ok(()) }
 }
 
@@ -67,6 +62,18 @@ pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
     Ok(())
 }
 
+/// Waits until a member has executed every write so far, because the model cannot tell which ones a rescue would lose.
+fn await_caught_up(live: &mut Deployment, member: usize, group: &str) -> Result<()> {
+    let size_at = |live: &mut Deployment, at| anyhow::Ok(live.document_at(at, "status")?["ledger"]["size"].as_u64());
+    let mut largest = None;
+    for other in 0..live.members.len() {
+        if live.members[other].group == group {
+            largest = largest.max(size_at(live, other)?);
+        }
+    }
+    Ok(live.wait(|live| Ok(Check::Recovery.that(size_at(live, member)? >= largest, "a member stays behind", largest)))??)
+}
+
 /// The only member of a group cannot be rescued, so it gets a peer. Returns the group's size.
 fn with_peer(live: &mut Deployment, group: &str) -> Result<usize> {
     if live.size(group) == 1 {
@@ -90,30 +97,4 @@ fn rescue(live: &mut Deployment, from: &str) -> Result<Node> {
     }
     Check::Recovery.that(ran.is_ok(), "an intact member cannot be rescued", ran)?;
     Ok(node)
-}
-
-/// Runs `status`, the repairs that it names and those that they name, until the cluster's state is good enough.
-fn follow_advice(live: &mut Deployment, group: &str, is_enough: fn(&str) -> bool) -> Result<()> {
-    let member = live.serving_in(group)?;
-    Ok(live.wait(|live| {
-        let (mut lines, mut next) = (vec!["status".to_owned()], 0);
-        while let Some(line) = lines.get(next) {
-            for repair in repairs_in(&live.text_of(member, line)?) {
-                if !lines.contains(&repair) {
-                    lines.push(repair);
-                }
-            }
-            next += 1;
-        }
-        let health = live.document_at(member, "status")?["health"]["cluster"].take();
-        let is_back = health["state"].as_str().is_some_and(is_enough);
-        Ok(Check::Recovery.that(is_back, "the printed advice does not restore health", (lines, health.to_string())))
-    })??)
-}
-
-/// The scrubs that a text quotes. The backup has everything, so no loss is accepted.
-fn repairs_in(text: &str) -> Vec<String> {
-    let quoted = text.split('`').filter_map(|part| part.strip_prefix("entangle "));
-    let repairs = quoted.filter(|line| line.starts_with("scrub") && !line.contains("--accept-loss"));
-    repairs.map(|line| line.replace("URL --key-file FILE", REPOSITORY)).collect()
 }

@@ -73,7 +73,7 @@ pub(super) fn scrub(run: &mut Run, step: &Step) -> Result<()> {
 }
 
 /// Fills the ledger with refused writes, which change no object, until a further segment is archived.
-pub(super) fn archive(run: &mut Run) -> Result<()> {
+pub(super) fn archive_in(run: &mut Run, bucket: &str) -> Result<()> {
     let archived = |live: &mut Deployment| {
         let members = 0..live.members.len();
         let of = |member| Ok(live.document_at(member, "status")?["health"]["archive"]["entries"].as_u64());
@@ -81,7 +81,7 @@ pub(super) fn archive(run: &mut Run) -> Result<()> {
     };
     // Release 0.3.0 has no archive.
     let Some(before) = archived(&mut run.live)? else { return Ok(()) };
-    let refused = put(&format!("{}/padding", run.bucket("main")), "x").with("if-match", "\"0\"");
+    let refused = put(&format!("{bucket}/padding"), "x").with("if-match", "\"0\"");
     Ok(run.live.wait(|live| {
         (0..40).try_for_each(|_| live.send(ADMIN, &refused).map(drop))?;
         Ok(Check::Recovery.that(archived(live)? > Some(before), "the ledger is not archived", before))
@@ -115,7 +115,12 @@ pub(super) fn drain_disk(run: &mut Run, step: &Step) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn end_drains(run: &mut Run, member: usize) -> Result<()> {
+/// A drain that was not awaited would keep the cluster degraded.
+pub(super) fn end_all_drains(run: &mut Run) -> Result<()> {
+    (0..run.live.members.len()).try_for_each(|member| end_drains(run, member))
+}
+
+fn end_drains(run: &mut Run, member: usize) -> Result<()> {
     draining(run, member)?
         .iter()
         .try_for_each(|disk| run.live.cli(member, &format!("disk add ~/{disk}"))?.required().map(drop))

@@ -1,0 +1,118 @@
+//! Backups that a move has overtaken.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use rustix::process::Signal;
+
+use super::scratch::{SMALL, Scratch};
+use super::{advice, backups, members, moves, storage};
+use crate::product::audit;
+use crate::product::deployment::ROOT;
+use crate::product::deployment::s3::{content, put};
+use crate::product::memory::Backup;
+use crate::product::model::access::ADMIN;
+use crate::product::model::verdict::Check;
+use crate::product::plan::Step;
+use crate::product::run::Run;
+
+/// Long enough for a restored group to report to the root, and for the root to act on that.
+const REPORTED_WITHIN: Duration = Duration::from_secs(8);
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Backs up, moves a bucket, and then restores groups from a backup that disagrees with the cluster about that move.
+pub(super) fn restore_after_move(run: &mut Run, step: &Step) -> Result<()> {
+    let (groups, (_, source)) = (run.live.groups(), run.member(step));
+    let Some(target) = groups.iter().rfind(|group| **group != source) else { return Ok(()) };
+    storage::end_all_drains(run)?;
+    audit::events(run)?;
+    let mut scratch = Scratch::create(run, &source)?;
+    let before = backups::fresh(run)?;
+    moves::send(run, &scratch.name, target)?;
+    run.meet(step);
+    match step.get("restore") {
+        "undone" if target != ROOT => repeat_undone_move(run, step, &before, scratch.clone(), target)?,
+        "unheard" if target != ROOT => restore_without(run, step, &before, scratch.clone(), target)?,
+        "target" => backups::replace_group(run, step, &before, target)?,
+        _ => {
+            scratch.put(&mut run.live, "later", SMALL)?;
+            backups::replace_group(run, step, &before, &source)?;
+        }
+    }
+    // Health is judged once the restored group has learnt of the move.
+    std::thread::sleep(REPORTED_WITHIN);
+    advice::follow(run, ROOT, "a restore from before a move", &["healthy"])?;
+    run.operated.insert(step.kind.name);
+    scratch.finish(run, "a restore from before a move loses an object")
+}
+
+/// Suspends `backup --keep 1` while a bucket moves to a new group. The repository must still restore that bucket.
+pub(super) fn overtake_backup(run: &mut Run, step: &Step) -> Result<()> {
+    let known = run.live.groups();
+    if known.len() < 2 {
+        return Ok(());
+    }
+    let scratch = Scratch::create(run, ROOT)?;
+    backups::write_key(run)?;
+    let (root, repository) = (run.live.serving_in(ROOT)?, format!("../{} --key-file ../backup.key", scratch.name));
+    let line = format!("backup --to {repository} --keep 1 --verify");
+    run.live.cli(root, &line)?.required()?;
+    let parts = run.directory.join(&scratch.name).join("groups");
+    let (files, began) = (testkit::disk::files(&parts), Instant::now());
+    let running = run.live.spawn(run.live.command(root, &line))?;
+    while testkit::disk::files(&parts) == files && began.elapsed() < run.live.host.timeout {
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    running.signal(Signal::STOP)?;
+    members::add_group(run, step)?;
+    if let Some(newest) = run.live.groups().last() {
+        moves::send(run, &scratch.name, newest)?;
+    }
+    running.signal(Signal::CONT)?;
+    let backup = run.live.finish(running)?;
+    let copy = Scratch { name: format!("{}-restored", scratch.name), ..scratch.clone() };
+    let restore = run.live.cli(root, &format!("bucket restore s3://{} --from {repository}", scratch.name))?;
+    let what = "a backup during a move deletes the bucket's only backup";
+    Check::Backup.that(restore.is_ok(), what, (backup, restore))?;
+    copy.finish(run, what)?;
+    scratch.finish(run, "a move loses an object")
+}
+
+/// In a copy of the cluster from before the move, restores the target from after the move. Newer writes must stay.
+fn repeat_undone_move(run: &mut Run, step: &Step, before: &Backup, mut scratch: Scratch, target: &str) -> Result<()> {
+    let after = backups::fresh(run)?;
+    let mut copy = backups::start_copy(run, step, before)?;
+    scratch.put(&mut copy, "later", SMALL)?;
+    copy.members.retain(|member| member.group != target);
+    backups::add_to_copy(run, step, &after, target, &mut copy)?;
+    copy.await_ready()?;
+    std::thread::sleep(REPORTED_WITHIN);
+    let checked = scratch.check(&mut copy, "a restored group repeats a move that was undone")?;
+    run.note("", checked);
+    Ok(())
+}
+
+/// Restores all groups but the target from before the move, as a copy, and the target later from after the move. Writes
+/// that the source acknowledges in between must stay.
+fn restore_without(run: &mut Run, step: &Step, before: &Backup, mut scratch: Scratch, target: &str) -> Result<()> {
+    let after = backups::fresh(run)?;
+    let mut copy = run.live.beside(&format!("drill{}", run.model.serial()))?;
+    for group in before.groups.iter().filter(|group| *group != target) {
+        backups::add_to_copy(run, step, before, group, &mut copy)?;
+    }
+    let (request, began) = (put(&scratch.path("later"), content(SMALL)), Instant::now());
+    while began.elapsed() < REPORTED_WITHIN {
+        let endpoint = copy.next_endpoint();
+        if copy.attempt(&endpoint, ADMIN, &request, 4 * PAUSE).is_ok_and(|reply| reply.is_ok()) {
+            scratch.objects.insert("later".to_owned(), SMALL);
+            break;
+        }
+        std::thread::sleep(PAUSE);
+    }
+    backups::add_to_copy(run, step, &after, target, &mut copy)?;
+    copy.await_ready()?;
+    std::thread::sleep(REPORTED_WITHIN);
+    let checked = scratch.check(&mut copy, "a restored group acknowledges writes to a bucket that has left it")?;
+    run.note("", checked);
+    Ok(())
+}
