@@ -60,10 +60,10 @@ pub struct BodyOwner {
 }
 
 impl BodyOwner {
-    /// The version ID, or the upload ID.
+    /// The version ID, or the upload ID. A version in the history is never called `null`, because that ID now names its successor.
     #[must_use]
     pub fn version(&self) -> String {
-        if self.is_null { "null".to_owned() } else { self.order.to_hex() }
+        if self.is_null && !self.is_history { "null".to_owned() } else { self.order.to_hex() }
     }
 }
 

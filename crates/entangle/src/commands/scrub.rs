@@ -1,8 +1,9 @@
 //! `entangle scrub`
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::storage::{Scrub, ScrubScope};
+use api::storage::{AffectedObject, Condition, Scrub, ScrubScope};
 use recovery::repository::{Repository, RepositoryError, supply_spares};
 
 use super::retention::describe_gaps;
@@ -103,7 +104,12 @@ async fn scrub(
         (0, _) => Exit::Unavailable,
         _ => Exit::Unverified,
     };
-    let text = describe_scrub(&scrub, console.style) + &advice(&scrub);
+    let hidden = hidden_copies(remote, &scrub).await;
+    let mut text = describe_scrub(&scrub, hidden.as_ref().ok(), console.style) + &advice(&scrub);
+    text += &match &hidden {
+        Ok(hidden) => advice_for_lost_objects(&scrub, hidden),
+        Err(failure) => format!("\nDelete nothing yet: another group may serve these objects ({}).", failure.sentence),
+    };
     Ok(Report { exit, json: scrub.into_json(), text })
 }
 
@@ -119,15 +125,52 @@ fn advice(scrub: &Scrub) -> String {
             scrub.objects.iter().any(|object| object.bucket.is_empty()),
             "\nTo give up ledger entries that no backup has: `entangle scrub --accept-loss`.",
         ),
-        (
-            scrub.report.lost > 0 && scrub.objects.iter().any(|object| !object.bucket.is_empty()),
-            "\nTo give up a lost object: `aws s3api delete-object --bucket BUCKET --key KEY --version-id VERSION`.",
-        ),
     ];
     steps.into_iter().filter_map(|(applies, step)| applies.then_some(step)).collect()
 }
 
-fn describe_scrub(scrub: &Scrub, style: Style) -> String {
+/// For each bucket of which the scrubbed group has only a copy that no client sees, the command that deletes that copy.
+type HiddenCopies = BTreeMap<String, String>;
+
+/// Deleting an object that is lost only in a spare copy or an orphan would delete the intact one in another group.
+async fn hidden_copies(remote: &Remote, scrub: &Scrub) -> Result<HiddenCopies, Failure> {
+    let buckets: BTreeSet<&String> = lost_objects(scrub).map(|object| &object.bucket).collect();
+    let mut hidden = HiddenCopies::new();
+    if buckets.is_empty() {
+        return Ok(hidden);
+    }
+    let own = remote.request(|api| api.status()).await?.group;
+    for bucket in buckets {
+        if remote.request(|api| api.bucket_groups(bucket)).await?.groups.iter().all(|group| group.id != own) {
+            hidden.insert(bucket.clone(), format!("entangle group purge {own} {}", escaped(bucket)));
+        }
+    }
+    Ok(hidden)
+}
+
+fn lost_objects(scrub: &Scrub) -> impl Iterator<Item = &AffectedObject> {
+    scrub.objects.iter().filter(|object| !object.bucket.is_empty() && object.condition == Condition::Lost)
+}
+
+fn advice_for_lost_objects(scrub: &Scrub, hidden: &HiddenCopies) -> String {
+    let served = || lost_objects(scrub).filter(|object| !hidden.contains_key(&object.bucket));
+    let mut text = String::new();
+    for command in hidden.values() {
+        text += &format!("\nDo not delete the objects of a hidden copy through S3. To give up the copy: `{command}`.");
+    }
+    if served().any(|object| object.upload) {
+        text += "\nTo give up a lost upload: `aws s3api abort-multipart-upload --bucket BUCKET --key KEY --upload-id UPLOAD`.";
+    }
+    if served().any(|object| !object.upload) {
+        text += "\nTo give up a lost object: `aws s3api delete-object --bucket BUCKET --key KEY --version-id VERSION`. \
+                 Object Lock still applies.\nIf the version stays in this list, the bucket's history holds it. Delete the \
+                 snapshots that have it with `entangle snapshot delete s3://BUCKET NAME`, and discard a window with \
+                 `entangle snapshot window s3://BUCKET --off --now`.";
+    }
+    text
+}
+
+fn describe_scrub(scrub: &Scrub, hidden: Option<&HiddenCopies>, style: Style) -> String {
     let report = &scrub.report;
     let mut lines = vec![format!(
         "Checked {} ({}): {} damaged, {} written.",
@@ -148,6 +191,9 @@ fn describe_scrub(scrub: &Scrub, style: Style) -> String {
         let kind = if object.upload { "upload" } else { "version" };
         let name = match object.bucket.as_str() {
             "" => object.key.clone(),
+            bucket if hidden.is_some_and(|hidden| hidden.contains_key(bucket)) => {
+                format!("{} in a hidden copy of {bucket}", object.key)
+            }
             bucket => format!("s3://{bucket}/{} ({kind} {})", object.key, object.version),
         };
         lines.push(format!("  {} {}", style.bad(&object.condition.to_string()), escaped(&name)));

@@ -70,6 +70,23 @@ async fn a_member_starts_after_a_scrub_has_passed_its_damaged_files() {
 }
 
 #[tokio::test]
+async fn a_lost_version_in_a_snapshot_is_not_named_like_its_intact_successor() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    node.client().put_object("photos", "cat", "a large cat ".repeat(20_000)).await.unwrap();
+    succeeds(&place, &node, "snapshot create s3://photos monday");
+    node.client().put_object("photos", "cat", "a small cat").await.unwrap();
+    flip_text(&place.path("data/vault"), "a large cat");
+
+    let scrub = blocking(|| run(&place, &node, "scrub").provided(|ended| ended.code == 3));
+    assert!(scrub.out.contains("lost s3://photos/cat") && !scrub.out.contains("version null"), "{scrub:?}");
+    assert!(scrub.out.contains("entangle snapshot delete"), "{scrub:?}");
+    succeeds(&place, &node, "snapshot delete s3://photos monday");
+    blocking(|| run(&place, &node, "scrub").provided(|ended| ended.code == 0));
+}
+
+#[tokio::test]
 async fn a_removed_journal_segment_is_replaced() {
     let place = Place::new();
     let node = place.serve(&[]);
