@@ -60,7 +60,8 @@ impl Receipts {
     /// Allows the gaps that a group reports after a loss. A gap at any other time is a violation.
     pub(super) fn accept_gaps(&mut self, live: &mut Deployment, group: &str) -> Result<()> {
         let storage = live.document_at(live.serving_in(group)?, "storage")?;
-        let gaps = items(&storage["gaps"]).iter().filter_map(|gap| Some(gap["first"].as_u64()?..gap["last"].as_u64()? + 1));
+        let gaps =
+            items(&storage["gaps"]).iter().filter_map(|gap| Some(gap["first"].as_u64()?..gap["last"].as_u64()? + 1));
         self.gaps.insert(group.to_owned(), gaps.collect());
         Ok(())
     }

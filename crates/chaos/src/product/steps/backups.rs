@@ -99,7 +99,13 @@ pub(super) fn start_copy(run: &mut Run, step: &Step, backup: &Backup) -> Result<
 }
 
 /// Restores and starts one group of a second cluster. The root comes first.
-pub(super) fn add_to_copy(run: &mut Run, step: &Step, backup: &Backup, group: &str, copy: &mut Deployment) -> Result<()> {
+pub(super) fn add_to_copy(
+    run: &mut Run,
+    step: &Step,
+    backup: &Backup,
+    group: &str,
+    copy: &mut Deployment,
+) -> Result<()> {
     let (mut node, token) = (copy.new_node()?, copy.members.first().map(|root| root.node.token()).transpose()?);
     restore_node(run, step, backup, group, &node, token.as_deref())?;
     node.start(None)?;
@@ -157,17 +163,7 @@ pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: 
         let restore = live.document_at(member, "status")?["health"]["restore"].take();
         Ok(Check::Recovery.that(restore.is_null(), "a restore onto a cluster does not end", restore.to_string()))
     })??;
-    if run.layout.has("vaults") {
-        run.live.wait(|live| {
-            let states = texts(&live.document_at(member, "storage")?["health"]["vaults"], "state");
-            Ok(Check::Recovery.that(
-                states.contains(&"inherited".into()),
-                "a restored group keeps its old folders",
-                states,
-            ))
-        })??;
-        storage::remove_inherited_vaults(run, &step.plain(), member)?;
-    }
+    storage::remove_inherited_vaults(run, &step.plain(), member)?;
     if had_gateway { run.live.start_gateway() } else { Ok(()) }
 }
 

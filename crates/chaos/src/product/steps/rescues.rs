@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::advice;
 use super::losses::Exposed;
+use super::{advice, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::model::verdict::Check;
@@ -32,6 +32,8 @@ pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
     let mut deleted = advice::follow(run, &group, "a rescue", &["healthy", "degraded"])?;
     (1..size).try_for_each(|_| run.live.add_member(&group))?;
     deleted.extend(advice::follow(run, &group, "a rescue", &["healthy"])?);
+    let member = run.live.serving_in(&group)?;
+    storage::remove_inherited_vaults(run, step, member)?;
     exposed.conclude(run, step, &deleted)?;
     if had_gateway { run.live.start_gateway() } else { Ok(()) }
 }
@@ -71,7 +73,8 @@ fn await_caught_up(live: &mut Deployment, member: usize, group: &str) -> Result<
             largest = largest.max(size_at(live, other)?);
         }
     }
-    Ok(live.wait(|live| Ok(Check::Recovery.that(size_at(live, member)? >= largest, "a member stays behind", largest)))??)
+    Ok(live
+        .wait(|live| Ok(Check::Recovery.that(size_at(live, member)? >= largest, "a member stays behind", largest)))??)
 }
 
 /// The only member of a group cannot be rescued, so it gets a peer. Returns the group's size.

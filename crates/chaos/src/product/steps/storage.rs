@@ -145,8 +145,15 @@ pub(super) fn drain_vault(run: &mut Run, step: &Step) -> Result<()> {
     Ok(fs::remove_dir_all(run.live.vault_path(&old))?)
 }
 
-/// After a restore, removes the folders of the lost group once the bodies are in new ones.
+/// After a restore or a rescue, removes the folders of the lost group once the bodies are in new ones.
 pub(super) fn remove_inherited_vaults(run: &mut Run, step: &Step, member: usize) -> Result<()> {
+    if !run.layout.has("vaults") {
+        return Ok(());
+    }
+    run.live.wait(|live| {
+        let states = texts(&live.document_at(member, "storage")?["health"]["vaults"], "state");
+        Ok(Check::Recovery.that(states.contains(&"inherited".into()), "a restored group keeps its old folders", states))
+    })??;
     let storage = run.live.document_at(member, "storage")?;
     for vault in items(&storage["health"]["vaults"]).iter().filter(|vault| vault["state"] == "inherited") {
         let field = |name: &str| vault[name].as_str().with_context(|| format!("a vault has no {name}"));
