@@ -1,8 +1,7 @@
 //! Access keys: validation, generation, and the credentials file (mode 0600) in the keys directory.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::rand;
@@ -102,15 +101,7 @@ pub fn write(path: &Path, credentials: &Credentials) -> Result<(), CredentialsEr
     if path.symlink_metadata().is_ok() {
         return Err(failed(ErrorKind::AlreadyExists.into()));
     }
-    // A truncated file would fail the next start, and commands may read the file at any time.
-    let partial = path.with_extension("partial");
-    // Only a crash leaves this file. If it cannot be removed, creating it reports the error.
-    let _ = fs::remove_file(&partial);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial).map_err(failed)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-    fs::rename(&partial, path).map_err(failed)?;
-    let folder = path.parent().unwrap_or(Path::new("."));
-    fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)
+    files::write_private(path, &text).map_err(failed)
 }
 
 /// Reads the file; `None` if there is none.

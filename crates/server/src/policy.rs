@@ -1,7 +1,6 @@
 //! The policy file in the keys directory, which verifiers on this machine trust by default.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -41,9 +40,6 @@ pub(crate) fn write(keys: &Path, policy: &str) -> Result<(), ServerError> {
     if fs::read(&path).is_ok_and(|found| found == policy.as_bytes()) {
         return Ok(());
     }
-    let partial = keys.join("policy.partial");
-    let written = fs::File::create(&partial)
-        .and_then(|mut file| file.write_all(policy.as_bytes()).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::rename(&partial, &path));
+    let written = files::replace(&path, &keys.join("policy.partial"), policy.as_bytes(), files::Readers::Any);
     written.map_err(|error| ServerError::PolicyFile(path, error))
 }

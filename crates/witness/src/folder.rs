@@ -1,12 +1,12 @@
 //! The folder of a witness: its lock, what it is called, the logs that it knows, and the last head of each.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
+use files::{FileLock, Readers, write_durably};
 use ledger::checkpoint::SignedCheckpoint;
 use ledger::note::{KeyKind, NOTE_LEN_MAX, VerifierKey};
-use rustix::fs::{FlockOperation, flock};
 use sha2::{Digest as _, Sha256};
 
 use crate::witness::Signers;
@@ -77,7 +77,7 @@ pub(crate) fn io_error(path: &Path, source: io::Error) -> FolderError {
 #[derive(Debug)]
 pub struct Folder {
     root: PathBuf,
-    _lock: File,
+    _lock: FileLock,
     is_new: bool,
 }
 
@@ -243,31 +243,21 @@ pub(crate) fn name_of(origin: &str) -> String {
     Sha256::digest(origin).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn lock(root: &Path) -> Result<File, FolderError> {
+fn lock(root: &Path) -> Result<FileLock, FolderError> {
     let path = root.join("lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(|source| io_error(&path, source))?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(FolderError::InUse(root.to_owned())),
-        Err(errno) => Err(io_error(&path, errno.into())),
-    }
+    files::try_lock(file, &path).map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => FolderError::InUse(root.to_owned()),
+        _ => io_error(&path, error),
+    })
 }
 
 /// Puts a file in the place of another, whole: after a crash it is the old one or the new one.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)
+    files::replace(path, &path.with_extension("new"), bytes, Readers::Any)
 }
 
 fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
-}
-
-fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    replace(path, bytes)?;
-    sync_folder(path.parent().unwrap_or(Path::new(".")))
 }

@@ -46,7 +46,7 @@ pub(super) fn write_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     name.push(".partial");
     let partial = path.with_file_name(name);
     let advice = || format!("{} cannot be written; check the directory and the space on its disk", path.display());
-    std::fs::write(&partial, bytes).and_then(|()| std::fs::rename(&partial, path)).with_context(advice)
+    files::replace(path, &partial, bytes, files::Readers::Any).with_context(advice)
 }
 
 pub(super) fn run_verify(

@@ -1,10 +1,12 @@
 //! The data directory: its format file, its lock and its layout.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use files::FileLock;
+pub use files::write_durably;
 use types::GroupId;
 
 use super::first_start::{CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RESCUED};
@@ -74,7 +76,7 @@ pub struct DataFolder {
     /// What the `format` file says; the root group until that file is written.
     group: GroupId,
     /// Held until they are dropped: of this folder, and of the keys that it is used with.
-    locks: Vec<File>,
+    locks: Vec<FileLock>,
 }
 
 impl DataFolder {
@@ -354,28 +356,18 @@ fn check_format(root: &Path, format: &Path, new: GroupId) -> Result<GroupId, Sta
     }
 }
 
-fn lock(root: &Path) -> Result<File, StartError> {
+fn lock(root: &Path) -> Result<FileLock, StartError> {
     let path = root.join("lock");
     let file =
         OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(|source| io(&path, source))?;
     locked(file, &path)
 }
 
-fn locked(file: File, path: &Path) -> Result<File, StartError> {
-    store::disk::try_lock(file, path).map_err(|error| match error.kind() {
+fn locked(file: File, path: &Path) -> Result<FileLock, StartError> {
+    files::try_lock(file, path).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => StartError::InUse { path: path.to_owned() },
         _ => io(path, error),
     })
-}
-
-/// Writes a small file so that it is there, whole, after a crash.
-pub fn write_durably(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]

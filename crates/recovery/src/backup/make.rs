@@ -66,8 +66,7 @@ fn partial_of(to: &Path) -> PathBuf {
 
 fn publish(partial: &Path, to: &Path) -> Result<(), BackupError> {
     fs::rename(partial, to).map_err(io_at(to))?;
-    let parent = to.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(parent).and_then(|parent| parent.sync_all()).map_err(io_at(to))
+    files::sync_parent(to).map_err(io_at(to))
 }
 
 /// What a backup is made from: the folder as a start would bring it up, in memory and in a copy.

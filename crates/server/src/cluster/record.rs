@@ -3,8 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use node::{GroupConfig, Node};
@@ -203,15 +202,7 @@ fn path_in(keys: &Path) -> PathBuf {
 
 /// Writes a file whole or not at all, readable by its owner only.
 pub(crate) fn write_privately(path: &Path, text: &str) -> Result<(), ClusterError> {
-    let partial = path.with_extension("partial");
-    let written = || {
-        let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&partial, path)?;
-        fs::File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
-    };
-    written().map_err(|error| ClusterError::Write(path.to_owned(), error))
+    files::write_private(path, text).map_err(|error| ClusterError::Write(path.to_owned(), error))
 }
 
 /// Parses a document and checks its format version.

@@ -11,7 +11,8 @@ pub mod mem;
 mod real;
 
 pub use mem::MemDisk;
-pub use real::{RealDisk, try_lock, usable_len};
+pub use files::try_lock;
+pub use real::{RealDisk, usable_len};
 pub(crate) use real::{evict, free_len};
 
 /// Bytes that a disk writes in one piece, as far as this crate relies on it.

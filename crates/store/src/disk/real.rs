@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::{FallocateFlags, FlockOperation, flock};
+use rustix::fs::FallocateFlags;
 
 use super::{Disk, DiskFile};
 
@@ -103,18 +103,6 @@ pub fn usable_len(directory: &Path) -> io::Result<u64> {
         (_, free) => free < RESERVE_INODES,
     };
     Ok(if lacks_inodes { 0 } else { stat.f_bavail.saturating_mul(stat.f_frsize) })
-}
-
-/// Locks the open file at `path` exclusively, and returns the handle that holds the lock. Fails with
-/// [`io::ErrorKind::WouldBlock`] if it is locked already.
-///
-/// NFS needs a handle that is open for writing. Elsewhere such a handle would rule out read-only mounts.
-pub fn try_lock(file: File, path: &Path) -> io::Result<File> {
-    let lock = |file: File| flock(&file, FlockOperation::NonBlockingLockExclusive).map(|()| file);
-    match lock(file) {
-        Err(rustix::io::Errno::BADF) => Ok(lock(OpenOptions::new().write(true).open(path)?)?),
-        locked => Ok(locked?),
-    }
 }
 
 /// See [`DiskFile::evict`]. It is only advice, and only Linux takes it.

@@ -10,7 +10,6 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::fs::{FlockOperation, flock};
 
 use super::calls::{Call, Calls};
 use super::status::{DiskCondition, DiskStatus};
@@ -45,7 +44,7 @@ pub(super) struct Disk {
     pub(super) is_served: bool,
     is_closed: AtomicBool,
     /// The locked marker and its device and inode. The lock exposes a disk that is named twice, or used by two processes.
-    lock: Mutex<Option<(File, (u64, u64))>>,
+    lock: Mutex<Option<(files::FileLock, (u64, u64))>>,
     health: Mutex<Health>,
     pub(super) usage: Mutex<Usage>,
 }
@@ -208,12 +207,11 @@ impl Disk {
     /// Unlocks the disk for good.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
-        let Some((file, _)) = self.lock.lock().take() else { return };
-        if self.calls.check().is_ok() {
-            // A child process that is being started shares the file for a moment, so closing it would not be enough.
-            let _ = flock(&file, FlockOperation::Unlock);
+        let lock = self.lock.lock().take();
+        if self.calls.check().is_err() {
+            // Unlocking a hung disk could block the shutdown.
+            self.calls.discard(lock);
         }
-        self.calls.discard(file);
     }
 
     /// The status, without what only the set of disks knows.

@@ -1,8 +1,8 @@
 //! Files of keys and certificates: written durably, keys readable by their owner only. `docs/formats/mesh.md`, files.
 
 use std::fs;
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -33,19 +33,7 @@ pub(super) fn make_folder(folder: &Path) -> Result<(), IdentityError> {
 
 /// Writes a file durably, in place of what was there.
 pub(super) fn write(path: &Path, text: &str) -> Result<(), IdentityError> {
-    let temporary = path.with_extension("new");
-    let written = || {
-        let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        sync_folder(path)
-    };
-    written().map_err(|source| io(path, source))
-}
-
-fn sync_folder(path: &Path) -> std::io::Result<()> {
-    fs::File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+    ::files::write_private(path, text).map_err(|source| io(path, source))
 }
 
 /// Reads a text file of ours; `None` if it is not there.

@@ -5,8 +5,8 @@ pub(crate) mod rotation;
 mod witness;
 
 use std::fs;
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -153,17 +153,7 @@ fn read_key(path: &Path, header: &str) -> Result<Zeroizing<[u8; 32]>, StartError
 /// Writes a key durably: a data folder must never outlive a key that it was made with.
 fn write_key(path: &Path, header: &str, key: &[u8; 32]) -> std::io::Result<()> {
     let digits = Zeroizing::new(hex::encode(key));
-    write_private(path, &Zeroizing::new(format!("{header}\n{}\n", digits.as_str())))
-}
-
-/// Replaces a file atomically and durably. Only its owner can read it.
-fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    fs::File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+    files::write_private(path, &Zeroizing::new(format!("{header}\n{}\n", digits.as_str())))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use types::identity::{Rotation, RotationStage};
 use zeroize::Zeroizing;
 
-use super::{ClusterKey, io, random, unusable, write_private};
+use super::{ClusterKey, io, random, unusable};
 use crate::error::StartError;
 
 /// Rotations in the life of a cluster. A joining node receives all secrets in one message.
@@ -66,7 +66,7 @@ impl RotatedKeys {
     /// Writes them into a keys directory, durably. Nothing is written if there has been no rotation.
     pub fn write(&self, folder: &Path) -> Result<(), StartError> {
         let path = folder.join(FILE);
-        if self.is_empty() { Ok(()) } else { write_private(&path, &self.to_text()).map_err(|source| io(&path, source)) }
+        if self.is_empty() { Ok(()) } else { files::write_private(&path, &self.to_text()).map_err(|source| io(&path, source)) }
     }
 
     /// The inverse of [`RotatedKeys::to_text`].
