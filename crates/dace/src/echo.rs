@@ -4,6 +4,7 @@
 //! of these echoes. A command is in this mode if its `Q` is smaller than a fast quorum.
 
 use types::journal::{RecordHeader, RecordKind};
+pub use types::versions::LOGIC_WITH_ECHO;
 use types::{CommandId, ReplicaId};
 
 use crate::command::{Known, bit};
@@ -11,9 +12,6 @@ use crate::config::Member;
 use crate::core::Core;
 use crate::mutant::Mutant;
 use crate::status::Phase;
-
-/// The cluster version from which coordinators may use echo commit. Older builds would recover such a command by rule 4.
-pub const LOGIC_WITH_ECHO: u32 = 5;
 
 impl Core {
     /// Commits by echo with these members, as long as none is suspected and they include the lease holders. Any set that

@@ -3,13 +3,13 @@
 //! A group is *hurried* while somebody waits for its ledger, and *quiet* while nothing happens in it. Neither changes a
 //! rule of the protocol, only when records, promises and ledger heads are sent.
 
+use types::versions::LOGIC_WITH_HURRY;
+
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::frame::Frame;
 use crate::peers::Peers;
 
-/// The first cluster version whose members know [`Frame::Hurry`] and quiet heartbeats. An older group is always hurried.
-const LOGIC_WITH_HURRY: u32 = 7;
 /// A request to hurry lasts this many quiet intervals, and is repeated after one.
 const HURRY_INTERVALS: u64 = 4;
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use types::limits::{CLOCK_AHEAD_NS_MAX, READING_FRESH_NS};
+use types::versions::LOGIC_WITH_CLOCK_PROBES;
 use types::{Now, ReplicaId, Timestamp};
 
 use crate::context::Context;
@@ -15,8 +16,6 @@ use crate::peers::Peers;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The first cluster version whose members know clock probes. An older build closes the link on an unknown frame.
-const LOGIC_WITH_CLOCK_PROBES: u32 = 6;
 /// Probes are sent at this multiple of the interval between notices in a hurried group, and otherwise half as often.
 const NOTICES_PER_PROBE: u64 = 2;
 /// Replies kept per member.

@@ -3,14 +3,12 @@
 use std::collections::VecDeque;
 
 use dace::Membership;
+use types::versions::LOGIC_WITH_FLOW_CONTROL;
 use types::{Epoch, Now, ReplicaId};
 
 use crate::clock_watch::ClockOffset;
 use crate::config::Timers;
 use crate::effect::{Effect, Observation};
-
-/// The first cluster version whose members know receipts, `FetchDecision`, and a `Prepare` without its body.
-const LOGIC_WITH_FLOW_CONTROL: u32 = 6;
 
 /// Lent to a part of the driver for the length of one call. The parts do not see each other's state.
 pub(crate) struct Context<W, R> {

@@ -29,6 +29,7 @@ pub mod state;
 pub mod storage;
 pub mod time;
 pub mod transaction;
+pub mod versions;
 
 pub use command::{Command, Op};
 pub use ids::{ClusterId, CommandId, Epoch, GroupId, Incarnation, ReplicaId};

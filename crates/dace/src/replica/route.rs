@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use types::journal::body_hash;
+pub use types::versions::LOGIC_WITH_WIDE_SLOTS;
 use types::{CommandId, Epoch, Now, ReplicaId, SlotSet, Timestamp};
 
 use super::{Replica, Stored};
@@ -19,10 +20,6 @@ use crate::reconfig::{Entry, Membership, Reconfig};
 use crate::status::Phase;
 use crate::stream::{Beat, Hello, PeerBase, Refused, StreamError};
 use crate::timer::Timing;
-
-/// The cluster version from which an epoch has 65,536 slots. Callers always name those. For an older epoch they are
-/// narrowed here, when the epoch is known, because a command may be encoded in one epoch and proposed in the next.
-pub const LOGIC_WITH_WIDE_SLOTS: u32 = 7;
 
 /// Why the stream of a peer's epoch is not taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -166,10 +166,9 @@ fn source_credentials(wanted: &Restore) -> PathBuf {
 }
 
 fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
-    use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+    use std::os::unix::fs::DirBuilderExt as _;
     path.parent().map_or(Ok(()), |parent| std::fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
-    let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    std::io::Write::write_all(&mut file, text.as_bytes()).and_then(|()| file.sync_all())
+    files::write_private(path, text)
 }
 
 fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Console) -> String {

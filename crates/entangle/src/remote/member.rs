@@ -3,6 +3,7 @@
 use api::cluster::Node;
 use api::status::Status;
 use client::Client;
+use types::versions::LOGIC_WITH_NAMED_MEMBERS;
 use types::{GroupId, ReplicaId};
 
 use super::Remote;
@@ -12,8 +13,6 @@ use crate::exit::{Exit, Failure};
 
 /// Connections that must all reach one node before an endpoint counts as that node's own.
 const BALANCER_PROBES: usize = 12;
-/// Below this cluster version, a member may run a release that serves a request for another member itself.
-const LOGIC_WITH_NAMED_MEMBERS: u32 = 8;
 
 impl Remote {
     /// The same connection, for requests that depend on each other. They all go to the member that responds first.

@@ -8,13 +8,12 @@ use s3s::{S3Result, s3_error};
 use s3wire::groups::{GROUP_HEADER, INTERNAL_PREFIX, MEMBER_HEADER, no_such_group};
 use s3wire::names::is_bucket_name;
 use s3wire::request::Query;
+use types::versions::LOGIC_WITH_MEMBER_FORWARDING;
 use types::{GroupId, OrderKey, ReplicaId};
 
 use super::need::{Need, Peek, Plan};
 
 pub(super) const PREFIX: &str = "/_entangle/v1/";
-/// The cluster version from which members accept the requests that another member of their group forwards.
-const LOGIC_WITH_MEMBER_FORWARDING: u32 = 8;
 
 /// Whether a native request is for another member. Only such a request is routed in a cluster of one group.
 pub(super) fn names_other_member<B>(node: &Node, request: &Request<B>) -> bool {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use types::Op;
 use types::state::ReadError;
+use types::versions::{LOGIC_WITH_BACKUPS, LOGIC_WITH_DELAYS, LOGIC_WITH_PINNED_SNAPSHOTS};
 
 use super::protocol::{Begun, RESPONSE_LEN_MAX, Recipient, Request, SessionId, Step, decode, encode};
 use super::segments::Sections;
@@ -30,10 +31,6 @@ use crate::jobs::background::Background;
 use crate::net::requests;
 use crate::replica::SealMarker;
 
-/// The cluster version whose members pause garbage collection and forward the requests of a session.
-const LOGIC_WITH_BACKUPS: u32 = 5;
-/// From this cluster version on, the pause ends once the snapshot is pinned. Older members ignore the pins of a suspected peer.
-const LOGIC_WITH_PINNED_SNAPSHOTS: u32 = 8;
 const SESSIONS_MAX: usize = 4;
 /// Segments and chunks that a member reads at once, for all sessions.
 const READS_MAX: usize = 8;
@@ -257,8 +254,6 @@ async fn pause_collection(group: &Group, pause: u64, pauses: bool) {
 
 /// A member that misses this may complete a move. The backup then takes its snapshots again.
 async fn delay_handovers(group: &Group) {
-    /// The cluster version whose members know the request.
-    const LOGIC_WITH_DELAYS: u32 = 8;
     group.cluster.moves.delay_handovers();
     let (membership, request) = (group.members.current(), requests::Request::DelayHandovers);
     if membership.logic >= LOGIC_WITH_DELAYS {

@@ -9,12 +9,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use minicbor::{Decode, Encode};
 use types::ReplicaId;
+pub(crate) use types::versions::LOGIC_WITH_FITNESS;
 
 use crate::group::members::Members;
 use crate::group::readiness::PublishedReadiness;
-
-/// The first cluster version whose members report their fitness.
-pub(crate) const LOGIC_WITH_FITNESS: u32 = 7;
 
 /// How much of the jobs' work a member can do, best first. If no member is ready, the best one still deletes expired objects
 /// or polls the root, which may be what makes the members ready again.

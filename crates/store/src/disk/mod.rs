@@ -10,8 +10,8 @@ use std::sync::Arc;
 pub mod mem;
 mod real;
 
-pub use mem::MemDisk;
 pub use files::try_lock;
+pub use mem::MemDisk;
 pub use real::{RealDisk, usable_len};
 pub(crate) use real::{evict, free_len};
 

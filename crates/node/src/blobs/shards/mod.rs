@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use store::external::Shape;
 use types::ReplicaId;
+use types::versions::LOGIC_WITH_SHARD_TAGS;
 
 use super::Blobs;
 use crate::net::RequestFailed;
@@ -31,8 +32,6 @@ pub(crate) type Shard = (ReplicaId, Shape);
 
 /// The longest that a member may take to store or send a shard.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The cluster version from which a single node tags its data shards.
-const LOGIC_WITH_SHARD_TAGS: u32 = 7;
 
 impl Blobs {
     /// Sends a request to a member, which may be this one. Gives up early on a member that becomes unreachable.

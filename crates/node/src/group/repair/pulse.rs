@@ -8,14 +8,13 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use store::vault::DiskCondition;
 use types::ReplicaId;
+pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 
 use crate::blobs::observed::Pulse;
 use crate::group::handle::Group;
 use crate::net::health::DiskMark;
 use crate::net::requests::{Request, ask_peer};
 
-/// The first cluster version whose members know [`Request::Activity`].
-pub(crate) const LOGIC_WITH_ACTIVITY: u32 = 5;
 /// An older response of a member or a group says nothing about it.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(30);
 /// How long a member may take to respond, beyond two round trips.

@@ -66,7 +66,11 @@ impl RotatedKeys {
     /// Writes them into a keys directory, durably. Nothing is written if there has been no rotation.
     pub fn write(&self, folder: &Path) -> Result<(), StartError> {
         let path = folder.join(FILE);
-        if self.is_empty() { Ok(()) } else { files::write_private(&path, &self.to_text()).map_err(|source| io(&path, source)) }
+        if self.is_empty() {
+            Ok(())
+        } else {
+            files::write_private(&path, &self.to_text()).map_err(|source| io(&path, source))
+        }
     }
 
     /// The inverse of [`RotatedKeys::to_text`].

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use types::GroupId;
 use types::groups::{GroupInfo, GroupState, ROOT_NAME};
+use types::versions::LOGIC_WITH_HEALTH;
 
 use super::{ASK_EVERY, verdict};
 use crate::group::cluster::CALL_TIMEOUT;
@@ -14,8 +15,6 @@ use crate::group::repair::pulse::AGE_MAX;
 use crate::net::groups::{Call, Failure};
 use crate::net::health::{ClusterHealth, GroupVerdict, HealthState, Tolerance};
 
-/// The first cluster version whose members know [`Call::Health`].
-const LOGIC_WITH_HEALTH: u32 = 7;
 /// A group that takes longer to confirm a change of the root is degraded.
 const LAG_MAX: Duration = Duration::from_secs(30);
 
