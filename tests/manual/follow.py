@@ -1,0 +1,58 @@
+"""Runs the commands of the runbooks and guides from their Markdown, and checks their sample output.
+
+    NODE_BINARY=... OLD_BINARY=... PYTHONPATH=tests python3 tests/manual/follow.py [PAGE...]
+
+A page is named by its path below docs/. OLD_BINARY is the last release, for the runbook of a failed upgrade. Each page runs in
+namespaces of its own, without a route to any other host. Needs unshare, ip, curl, jq, openssl and the AWS CLI.
+CONTRIBUTING.md says how to write a page for this test.
+"""
+
+import contextlib
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import guides
+import runbooks
+from blocks import DOCS
+from harness import processes
+from machines import Machines
+from reader import Reader
+
+SCENARIOS = runbooks.SCENARIOS | guides.SCENARIOS
+ISOLATED = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
+
+
+def main(pages: list[str]) -> None:
+    written = {str(path.relative_to(DOCS)) for path in DOCS.glob("runbooks/*.md")}
+    if unknown := (written | set(pages)) - set(SCENARIOS):
+        sys.exit(f"no scenario for {', '.join(sorted(unknown))}")
+    failed = []
+    for page in pages or SCENARIOS:
+        print(f"== {page}", flush=True)
+        with tempfile.TemporaryDirectory(prefix="entangle-") as directory:
+            if subprocess.run([*ISOLATED, sys.executable, "-B", __file__, "--isolated", page, directory], check=False).returncode:
+                processes.print_logs(Path(directory))
+                failed.append(page)
+    if failed:
+        sys.exit(f"FAILED: {' '.join(failed)}")
+    print(f"pages that work as written: {len(pages or SCENARIOS)}")
+
+
+def follow(page: str, directory: str) -> None:
+    assert os.getpid() == 1, "a scenario changes mounts and addresses, so it needs its own namespaces"
+    with contextlib.closing(Machines(Path(directory).resolve())) as machines:
+        reader = Reader(page, machines)
+        SCENARIOS[page](reader, machines)
+        reader.finish()
+    if reader.differences:
+        sys.exit("\n".join(reader.differences))
+
+
+if __name__ == "__main__":
+    if sys.argv[1:2] == ["--isolated"]:
+        follow(*sys.argv[2:])
+    else:
+        main(sys.argv[1:])

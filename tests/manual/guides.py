@@ -1,0 +1,169 @@
+"""Gives each guide the cluster that it assumes, follows the page, and checks the result."""
+
+import http.server
+import queue
+import threading
+from pathlib import Path
+
+from contents import add_key, body, check_photos, store_photos
+from harness.polling import until
+from machines import MEMBERS, PATIENCE_S, Machines, mount, system
+from reader import Reader
+
+# The last line that a node prints at its start.
+LISTENING = "aws s3 mb"
+
+
+def with_photos(_reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    store_photos(machines)
+
+
+def with_three_members(_reader: Reader, machines: Machines) -> None:
+    machines.form()
+    store_photos(machines)
+
+
+def with_its_own_node(reader: Reader, _machines: Machines) -> None:
+    reader.launch("", shows=LISTENING)
+
+
+def in_one_shell(reader: Reader, _machines: Machines) -> None:
+    reader.run_in_one_shell()
+
+
+def access_keys(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    machines.run("bucket", "create", "assets")
+    reader.run("s3:DeleteObject", code=1)
+
+
+def autopilot(reader: Reader, machines: Machines) -> None:
+    with_three_members(reader, machines)
+
+    def is_observed() -> bool:
+        for name in MEMBERS:
+            machines.request(name, "GET", "/photos/index.txt")
+        return "s3://photos" in machines.run("autopilot", "status")
+
+    until("the autopilot observes the bucket", is_observed, PATIENCE_S)
+    reader.run("explain", wait=True)
+
+
+def backup(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    # The restored node listens on all addresses, where its source has the usual port.
+    reader.values["10.0.0.4:9700"] = "10.0.0.4:9704"
+    reader.launch("--data NEW", shows=LISTENING)
+    reader.run("bucket list", shows="photos", wait=True)
+    assert machines.s3("GET", "/photos-restored/2026/fox.jpg") == body("/photos/2026/fox.jpg")
+
+
+def disks(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    mount(Path("/mnt/disk1"))
+    mount(Path("/mnt/disk2"))
+    reader.run("disk list", shows="KiB", wait=True)
+    reader.finish()
+    system("umount", "/mnt/disk1")
+    check_photos(machines)
+
+
+def erasure_coding(reader: Reader, machines: Machines) -> None:
+    with_three_members(reader, machines)
+    reader.run("scrub", shows="can lose 1 member")
+    machines.kill("node-1")
+    check_photos(machines)
+
+
+def gateways(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    reader.launch("--join", shows=":9000")
+
+
+def leases(reader: Reader, machines: Machines) -> None:
+    with_three_members(reader, machines)
+    machines.run("bucket", "create", "queue")
+    reader.run("cluster zones", wait=True)
+
+
+def mesh(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    reader.run("mesh status", wait=True)
+    reader.run("mesh explain", wait=True)
+
+
+def notifications(reader: Reader, machines: Machines) -> None:
+    events = queue.Queue()
+
+    class Webhook(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            events.put(self.rfile.read(int(self.headers["content-length"])))
+            self.send_response(204)
+            self.end_headers()
+
+    threading.Thread(target=http.server.HTTPServer(("127.0.0.1", 8000), Webhook).serve_forever, daemon=True).start()
+    with_photos(reader, machines)
+    reader.run("s3 cp")
+    until("the event arrives", lambda: b"hello.txt" in events.get(timeout=PATIENCE_S))
+    reader.run("target list", wait=True)
+
+
+def receipts(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    machines.run("bucket", "create", "notes")
+    machines.s3("PUT", "/notes/hello.txt", b"hello\n")
+
+
+def snapshots(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    reader.run("snapshot list", wait=True)
+    reader.finish()
+    check_photos(machines)
+    assert machines.s3("GET", "/trial/2026/fox.jpg") == body("/photos/2026/fox.jpg")
+
+
+def snapshot_access(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    machines.run("snapshot", "create", "photos", "v1")
+    machines.s3("DELETE", "/photos/2026/cat.jpg", status=204)
+    reader.run("s3 cp")
+    check_photos(machines)
+
+
+def storage(reader: Reader, machines: Machines) -> None:
+    with_three_members(reader, machines)
+    machines.run("bucket", "create", "thumbnails")
+    for url in ("s3://acme-entangle", "gs://acme-entangle", "az://entangle"):
+        reader.values[url] = f"/mnt/{url[:2]}"
+        mount(Path(reader.values[url]))
+
+
+def usage(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    machines.s3("PUT", "/photos/2026/owl.jpg", body("owl"), keys=add_key(machines, "photo-app", "--allow", "write:s3://photos"))
+    reader.run("ledger log", shows="owl.jpg", wait=True)
+
+
+SCENARIOS = {
+    "access-keys.md": access_keys,
+    "autopilot.md": autopilot,
+    "backup.md": backup,
+    "cluster.md": in_one_shell,
+    "disks.md": disks,
+    "erasure-coding.md": erasure_coding,
+    "gateways.md": gateways,
+    "leases.md": leases,
+    "load-testing.md": with_photos,
+    "mesh.md": mesh,
+    "monitoring.md": with_three_members,
+    "notifications.md": notifications,
+    "receipts.md": receipts,
+    "roles.md": with_photos,
+    "single-node.md": with_its_own_node,
+    "snapshot-access.md": snapshot_access,
+    "snapshots.md": snapshots,
+    "storage.md": storage,
+    "usage.md": usage,
+    "websites.md": with_its_own_node,
+}

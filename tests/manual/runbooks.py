@@ -1,0 +1,288 @@
+"""Causes the fault of each runbook, follows the page, and checks the data afterwards."""
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+from contents import (
+    PHOTOS,
+    add_key,
+    back_up,
+    body,
+    check_photos,
+    schedule_backups,
+    store_photos,
+)
+from harness.polling import until
+from machines import MEMBERS, Machines, mount, system
+from reader import Reader
+
+HEALTHY = "Cluster healthy; can lose 1 member"
+
+
+def slow_disk(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    store_photos(machines)
+    mount(Path("/mnt/fast"))
+    reader.run("maintenance begin", wait=True)
+    reader.run("maintenance end", wait=True)
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    assert Path("/mnt/fast/data").is_dir()
+    machines.kill("node-1")
+    check_photos(machines)
+
+
+def lost_disk(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    mount(Path("/mnt/disk1"))
+    mount(Path("/mnt/disk2"))
+    # The disk that fails has all of the member's bodies.
+    machines.run("disk", "add", "/mnt/disk2", "--node", "node-1")
+    store_photos(machines)
+    machines.run("disk", "add", "/mnt/disk1", "--node", "node-1")
+    system("umount", "--lazy", "/mnt/disk2")
+    reader.run("status", shows="is missing", wait=True)
+    reader.run("disk list", shows="missing", wait=True)
+    mount(Path("/mnt/disk2"))
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    machines.kill("node-2")
+    check_photos(machines)
+
+
+def full_cluster(reader: Reader, machines: Machines) -> None:
+    for name in MEMBERS:
+        mount(machines.path(name))
+    machines.form()
+    store_photos(machines)
+    machines.run("bucket", "create", "logs")
+    machines.s3("PUT", "/logs/2025/app.log", bytes(3_000_000))
+    for name in MEMBERS:
+        resize(machines.path(name), free_mib=200)
+    reader.run("status", shows="node-3 is full", wait=True)
+    machines.s3("PUT", "/photos/new", b"new", status=503)
+    check_photos(machines)
+    reader.run("s3 rm")
+    machines.s3("GET", "/logs/2025/app.log", status=404)
+    for name in MEMBERS:
+        resize(machines.path(name), free_mib=100_000)
+    mount(Path("/mnt/disk1"))
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    machines.s3("PUT", "/photos/new", b"new")
+
+
+def lost_host(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    store_photos(machines)
+    machines.destroy("node-2")
+    reader.run("status", shows="node-2 is unreachable", wait=True)
+    machines.prepare("node-2")
+    join(reader)
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    reader.finish()
+    machines.kill("node-1")
+    check_photos(machines)
+
+
+def lost_site(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    store_photos(machines)
+    machines.destroy("node-3")
+    reader.run("status", shows="node-3 is unreachable", wait=True)
+    machines.prepare("node-4")
+    reader.values["TOKEN"] = token(reader.run("cluster token"))
+    reader.run("cluster nodes", shows="node-4", wait=True)
+    reader.run("status --check", shows=f"{HEALTHY}, 1 region", wait=True)
+    reader.finish()
+    machines.kill("node-1")
+    check_photos(machines)
+
+
+def lost_quorum(reader: Reader, machines: Machines) -> None:
+    machines.node_variables["ENTANGLE_LEDGER_SEGMENT"] = "256"
+    machines.form()
+    store_photos(machines)
+    back_up(machines)
+    # One large object and one segment of the archive are newer than the backup.
+    machines.s3("PUT", "/photos/2026/owl.jpg", body("owl"))
+    for number in range(530):
+        machines.s3("PUT", "/photos/counter", str(number).encode())
+    until("the survivor has archived a segment", lambda: archived(machines, "node-3"), pause_s=2)
+    machines.destroy("node-1", "node-2")
+    reader.run("status", code=5, shows="too few members", wait=True)
+    reader.run("systemctl stop")
+    # The worst case: both copies of every body were on the lost members.
+    for file in bodies(machines, "node-3"):
+        file.unlink()
+    reader.run("readyz", wait=True)
+    reader.run("scrub --from", code=3, shows="owl.jpg")
+    reader.run("--accept-loss", shows="as lost")
+    machines.prepare("node-1")
+    start = reader.position
+    join(reader)
+    # The page says to repeat these blocks for the other host.
+    for block in reader.blocks[start : reader.position]:
+        block.commands = block.commands.replace("node-1", "node-2")
+    reader.position = start
+    machines.prepare("node-2")
+    join(reader)
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    reader.finish()
+    machines.kill("node-3")
+    check_photos(machines)
+    assert machines.s3("GET", "/photos/counter") == b"529"
+
+
+def lost_cluster(reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    store_photos(machines)
+    back_up(machines)
+    machines.destroy("node-1")
+    machines.prepare("node-4")
+    shutil.copy(machines.directory / "backup.key", machines.path("node-4", "/etc/entangle"))
+    reader.run("readyz", wait=True)
+    reader.run("status --check", wait=True)
+    check_photos(machines)
+
+
+def damaged_data(reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    store_photos(machines)
+    back_up(machines)
+    machines.s3("PUT", "/photos/2026/owl.jpg", body("owl"))
+    for file in bodies(machines, "node-1"):
+        content = bytearray(file.read_bytes())
+        content[1000] ^= 1
+        file.write_bytes(content)
+    reader.run("scrub", code=3, shows="dog.jpg")
+    reader.run("scrub --from", code=3, shows="owl.jpg")
+    reader.run("status --check", wait=True)
+    check_photos(machines)
+
+
+def deleted_data(reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    store_photos(machines)
+    application = add_key(machines, "photo-app", "--allow", "write:s3://photos")
+    machines.run("snapshot", "create", "photos", "nightly")
+    back_up(machines)
+    deleted = [target for target in PHOTOS if "2026" in target]
+    for target in deleted:
+        machines.s3("DELETE", target, keys=application, status=204)
+    reader.run("ledger log", shows="fox.jpg  by photo-app", wait=True)
+    reader.run("snapshot restore")
+    check_photos(machines)
+
+    machines.run("bucket", "create", "reports")
+    machines.s3("PUT", "/reports?versioning=", b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+    machines.s3("PUT", "/reports/q4.pdf", b"report")
+    machines.s3("DELETE", "/reports/q4.pdf", status=204)
+    reader.values["MARKER_ID"] = reader.run("list-object-versions").split()[-1]
+    reader.run("delete-object")
+    assert machines.s3("GET", "/reports/q4.pdf") == b"report"
+
+    for target in deleted:
+        machines.s3("DELETE", target, status=204)
+    reader.finish()
+    check_photos(machines)
+
+
+def leaked_key(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    store_photos(machines)
+    schedule_backups(machines)
+    application = add_key(machines, "photo-app", "--allow", "write:s3://photos")
+    machines.s3("PUT", "/photos/unwanted.html", b"unwanted", keys=application)
+    reader.run("keys disable")
+    reader.run("ledger log", shows="unwanted.html", wait=True)
+    reader.run("keys enable")
+    machines.s3("GET", "/photos/index.txt", keys=application, status=403)
+
+    leaked, own = add_key(machines, "alice", "--admin"), machines.administrator()
+    added = add_key(machines, "support", "--admin", f"--access-key={leaked[0]}", f"--secret-key={leaked[1]}")
+    reader.run("ledger log", shows="support", wait=True)
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    for keys in (leaked, added, own):
+        machines.s3("GET", "/photos/index.txt", keys=keys, status=403)
+    assert "The backup is complete" in (machines.directory / "backup.log").read_text()
+    check_photos(machines)
+
+
+def lost_key(reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    store_photos(machines)
+    add_key(machines, "photo-app", "--allow", "write:s3://photos")
+    lost = machines.administrator()
+    reader.values["LOST_KEY"] = lost[0]
+    file = machines.path("node-1") / "data-keys/credentials"
+    file.unlink()
+    reader.run("keys recover")
+    shutil.copy(file, machines.directory / "keys")
+    reader.finish()
+    machines.s3("GET", "/photos/index.txt", keys=lost, status=403)
+    check_photos(machines)
+
+
+def failed_upgrade(reader: Reader, machines: Machines) -> None:
+    old, new = Path(os.environ["OLD_BINARY"]).resolve(), machines.binary
+    machines.packages = {"entangle.deb": old, "new.deb": new}
+
+    def install(name: str, build: Path) -> None:
+        machines.stop(name)
+        machines.builds[name] = build
+        machines.start(name)
+
+    machines.form()
+    install("node-2", new)
+    machines.wait_ready("node-2")
+    store_photos(machines)
+    machines.retry("cluster", "maintenance", "begin", "node-2")
+    settings = machines.path("node-2", "/etc/entangle/entangle.toml")
+    correct = settings.read_text()
+    settings.write_text(correct + 'domain = "s3.example.org"\n')
+    install("node-2", new)
+    reader.run("journalctl", shows="domain")
+    settings.write_text(correct)
+    reader.run("maintenance end", wait=True)
+    reader.run("maintenance begin", wait=True)
+    reader.run("maintenance end", wait=True)
+    assert machines.builds["node-2"] == old
+    # Only node-2 and node-3 are left to serve, so the member that went back must work.
+    machines.stop("node-1")
+    check_photos(machines)
+    machines.builds["node-1"] = new
+    machines.start("node-1")
+    machines.wait_ready("node-1")
+    install("node-2", new)
+    machines.wait_ready("node-2")
+    reader.run("cluster upgrade", code=1)
+    install("node-3", new)
+    machines.wait_ready("node-3")
+    reader.run("cluster upgrade", wait=True)
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    check_photos(machines)
+
+
+def join(reader: Reader) -> None:
+    reader.values["TOKEN"] = token(reader.run("cluster token"))
+    reader.run("readyz", wait=True)
+
+
+def token(output: str) -> str:
+    return max(output.split(), key=len)
+
+
+def resize(volume: Path, free_mib: int) -> None:
+    system("mount", "-o", f"remount,size={shutil.disk_usage(volume).used + (free_mib << 20)}", volume)
+
+
+def bodies(machines: Machines, name: str) -> list[Path]:
+    return [file for file in (machines.path(name) / "data/vault").rglob("*") if file.is_file() and file.stat().st_size > 2000]
+
+
+def archived(machines: Machines, name: str) -> bool:
+    return bool(re.search(r"[1-9]\d* ledger entries", machines.run("ledger", "retention", "--endpoint", machines.url(name))))
+
+
+PAGES = (slow_disk, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, failed_upgrade)
+SCENARIOS = {f"runbooks/{scenario.__name__.replace('_', '-')}.md": scenario for scenario in PAGES}
