@@ -26,8 +26,9 @@ fn seeds(arguments: &Arguments) -> Result<(), String> {
     let moves = arguments.moves || mutant.is_some_and(Mutant::is_of_moves);
     let situations = if moves { &exchange::MOVE_COVERAGE[..] } else { &exchange::COVERAGE[..] };
     let mut total: BTreeMap<&str, u64> = situations.iter().map(|situation| (*situation, 0)).collect();
+    let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed.saturating_add(count) {
-        let report =
+        let result =
             exchange::run(Options { seed, steps, mutant, moves, trace: arguments.trace }).map_err(|failure| {
                 failure.lines.iter().for_each(|line| println!("{line}"));
                 let mutant = mutant.map_or(String::new(), |mutant| format!(" --mutant {}", mutant.name()));
@@ -36,9 +37,20 @@ fn seeds(arguments: &Arguments) -> Result<(), String> {
                     "cargo run --release -p sim -- --exchange --seed {seed} --steps {steps} --trace{moves}{mutant}"
                 );
                 format!("seed {seed} failed: {}\nsee it again: {again}", failure.reason)
-            })?;
+            });
+        let report = match result {
+            Err(reason) if arguments.keep_going => {
+                eprintln!("{reason}");
+                failed.push(seed);
+                continue;
+            }
+            result => result?,
+        };
         report.lines.iter().for_each(|line| println!("{line}"));
         report.counts.into_iter().for_each(|(situation, count)| *total.entry(situation).or_default() += count);
+    }
+    if !failed.is_empty() {
+        return Err(format!("{} of {count} seeds failed: {failed:?}", failed.len()));
     }
     println!("{count} seeds passed");
     total.iter().for_each(|(situation, count)| println!("{count:>10} {situation}"));

@@ -75,7 +75,7 @@ struct Arguments {
     /// Of a group: how far clocks go astray where there are leases. Beyond the bound a check has to notice.
     #[arg(long, value_enum, default_value = "within")]
     drift: groups::Drift,
-    /// Of a group: goes on after a seed has failed.
+    /// With a group or `--exchange`: continues after a seed has failed.
     #[arg(long)]
     keep_going: bool,
     /// Runs the exchange between several groups and their root. With `--mutants`, takes out each of its checks.
