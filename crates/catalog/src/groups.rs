@@ -29,7 +29,7 @@ pub fn is_root_only(op: &Op) -> bool {
     match op {
         Op::Group(op) => match &**op {
             Move { step, .. } => {
-                matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. } | MoveStep::Inherit { .. })
+                matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. } | MoveStep::Inherit { .. } | MoveStep::Introduce { .. })
             }
             SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release => false,
             _ => true,

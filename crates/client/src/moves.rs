@@ -52,6 +52,18 @@ impl Api<'_> {
         self.send::<Purged>(Method::POST, &format!("groups/{group}/adopt"), &request).await.map(drop)
     }
 
+    /// Makes a group serve its orphan in place of a bucket's present objects, which become an orphan.
+    pub async fn replace_with_orphan(self, group: &str, bucket: &str) -> Result<(), Error> {
+        let adopt = native(Method::POST, &format!("groups/{group}/adopt")).query("replace", "");
+        self.client.read(with_body(adopt, &Purge { bucket: bucket.to_owned() })?).await.map(drop)
+    }
+
+    /// Like [`Api::purge_whole_orphan`], in spite of legal holds and retention in governance mode.
+    pub async fn purge_locked_orphan(self, group: &str, request: &Purge) -> Result<Parsed<Purged>, Error> {
+        let purge = native(Method::POST, &format!("groups/{group}/purge")).query("all", "").query("bypass-locks", "");
+        self.client.for_group(group)?.api().call(with_body(purge, request)?).await
+    }
+
     /// Ends a move. From cluster version 8 on, keys that have changed groups return.
     pub async fn cancel_move(self, bucket: &str) -> Result<(), Error> {
         self.client.read(native(Method::DELETE, &format!("moves/{bucket}"))).await.map(drop)

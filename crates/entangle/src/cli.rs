@@ -41,7 +41,7 @@ pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use gateway::GatewayArgs;
 pub(crate) use groups::{
-    BucketCreateArgs, GroupAddArgs, GroupCommand, GroupPurgeArgs, GroupRemoveArgs, GroupTokenArgs, LocationCommand,
+    BucketCreateArgs, GroupAddArgs, GroupAdoptArgs, GroupCommand, GroupPurgeArgs, GroupRemoveArgs, GroupTokenArgs, LocationCommand,
     TokenArgs,
 };
 pub(crate) use identity::{

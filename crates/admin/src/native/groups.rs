@@ -117,12 +117,12 @@ impl NativeRoutes {
                 return json(StatusCode::OK, &Box::pin(self.drain(context, group, has_parameter(uri, "force"))).await?);
             }
             (Method::POST, "adopt") => {
-                return json(StatusCode::OK, &Box::pin(self.adopt_copy(context, others, group)).await?);
+                return json(StatusCode::OK, &Box::pin(self.adopt_copy(context, others, group, has_parameter(uri, "replace"))).await?);
             }
             (Method::DELETE, "drain") => GroupOp::Drain { group, fallback: None },
             (Method::POST, "resync") => GroupOp::Resync(group),
             (Method::POST, "purge") => {
-                return json(StatusCode::OK, &self.purge(context, others, group, has_parameter(uri, "all")).await?);
+                return json(StatusCode::OK, &self.purge(context, others, group, uri).await?);
             }
             (Method::POST, "remove-lost") => {
                 let losses = Box::pin(self.remove_lost(context, others, &map, group)).await?;
@@ -177,18 +177,33 @@ impl NativeRoutes {
         context: &RequestContext,
         others: Option<&Others<'_>>,
         group: GroupId,
-        all: bool,
+        uri: &Uri,
     ) -> S3Result<Purged> {
+        let (all, bypass) = (has_parameter(uri, "all"), has_parameter(uri, "bypass-locks"));
         let Purge { bucket } = document(context, ("orphaned bucket", SMALL_DOCUMENT_LEN_MAX))?;
         if group != self.node.group_id() {
             let others =
                 others.ok_or_else(|| s3_error!(InvalidArgument, "The path and the header name different groups."))?;
-            let query = if all { "?all" } else { "" };
+            let query = match (all, bypass) {
+                (true, true) => "?all&bypass-locks",
+                (true, false) => "?all",
+                (false, true) => "?bypass-locks",
+                (false, false) => "",
+            };
             return others.repeat(group, &format!("groups/{}/purge{query}", group.0)).await;
         }
+        let planned = self.node.plan_purge(&bucket, bypass).await.map_err(|error| error::write(&error))?;
+        let op = planned.map_err(|key| {
+            s3_error!(
+                AccessDenied,
+                "A version of {key:?} is protected by object lock, and this may be its only copy. Adopt the copy, or write \
+                 the version to the bucket with the same lock (docs/groups.md). --bypass-locks overrides legal holds and \
+                 governance mode, but not compliance mode."
+            )
+        })?;
         let steps = if all { usize::MAX } else { PURGE_STEPS_MAX };
         for _ in 0..steps {
-            if self.change_groups(context, GroupOp::Purge(bucket.clone())).await? == Outcome::Done {
+            if self.change_groups(context, op.clone()).await? == Outcome::Done {
                 return Ok(Purged { done: true });
             }
         }

@@ -166,20 +166,22 @@ impl NativeRoutes {
         context: &RequestContext,
         others: Option<&Others<'_>>,
         group: GroupId,
+        replaces: bool,
     ) -> S3Result<Purged> {
         let Purge { bucket } = document(context, ("bucket", SMALL_DOCUMENT_LEN_MAX))?;
         if group != self.node.group_id() {
             let others =
                 others.ok_or_else(|| s3_error!(InvalidArgument, "The path and the header name different groups."))?;
-            return others.repeat(group, &format!("groups/{}/adopt", group.0)).await;
+            let query = if replaces { "?replace" } else { "" };
+            return others.repeat(group, &format!("groups/{}/adopt{query}", group.0)).await;
         }
-        accept(&self.node.reclaim_keys(&bucket).await.map_err(|error| error::write(&error))?)?;
+        accept(&self.node.reclaim_keys(&bucket, replaces).await.map_err(|error| error::write(&error))?)?;
         let held = moves::holding(&self.node.read(), &bucket).map_err(|error| error::read(&error))?;
         if !held.is_some_and(|held| held.can_adopt()) {
             return Err(s3_error!(
                 InvalidArgument,
-                "The group has no copy of missing objects of {bucket}. A copy never replaces objects that are being served; read \
-                 it out with `entangle bucket restore --orphan` (docs/groups.md)."
+                "The group has no copy of missing objects of {bucket}. An orphan replaces objects that are being served only \
+                 with --replace, and a spare copy never does. `entangle bucket restore --orphan` reads either out (docs/groups.md)."
             ));
         }
         self.change_groups(context, GroupOp::Move { bucket, step: MoveStep::Adopt }).await?;

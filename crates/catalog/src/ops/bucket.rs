@@ -6,13 +6,16 @@ use types::command::{DeleteBucket, SetVersioning, Versioning};
 use types::fact::{Fact, FactKind};
 use types::limits::COMMAND_ROWS_MAX;
 use types::state::{ReadError, StateRead, Table};
-use types::{Outcome, Refusal};
+use types::{GroupId, Outcome, Refusal};
 
 use super::{configure, history, import, new_task, notify, retained, routes};
 use crate::context::{Run, Stop, bodies, bucket_row};
 use crate::draft::Draft;
 use crate::query;
 use crate::rows::{BucketRow, TaskKind, key};
+
+/// The keys of a spare copy that one command skips in search of an object. It holds up all other commands.
+const SPARE_KEYS_MAX: usize = 100_000;
 
 /// Removes a bucket without objects, versions and delete markers. As in AWS, uploads in progress do not
 /// keep it: they go with it, unless they are more than one command can drop.
@@ -21,8 +24,8 @@ pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> R
     row.ensure_settled()?;
     ensure_no_orphan(&row)?;
     if !new_task::remote_groups(&row).is_empty() {
-        // The root may hold a shard too. With a spare copy it has none, and the copy goes with the bucket.
-        if !row.gate().is_some_and(|gate| gate.has_spare) {
+        // The root may hold a shard too. A spare copy goes with the bucket.
+        if !has_spare(&row) || row.route().is_some_and(|route| route.has(GroupId::ROOT)) {
             ensure_deletable(&run.draft, &op.bucket, &row)?;
         }
         let keeps_limits = retained::keeps_limits(run, &op.bucket, row.quota)?;
@@ -46,7 +49,11 @@ pub(super) fn ensure_deletable(draft: &Draft<'_>, bucket: &str, row: &BucketRow)
     row.ensure_settled()?;
     ensure_no_orphan(row)?;
     history::ensure_unconfigured(row)?;
-    ensure_no_objects(draft, bucket)?;
+    if has_spare(row) {
+        ensure_only_spare_objects(draft, bucket, row)?;
+    } else {
+        ensure_no_objects(draft, bucket)?;
+    }
     drop_uploads(&mut Draft::new(draft), bucket, COMMAND_ROWS_MAX)
 }
 
@@ -69,6 +76,27 @@ pub(super) fn drop_upload(draft: &mut Draft<'_>, place: Vec<u8>) -> Result<(), R
 
 fn ensure_no_orphan(row: &BucketRow) -> Result<(), Refusal> {
     if row.gate().is_some_and(|gate| gate.has_orphan) { Err(Refusal::BucketNotEmpty) } else { Ok(()) }
+}
+
+fn has_spare(row: &BucketRow) -> bool {
+    row.gate().is_some_and(|gate| gate.has_spare)
+}
+
+/// Every key with a version has a current row, so the other versions need no search.
+fn ensure_only_spare_objects(draft: &Draft<'_>, bucket: &str, row: &BucketRow) -> Result<(), Stop> {
+    let (mut skipped, mut refusal) = (0, None);
+    query::visit_prefix(draft, &key::objects(bucket, ""), |place, _| {
+        skipped += 1;
+        if !row.is_elsewhere(&key::read_object(place)?.1) {
+            refusal = Some(Refusal::BucketNotEmpty);
+        } else if skipped > SPARE_KEYS_MAX {
+            let reason = "a group keeps a large spare copy of the bucket since its split; take a backup, or delete the \
+                          copy with `entangle group purge`";
+            refusal = Some(Refusal::Invalid(reason.to_owned()));
+        }
+        Ok(if refusal.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
+    refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 fn ensure_no_objects(draft: &Draft<'_>, bucket: &str) -> Result<(), Stop> {

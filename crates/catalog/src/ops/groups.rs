@@ -57,6 +57,9 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (None, GroupOp::Move { bucket, step: MoveStep::Inherit { lost: group, silent_s, heir } }) => {
             lost::inherit(run, bucket, (*group, *silent_s), *heir, fact)?;
         }
+        (standing, GroupOp::Move { bucket, step: MoveStep::Purge { created, changed } }) => {
+            return purge::purge(run, standing, bucket, Some((*created, *changed)));
+        }
         (_, GroupOp::Move { bucket, step }) => return moves::apply(run, bucket, step, fact),
         (_, GroupOp::Quarantine) => storage::set_quarantine(run, true)?,
         (_, GroupOp::Release) => storage::set_quarantine(run, false)?,
@@ -77,7 +80,7 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (Some(standing), GroupOp::Deliver { delivery, ledger_end }) => {
             deliver::deliver(run, standing, delivery, *ledger_end)?;
         }
-        (standing, GroupOp::Purge(bucket)) => return purge::purge(run, standing, bucket),
+        (standing, GroupOp::Purge(bucket)) => return purge::purge(run, standing, bucket, None),
         _ => return Err(Refusal::WrongGroup.into()),
     }
     Ok(Outcome::Done)

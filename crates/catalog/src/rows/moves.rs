@@ -56,6 +56,12 @@ pub struct Holding {
     /// During that time, the tenure that the group had given away before its backup.
     #[n(14)]
     pub withdrawn: Option<Tenure>,
+    /// The versions and the bytes of the kept copy, as the last complete search for leftovers has counted them.
+    #[cbor(n(15), skip_if = "is_default")]
+    pub kept_size: (u64, u64),
+    /// The same for the present search, up to its bookmark.
+    #[cbor(n(16), skip_if = "is_default")]
+    pub counted: (u64, u64),
 }
 
 /// The rows of keys that a group does not serve, as they were when it last had them whole.
@@ -73,6 +79,9 @@ pub struct KeptCopy {
     /// The history from the bucket's row, if all keys are in the copy.
     #[n(2)]
     pub history: Option<Box<History>>,
+    /// If the rows came from another group, the time of its freeze. No write to these keys may precede it.
+    #[n(3)]
+    pub frozen_at: Option<Timestamp>,
 }
 
 /// See [`Holding::outgoing`].
@@ -87,6 +96,13 @@ pub struct Outgoing {
     /// The target's tenure, once the span is given away. Only the root's route or a restore ends this state.
     #[n(2)]
     pub given: Option<Tenure>,
+}
+
+impl Outgoing {
+    /// The target's tenure, if the span was given away with its rows. A span that is ceded or yielded has no freeze of its own.
+    pub(crate) fn given_with_rows(&self) -> Option<Tenure> {
+        self.given.filter(|given| given.id != self.transfer.id)
+    }
 }
 
 /// See [`Holding::incoming`].
@@ -110,6 +126,9 @@ pub struct Incoming {
     /// The versions that the first copy has stored, and their bytes.
     #[n(5)]
     pub copied: (u64, u64),
+    /// Whether the root may have been restored since the transfer began. The source may then forget its handover.
+    #[cbor(n(6), skip_if = "is_default")]
+    pub is_in_doubt: bool,
 }
 
 /// What requests need to know of a [`Holding`]. Part of the bucket's row, which they read anyway.
@@ -142,6 +161,9 @@ pub struct Gate {
     /// Whether it keeps an orphan.
     #[cbor(n(8), skip_if = "is_default")]
     pub has_orphan: bool,
+    /// See [`Holding::kept_size`]. It does not count towards the bucket's usage.
+    #[cbor(n(9), skip_if = "is_default")]
+    pub kept_size: (u64, u64),
 }
 
 impl Gate {
@@ -200,6 +222,11 @@ impl Holding {
         found
     }
 
+    /// Whether the kept copy prevents the transfer of a span into this group.
+    pub(crate) fn blocks(&self, span: Span) -> bool {
+        self.has_orphan() || span.hashes().any(|hash| self.keeps(hash))
+    }
+
     pub(crate) fn hides_rows(&self) -> bool {
         self.incoming.is_some() || self.leftovers.is_some() || self.kept.is_some()
     }
@@ -229,6 +256,7 @@ impl Holding {
             changed: self.changed,
             has_spare: self.spare_since().is_some(),
             has_orphan: self.has_orphan(),
+            kept_size: self.kept_size,
         }
     }
 }

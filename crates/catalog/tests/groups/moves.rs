@@ -2,7 +2,7 @@
 
 use catalog::groups::moves::{self, PageLimits, Work};
 use catalog::rows::Holding;
-use types::groups::{Destination, MoveStep, Pulled, Span};
+use types::groups::{Bookmark, Destination, MoveStep, Pulled, Span};
 use types::storage::ConfigureStorage;
 
 use super::*;
@@ -51,7 +51,7 @@ impl Cluster {
                 let now = self.at(source).now;
                 let next = match moves::respond(self.state(source), &pull, now, PageLimits::default()).unwrap() {
                     Pulled::Page(page, _) => Some(MoveStep::Store(page)),
-                    other => moves::reaction(&held, &pull, other),
+                    other => moves::reaction(&held, &pull, other, LOGIC_VERSION),
                 };
                 next.into_iter().for_each(|next| self.done(group, step(next)));
             }
@@ -100,6 +100,142 @@ fn the_backup_of_an_undone_move_becomes_an_orphan() {
 }
 
 #[test]
+fn a_target_keeps_its_complete_copy_if_only_a_restored_source_denies_the_handover() {
+    for is_restored in [true, false] {
+        let mut cluster = Cluster::with_bucket("eu");
+        let empty = cluster.state(EU).clone();
+        cluster.at(EU).written(ops::put("key", "body"));
+        cluster.done(ROOT, step(MoveStep::Start(to("us"))));
+        cluster.sync_all();
+        (0..2).for_each(|_| cluster.work(US));
+        assert!(cluster.holding(US).incoming.unwrap().complete.is_some());
+        if is_restored {
+            cluster.restore(EU, empty);
+        } else {
+            cluster.done(ROOT, step(MoveStep::Cancel { id: None, reason: None }));
+        }
+        cluster.settle();
+        assert_eq!(cluster.owners(), [EU]);
+        assert_eq!((cluster.holding(US).has_orphan(), cluster.stores(US, "key")), (is_restored, is_restored));
+    }
+}
+
+#[test]
+fn a_root_from_an_undone_move_takes_no_keys_from_a_running_group() {
+    // In the second case, the root's backup does not even send the bucket to the group.
+    for location in ["eu", "us-east-1"] {
+        let mut cluster = Cluster::with_bucket(location);
+        cluster.done(ROOT, put_location("first", &[ROOT], 1));
+        let before = [ROOT, EU, US].map(|group| (group, cluster.state(group).clone()));
+        ["us", "first"].into_iter().for_each(|location| cluster.move_to(location));
+        let undone = cluster.state(ROOT).clone();
+        before.into_iter().for_each(|(group, backup)| cluster.restore(group, backup));
+        cluster.settle();
+        if location != "eu" {
+            cluster.move_to("eu");
+        }
+        cluster.at(EU).written(ops::put("new", "body"));
+        cluster.at(ROOT).state = undone;
+        cluster.done(ROOT, GroupOp::Rejoin { founder: ReplicaId(200), groups: Vec::new() });
+        cluster.settle();
+        assert_eq!((cluster.owners(), cluster.row(EU).orphans), (vec![EU], Vec::new()), "{location}");
+        assert_eq!(cluster.at(EU).read("new").as_deref(), Some("body"));
+    }
+}
+
+#[test]
+fn a_spare_copy_outlives_a_root_that_has_forgotten_its_bucket() {
+    let mut cluster = Cluster::new();
+    let before = cluster.state(ROOT).clone();
+    cluster.done(ROOT, create(BUCKET, "eu"));
+    cluster.sync_all();
+    cluster.at(EU).written(ops::put("key", "body"));
+    cluster.move_to("us");
+    cluster.restore(ROOT, before);
+    cluster.settle();
+    assert!(cluster.holding(EU).has_orphan() && cluster.stores(EU, "key"));
+}
+
+#[test]
+fn an_orphan_replaces_served_objects_and_those_become_an_orphan() {
+    let mut cluster = Cluster::with_object();
+    let before = [ROOT, EU].map(|group| (group, cluster.state(group).clone()));
+    cluster.move_to("us");
+    cluster.at(US).written(ops::put("key", "newer"));
+    before.into_iter().for_each(|(group, backup)| cluster.restore(group, backup));
+    cluster.restore(US, cluster.state(US).clone());
+    cluster.settle();
+    let introduce = |created| step(MoveStep::Introduce { group: US, created });
+    assert_eq!(cluster.refused(ROOT, introduce(OrderKey::default())), Refusal::NoSuchBucket);
+    cluster.done(ROOT, introduce(cluster.holding(US).created));
+    cluster.settle();
+    assert_eq!(cluster.holding(US).kept_for_others(), [(EU, Span::ALL)]);
+    cluster.done(EU, step(MoveStep::Yield(Span::ALL, US)));
+    cluster.settle();
+    cluster.done(US, step(MoveStep::Adopt));
+    assert_eq!(cluster.at(US).read("key").as_deref(), Some("newer"));
+    assert!(cluster.holding(EU).has_orphan() && cluster.stores(EU, "key"));
+}
+
+#[test]
+fn the_source_of_a_split_keeps_a_spare_copy_that_goes_with_its_bucket() {
+    for (location, source) in [("eu", EU), ("us-east-1", ROOT)] {
+        let mut cluster = Cluster::with_bucket(location);
+        cluster.done(ROOT, put_location("wide", &[source, US], 2));
+        let keys: Vec<String> = (0..8).map(|number| format!("key-{number}")).collect();
+        cluster.bulk(source, keys.iter().map(|key| ops::put(key, "body")));
+        cluster.done(ROOT, step(MoveStep::Start(Destination { shards: Some(0), ..to("wide") })));
+        cluster.settle();
+        let (moved, stayed): (Vec<_>, Vec<_>) = keys.iter().partition(|key| cluster.stores(US, key));
+        assert!(!moved.is_empty() && keys.iter().all(|key| cluster.stores(source, key)));
+        assert_eq!(cluster.holding(source).kept_size, (moved.len() as u64, 4 * moved.len() as u64));
+        for key in moved {
+            cluster.at(US).delete(key, None);
+        }
+        cluster.at(ROOT).run(ops::delete_bucket(BUCKET));
+        cluster.settle();
+        assert!(cluster.holding(source).spare_since().is_some(), "the source's own shard is not empty");
+        for key in stayed {
+            cluster.at(source).delete(key, None);
+        }
+        assert_eq!(cluster.finish(ops::delete_bucket(BUCKET)), Outcome::Done);
+        cluster.settle();
+        assert!(cluster.bucket(source, BUCKET).is_none() && !keys.iter().any(|key| cluster.stores(source, key)));
+    }
+}
+
+#[test]
+fn a_locked_version_in_a_copy_needs_a_match_in_its_owner() {
+    let mut cluster = Cluster::new();
+    cluster.done(ROOT, ops::create_locked_bucket(BUCKET));
+    cluster.at(ROOT).written(ops::put("key", "body"));
+    cluster.at(ROOT).run(ops::hold("key", None, true));
+    let empty = cluster.state(US).clone();
+    cluster.move_to("us");
+    assert_eq!(cluster.refused(ROOT, GroupOp::Purge(BUCKET.to_owned())), Refusal::Locked);
+    let (row, held, now) = (cluster.bucket(ROOT, BUCKET).unwrap(), cluster.holding(ROOT), cluster.at(ROOT).now);
+    let [locked, in_spite_of_bypass] = [false, true].map(|bypass| {
+        moves::locked_versions(cluster.state(ROOT), (BUCKET, &row, &held), &Bookmark::default(), (now, bypass)).unwrap().0
+    });
+    assert_eq!((locked.len(), in_spite_of_bypass.len()), (1, 0));
+    let is_matched = |cluster: &Cluster| moves::first_unmatched(cluster.state(US), BUCKET, &locked, now).unwrap().is_none();
+    assert!(is_matched(&cluster));
+    cluster.restore(US, empty);
+    cluster.settle();
+    cluster.done(US, GroupOp::Purge(BUCKET.to_owned()));
+    cluster.at(US).written(ops::put("key", "body"));
+    assert!(!is_matched(&cluster));
+    cluster.at(US).run(ops::hold("key", None, true));
+    assert!(is_matched(&cluster));
+    let (created, changed) = moves::purge_stamp(&row);
+    let outdated = MoveStep::Purge { created, changed: Timestamp::default() };
+    assert_eq!(cluster.refused(ROOT, step(outdated)), because(GroupRefusal::Busy));
+    cluster.done(ROOT, step(MoveStep::Purge { created, changed }));
+    cluster.settle();
+    assert!(!cluster.stores(ROOT, "key"));
+}
+
+#[test]
 fn a_purge_respects_the_locks_of_a_move_that_the_root_does_not_know() {
     let mut cluster = Cluster::new();
     cluster.done(ROOT, ops::create_locked_bucket(BUCKET));
@@ -140,6 +276,8 @@ fn the_complete_copy_of_a_lost_source_can_be_adopted() {
     cluster.done(US, step(MoveStep::Abandon(cluster.holding(US).incoming.unwrap().transfer.id)));
     cluster.work(US);
     assert_eq!(cluster.refused(US, ops::put("new", "body")), because(GroupRefusal::Missing));
+    cluster.invalid(US, step(MoveStep::Adopt), "clock is behind");
+    cluster.at(US).now = cluster.at(EU).now;
     cluster.done(US, step(MoveStep::Adopt));
     assert_eq!(cluster.at(US).read("key").as_deref(), Some("body"));
     cluster.at(US).written(ops::put("new", "body"));

@@ -23,7 +23,7 @@ pub(crate) enum GroupCommand {
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),
     /// Serve a bucket's missing objects from the orphan or spare copy in a group
-    Adopt(GroupPurgeArgs),
+    Adopt(GroupAdoptArgs),
     /// Permanently delete a group's orphan or spare copy of a bucket, or give up missing objects
     Purge(GroupPurgeArgs),
 }
@@ -97,13 +97,30 @@ pub(crate) struct GroupRemoveArgs {
     pub(crate) remote: RemoteArgs,
 }
 
-/// `entangle group adopt` and `entangle group purge`
+/// `entangle group adopt`
+#[derive(Args, Debug)]
+pub(crate) struct GroupAdoptArgs {
+    /// Name or number of the group
+    pub(crate) name: String,
+    /// The bucket, as `group list` names it
+    pub(crate) bucket: String,
+    /// Serve the orphan in place of the bucket's present objects, which become an orphan
+    #[arg(long)]
+    pub(crate) replace: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle group purge`
 #[derive(Args, Debug)]
 pub(crate) struct GroupPurgeArgs {
     /// Name or number of the group
     pub(crate) name: String,
     /// The bucket, as `group list` names it
     pub(crate) bucket: String,
+    /// Also delete the only copy of versions with a legal hold or a retention in governance mode
+    #[arg(long)]
+    pub(crate) bypass_locks: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -135,7 +135,11 @@ async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environmen
     let request = Purge { bucket: bucket_path::name(&args.bucket).to_owned() };
     let (bucket, mut progress) = (escaped(&request.bucket), Progress::new(&console));
     progress.say(format!("deleting the objects of {bucket}"));
-    while !remote.request(|api| api.purge_whole_orphan(&args.name, &request)).await?.done {}
+    if args.bypass_locks {
+        while !remote.request(|api| api.purge_locked_orphan(&args.name, &request)).await?.done {}
+    } else {
+        while !remote.request(|api| api.purge_whole_orphan(&args.name, &request)).await?.done {}
+    }
     let text = format!(
         "The group {} has given up what was orphaned, spare or missing of the bucket {bucket}.",
         escaped(&args.name)

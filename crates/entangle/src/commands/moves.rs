@@ -7,7 +7,7 @@ use api::moves::{Drain, Move, MoveState, MoveTerms, MovesOverview, NewMove, Plan
 use serde_json::json;
 
 use crate::bucket_path;
-use crate::cli::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, GroupPurgeArgs, MoveArgs};
+use crate::cli::{BucketMoveArgs, BucketSplitArgs, GroupAdoptArgs, GroupDrainArgs, MoveArgs};
 use crate::console::{Align, Console, Report, Style, bytes, count, counted, escaped, table};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
@@ -127,12 +127,17 @@ pub(super) async fn drain(
     Ok(Report::done(draining.into_json(), text))
 }
 
-pub(super) async fn adopt(args: &GroupPurgeArgs, environment: &Environment) -> anyhow::Result<Report> {
+pub(super) async fn adopt(args: &GroupAdoptArgs, environment: &Environment) -> anyhow::Result<Report> {
     let (remote, bucket) = (Remote::open(&args.remote, environment)?, bucket_path::name(&args.bucket));
-    remote.request(|api| api.adopt_copy(&args.name, bucket)).await?;
+    if args.replace {
+        remote.request(|api| api.replace_with_orphan(&args.name, bucket)).await?;
+    } else {
+        remote.request(|api| api.adopt_copy(&args.name, bucket)).await?;
+    }
+    let replaced = if args.replace { ", and the replaced objects are now an orphan" } else { "" };
     let text = format!(
         "The group {} serves its copy of s3://{}, which lacks any later writes. Take a backup, and see `entangle status`: the \
-         bucket may be outside its location.",
+         bucket may be outside its location{replaced}.",
         escaped(&args.name),
         escaped(bucket)
     );

@@ -52,7 +52,7 @@ impl Node {
     /// The usage of a bucket in this node's stored state; `None` while the node counts, after a start or a snapshot.
     #[must_use]
     pub fn usage(&self, bucket: &str) -> Option<Usage> {
-        self.group().state.overlay.usage().of(bucket)
+        self.group().cluster.usage(bucket)
     }
 
     /// Waits until the ledger and the usage of buckets have the writes that this node has executed. Gives up after a second,

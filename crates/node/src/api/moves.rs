@@ -2,6 +2,7 @@
 
 use async_recursion::async_recursion as boxed;
 use catalog::groups::moves::{self, LOGIC_WITH_KEPT_COPIES};
+use types::groups::GroupOp;
 use types::state::ReadError;
 use types::storage::Rule;
 use types::{GroupId, OrderKey, Outcome, Timestamp};
@@ -64,10 +65,18 @@ impl Node {
         called.map_err(|failure| error_of(id, failure))
     }
 
-    /// Makes this group the owner of those keys of its kept copy that their present owners lack.
+    /// Makes this group the owner of those keys of its kept copy that their present owners lack. With `replaces`, the
+    /// owners also give up the keys of an orphan that they serve.
     #[boxed]
-    pub async fn reclaim_keys(&self, bucket: &str) -> Result<Outcome, WriteError> {
-        kept::reclaim(self.group(), bucket).await
+    pub async fn reclaim_keys(&self, bucket: &str, replaces: bool) -> Result<Outcome, WriteError> {
+        kept::reclaim(self.group(), bucket, replaces).await
+    }
+
+    /// The command that purges a bucket in this group, or the key of a locked version that no other group is known to have.
+    /// With `bypass`, legal holds and retention in governance mode do not count.
+    #[boxed]
+    pub async fn plan_purge(&self, bucket: &str, bypass: bool) -> Result<Result<GroupOp, String>, WriteError> {
+        kept::plan_purge(self.group(), bucket, bypass).await
     }
 
     /// The time of the freeze before a bucket came here, if its former groups have sent one target all their events.

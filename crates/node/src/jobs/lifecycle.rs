@@ -163,9 +163,16 @@ async fn find(group: &Arc<Group>, bucket: String, rules: OrderKey, place: Place)
     let looked = tokio::task::spawn_blocking(move || {
         let view = group.state.view();
         // Pages would be read in vain while a move brings or deletes the bucket's rows.
-        let is_hidden = query::bucket(&view, &bucket)?.is_some_and(|row| row.hides_rows());
+        let hiding = query::bucket(&view, &bucket)?.filter(|row| row.hides_rows());
+        let is_hidden = hiding.as_ref().is_some_and(|row| row.ensure_settled().is_err() || row.admits(None).is_err());
+        // A kept copy beside the group's shard stays as it is.
+        let is_served = |key: &str| hiding.as_ref().is_none_or(|row| !row.is_elsewhere(key));
         match query::lifecycle(&view, &bucket)?.filter(|row| row.order == rules && !is_hidden) {
-            Some(row) => look(&view, &bucket, &row.lifecycle, place, now),
+            Some(row) => look(&view, &bucket, &row.lifecycle, place, now).map(|mut found| {
+                found.items.retain(|item| is_served(&item.key));
+                found.uploads.retain(|(key, _)| is_served(key));
+                found
+            }),
             None => Ok(Look::default()),
         }
     });

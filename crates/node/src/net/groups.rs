@@ -114,9 +114,13 @@ pub(crate) enum Call {
     /// following calls exist from cluster version 8 on.
     #[n(36)]
     Survey(#[n(0)] Vec<(String, Option<Rule>)>),
-    /// Asks the recipient's group to give the sender's group the keys of this span that it lacks: [`Outcome`].
+    /// Asks the recipient's group to give the sender's group the keys of this span that it lacks, or with `true` all
+    /// that it owns: [`Outcome`].
     #[n(37)]
-    Cede(#[n(0)] String, #[n(1)] Span),
+    Cede(#[n(0)] String, #[n(1)] Span, #[n(2)] bool),
+    /// The key of the first of these versions of a bucket that the recipient's group does not serve: `Option<String>`.
+    #[n(39)]
+    Unmatched(#[n(0)] String, #[n(1)] Vec<catalog::groups::moves::LockedVersion>),
     /// Like [`Call::EventsSent`], for the notification target of this name.
     #[n(38)]
     EventsSentTo(#[n(0)] String, #[n(1)] OrderKey, #[n(2)] String),

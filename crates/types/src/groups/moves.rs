@@ -122,6 +122,16 @@ pub enum MoveStep {
         #[n(2)]
         heir: GroupId,
     },
+    /// Sends the bucket to a group that holds an orphan of it, so that the group learns its owners. From cluster version 8 on.
+    #[n(3)]
+    Introduce {
+        /// The group with the orphan.
+        #[n(0)]
+        group: GroupId,
+        /// The command that created the orphan's bucket.
+        #[n(1)]
+        created: OrderKey,
+    },
     /// The source begins to queue the changes of this transfer.
     #[n(10)]
     Begin(#[n(0)] OrderKey),
@@ -189,6 +199,22 @@ pub enum MoveStep {
     /// An owner serves its kept copy of the keys whose rows it lacks.
     #[n(33)]
     Adopt,
+    /// The target keeps its copy as of this freeze as an orphan, because a restored source does not know the transfer.
+    #[n(34)]
+    Orphan(#[n(0)] OrderKey),
+    /// Like [`MoveStep::Cede`], also for keys that the owner serves. Their rows become an orphan.
+    #[n(35)]
+    Yield(#[n(0)] Span, #[n(1)] GroupId),
+    /// Like [`GroupOp::Purge`](super::GroupOp::Purge), after the proposer has checked the locked versions.
+    #[n(36)]
+    Purge {
+        /// The command that created the bucket that was checked.
+        #[n(0)]
+        created: OrderKey,
+        /// When the group's holding had last changed before the check.
+        #[n(1)]
+        changed: Timestamp,
+    },
 }
 
 /// Where the next page begins.

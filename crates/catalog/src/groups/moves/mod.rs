@@ -6,6 +6,7 @@
 //! ```
 
 pub(crate) mod kinds;
+mod locks;
 mod page;
 mod plan;
 
@@ -15,6 +16,7 @@ use types::state::{ReadError, StateRead};
 use types::{GroupId, OrderKey, ReplicaId, Timestamp};
 
 pub use kinds::is_following;
+pub use locks::{LockedVersion, first_unmatched, is_orphaned, locked_versions, purge_stamp};
 pub use page::PageLimits;
 pub(crate) use plan::{drain_goal, stays_in};
 pub use plan::{drain_plan, goal, misplaced_buckets, obstacle};
@@ -226,9 +228,10 @@ pub fn respond(
     Ok(Pulled::Page(Box::new(RowPage { follows: *follows, ..page }), is_current))
 }
 
-/// The command that the target proposes for a response other than a page. The root executes [`MoveStep::Cancel`].
+/// The command that the target proposes for a response other than a page. The root executes [`MoveStep::Cancel`]. `logic` is
+/// the cluster version.
 #[must_use]
-pub fn reaction(holding: &Holding, pull: &Pull, pulled: Pulled) -> Option<MoveStep> {
+pub fn reaction(holding: &Holding, pull: &Pull, pulled: Pulled, logic: u32) -> Option<MoveStep> {
     let id = pull.transfer.id;
     match pulled {
         Pulled::Begun(..) if holding.has_orphan() => {
@@ -241,16 +244,19 @@ pub fn reaction(holding: &Holding, pull: &Pull, pulled: Pulled) -> Option<MoveSt
             Some(
                 holding
                     .spare_since()
-                    .filter(|_| is_wanted)
+                    .filter(|_| is_wanted && holding.blocks(pull.transfer.span))
                     .map_or(MoveStep::Open { id, founder, rule }, MoveStep::Discard),
             )
         }
         Pulled::Refused(reason) => Some(MoveStep::Cancel { id: Some(id), reason: Some(reason) }),
         // Members that a restore had replaced before the transfer began know nothing of it.
         Pulled::Unknown(founder) => {
-            let is_final = holding.incoming.as_ref().is_some_and(|incoming| incoming.founder <= founder);
+            let began_with = holding.incoming.as_ref()?.founder;
             // The response may be late, and says nothing of a copy as of a later freeze.
-            pull.complete.filter(|_| is_final).map(MoveStep::Abandon)
+            let freeze = pull.complete.filter(|_| began_with <= founder)?;
+            // A restored source may have given the span away, and its backup may lack writes that the copy has.
+            let is_restored = began_with < founder && logic >= LOGIC_WITH_KEPT_COPIES;
+            Some(if is_restored { MoveStep::Orphan(freeze) } else { MoveStep::Abandon(freeze) })
         }
         Pulled::Page(..) | Pulled::Given | Pulled::Wait(_) => None,
     }

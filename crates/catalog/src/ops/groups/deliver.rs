@@ -8,9 +8,11 @@ use types::notify::Cursor;
 use types::state::ReadError;
 use types::{GroupId, Refusal};
 
+use super::holding::Basis;
 use super::shard::{self, store};
 use crate::context::{Run, Stop};
 use crate::groups::subject;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::notify;
 use crate::query;
 use crate::rows::StandingRow;
@@ -32,7 +34,9 @@ pub(super) fn deliver(
     if delivery.follows != standing.step || !continues(&standing.position, delivery) {
         return Err(GroupRefusal::OutOfOrder.into());
     }
-    let mut copier = Copier { run, group: standing.group, ledger_end };
+    let is_restored = delivery.term.generation.is_some() && run.command.logic >= LOGIC_WITH_KEPT_COPIES;
+    let basis = if is_restored && delivery.page.is_some() { Basis::Backup } else { Basis::Decision };
+    let mut copier = Copier { run, group: standing.group, ledger_end, basis };
     if let Some(page) = &delivery.page {
         let phase = copier.page(page, &delivery.items)?;
         standing.is_stale &= phase != Phase::Complete;
@@ -80,6 +84,7 @@ struct Copier<'r, 'a> {
     run: &'r mut Run<'a>,
     group: GroupId,
     ledger_end: Cursor,
+    basis: Basis,
 }
 
 impl Copier<'_, '_> {
@@ -105,7 +110,7 @@ impl Copier<'_, '_> {
                 return Ok(index);
             }
             if let Subject::Bucket(name) = &item.subject {
-                shard::copy(self.run, self.group, name, item)?;
+                shard::copy(self.run, self.group, name, item, self.basis)?;
                 continue;
             }
             for (place, value) in subject::places(&item.subject).into_iter().zip(&item.rows) {

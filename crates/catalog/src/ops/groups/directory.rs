@@ -14,7 +14,7 @@ use super::{outbox, tasks};
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
-use crate::logic::LOGIC_WITH_GENERATIONS;
+use crate::logic::{LOGIC_WITH_GENERATIONS, LOGIC_WITH_KEPT_COPIES};
 use crate::ops::routes;
 use crate::ops::standing::{ensure_in_profile, load_group, touch_map};
 use crate::query;
@@ -200,9 +200,14 @@ pub(super) fn begin_generation(run: &mut Run<'_>, founder: ReplicaId) -> Result<
 }
 
 pub(super) fn confirm(run: &mut Run<'_>, report: &Report, fact: &Fact) -> Result<(), Stop> {
-    let row = load_group(run, report.group)?;
+    let mut row = load_group(run, report.group)?;
     if !row.recognizes(report) {
         return Err(GroupRefusal::Replaced.into());
+    }
+    // The group stays unheard until it has seen another full copy, which has those buckets.
+    if row.is_unheard && run.command.logic >= LOGIC_WITH_KEPT_COPIES && order::introduce_claimant(run, report)? {
+        resync(run, report.group)?;
+        row = load_group(run, report.group)?;
     }
     let next = exchange::updated(&row, report);
     if (next.state, &next.members) != (row.state, &row.members) {

@@ -8,15 +8,24 @@ use types::{OrderKey, Timestamp};
 
 use super::kept;
 use crate::context::{Run, Stop};
-use crate::groups::moves;
+use crate::groups::{self, moves};
 use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::notify;
 use crate::query;
 use crate::rows::key::{self, moves as place};
-use crate::rows::{BucketRow, Holding, LeavingRow, Row, ShardState};
+use crate::rows::{BucketRow, Holding, LeavingRow, Outgoing, Row, ShardState};
+
+/// How far a group can rely on what the root says of a bucket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Basis {
+    /// The root has decided it.
+    Decision,
+    /// It is part of a full copy from a root that was restored, so it may only be what the root's backup had.
+    Backup,
+}
 
 /// Follows the root's row of a bucket, which was just stored here. `before` is the route of the row that it has replaced.
-pub(super) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> Result<(), Stop> {
+pub(super) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>, basis: Basis) -> Result<(), Stop> {
     let Some(BucketRow { created, hosting: Some(sent), .. }) = query::bucket(&run.draft, bucket)? else {
         return Ok(());
     };
@@ -28,38 +37,57 @@ pub(super) fn follow(run: &mut Run<'_>, bucket: &str, before: Option<Route>) -> 
     // A restored root has lost tenures. A group that lacks the rows of one has nothing to defend. Neither has a restored
     // group: its backup may be of a move that was undone, and the keys' present owner may have taken writes since.
     let known = |hash| held.route.at(hash).filter(|_| !held.lacks(hash) && !held.is_restored);
-    let mut route =
-        sent.route.rebuilt(|hash, sent| known(hash).filter(|known| known.since > sent.since).unwrap_or(sent));
+    // The root's backup may be of such a move too. A running group keeps the keys that it has given to nobody.
+    let defends =
+        basis == Basis::Backup && groups::standing(&run.draft)?.is_some_and(|own| !own.is_unsure && !own.is_stale);
+    let given = held.outgoing.as_ref().filter(|outgoing| outgoing.given.is_some()).map(|it| it.transfer.span);
+    let serves = |hash| held.holds(hash) && given.is_none_or(|span| !span.contains(hash));
+    let mut route = sent.route.rebuilt(|hash, sent| match known(hash) {
+        Some(known) if known.since > sent.since => known,
+        Some(known) if defends && known.since < sent.since && sent.group != held.here && serves(hash) => {
+            Shard { since: sent.since.map(|since| since.next(run.order(0))), ..known }
+        }
+        _ => sent,
+    });
     let is_ahead =
         Span::ALL.hashes().any(|hash| route.at(hash).map(Shard::owner) != sent.route.at(hash).map(Shard::owner));
     if is_ahead {
         (route.location, route.strict) = (held.route.location.clone(), held.route.strict);
     }
-    take_route(run, bucket, &mut held, route, sent.handed_over)?;
+    take_route(run, bucket, &mut held, route, sent.handed_over, basis)?;
     held.is_ahead = is_ahead;
-    take_plan(&mut held, sent.plan);
-    // Beside keys that stay, hidden rows would count towards the quota and hold up the bucket's lifecycle.
-    if held.route.has(held.here) && held.plan.as_ref().is_none_or(|plan| plan.goal.has(held.here)) {
-        kept::discard_spare(&mut held);
-    }
+    take_plan(&mut held, sent.plan, basis);
     store(run, bucket, held)
 }
 
 /// The root no longer sends the bucket to this group. Returns whether the group has a share of it that must not be forgotten.
-pub(super) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow) -> Result<bool, Stop> {
+pub(super) fn lose(run: &mut Run<'_>, bucket: &str, row: &BucketRow, basis: Basis) -> Result<bool, Stop> {
     let Some(mut held) = moves::holding(&run.draft, bucket)?.filter(|held| held.created == row.created) else {
         return Ok(false);
     };
     if held.is_restored && held.route.has_moved() {
         let route = Route { shards: Route::in_root().shards, ..held.route.clone() };
-        take_route(run, bucket, &mut held, route, None)?;
+        take_route(run, bucket, &mut held, route, None, basis)?;
     }
-    kept::discard_spare(&mut held);
+    let has_only_spare_rows = !held.has_orphan() && (held.kept.is_some() || held.leftovers.is_some());
+    if row.shard_state() == ShardState::Closed && has_only_spare_rows && run.command.logic >= LOGIC_WITH_KEPT_COPIES {
+        // The share was empty when the group closed it. Without a share, `Clear` deletes the bucket after the hidden rows.
+        (held.route.shards, held.missing) = (Route::in_root().shards, Vec::new());
+        (held.kept, held.leftovers) = (None, Some(Bookmark::default()));
+    } else if basis == Basis::Backup {
+        held.kept.iter_mut().for_each(|kept| kept.spare_since = None);
+    } else {
+        kept::discard_spare(&mut held);
+    }
     // A span that has arrived is served as soon as the clock allows.
     let has_share = held.arrived().is_some() || Span::ALL.hashes().any(|hash| held.holds(hash));
     held.is_ahead = held.route.has_moved() && has_share;
     let is_ahead = held.is_ahead;
-    take_plan(&mut held, None);
+    // The group hears of no further moves, so it must not claim this route when it gets the bucket again.
+    if held.kept.is_some() && !held.route.has(held.here) {
+        held.route.shards = Route::in_root().shards;
+    }
+    take_plan(&mut held, None, basis);
     store(run, bucket, held).map(|()| is_ahead)
 }
 
@@ -69,7 +97,7 @@ pub(super) fn restored(run: &mut Run<'_>) -> Result<(), Stop> {
     let follows_root = run.command.logic >= LOGIC_WITH_KEPT_COPIES;
     for (bucket, mut held) in moves::holdings(&run.draft)? {
         if follows_root {
-            let given = held.outgoing.as_ref().and_then(|outgoing| outgoing.given);
+            let given = held.outgoing.as_ref().and_then(Outgoing::given_with_rows);
             (held.is_restored, held.is_ahead, held.withdrawn) = (true, false, given.or(held.withdrawn));
         }
         if held.outgoing.is_some() {
@@ -88,6 +116,7 @@ fn take_route(
     held: &mut Holding,
     route: Route,
     handed_over: Option<Timestamp>,
+    basis: Basis,
 ) -> Result<(), Stop> {
     let (here, has_hidden_rows) = (held.here, held.hides_rows());
     let owns = |route: &Route, hash| route.at(hash).is_some_and(|shard| shard.group == here);
@@ -102,7 +131,8 @@ fn take_route(
     let lost = Span::matching(|hash| held.holds(hash) && !owns(&route, hash));
     let is_given = lost.iter().flat_map(|span| span.hashes()).all(|hash| {
         let outgoing = held.outgoing.as_ref().filter(|outgoing| outgoing.transfer.span.contains(hash));
-        outgoing.is_some_and(|outgoing| outgoing.given.is_some())
+        let given = outgoing.and_then(Outgoing::given_with_rows);
+        (given.is_some() && (basis == Basis::Decision || given == since(&route, hash)))
             || (held.withdrawn.is_some() && held.withdrawn == since(&route, hash))
     });
     let is_decided = held.outgoing.as_ref().is_some_and(|outgoing| {
@@ -133,7 +163,7 @@ fn take_route(
 }
 
 /// Ends the transfers that the root no longer wants, except where the span may already be given away.
-fn take_plan(held: &mut Holding, plan: Option<Plan>) {
+fn take_plan(held: &mut Holding, plan: Option<Plan>, basis: Basis) {
     let is_wanted = |id: OrderKey| plan.as_ref().is_some_and(|plan| plan.transfer.id == id);
     if held.outgoing.as_ref().is_some_and(|outgoing| outgoing.given.is_none() && !is_wanted(outgoing.transfer.id)) {
         end_outgoing(held);
@@ -141,6 +171,7 @@ fn take_plan(held: &mut Holding, plan: Option<Plan>) {
     if held.incoming.as_ref().is_some_and(|incoming| incoming.complete.is_none() && !is_wanted(incoming.transfer.id)) {
         drop_incoming(held);
     }
+    held.incoming.iter_mut().for_each(|incoming| incoming.is_in_doubt |= basis == Basis::Backup);
     held.plan = plan;
 }
 

@@ -22,6 +22,10 @@ pub(super) fn set_aside(
         if run.draft.any(Table::Catalog, &kinds::prefix(*tag, (bucket, held.created)))? {
             let spans = Span::matching(|hash| held.keeps(hash) || spans.iter().any(|span| span.contains(hash)));
             let spare_since = spare_since.filter(|_| !held.has_orphan());
+            // The group may serve other keys, so `Clear` counts how much of the bucket's usage belongs to the copy.
+            if spans != [Span::ALL] {
+                held.leftovers = Some(Bookmark::default());
+            }
             held.kept = Some(KeptCopy { spans, spare_since, ..held.kept.take().unwrap_or_default() });
             return Ok(true);
         }
@@ -49,6 +53,9 @@ pub(super) fn adopt(run: &mut Run<'_>, bucket: &str, held: &mut Holding) -> Resu
         return Err(GroupRefusal::OutOfOrder.into());
     }
     ensure_sure(run, bucket)?;
+    // Versions are sorted by their order keys.
+    let frozen_at = held.kept.as_ref().and_then(|kept| kept.frozen_at);
+    ensure(frozen_at < Some(run.timestamp), "the group's clock is behind the copy's last write; correct the clock")?;
     let left = Span::matching(|hash| held.keeps(hash) && !held.lacks(hash));
     held.missing = Span::matching(|hash| held.lacks(hash) && !held.keeps(hash));
     if let Some(history) = held.kept.take().and_then(|kept| kept.history) {
@@ -57,7 +64,11 @@ pub(super) fn adopt(run: &mut Run<'_>, bucket: &str, held: &mut Holding) -> Resu
         (row.history, row.access_changed) = (Some(history), Some(run.order(0)));
         run.draft.put_row(key::bucket(bucket), &row);
     }
-    held.kept = (!left.is_empty()).then(|| KeptCopy { spans: left, ..KeptCopy::default() });
+    held.kept = (!left.is_empty()).then(|| KeptCopy { spans: left, frozen_at, ..KeptCopy::default() });
+    held.kept_size = (0, 0);
+    if held.kept.is_some() || held.leftovers.is_some() {
+        held.leftovers = Some(Bookmark::default());
+    }
     held.changed = run.timestamp;
     Ok(())
 }

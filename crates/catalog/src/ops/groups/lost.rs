@@ -114,7 +114,7 @@ fn drop_shards(run: &mut Run<'_>, bucket: &str, lost: GroupId, heir: GroupId) ->
         hosting.route.shards.iter_mut().filter(|shard| shard.group == lost).for_each(|shard| shard.group = heir);
     }
     run.draft.put_row(key::bucket(bucket), &row);
-    holding::follow(run, bucket, before)?;
+    holding::follow(run, bucket, before, holding::Basis::Decision)?;
     let mut counted = standing::load_group(run, lost)?;
     counted.buckets = counted.buckets.saturating_sub(1);
     run.draft.put_row(place::group(lost), &counted);

@@ -2,10 +2,11 @@
 
 use core::ops::ControlFlow;
 
+use types::groups::GroupRefusal;
 use types::history::Progress;
 use types::limits::{COMMAND_ROWS_MAX, DELETE_ITEMS_MAX};
 use types::state::{ReadError, Table};
-use types::{Outcome, Refusal};
+use types::{OrderKey, Outcome, Refusal, Timestamp};
 
 use super::moves::clear;
 use super::{deliver, holding, kept, shard};
@@ -18,8 +19,17 @@ use crate::ops::{bucket, history};
 use crate::query::{self, Name};
 use crate::rows::{BucketRow, ShardState, StandingRow, key};
 
-pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str) -> Result<Outcome, Stop> {
+/// `checked` is the [`moves::purge_stamp`] at which the proposer has found that the locked versions may go.
+pub(super) fn purge(
+    run: &mut Run<'_>,
+    standing: Option<StandingRow>,
+    name: &str,
+    checked: Option<(OrderKey, Timestamp)>,
+) -> Result<Outcome, Stop> {
     let row = query::bucket(&run.draft, name)?;
+    if checked.is_some() && row.as_ref().is_some_and(|row| checked != Some(moves::purge_stamp(row))) {
+        return Err(GroupRefusal::Busy.into());
+    }
     let state = row.as_ref().map(BucketRow::shard_state);
     let is_open = state == Some(ShardState::Open);
     let lacks_keys = is_open && row.as_ref().and_then(BucketRow::gate).is_some_and(|gate| !gate.missing.is_empty());
@@ -29,11 +39,9 @@ pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str
                 Refusal::Invalid(format!("the fork {fork} reads from the copy; delete or purge it first")).into()
             );
         }
-        // The root does not know the bucket here, so this may be the only copy of a locked version.
-        if let Some(row) = row.as_ref().filter(|row| !is_open && row.lock.is_some())
-            && let (deleted, false) = delete_versions(run, name, row)?
-        {
-            return Ok(progress(deleted));
+        // This may be the only copy of a locked version. Only the keys' owners can tell.
+        if checked.is_none() && row.as_ref().is_some_and(|row| row.lock.is_some()) {
+            return Err(Refusal::Locked.into());
         }
         kept::discard(&mut held);
         let has_share = held.route.has(held.here);
@@ -62,7 +70,7 @@ pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str
     }
     history::discard(run, name)?;
     let row = bucket_row(&run.draft, name)?;
-    let (mut deleted, is_done) = delete_versions(run, name, &row)?;
+    let (mut deleted, is_done) = delete_versions(run, name, &row, checked.is_some())?;
     if !is_done {
         return Ok(progress(deleted));
     }
@@ -82,15 +90,18 @@ pub(super) fn purge(run: &mut Run<'_>, standing: Option<StandingRow>, name: &str
 }
 
 /// Deletes some versions, unless one is locked. Returns their number, and whether none is left.
-fn delete_versions(run: &mut Run<'_>, name: &str, row: &BucketRow) -> Result<(usize, bool), Stop> {
+fn delete_versions(run: &mut Run<'_>, name: &str, row: &BucketRow, ignores_locks: bool) -> Result<(usize, bool), Stop> {
     let mut deleted = 0;
     for place in first_rows(&run.draft, &key::objects(name, ""))? {
         let (_, object) = key::read_object(&place)?;
         // History rows that are not pruned yet keep the bytes that they need.
         let object = Name::of(row, name, &object, run.order(0));
-        while let Some(current) = versions::current(&run.draft, object)? {
+        while let Some(mut current) = versions::current(&run.draft, object)? {
             if is_exhausted(run, deleted) {
                 return Ok((deleted, false));
+            }
+            if ignores_locks {
+                (current.attributes.retention, current.attributes.legal_hold) = (None, None);
             }
             let (order, removal) = (current.order, Removal { now: run.timestamp, bypass: false });
             versions::remove(&mut run.draft, object, current, order, removal)?;

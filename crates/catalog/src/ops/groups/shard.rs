@@ -8,7 +8,7 @@ use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal};
 
-use super::holding;
+use super::holding::{self, Basis};
 use crate::context::{Run, Stop, bucket_row};
 use crate::draft::Draft;
 use crate::groups::subject;
@@ -19,7 +19,7 @@ use crate::rows::notify::RulesRow;
 use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind};
 
 /// Applies the checked item of a bucket.
-pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item) -> Result<(), Stop> {
+pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item, basis: Basis) -> Result<(), Stop> {
     let value = item.rows.first().filter(|value| !value.0.is_empty());
     let sent = value.map(|value| BucketRow::from_value(&value.0)).transpose()?;
     let owned = sent.as_ref().filter(|row| row.route().is_some_and(|route| route.has(group)));
@@ -35,7 +35,7 @@ pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item) -
     let mut is_blocked = false;
     // The name alone does not identify a bucket: it may have been deleted and created again since this group last heard of it.
     if let Some(earlier) = local.take_if(|row| sent.as_ref().is_none_or(|sent| sent.created != row.created)) {
-        is_blocked = !retire(run, name, &earlier, sent.is_some())?;
+        is_blocked = !retire(run, name, &earlier, sent.is_some(), basis)?;
     }
     let Some(sent) = sent else { return Ok(()) };
 
@@ -49,7 +49,7 @@ pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item) -
     if !is_blocked && (accepted.is_some() || !is_fork) {
         let (is_new, before) = (local.is_none(), local.as_ref().and_then(BucketRow::route).cloned());
         install(run, name, item, &merge(sent, local, group, accepted))?;
-        holding::follow(run, name, before)?;
+        holding::follow(run, name, before, basis)?;
         if let (Some(TaskKind::Fork { source, at, .. }), true) = (accepted, is_new) {
             outcome = Some(Outcome::Snapshot(history::attach_fork(run, name, source, at)?));
         }
@@ -70,9 +70,9 @@ pub(super) fn remove(run: &mut Run<'_>, name: &str, row: &BucketRow) -> Result<(
 }
 
 /// Deletes a bucket that the root no longer has here, or hides it if it has contents. Returns whether it is gone.
-fn retire(run: &mut Run<'_>, name: &str, row: &BucketRow, has_successor: bool) -> Result<bool, Stop> {
+fn retire(run: &mut Run<'_>, name: &str, row: &BucketRow, has_successor: bool, basis: Basis) -> Result<bool, Stop> {
     // Even an empty share must be claimed, or a restored root would serve the objects that were deleted since the move.
-    let is_claimed = holding::lose(run, name, row)? && row.shard_state() != ShardState::Closed;
+    let is_claimed = holding::lose(run, name, row, basis)? && row.shard_state() != ShardState::Closed;
     let mut row = bucket_row(&run.draft, name)?;
     row.hosting.iter_mut().for_each(|hosting| hosting.plan = None);
     if !is_claimed && refusal(bucket::ensure_deletable(&run.draft, name, &row))?.is_none() {

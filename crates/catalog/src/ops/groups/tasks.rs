@@ -95,7 +95,7 @@ pub(super) fn discard(run: &mut Run<'_>, name: &str, row: &BucketRow, whole: &Fa
 }
 
 /// Gives up the root's spare copy of a bucket that its owners have closed. Returns whether no row of it is left. Otherwise the
-/// root's job deletes the rest, and the client tries again.
+/// root's job deletes the rest, and the node repeats the request.
 fn clear_spare_for_close(run: &mut Run<'_>, name: &str, clear: Clear) -> Result<bool, Stop> {
     let row = bucket_row(&run.draft, name)?;
     let is_close = matches!(row.task(), Some(Task { kind: TaskKind::Close { .. }, .. }));

@@ -53,6 +53,13 @@ impl Cluster {
         self.wait_until(status, |status| !matches!(status, TaskStatus::Waiting(_))).await
     }
 
+    /// Waits until the group has deleted the hidden rows of a bucket. Returns whether it has, and no move is planned.
+    pub(crate) async fn await_cleared(&self, bucket: &str) -> Result<bool, WriteError> {
+        let read = || self.state.read_shared(|rows| groups::moves::holding(rows, bucket)).map(Option::unwrap_or_default);
+        let held = self.wait_until(read, |held| held.plan.is_some() || held.leftovers.is_none()).await?;
+        Ok(held.plan.is_none() && !held.is_busy())
+    }
+
     /// The age of the oldest change that a group has not confirmed.
     pub(crate) fn lag(&self, group: GroupId) -> Result<Option<Duration>, ReadError> {
         let oldest = self.state.read_shared(|rows| groups::oldest_pending(rows, group))?;

@@ -29,6 +29,7 @@ use types::command::PutNode;
 use types::groups::{GroupInfo, GroupRefusal, Map};
 use types::{GroupId, Refusal, ReplicaId};
 
+use crate::replica::usage::Usage;
 use crate::error::WriteError;
 use crate::group::members::Members;
 use crate::group::read::Reads;
@@ -132,6 +133,17 @@ impl Cluster {
             Some(Err(Refusal::Group(GroupRefusal::Stale))) => Err(standing::stale()),
             Some(Err(_)) | None => Err(WriteError::WrongGroup),
         }
+    }
+
+    /// The usage of a bucket in this group, without a copy that it keeps beside its shard; `None` while that is unknown.
+    pub(crate) fn usage(&self, bucket: &str) -> Option<Usage> {
+        let stored = self.state.overlay.usage().of(bucket)?;
+        if !self.has_groups() {
+            return Some(stored);
+        }
+        let row = self.reads.buckets.read(&self.state, bucket, |rows| query::bucket(rows, bucket)).ok()?;
+        let (objects, bytes) = row.as_deref().and_then(BucketRow::gate).map_or((0, 0), |gate| gate.kept_size);
+        Some(Usage { objects: stored.objects.saturating_sub(objects), bytes: stored.bytes.saturating_sub(bytes) })
     }
 
     /// Refuses to change a bucket of a restored group while it may have moved to a group that has not reported.

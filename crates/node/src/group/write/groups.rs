@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use catalog::groups::TaskStatus;
-use types::groups::GroupOp;
+use types::groups::{GroupOp, GroupRefusal};
 use types::{GroupId, Op, OrderKey, Outcome, Refusal};
 
 use super::Writes;
@@ -52,7 +52,17 @@ impl Writes {
         }
         if let Op::DeleteBucket(delete) = &request.op {
             self.cluster.ensure_unmoved(&delete.bucket)?;
+            // The first attempt gives up the root's spare copy, whose rows may be too many for one command.
+            let written = Box::pin(self.write_for_groups(request.clone())).await?;
+            let is_busy = written.outcome == Outcome::Refused(GroupRefusal::Busy.into());
+            if !is_busy || !self.cluster.await_cleared(&delete.bucket).await? {
+                return Ok(written);
+            }
         }
+        self.write_for_groups(request).await
+    }
+
+    async fn write_for_groups(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
         // Even without groups: one may be added before the command is executed.
         let op = request.op.clone();
         let written = self.write_here(request).await?;

@@ -26,7 +26,9 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)
             "the group holds an orphan of the bucket {bucket}; read out what you need (docs/groups.md), and delete it \
              with `entangle group purge {own} {bucket}`"
         );
-        problems.push((Degraded, problem));
+        let is_copy = moves::holding(rows, bucket)?.is_some_and(|held| held.has_orphan());
+        let other_way = if is_copy { "; if it is newer than the bucket, serve it instead (group adopt --replace)" } else { "" };
+        problems.push((Degraded, problem + other_way));
     }
     for name in moves::unheard_groups(rows)? {
         let problem = format!(

@@ -78,7 +78,7 @@ fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>)
         (u32::from(rule.parity), 0.0, rule.survives_region(&regions))
     };
     Ok(BucketSurvey {
-        len: usage.of(bucket).map(|live| live.bytes + usage.retained(bucket).map_or(0, |past| past.bytes)),
+        len: group.cluster.usage(bucket).map(|live| live.bytes + usage.retained(bucket).map_or(0, |past| past.bytes)),
         rule: own,
         redundancy: Redundancy { members: f, regions: facts.regions_within(members, f), pieces, bodies_survive_region },
         overhead,

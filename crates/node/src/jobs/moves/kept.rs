@@ -1,16 +1,20 @@
-//! The copy that a group keeps of keys that it does not serve: when a spare one may go, and both sides of an adoption.
+//! The copy that a group keeps of keys that it does not serve: when a spare one may go, and both sides of an adoption and of
+//! the check before a purge.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use catalog::groups::moves;
-use catalog::rows::Holding;
+use catalog::groups::moves::{self, LOGIC_WITH_KEPT_COPIES, LockedVersion};
+use catalog::query;
+use catalog::rows::{BucketRow, Holding};
 use tokio::time::{Instant, sleep};
-use types::groups::{GroupOp, GroupRefusal, MoveStep, Span};
+use types::groups::{Bookmark, GroupOp, GroupRefusal, MoveStep, Span};
 use types::{GroupId, Outcome, Refusal, Timestamp};
 
 use crate::error::WriteError;
 use crate::group::cluster::{CALL_TIMEOUT, error_of};
 use crate::group::handle::Group;
+use crate::host::lifetime::blocking;
 use crate::net::groups::{Call, Failure, GroupMoves};
 use crate::net::health::ClusterHealth;
 
@@ -38,23 +42,28 @@ pub(super) async fn may_discard(group: &Group, bucket: &str, holding: &Holding) 
     Ok(expired_spare(group, holding).is_some())
 }
 
-/// Takes over the keys of the kept copy that their owners lack. Returns the outcome of the first refusal, if there is one.
-pub(crate) async fn reclaim(group: &Group, bucket: &str) -> Result<Outcome, WriteError> {
+/// Takes over the keys of the kept copy that their owners lack, or with `replaces` all keys of an orphan. Returns the outcome of the
+/// first refusal, if there is one.
+pub(crate) async fn reclaim(group: &Group, bucket: &str, replaces: bool) -> Result<Outcome, WriteError> {
     let read = || group.state.read_shared(|rows| moves::holding(rows, bucket)).map_err(WriteError::unreadable);
     group.cluster.catch_up().await?;
+    if !learn_owners(group, bucket).await? {
+        let reason = "the root does not know the orphan's bucket; copy its objects with `entangle bucket restore --orphan`";
+        return Ok(Outcome::Refused(Refusal::Invalid(reason.to_owned())));
+    }
+    let replaces = replaces && read()?.is_some_and(|held| held.has_orphan());
     let (mut served, deadline) = (Vec::new(), Instant::now() + ROUTE_TIMEOUT);
     loop {
         let wanted = read()?.unwrap_or_default().kept_for_others();
         let Some(&(owner, span)) = wanted.iter().find(|part| !served.contains(*part)) else { return Ok(Outcome::Done) };
-        let called = group.cluster.call(owner, &Call::Cede(bucket.to_owned(), span), CALL_TIMEOUT).await;
+        let called = group.cluster.call(owner, &Call::Cede(bucket.to_owned(), span, replaces), CALL_TIMEOUT).await;
         match called.map_err(|failure| error_of(owner, failure))? {
+            // The owner may have yet to get the root's latest row.
+            Outcome::Refused(Refusal::Group(GroupRefusal::OutOfOrder)) if replaces => pause(deadline).await?,
             Outcome::Refused(Refusal::Group(GroupRefusal::OutOfOrder)) => served.push((owner, span)),
             Outcome::Done => {
                 while read()?.unwrap_or_default().kept_for_others() == wanted {
-                    if Instant::now() >= deadline {
-                        return Err(WriteError::TimedOut);
-                    }
-                    sleep(CHECK_INTERVAL).await;
+                    pause(deadline).await?;
                 }
             }
             refused => return Ok(refused),
@@ -63,7 +72,82 @@ pub(crate) async fn reclaim(group: &Group, bucket: &str) -> Result<Outcome, Writ
 }
 
 /// Serves [`Call::Cede`].
-pub(crate) async fn cede(group: &Group, bucket: String, span: Span, to: GroupId) -> Result<Outcome, Failure> {
-    let op = GroupOp::Move { bucket, step: MoveStep::Cede(span, to) };
-    group.writes.execute("", op.into()).await.map_err(Failure::declined)
+pub(crate) async fn cede(group: &Group, bucket: String, (span, all): (Span, bool), to: GroupId) -> Result<Outcome, Failure> {
+    let step = if all { MoveStep::Yield(span, to) } else { MoveStep::Cede(span, to) };
+    group.writes.execute("", GroupOp::Move { bucket, step }.into()).await.map_err(Failure::declined)
+}
+
+/// The command that purges a bucket here, or the key of a locked version of which this may be the only copy.
+pub(crate) async fn plan_purge(group: &Group, bucket: &str, bypass: bool) -> Result<Result<GroupOp, String>, WriteError> {
+    group.cluster.catch_up().await?;
+    let (row, held) = rows_of(group, bucket)?;
+    let has_rows = held.kept.is_some() || moves::is_orphaned(&row);
+    if row.lock.is_none() || !has_rows || group.members.current().logic < LOGIC_WITH_KEPT_COPIES {
+        return Ok(Ok(GroupOp::Purge(bucket.to_owned())));
+    }
+    let has_owners = held.kept.is_some() && learn_owners(group, bucket).await?;
+    let ((row, held), now) = (rows_of(group, bucket)?, group.host.cluster_clock.now());
+    let mut next = Some(Bookmark::default());
+    while let Some(at) = next {
+        let page = moves::locked_versions(&group.state.view(), (bucket, &row, &held), &at, (now, bypass));
+        let (versions, after) = page.map_err(WriteError::unreadable)?;
+        let mut by_owner: BTreeMap<GroupId, Vec<LockedVersion>> = BTreeMap::new();
+        for version in versions {
+            let owner = held.route.owner(&version.key);
+            if !has_owners || owner == held.here {
+                return Ok(Err(version.key));
+            }
+            by_owner.entry(owner).or_default().push(version);
+        }
+        for (owner, versions) in by_owner {
+            let call = Call::Unmatched(bucket.to_owned(), versions);
+            let called = group.cluster.call::<Option<String>>(owner, &call, CALL_TIMEOUT).await;
+            if let Some(key) = called.map_err(|failure| error_of(owner, failure))? {
+                return Ok(Err(key));
+            }
+        }
+        next = after;
+        tokio::task::yield_now().await;
+    }
+    let (created, changed) = moves::purge_stamp(&row);
+    Ok(Ok(GroupOp::Move { bucket: bucket.to_owned(), step: MoveStep::Purge { created, changed } }))
+}
+
+/// Serves [`Call::Unmatched`].
+pub(crate) async fn first_unmatched(group: &Group, bucket: String, versions: Vec<LockedVersion>) -> Result<Option<String>, Failure> {
+    group.reads.catch_up_everywhere().await.map_err(Failure::declined)?;
+    let (view, now) = (group.state.view(), group.host.cluster_clock.now());
+    let found = blocking(move || moves::first_unmatched(&view, &bucket, &versions, now)).await;
+    found.map_err(Failure::declined)?.map_err(Failure::declined)
+}
+
+/// Has the root send an orphan's bucket to this group again. Returns `false` if the root does not know that bucket.
+async fn learn_owners(group: &Group, bucket: &str) -> Result<bool, WriteError> {
+    let (row, _) = rows_of(group, bucket)?;
+    if !moves::is_orphaned(&row) {
+        return Ok(true);
+    }
+    let step = MoveStep::Introduce { group: group.identity.group, created: row.created };
+    if group.writes.execute("", GroupOp::Move { bucket: bucket.to_owned(), step }.into()).await? != Outcome::Done {
+        return Ok(false);
+    }
+    let deadline = Instant::now() + ROUTE_TIMEOUT;
+    while moves::is_orphaned(&rows_of(group, bucket)?.0) {
+        pause(deadline).await?;
+    }
+    Ok(true)
+}
+
+fn rows_of(group: &Group, bucket: &str) -> Result<(BucketRow, Holding), WriteError> {
+    let read = group.state.read_shared(|rows| Ok((query::bucket(rows, bucket)?, moves::holding(rows, bucket)?)));
+    let (row, held) = read.map_err(WriteError::unreadable)?;
+    Ok((row.unwrap_or_default(), held.unwrap_or_default()))
+}
+
+async fn pause(deadline: Instant) -> Result<(), WriteError> {
+    if Instant::now() >= deadline {
+        return Err(WriteError::TimedOut);
+    }
+    sleep(CHECK_INTERVAL).await;
+    Ok(())
 }

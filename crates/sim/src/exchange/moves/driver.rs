@@ -167,7 +167,7 @@ impl Driver {
                 execute(site, MoveStep::Pin { id: pull.transfer.id, bodies });
                 Some(Stage::Pinned(pull.transfer.from, page))
             }
-            Stage::Pulled(pull, pulled) => moves::reaction(&holding(site)?, &pull, pulled).map(Stage::Proposed),
+            Stage::Pulled(pull, pulled) => moves::reaction(&holding(site)?, &pull, pulled, catalog::LOGIC_VERSION).map(Stage::Proposed),
             Stage::Pinned(source, page) => {
                 for body in read(moves::bodies_of(&page)) {
                     if let Some(new) = moves::to_store(&site.state, BUCKET, &body).ok()? {
@@ -192,6 +192,7 @@ impl Driver {
                 let situation = match step {
                     MoveStep::Thaw(_) => Some("thawed"),
                     MoveStep::Abandon(_) => Some("copy abandoned"),
+                    MoveStep::Orphan(_) => Some("copy orphaned"),
                     MoveStep::Settle(_) if holding(site)?.route.is_sharded() => Some("split"),
                     MoveStep::Settle(_) => Some("handed over"),
                     _ => None,

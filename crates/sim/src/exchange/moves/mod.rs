@@ -29,7 +29,7 @@ use events::Events;
 use oracle::{BUCKET, Floors, Oracle};
 
 /// Situations that a batch of seeds must reach.
-pub const MOVE_COVERAGE: [&str; 29] = [
+pub const MOVE_COVERAGE: [&str; 32] = [
     "written",
     "written while leaving",
     "refused while frozen",
@@ -59,6 +59,9 @@ pub const MOVE_COVERAGE: [&str; 29] = [
     "orphan purged",
     "copy adopted",
     "keys returning",
+    "copy orphaned",
+    "keys defended",
+    "keys yielded",
 ];
 
 /// Steps of a run for each of [`Options::steps`]. A transfer takes many messages.
@@ -226,7 +229,7 @@ impl World {
     }
 
     /// Chance seldom takes both the root and a source back to before a whole move. The target then is either silent, or goes back
-    /// with them and is later restored to after the move.
+    /// with them. In the second case, the target or the root is later restored to after the move.
     fn restore_across_move(&mut self) -> Checked {
         let [root, mut source, mut target] = GROUPS;
         if oracle::serves(self.sites.of(target), oracle::KEYS[0]) {
@@ -239,17 +242,56 @@ impl World {
         let step = MoveStep::Start(Destination { location: location.to_owned(), ..Destination::default() });
         self.sites.root_mut().execute(GroupOp::Move { bucket: BUCKET.to_owned(), step });
         self.repair()?;
-        self.back_up(target);
+        [target, root].into_iter().for_each(|group| self.back_up(group));
         let is_silent = self.random.one_in(2);
         (first + usize::from(is_silent)..first + 3).for_each(|backup| self.restore_from(backup));
         if !is_silent {
             self.repair()?;
+            if self.random.one_in(2) {
+                return self.restore_root_of_undone_move(first + 4);
+            }
             self.restore_from(first + 3);
         }
         let sender = self.sites.index(if is_silent { source } else { target });
         while self.network.round(&mut self.sites, sender, &mut self.log) {}
         self.observe()?;
+        if !is_silent {
+            self.replace_with_orphan(target)?;
+        }
         self.repair()
+    }
+
+    /// The running groups must keep the keys that they serve.
+    fn restore_root_of_undone_move(&mut self, backup: usize) -> Checked {
+        let server = |sites: &Sites, key| GROUPS[1..].iter().copied().find(|it| oracle::serves(sites.of(*it), key));
+        let before = oracle::KEYS.map(|key| (key, server(&self.sites, key)));
+        self.restore_from(backup);
+        self.exchange();
+        for (key, group) in before.into_iter().filter(|(_, group)| group.is_some()) {
+            if server(&self.sites, key) != group {
+                return Err(format!("the restore of the root has taken {key} from a running group"));
+            }
+            self.log.count("keys defended");
+        }
+        self.observe()?;
+        self.repair()
+    }
+
+    /// The first half of `group adopt --replace`. The repair then adopts the keys.
+    fn replace_with_orphan(&mut self, group: GroupId) -> Checked {
+        let orphan = |sites: &Sites| read(moves::holding(&sites.of(group).state, BUCKET)).filter(Holding::has_orphan);
+        let Some(Holding { created, .. }) = orphan(&self.sites) else { return Ok(()) };
+        let op = |step| GroupOp::Move { bucket: BUCKET.to_owned(), step };
+        done(self.sites.root_mut(), op(MoveStep::Introduce { group, created }));
+        self.exchange();
+        for (owner, span) in orphan(&self.sites).unwrap_or_default().kept_for_others() {
+            if self.sites.of_mut(owner).execute(op(MoveStep::Yield(span, group))) == Outcome::Done {
+                self.log.count("keys yielded");
+            }
+            self.exchange();
+            self.observe()?;
+        }
+        Ok(())
     }
 
     fn observe(&mut self) -> Checked {
@@ -384,6 +426,9 @@ impl World {
         }
         let site = self.sites.of_mut(group);
         self.log.note(|| format!("group {group} decides on {held:?}"));
+        if let Some(frozen_at) = held.kept.as_ref().and_then(|kept| kept.frozen_at).filter(|_| held.can_adopt()) {
+            site.now = site.now.max(frozen_at);
+        }
         if execute(site, MoveStep::Adopt) {
             self.oracle
                 .adopt(&Span::matching(|hash| held.keeps(hash) && held.missing.iter().any(|span| span.contains(hash))));
@@ -391,6 +436,7 @@ impl World {
         } else if held.spare_since().is_some_and(|since| execute(site, MoveStep::Discard(since))) {
             self.log.count("spare copy discarded");
         } else if held.missing.is_empty() && site.execute(GroupOp::Purge(BUCKET.to_owned())) == Outcome::Done {
+            self.oracle.purge(group);
             self.log.count("orphan purged");
         }
     }

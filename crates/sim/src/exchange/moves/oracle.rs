@@ -57,12 +57,14 @@ pub(super) struct Oracle {
     keys: BTreeMap<&'static str, Past>,
     erased: BTreeSet<OrderKey>,
     restored: BTreeSet<GroupId>,
+    /// The groups in which an administrator has purged an orphan.
+    purged: BTreeSet<GroupId>,
 }
 
 impl Oracle {
     pub(super) fn new() -> Self {
         let keys = KEYS.map(|key| (key, Past { states: vec![Seen::default()], ..Past::default() })).into();
-        Self { keys, erased: BTreeSet::new(), restored: BTreeSet::new() }
+        Self { keys, erased: BTreeSet::new(), restored: BTreeSet::new(), purged: BTreeSet::new() }
     }
 
     /// Notes the keys of a site after a client's command.
@@ -140,6 +142,10 @@ impl Oracle {
         self.restored.insert(to);
     }
 
+    pub(super) fn purge(&mut self, group: GroupId) {
+        self.purged.insert(group);
+    }
+
     /// An administrator has adopted a copy of these spans.
     pub(super) fn adopt(&mut self, spans: &[Span]) {
         for (_, past) in self.keys.iter_mut().filter(|(key, _)| spans.iter().any(|span| span.holds(key))) {
@@ -156,7 +162,16 @@ impl Oracle {
                         row.gate().is_some_and(|gate| gate.missing.iter().any(|span| span.holds(key)))
                     })
                 };
-                match sites.current().into_iter().filter(lacks).find(|site| !self.restored.contains(&site.group)) {
+                // A restored root can bring back a handover that the target was told had not happened. The target must still
+                // have its copy then, unless an administrator has purged it.
+                let has_kept = |site: &Site| {
+                    self.purged.contains(&site.group)
+                        || read(moves::holding(&site.state, BUCKET)).is_some_and(|held| held.keeps(Route::hash(key)))
+                };
+                let is_excused = |site: &Site| {
+                    self.restored.contains(&site.group) || (self.restored.contains(&GroupId::ROOT) && has_kept(site))
+                };
+                match sites.current().into_iter().filter(lacks).find(|site| !is_excused(site)) {
                     Some(site) => return Err(format!("group {} {MISSING}", site.group)),
                     None => continue,
                 }
@@ -165,11 +180,15 @@ impl Oracle {
                 return Err(format!("{key} {TWO_OWNERS}: groups {} and {}", site.group, other.group));
             }
             let own_floor = past.restored_floors.remove(&site.group).filter(|_| self.restored.contains(&GroupId::ROOT));
-            if core::mem::replace(&mut past.server, site.group) != site.group && own_floor.is_some() {
+            past.server = site.group;
+            // The restore has undone the later writes, even if the root did not know then that the group owned the key.
+            if own_floor.is_some() {
                 past.last_write = OrderKey::default();
             }
             past.floor = past.floor.into_iter().chain(own_floor).min();
             let (seen, last) = (seen(site, key), past.states.len() - 1);
+            // Whatever a restore or an adoption has undone, a write must follow the versions that are left.
+            past.last_write = seen.versions.iter().map(|(order, ..)| *order).fold(past.last_write, Ord::max);
             if seen.versions.iter().any(|(order, ..)| self.erased.contains(order)) {
                 return Err(format!("{key} {ERASED} in group {}", site.group));
             }

@@ -29,7 +29,12 @@ pub(super) fn step(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Result
     if !held.has_traces
         && let Some(bookmark) = held.leftovers.take()
     {
-        held.leftovers = clear_rows(&mut run.draft, bucket, &held, bookmark)?;
+        let mut counted = if bookmark == Bookmark::default() { (0, 0) } else { held.counted };
+        held.leftovers = clear_rows(&mut run.draft, bucket, &held, bookmark, &mut counted)?;
+        if held.leftovers.is_none() {
+            held.kept_size = core::mem::take(&mut counted);
+        }
+        held.counted = counted;
     }
     let (is_done, has_share) = (!held.is_busy(), held.route.has(held.here) || held.kept.is_some());
     holding::store(run, bucket, held)?;
@@ -89,12 +94,13 @@ fn clear_traces(draft: &mut Draft<'_>, bucket: &str) -> Result<bool, ReadError> 
     Ok(queued.len().max(pins.len()) == VISITS_MAX)
 }
 
-/// Returns where to continue, if anywhere.
+/// Returns where to continue, if anywhere. Adds the versions and the bytes of the kept copy to `counted`.
 fn clear_rows(
     draft: &mut Draft<'_>,
     bucket: &str,
     held: &Holding,
     mut at: Bookmark,
+    counted: &mut (u64, u64),
 ) -> Result<Option<Bookmark>, ReadError> {
     let stays = |hash| held.holds(hash) || held.keeps(hash);
     let holds_all = Span::ALL.hashes().all(stays);
@@ -104,7 +110,13 @@ fn clear_rows(
             if visits == VISITS_MAX || draft.changed() >= 4 * VISITS_MAX {
                 return Ok(Some(Bookmark { from: Value(place), ..at }));
             }
-            if kinds::object_of(&place)?.map_or(holds_all, |object| stays(Route::hash(&object))) {
+            let hash = kinds::object_of(&place)?.map(|object| Route::hash(&object));
+            if hash.is_some_and(|hash| held.keeps(hash))
+                && let Some((_, len)) = crate::usage::of_row(&place, &value)
+            {
+                *counted = (counted.0 + 1, counted.1.saturating_add(len));
+            }
+            if hash.map_or(holds_all, stays) {
                 continue;
             }
             if let Some(version) = kinds::owned_version(tag, &value)? {

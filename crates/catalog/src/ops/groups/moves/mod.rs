@@ -47,12 +47,13 @@ pub(super) fn check_destination(wanted: &Destination) -> Result<(), Refusal> {
 }
 
 pub(super) fn apply(run: &mut Run<'_>, bucket: &str, step: &MoveStep, whole: &Fact) -> Result<Outcome, Stop> {
-    if matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. }) {
+    if matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. } | MoveStep::Introduce { .. }) {
         ensure_root(run)?;
     }
     match step {
         MoveStep::Start(wanted) => order::start(run, bucket, wanted, whole)?,
         MoveStep::Cancel { id, reason } => order::cancel(run, bucket, *id, reason.clone())?,
+        MoveStep::Introduce { group, created } => order::introduce(run, bucket, *group, *created)?,
         _ => return apply_here(run, bucket, step, whole),
     }
     Ok(Outcome::Done)
@@ -74,7 +75,8 @@ fn apply_here(run: &mut Run<'_>, bucket: &str, step: &MoveStep, whole: &Fact) ->
             return target::pin_all(run, bucket, &held, *id, bodies).map(|()| Outcome::Done);
         }
         MoveStep::Store(page) => target::store(run, bucket, &mut held, page),
-        MoveStep::Abandon(id) => target::abandon(run, bucket, &mut held, *id),
+        MoveStep::Abandon(id) => target::abandon(run, bucket, &mut held, *id, false),
+        MoveStep::Orphan(freeze) => target::abandon(run, bucket, &mut held, *freeze, true),
         MoveStep::Discard(since) if held.spare_since() == Some(*since) => {
             kept::discard(&mut held);
             Ok(())
@@ -83,8 +85,11 @@ fn apply_here(run: &mut Run<'_>, bucket: &str, step: &MoveStep, whole: &Fact) ->
         MoveStep::Cede(span, to) => {
             return source::cede(run, bucket, held, (*span, *to), whole).map(|()| Outcome::Done);
         }
+        MoveStep::Yield(span, to) => {
+            return source::yield_keys(run, bucket, held, (*span, *to), whole).map(|()| Outcome::Done);
+        }
         MoveStep::Adopt => kept::adopt(run, bucket, &mut held),
-        MoveStep::Inherit { .. } => Err(Refusal::WrongGroup.into()),
+        MoveStep::Inherit { .. } | MoveStep::Introduce { .. } | MoveStep::Purge { .. } => Err(Refusal::WrongGroup.into()),
         MoveStep::Settle(freeze) => {
             held.awaits_events.take_if(|(_, awaited)| awaited == freeze);
             Ok(())

@@ -1,7 +1,7 @@
 //! `*` Moves at the root: it orders one transfer after the other, and records the routes that the groups claim.
 
 use types::fact::Fact;
-use types::groups::{Claim, Destination, GroupRefusal, GroupState, Plan, Route, Span, Terms, Transfer};
+use types::groups::{Claim, Destination, GroupRefusal, GroupState, Plan, Report, Route, Span, Terms, Transfer};
 use types::history::Progress;
 use types::{GroupId, OrderKey, Outcome, Refusal};
 
@@ -132,6 +132,31 @@ pub(in crate::ops::groups) fn record(run: &mut Run<'_>, claim: &Claim, whole: &F
     tasks::follow_route(run, &claim.bucket, whole)
 }
 
+/// Sends a bucket to a group that has rows of it from a move that the root does not know.
+pub(super) fn introduce(run: &mut Run<'_>, bucket: &str, group: GroupId, created: OrderKey) -> Result<(), Stop> {
+    if bucket_row(&run.draft, bucket)?.created != created {
+        return Err(Refusal::NoSuchBucket.into());
+    }
+    load_group(run, group)?;
+    change(run, bucket, None, |hosting| hosting.visited.extend(hosting.route.groups().into_iter().chain([group])))
+}
+
+/// In a restored root: introduces a group to each bucket in which it claims keys with too old a tenure. The group can defend them
+/// only once it sees the root's route. Returns whether there was such a bucket.
+pub(in crate::ops::groups) fn introduce_claimant(run: &mut Run<'_>, report: &Report) -> Result<bool, Stop> {
+    let mut is_introduced = false;
+    for claim in &report.claims {
+        let row = query::bucket(&run.draft, &claim.bucket)?.filter(|row| row.created == claim.created);
+        let Some(known) = row.and_then(|row| row.hosting).filter(|it| !it.is_copied_by(report.group)) else { continue };
+        let mut shards = Span::ALL.hashes().filter_map(|hash| claim.route.at(hash).zip(known.route.at(hash)));
+        if shards.any(|(claimed, own)| claimed.group == report.group && claimed.since < own.since) {
+            introduce(run, &claim.bucket, report.group, claim.created)?;
+            is_introduced = true;
+        }
+    }
+    Ok(is_introduced)
+}
+
 /// Marks a group as draining, and plans moves for some of its buckets. `None` ends the drain, and leaves the moves running.
 pub(in crate::ops::groups) fn drain(
     run: &mut Run<'_>,
@@ -205,5 +230,5 @@ fn change(run: &mut Run<'_>, bucket: &str, whole: Option<&Fact>, edit: impl FnOn
     }
     touch_map(run)?;
     outbox::publish(run, &types::groups::Subject::Bucket(bucket.to_owned()))?;
-    holding::follow(run, bucket, Some(before))
+    holding::follow(run, bucket, Some(before), holding::Basis::Decision)
 }

@@ -2,11 +2,12 @@
 
 use types::fact::Fact;
 use types::groups::{Claim, GroupRefusal, Span, Tenure, Transfer};
-use types::{GroupId, OrderKey};
+use types::{GroupId, OrderKey, Refusal};
 
 use super::order;
-use crate::context::{Run, Stop};
+use crate::context::{Run, Stop, bucket_row};
 use crate::groups::moves;
+use crate::history;
 use crate::ops::groups::{holding, kept};
 use crate::rows::{Holding, Outgoing};
 
@@ -52,12 +53,43 @@ pub(super) fn give(
 pub(super) fn cede(
     run: &mut Run<'_>,
     bucket: &str,
-    mut held: Holding,
+    held: Holding,
     (wanted, to): (Span, GroupId),
     whole: &Fact,
 ) -> Result<(), Stop> {
     let missing = Span::matching(|hash| wanted.contains(hash) && held.lacks(hash));
     let span = *missing.first().filter(|_| to != held.here).ok_or(GroupRefusal::OutOfOrder)?;
+    give_without_rows(run, bucket, held, (span, to), whole)
+}
+
+/// Gives away the first hashes of a span that the group owns, so that another group can serve its orphan of them.
+pub(super) fn yield_keys(
+    run: &mut Run<'_>,
+    bucket: &str,
+    held: Holding,
+    (wanted, to): (Span, GroupId),
+    whole: &Fact,
+) -> Result<(), Stop> {
+    let owned = Span::matching(|hash| wanted.contains(hash) && (held.holds(hash) || held.lacks(hash)));
+    let span = *owned.first().filter(|_| to != held.here).ok_or(GroupRefusal::OutOfOrder)?;
+    if let Some(reason) = moves::obstacle(&run.draft, bucket, span != Span::ALL)? {
+        return Err(Refusal::Invalid(reason).into());
+    }
+    // What is left of forks and bases is being detached or rolled back.
+    let is_settling = bucket_row(&run.draft, bucket)?.base().is_some() || !history::forks(&run.draft, bucket)?.is_empty();
+    if is_settling || held.plan.is_some() {
+        return Err(GroupRefusal::Busy.into());
+    }
+    give_without_rows(run, bucket, held, (span, to), whole)
+}
+
+fn give_without_rows(
+    run: &mut Run<'_>,
+    bucket: &str,
+    mut held: Holding,
+    (span, to): (Span, GroupId),
+    whole: &Fact,
+) -> Result<(), Stop> {
     if held.outgoing.is_some() || held.incoming.is_some() || held.is_ahead {
         return Err(GroupRefusal::Busy.into());
     }

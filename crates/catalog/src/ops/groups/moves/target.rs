@@ -74,8 +74,8 @@ pub(super) fn open(
     rule: Option<&Rule>,
 ) -> Result<(), Stop> {
     let plan = held.plan.as_ref().filter(|plan| plan.transfer.id == id && plan.transfer.to == held.here);
-    let is_free = !held.is_busy() && held.awaits_events.is_none() && held.kept.is_none();
-    let plan = plan.filter(|plan| is_free && !plan.transfer.span.hashes().any(|hash| held.holds(hash)));
+    let is_free = !held.is_busy() && held.awaits_events.is_none();
+    let plan = plan.filter(|plan| is_free && !held.blocks(plan.transfer.span) && !plan.transfer.span.hashes().any(|hash| held.holds(hash)));
     let plan = plan.ok_or(GroupRefusal::OutOfOrder)?;
     if let Some(rule) = rule.filter(|_| !plan.terms.default_placement) {
         storage::inherit_rule(run, bucket, rule)?;
@@ -84,19 +84,21 @@ pub(super) fn open(
     Ok(())
 }
 
-pub(super) fn abandon(run: &Run<'_>, bucket: &str, held: &mut Holding, id: OrderKey) -> Result<(), Stop> {
+pub(super) fn abandon(run: &Run<'_>, bucket: &str, held: &mut Holding, id: OrderKey, is_source_restored: bool) -> Result<(), Stop> {
     let has_id = |incoming: &Incoming| {
         incoming.transfer.id == id || incoming.complete.as_ref().is_some_and(|end| end.freeze == id)
     };
     let incoming = held.incoming.clone().filter(|incoming| has_id(incoming) && held.arrived().is_none());
-    let Incoming { transfer, complete, .. } = incoming.ok_or(GroupRefusal::OutOfOrder)?;
+    let Incoming { transfer, complete, is_in_doubt, .. } = incoming.ok_or(GroupRefusal::OutOfOrder)?;
     holding::drop_incoming(held);
-    // The source was removed, so a complete copy may be the only one.
-    if let Some(end) = complete.filter(|_| transfer.id == id && run.command.logic >= LOGIC_WITH_KEPT_COPIES)
+    // A complete copy may be the only one if the source was removed, or a restore has made it forget its handover.
+    let keeps = transfer.id == id || is_source_restored || is_in_doubt;
+    if let Some(end) = complete.filter(|_| keeps && run.command.logic >= LOGIC_WITH_KEPT_COPIES)
         && kept::set_aside(run, bucket, held, &[transfer.span], None)?
         && let Some(copy) = &mut held.kept
     {
         copy.history = BucketRow::from_value(&end.row.0)?.history;
+        (copy.frozen_at, held.changed) = (Some(end.freeze.timestamp), run.timestamp);
     }
     Ok(())
 }

@@ -1,8 +1,10 @@
 //! Restores from backups that predate a move.
 
+use client::Request;
+use http::{HeaderName, HeaderValue, Method};
 use testkit::wait::{ensure, eventually};
 
-use super::{back_up, check, client_of, done, filled, restore, save_token, words};
+use super::{KEYS, back_up, check, client_of, done, filled, restore, save_token, words};
 use crate::groups::refusal;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,4 +125,83 @@ async fn a_restored_root_takes_no_write_while_the_bucket_may_be_in_a_silent_grou
     cluster.restart("eu-1", &[]).await;
     assert_eq!(eventually(async || client.read_object("plain", "changed", 10).await).await, "new");
     eventually(async || client.put_object("plain", "changed", "newer").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_orphan_beside_an_older_root_resists_a_purge_and_replaces_the_bucket() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    let put = |path: &str, name: &'static str, value: &'static str| {
+        Request::new(Method::PUT, path).header(HeaderName::from_static(name), HeaderValue::from_static(value))
+    };
+    let held = |path: &str| put(path, "x-amz-object-lock-legal-hold", "ON").body("held");
+    let admin = cluster.client("root-1");
+    admin.send_ok(put("/locked", "x-amz-bucket-object-lock-enabled", "true")).await.unwrap();
+    admin.send_ok(held("/locked/earlier")).await.unwrap();
+    let before = done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move locked --location europe"));
+    admin.send_ok(held("/locked/moved")).await.unwrap();
+    // The new group has the spare copy's only locked version.
+    cluster.json("root-1", &words("group purge root locked"));
+    done(&back_up(&cluster, ""));
+    cluster.kill("root-1");
+    cluster.kill("eu-1");
+    let root = restore(&cluster, "new-root", &format!("--backup {}", before["report"]["id"].as_str().unwrap()));
+    save_token(&cluster, "new-root");
+    let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
+    let client = client_of(&root, &cluster.credentials());
+    eventually(async || client.put_object("placed", "ready", "").await).await;
+    client.send_ok(held("/locked/meanwhile")).await.unwrap();
+
+    let run = |line: &str| {
+        cluster.place.run(&words(&format!("--json {line} --keys new-root-keys --endpoint {}", root.endpoint())))
+    };
+    let is_refused = |line: &str, reason: &str| {
+        let ended = run(line);
+        assert!(ended.code != 0 && format!("{ended:?}").contains(reason), "{ended:?}");
+    };
+    is_refused("group purge eu locked", "moved");
+    is_refused("group adopt eu locked", "--replace");
+    done(&run("group adopt eu locked --replace"));
+    assert_eq!(eventually(async || client.read_object("locked", "moved", 10).await).await, "held");
+    is_refused("group purge root locked", "meanwhile");
+    done(&run("group purge root locked --bypass-locks"));
+    assert_eq!(done(&run("group list"))["groups"][0]["orphans"], serde_json::json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_spare_copy_of_a_split_counts_for_nothing_and_makes_the_bucket_whole() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    cluster.location("both", &["root", "eu"], 2);
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket split plain --location both --yes"));
+    eventually(async || {
+        let listed = cluster.json("root-1", &words("bucket list"));
+        ensure(listed["buckets"].as_array().unwrap().iter().all(|bucket| bucket["objects"] == KEYS), listed)
+    })
+    .await;
+    cluster.kill("eu-1");
+    save_token(&cluster, "root-1");
+    let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
+    let client = cluster.client("root-1");
+    eventually(async || client.put_object("placed", "ready", "").await).await;
+    cluster.json("root-1", &words("group adopt root plain"));
+    check(&client, "plain", "plain").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes more objects than one command deletes; .ci/long runs it"]
+async fn a_bucket_with_a_large_spare_copy_in_the_root_is_deleted_by_one_request() {
+    let cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    let (at_root, at_eu) = (cluster.client("root-1"), cluster.client("eu-1"));
+    let keys: Vec<String> = (0..2100).map(|number| format!("key-{number}")).collect();
+    for keys in keys.chunks(50) {
+        futures::future::try_join_all(keys.iter().map(|key| at_root.put_object("plain", key, ""))).await.unwrap();
+    }
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move plain --location europe"));
+    for keys in keys.chunks(50) {
+        futures::future::try_join_all(keys.iter().map(|key| at_eu.delete_object("plain", key))).await.unwrap();
+    }
+    at_root.send_ok(Request::new(Method::DELETE, "/plain")).await.unwrap();
+    assert!(!at_root.has_bucket("plain").await.unwrap());
 }
