@@ -29,7 +29,13 @@ pub fn is_root_only(op: &Op) -> bool {
     match op {
         Op::Group(op) => match &**op {
             Move { step, .. } => {
-                matches!(step, MoveStep::Start(_) | MoveStep::Cancel { .. } | MoveStep::Inherit { .. } | MoveStep::Introduce { .. })
+                matches!(
+                    step,
+                    MoveStep::Start(_)
+                        | MoveStep::Cancel { .. }
+                        | MoveStep::Inherit { .. }
+                        | MoveStep::Introduce { .. }
+                )
             }
             SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release => false,
             _ => true,

@@ -41,8 +41,8 @@ pub(crate) use erase::EraseArgs;
 pub(crate) use evidence::{LedgerEvidenceArgs, LedgerProveArgs};
 pub(crate) use gateway::GatewayArgs;
 pub(crate) use groups::{
-    BucketCreateArgs, GroupAddArgs, GroupAdoptArgs, GroupCommand, GroupPurgeArgs, GroupRemoveArgs, GroupTokenArgs, LocationCommand,
-    TokenArgs,
+    BucketCreateArgs, GroupAddArgs, GroupAdoptArgs, GroupCommand, GroupPurgeArgs, GroupRemoveArgs, GroupTokenArgs,
+    LocationCommand, TokenArgs,
 };
 pub(crate) use identity::{
     BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand,

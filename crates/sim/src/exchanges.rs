@@ -28,16 +28,15 @@ fn seeds(arguments: &Arguments) -> Result<(), String> {
     let mut total: BTreeMap<&str, u64> = situations.iter().map(|situation| (*situation, 0)).collect();
     let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed.saturating_add(count) {
-        let result =
-            exchange::run(Options { seed, steps, mutant, moves, trace: arguments.trace }).map_err(|failure| {
-                failure.lines.iter().for_each(|line| println!("{line}"));
-                let mutant = mutant.map_or(String::new(), |mutant| format!(" --mutant {}", mutant.name()));
-                let moves = if moves { " --moves" } else { "" };
-                let again = format!(
-                    "cargo run --release -p sim -- --exchange --seed {seed} --steps {steps} --trace{moves}{mutant}"
-                );
-                format!("seed {seed} failed: {}\nsee it again: {again}", failure.reason)
-            });
+        let result = exchange::run(Options { seed, steps, mutant, moves, trace: arguments.trace }).map_err(|failure| {
+            failure.lines.iter().for_each(|line| println!("{line}"));
+            let mutant = mutant.map_or(String::new(), |mutant| format!(" --mutant {}", mutant.name()));
+            let moves = if moves { " --moves" } else { "" };
+            let again = format!(
+                "cargo run --release -p sim -- --exchange --seed {seed} --steps {steps} --trace{moves}{mutant}"
+            );
+            format!("seed {seed} failed: {}\nsee it again: {again}", failure.reason)
+        });
         let report = match result {
             Err(reason) if arguments.keep_going => {
                 eprintln!("{reason}");

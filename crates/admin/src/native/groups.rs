@@ -117,7 +117,10 @@ impl NativeRoutes {
                 return json(StatusCode::OK, &Box::pin(self.drain(context, group, has_parameter(uri, "force"))).await?);
             }
             (Method::POST, "adopt") => {
-                return json(StatusCode::OK, &Box::pin(self.adopt_copy(context, others, group, has_parameter(uri, "replace"))).await?);
+                return json(
+                    StatusCode::OK,
+                    &Box::pin(self.adopt_copy(context, others, group, has_parameter(uri, "replace"))).await?,
+                );
             }
             (Method::DELETE, "drain") => GroupOp::Drain { group, fallback: None },
             (Method::POST, "resync") => GroupOp::Resync(group),

@@ -215,10 +215,13 @@ fn a_locked_version_in_a_copy_needs_a_match_in_its_owner() {
     assert_eq!(cluster.refused(ROOT, GroupOp::Purge(BUCKET.to_owned())), Refusal::Locked);
     let (row, held, now) = (cluster.bucket(ROOT, BUCKET).unwrap(), cluster.holding(ROOT), cluster.at(ROOT).now);
     let [locked, in_spite_of_bypass] = [false, true].map(|bypass| {
-        moves::locked_versions(cluster.state(ROOT), (BUCKET, &row, &held), &Bookmark::default(), (now, bypass)).unwrap().0
+        moves::locked_versions(cluster.state(ROOT), (BUCKET, &row, &held), &Bookmark::default(), (now, bypass))
+            .unwrap()
+            .0
     });
     assert_eq!((locked.len(), in_spite_of_bypass.len()), (1, 0));
-    let is_matched = |cluster: &Cluster| moves::first_unmatched(cluster.state(US), BUCKET, &locked, now).unwrap().is_none();
+    let is_matched =
+        |cluster: &Cluster| moves::first_unmatched(cluster.state(US), BUCKET, &locked, now).unwrap().is_none();
     assert!(is_matched(&cluster));
     cluster.restore(US, empty);
     cluster.settle();

@@ -55,7 +55,8 @@ impl Cluster {
 
     /// Waits until the group has deleted the hidden rows of a bucket. Returns whether it has, and no move is planned.
     pub(crate) async fn await_cleared(&self, bucket: &str) -> Result<bool, WriteError> {
-        let read = || self.state.read_shared(|rows| groups::moves::holding(rows, bucket)).map(Option::unwrap_or_default);
+        let read =
+            || self.state.read_shared(|rows| groups::moves::holding(rows, bucket)).map(Option::unwrap_or_default);
         let held = self.wait_until(read, |held| held.plan.is_some() || held.leftovers.is_none()).await?;
         Ok(held.plan.is_none() && !held.is_busy())
     }

@@ -29,7 +29,6 @@ use types::command::PutNode;
 use types::groups::{GroupInfo, GroupRefusal, Map};
 use types::{GroupId, Refusal, ReplicaId};
 
-use crate::replica::usage::Usage;
 use crate::error::WriteError;
 use crate::group::members::Members;
 use crate::group::read::Reads;
@@ -38,6 +37,7 @@ use crate::host::Host;
 use crate::host::first_start::{CUT_OFF, QUARANTINE, REJOIN};
 use crate::net::groups::{Call, CallError, Failure, GroupLinks, Poll, Polled, RESPONSE_LEN_MAX, Response};
 use crate::net::requests::{decode, encode};
+use crate::replica::usage::Usage;
 pub(crate) use confirm::unconfirmed;
 use map::MapCache;
 use moves::MoveNotes;

@@ -27,7 +27,8 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)
              with `entangle group purge {own} {bucket}`"
         );
         let is_copy = moves::holding(rows, bucket)?.is_some_and(|held| held.has_orphan());
-        let other_way = if is_copy { "; if it is newer than the bucket, serve it instead (group adopt --replace)" } else { "" };
+        let other_way =
+            if is_copy { "; if it is newer than the bucket, serve it instead (group adopt --replace)" } else { "" };
         problems.push((Degraded, problem + other_way));
     }
     for name in moves::unheard_groups(rows)? {

@@ -48,7 +48,8 @@ pub(crate) async fn reclaim(group: &Group, bucket: &str, replaces: bool) -> Resu
     let read = || group.state.read_shared(|rows| moves::holding(rows, bucket)).map_err(WriteError::unreadable);
     group.cluster.catch_up().await?;
     if !learn_owners(group, bucket).await? {
-        let reason = "the root does not know the orphan's bucket; copy its objects with `entangle bucket restore --orphan`";
+        let reason =
+            "the root does not know the orphan's bucket; copy its objects with `entangle bucket restore --orphan`";
         return Ok(Outcome::Refused(Refusal::Invalid(reason.to_owned())));
     }
     let replaces = replaces && read()?.is_some_and(|held| held.has_orphan());
@@ -72,13 +73,22 @@ pub(crate) async fn reclaim(group: &Group, bucket: &str, replaces: bool) -> Resu
 }
 
 /// Serves [`Call::Cede`].
-pub(crate) async fn cede(group: &Group, bucket: String, (span, all): (Span, bool), to: GroupId) -> Result<Outcome, Failure> {
+pub(crate) async fn cede(
+    group: &Group,
+    bucket: String,
+    (span, all): (Span, bool),
+    to: GroupId,
+) -> Result<Outcome, Failure> {
     let step = if all { MoveStep::Yield(span, to) } else { MoveStep::Cede(span, to) };
     group.writes.execute("", GroupOp::Move { bucket, step }.into()).await.map_err(Failure::declined)
 }
 
 /// The command that purges a bucket here, or the key of a locked version of which this may be the only copy.
-pub(crate) async fn plan_purge(group: &Group, bucket: &str, bypass: bool) -> Result<Result<GroupOp, String>, WriteError> {
+pub(crate) async fn plan_purge(
+    group: &Group,
+    bucket: &str,
+    bypass: bool,
+) -> Result<Result<GroupOp, String>, WriteError> {
     group.cluster.catch_up().await?;
     let (row, held) = rows_of(group, bucket)?;
     let has_rows = held.kept.is_some() || moves::is_orphaned(&row);
@@ -114,7 +124,11 @@ pub(crate) async fn plan_purge(group: &Group, bucket: &str, bypass: bool) -> Res
 }
 
 /// Serves [`Call::Unmatched`].
-pub(crate) async fn first_unmatched(group: &Group, bucket: String, versions: Vec<LockedVersion>) -> Result<Option<String>, Failure> {
+pub(crate) async fn first_unmatched(
+    group: &Group,
+    bucket: String,
+    versions: Vec<LockedVersion>,
+) -> Result<Option<String>, Failure> {
     group.reads.catch_up_everywhere().await.map_err(Failure::declined)?;
     let (view, now) = (group.state.view(), group.host.cluster_clock.now());
     let found = blocking(move || moves::first_unmatched(&view, &bucket, &versions, now)).await;

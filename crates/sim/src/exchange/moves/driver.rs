@@ -167,7 +167,9 @@ impl Driver {
                 execute(site, MoveStep::Pin { id: pull.transfer.id, bodies });
                 Some(Stage::Pinned(pull.transfer.from, page))
             }
-            Stage::Pulled(pull, pulled) => moves::reaction(&holding(site)?, &pull, pulled, catalog::LOGIC_VERSION).map(Stage::Proposed),
+            Stage::Pulled(pull, pulled) => {
+                moves::reaction(&holding(site)?, &pull, pulled, catalog::LOGIC_VERSION).map(Stage::Proposed)
+            }
             Stage::Pinned(source, page) => {
                 for body in read(moves::bodies_of(&page)) {
                     if let Some(new) = moves::to_store(&site.state, BUCKET, &body).ok()? {

@@ -13,7 +13,7 @@ use catalog::rows::{Holding, StandingRow};
 use catalog::testing::{holding_write, standing_write};
 use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
 use types::groups::{Destination, GroupOp, Location, MoveStep, Route, Span};
-use types::{ClusterId, GroupId, Op, Outcome};
+use types::{ClusterId, GroupId, Op, OrderKey, Outcome};
 
 use super::check::Checked;
 use super::clients::LOCATIONS;
@@ -91,6 +91,8 @@ struct World {
     backups: Vec<(Site, Bodies, Floors)>,
     /// Half of the runs restore nothing, and may then lose nothing.
     restores: bool,
+    /// The last command and the large bodies of each group at the last check.
+    observed: [(OrderKey, Bodies); GROUPS.len()],
 }
 
 impl World {
@@ -108,6 +110,7 @@ impl World {
             log: Log::new(options.trace),
             backups: Vec::new(),
             restores: random.one_in(2),
+            observed: Default::default(),
             random,
         };
         world.bootstrap();
@@ -296,6 +299,12 @@ impl World {
 
     fn observe(&mut self) -> Checked {
         self.driver.undo_checks(&mut self.sites);
+        // The check takes most of a run's time, and most steps change nothing. A mutant also changes rows without a command.
+        let now = GROUPS.map(|group| (self.sites.of(group).last_order(), self.driver.bodies(group).clone()));
+        if self.mutant.is_none() && now == self.observed {
+            return Ok(());
+        }
+        self.observed = now;
         self.oracle.check(&self.sites, &self.driver)
     }
 

@@ -89,7 +89,9 @@ fn apply_here(run: &mut Run<'_>, bucket: &str, step: &MoveStep, whole: &Fact) ->
             return source::yield_keys(run, bucket, held, (*span, *to), whole).map(|()| Outcome::Done);
         }
         MoveStep::Adopt => kept::adopt(run, bucket, &mut held),
-        MoveStep::Inherit { .. } | MoveStep::Introduce { .. } | MoveStep::Purge { .. } => Err(Refusal::WrongGroup.into()),
+        MoveStep::Inherit { .. } | MoveStep::Introduce { .. } | MoveStep::Purge { .. } => {
+            Err(Refusal::WrongGroup.into())
+        }
         MoveStep::Settle(freeze) => {
             held.awaits_events.take_if(|(_, awaited)| awaited == freeze);
             Ok(())

@@ -76,7 +76,8 @@ pub(super) fn yield_keys(
         return Err(Refusal::Invalid(reason).into());
     }
     // What is left of forks and bases is being detached or rolled back.
-    let is_settling = bucket_row(&run.draft, bucket)?.base().is_some() || !history::forks(&run.draft, bucket)?.is_empty();
+    let is_settling =
+        bucket_row(&run.draft, bucket)?.base().is_some() || !history::forks(&run.draft, bucket)?.is_empty();
     if is_settling || held.plan.is_some() {
         return Err(GroupRefusal::Busy.into());
     }

@@ -75,7 +75,9 @@ pub(super) fn open(
 ) -> Result<(), Stop> {
     let plan = held.plan.as_ref().filter(|plan| plan.transfer.id == id && plan.transfer.to == held.here);
     let is_free = !held.is_busy() && held.awaits_events.is_none();
-    let plan = plan.filter(|plan| is_free && !held.blocks(plan.transfer.span) && !plan.transfer.span.hashes().any(|hash| held.holds(hash)));
+    let plan = plan.filter(|plan| {
+        is_free && !held.blocks(plan.transfer.span) && !plan.transfer.span.hashes().any(|hash| held.holds(hash))
+    });
     let plan = plan.ok_or(GroupRefusal::OutOfOrder)?;
     if let Some(rule) = rule.filter(|_| !plan.terms.default_placement) {
         storage::inherit_rule(run, bucket, rule)?;
@@ -84,7 +86,13 @@ pub(super) fn open(
     Ok(())
 }
 
-pub(super) fn abandon(run: &Run<'_>, bucket: &str, held: &mut Holding, id: OrderKey, is_source_restored: bool) -> Result<(), Stop> {
+pub(super) fn abandon(
+    run: &Run<'_>,
+    bucket: &str,
+    held: &mut Holding,
+    id: OrderKey,
+    is_source_restored: bool,
+) -> Result<(), Stop> {
     let has_id = |incoming: &Incoming| {
         incoming.transfer.id == id || incoming.complete.as_ref().is_some_and(|end| end.freeze == id)
     };
