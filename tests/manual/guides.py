@@ -2,11 +2,15 @@
 
 import http.server
 import queue
+import subprocess
 import threading
 from pathlib import Path
 
-from contents import add_key, body, check_photos, store_photos
+from contents import PHOTOS, add_key, back_up, body, check_photos, store_photos
+from harness import peers, processes
 from harness.polling import until
+from harness.ports import free_port
+from harness.signing import Account
 from machines import MEMBERS, PATIENCE_S, Machines, mount, system
 from reader import Reader
 
@@ -93,6 +97,29 @@ def mesh(reader: Reader, machines: Machines) -> None:
     reader.run("mesh explain", wait=True)
 
 
+def migrate(reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    directory, source = machines.directory, Account(free_port(), "source", "source-secret")
+    address = f"127.0.0.1:{source.port}"
+    reader.values["https://minio.example.org"] = f"http://{address}"
+    reader.variables = {"ENTANGLE_SOURCE_ACCESS_KEY": source.access_key, "ENTANGLE_SOURCE_SECRET_KEY": source.secret_key}
+    alias = processes.environment({"MC_HOST_old": f"http://{source.access_key}:{source.secret_key}@{address}"})
+
+    def mc(command: str, content: bytes = b"") -> None:
+        subprocess.run(["mc", "--quiet", "--config-dir", "mc", *command.split()], input=content, cwd=directory, env=alias, check=True)
+
+    with peers.serving(source, directory / "minio.log", peers.minio(source, [directory / "minio"], directory / "certs")):
+        mc("mb old/photos")
+        for target in PHOTOS:
+            mc(f"pipe old{target}", body(target))
+        mc("admin user add old photo-app photo-secret")
+        mc("admin policy attach old readwrite --user photo-app")
+        mc("admin cluster iam export old")
+        reader.finish()
+    check_photos(machines)
+    machines.s3("GET", "/photos/index.txt", keys=("photo-app", "photo-secret"))
+
+
 def notifications(reader: Reader, machines: Machines) -> None:
     events = queue.Queue()
 
@@ -113,6 +140,11 @@ def receipts(reader: Reader, machines: Machines) -> None:
     machines.form()
     machines.run("bucket", "create", "notes")
     machines.s3("PUT", "/notes/hello.txt", b"hello\n")
+
+
+def restore_drill(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    back_up(machines)
 
 
 def snapshots(reader: Reader, machines: Machines) -> None:
@@ -156,9 +188,11 @@ SCENARIOS = {
     "leases.md": leases,
     "load-testing.md": with_photos,
     "mesh.md": mesh,
+    "migrate.md": migrate,
     "monitoring.md": with_three_members,
     "notifications.md": notifications,
     "receipts.md": receipts,
+    "restore-drill.md": restore_drill,
     "roles.md": with_photos,
     "single-node.md": with_its_own_node,
     "snapshot-access.md": snapshot_access,

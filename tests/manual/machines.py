@@ -68,10 +68,21 @@ class Machines(Cluster):
         self.wait_ready(first)
         for name in others:
             self.prepare(name)
-            self.start(name, "--join", self.run("cluster", "token", "--member", "--data", self.path(first) / "data", "--keys", keys).strip())
-            self.wait_ready(name)
+            self.join(name, self.run("cluster", "token", "--member", "--data", self.path(first) / "data", "--keys", keys))
         self.wait_healthy()
         self.retry("ledger", "policy", "--out", "keys/policy")
+
+    def add_group(self, group: str, name: str, location: str) -> None:
+        """Adds a group of one member, and a location with that group."""
+        self.prepare(name)
+        self.join(name, self.run("group", "add", group, "--members", "1"))
+        self.wait_healthy()
+        self.retry("location", "add", location, "--groups", group)
+
+    def join(self, name: str, token: str) -> None:
+        self.path(name, "/etc/entangle/environment").write_text(f"ENTANGLE_JOIN={token.strip()}\n")
+        self.start(name)
+        self.wait_ready(name)
 
     def start(self, name: str, *flags: object) -> None:
         """Stands in for the systemd unit. Returns once the node listens or has exited."""

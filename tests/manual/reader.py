@@ -28,6 +28,8 @@ class Reader:
         self.position = 0
         # Values for the page's placeholders, such as TOKEN.
         self.values: dict[str, str] = {}
+        # What the page tells the reader to export.
+        self.variables: dict[str, str] = {}
         self.differences: list[str] = []
 
     def run(self, text: str, code: int = 0, shows: str = "", wait: bool = False) -> str:
@@ -130,7 +132,7 @@ class Reader:
         # The node that has run longest stands in for the load balancer. Without one, the page starts a node with the defaults.
         url, keys = (machines.url(machines.first), "keys") if machines.processes else ("http://127.0.0.1:9000", "entangle-data-keys")
         aws = {"AWS_ENDPOINT_URL": url, "AWS_SHARED_CREDENTIALS_FILE": f"{keys}/credentials", "AWS_REGION": "us-east-1"}
-        return processes.environment(aws | {"ENTANGLE_ENDPOINT": url, "ENTANGLE_KEYS": keys, "BUILD": str(machines.binary), "HOME": str(machines.directory)})
+        return processes.environment(self.variables | aws | {"ENTANGLE_ENDPOINT": url, "ENTANGLE_KEYS": keys, "BUILD": str(machines.binary), "HOME": str(machines.directory)})
 
     def _substitute(self, commands: str, host: str) -> str:
         for written, real in (self.machines.substitutions(host) | self.values).items():

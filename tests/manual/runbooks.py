@@ -133,6 +133,26 @@ def lost_quorum(reader: Reader, machines: Machines) -> None:
     assert machines.s3("GET", "/photos/counter") == b"529"
 
 
+def lost_group(reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    machines.add_group("eu", "node-2", "europe")
+    store_photos(machines)
+    machines.retry("bucket", "create", "patients", "--location", "europe")
+    machines.s3("PUT", "/patients/scan", body("scan"))
+    back_up(machines)
+    machines.run("bucket", "move", "photos", "--location", "europe")
+    machines.destroy("node-2")
+    reader.run("status", shows="no member of the group", wait=True)
+    machines.prepare("node-4")
+    shutil.copy(machines.directory / "backup.key", machines.path("node-4", "/etc/entangle"))
+    reader.values["TOKEN"] = token(reader.run("cluster token"))
+    reader.run("status", shows="are missing", wait=True)
+    reader.run("group list", shows="spare", wait=True)
+    reader.run("status --check", wait=True)
+    check_photos(machines)
+    assert machines.s3("GET", "/patients/scan") == body("scan")
+
+
 def lost_cluster(reader: Reader, machines: Machines) -> None:
     machines.form(1)
     store_photos(machines)
@@ -284,5 +304,5 @@ def archived(machines: Machines, name: str) -> bool:
     return bool(re.search(r"[1-9]\d* ledger entries", machines.run("ledger", "retention", "--endpoint", machines.url(name))))
 
 
-PAGES = (slow_disk, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, failed_upgrade)
+PAGES = (slow_disk, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_group, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, failed_upgrade)
 SCENARIOS = {f"runbooks/{scenario.__name__.replace('_', '-')}.md": scenario for scenario in PAGES}
