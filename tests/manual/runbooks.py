@@ -261,6 +261,7 @@ def failed_upgrade(reader: Reader, machines: Machines) -> None:
     correct = settings.read_text()
     settings.write_text(correct + 'domain = "s3.example.org"\n')
     install("node-2", new)
+    reader.run("status", wait=True)
     reader.run("journalctl", shows="domain")
     settings.write_text(correct)
     reader.run("maintenance end", wait=True)
@@ -275,7 +276,9 @@ def failed_upgrade(reader: Reader, machines: Machines) -> None:
     machines.wait_ready("node-1")
     install("node-2", new)
     machines.wait_ready("node-2")
-    reader.run("cluster upgrade", code=1)
+    # Commands go to the first node, and the sample is the new build's response.
+    machines.processes["node-3"] = machines.processes.pop("node-3")
+    reader.run("cluster upgrade", code=1, wait=True)
     install("node-3", new)
     machines.wait_ready("node-3")
     reader.run("cluster upgrade", wait=True)
