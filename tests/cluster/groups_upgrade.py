@@ -165,7 +165,8 @@ def body_of(path):
 class Load:
     """Writers that send each request to a random node, and again to another if it fails."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, pause_s=0.02):
+        self.pause_s = pause_s
         self.cluster, self.buckets, self.acknowledged, self.retried = cluster, [], [], 0
         self.stopping, self.threads, self.failure = threading.Event(), [], None
 
@@ -177,7 +178,7 @@ class Load:
 
     def write(self, writer):
         number = 0
-        while not self.stopping.wait(0.02):
+        while not self.stopping.wait(self.pause_s):
             number += 1
             path = f"/{self.buckets[number % len(self.buckets)]}/{writer}-{number}"
             try:
