@@ -66,6 +66,10 @@ impl Receipts {
         Ok(())
     }
 
+    pub(super) fn lost_entries(&self, group: &str) -> u64 {
+        self.gaps.get(group).into_iter().flatten().map(|gap| gap.end - gap.start).sum()
+    }
+
     /// Runs `ledger verify`, which must pass with the accepted gaps, and only with them.
     pub(super) fn verify_ledgers(&self, live: &mut Deployment) -> Result<Checked> {
         let mut flags = String::new();

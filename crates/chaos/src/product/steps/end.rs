@@ -119,11 +119,12 @@ fn space(run: &mut Run) -> Result<()> {
         return Ok(());
     }
     let collected = await_collection(&mut run.live, |live| {
-        // Only the archive stays, with one body for each segment.
+        // Only the archive stays, with one body for each segment that is not lost.
         let mut segments = 0;
         for group in live.groups() {
             let archive = live.document_at(live.serving_in(&group)?, "status")?["health"]["archive"].take();
-            segments += archive["entries"].as_u64().unwrap_or(0) / SEGMENT_ENTRIES;
+            segments += archive["entries"].as_u64().unwrap_or(0).saturating_sub(run.receipts.lost_entries(&group))
+                / SEGMENT_ENTRIES;
         }
         let files = live.groups().into_iter().flat_map(|group| bodies(live, &group));
         let left: BTreeMap<_, _> = files.map(|file| (placement_of(&file), file)).collect();

@@ -1,5 +1,6 @@
 //! Rescues: after the loss of a quorum, and of a copy while its group is alive.
 
+use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -54,6 +55,10 @@ pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
     run.live.await_ready()?;
     audit::everything(run, Depth::Sample)?;
     copy.start(None)?;
+    run.live.wait(|_| {
+        let listens = TcpStream::connect((Ipv4Addr::LOCALHOST, copy.s3_port)).is_ok();
+        Ok(Check::Recovery.that(listens, "a rescued copy does not start", copy.last_words()))
+    })??;
     std::thread::sleep(COPY_RUNS_FOR);
     drop(copy);
     // Every group has to confirm a change of keys, which it can do only while it follows the live root.
