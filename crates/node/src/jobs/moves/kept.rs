@@ -92,7 +92,7 @@ pub(crate) async fn plan_purge(
     group.cluster.catch_up().await?;
     let (row, held) = rows_of(group, bucket)?;
     let has_rows = held.kept.is_some() || moves::is_orphaned(&row);
-    if row.lock.is_none() || !has_rows || group.members.current().logic < LOGIC_WITH_KEPT_COPIES {
+    if row.lock.is_none() || !has_rows || group.cluster.logic() < LOGIC_WITH_KEPT_COPIES {
         return Ok(Ok(GroupOp::Purge(bucket.to_owned())));
     }
     let has_owners = held.kept.is_some() && learn_owners(group, bucket).await?;
