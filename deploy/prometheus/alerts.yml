@@ -66,6 +66,23 @@ groups:
           summary: The health of the group {{ $labels.group }} is unknown
           runbook_url: docs/troubleshooting.md#entanglehealthunknown
 
+      - alert: EntangleJobFaulty
+        expr: entangle_job_faulty == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The job {{ $labels.name }} of {{ $labels.instance }} keeps failing or makes no progress
+          runbook_url: docs/troubleshooting.md#entanglejobfaulty
+
+      - alert: EntangleJobPanicked
+        expr: entangle_job_panics_total > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The job {{ $labels.name }} of {{ $labels.instance }} has panicked
+          runbook_url: docs/troubleshooting.md#entanglejobpanicked
+
       - alert: EntangleBackupOld
         expr: entangle_backup_age_seconds > 48 * 3600
         for: 15m

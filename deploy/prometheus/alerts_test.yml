@@ -105,6 +105,34 @@ tests:
               summary: The health of the group eu is unknown
               runbook_url: docs/troubleshooting.md#entanglehealthunknown
 
+  - name: EntangleJobFaulty
+    interval: 1m
+    input_series:
+      - { series: 'entangle_job_faulty{instance="bad",name="repair"}', values: 1+0x90 }
+      - { series: 'entangle_job_faulty{instance="good",name="repair"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleJobFaulty
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, name: repair }
+            exp_annotations:
+              summary: The job repair of bad keeps failing or makes no progress
+              runbook_url: docs/troubleshooting.md#entanglejobfaulty
+
+  - name: EntangleJobPanicked
+    interval: 1m
+    input_series:
+      - { series: 'entangle_job_panics_total{instance="bad",name="repair"}', values: 1+0x90 }
+      - { series: 'entangle_job_panics_total{instance="good",name="repair"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleJobPanicked
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, name: repair }
+            exp_annotations:
+              summary: The job repair of bad has panicked
+              runbook_url: docs/troubleshooting.md#entanglejobpanicked
+
   - name: EntangleBackupOld
     interval: 1m
     input_series:

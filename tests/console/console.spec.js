@@ -335,6 +335,7 @@ for (const [colorScheme, width] of [
       "autopilot",
       "members",
       "storage",
+      "jobs",
       "events",
       "nowhere",
       ...buckets.map((rest) => `buckets${rest}`),
@@ -404,6 +405,14 @@ test("shows the version, free space and clock offset of every member", async () 
     const row = page.getByRole("row").filter({ hasText: "Replica" }).filter({ hasText: name });
     await expect(row).toContainText(/\d+\.\d+\.\d+.*[MGT]iB.*\d ms/);
   }
+});
+
+test("shows the jobs of each member", async () => {
+  await visit(page, "jobs");
+  const repair = page.getByRole("row").filter({ has: page.getByText("repair", { exact: true }) });
+  await expect(repair).toContainText(/Idle|Running/);
+  await page.getByRole("link", { name: "node-3" }).click();
+  await expect(repair).toContainText("Off duty");
 });
 
 test("shows a killed node within 5 s", async () => {

@@ -53,6 +53,24 @@ interface Vault {
   monthly?: { requests: number; egress_bytes: number } | null;
 }
 
+interface Jobs {
+  replica: number;
+  on_duty: number | null;
+  jobs: {
+    name: string;
+    state: string;
+    faulty: boolean;
+    reason: string | null;
+    running_seconds: number | null;
+    percent: number | null;
+    progress: number;
+    last_success_ms: number | null;
+    last_error: string | null;
+    last_error_ms: number | null;
+    failures: number;
+  }[];
+}
+
 interface Disk {
   path: string;
   state: string;

@@ -27,6 +27,7 @@ pub mod groups;
 pub mod health;
 pub mod identity;
 pub mod import;
+pub mod jobs;
 pub mod ledger;
 pub mod mesh;
 pub mod moves;

@@ -1,8 +1,9 @@
-//! The record of the last backup, and the requests that override a check of the cluster's health.
+//! Background jobs, the record of the last backup, and the requests that override a check of the cluster's health.
 
 use api::cluster::{Maintenance, Members};
 use api::disks::{DiskChange, Disks};
 use api::health::{ClusterHealth, CompletedBackup};
+use api::jobs::Jobs;
 use http::Method;
 
 use crate::typed::{native, with_body};
@@ -10,6 +11,11 @@ use crate::{Api, Error, Parsed};
 
 /// Health.
 impl Api<'_> {
+    /// The background jobs of the node. Releases before 0.5.0 lack the route.
+    pub async fn jobs(self) -> Result<Parsed<Jobs>, Error> {
+        self.call(native(Method::GET, "jobs")).await
+    }
+
     /// Records a backup that is complete for all groups. Releases before 0.4.0 lack the route.
     pub async fn record_backup(self, backup: &CompletedBackup) -> Result<Parsed<ClusterHealth>, Error> {
         self.send(Method::POST, "last-backup", backup).await

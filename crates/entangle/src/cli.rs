@@ -102,6 +102,9 @@ pub(crate) enum Command {
     Location(LocationCommand),
     /// Show the cluster's health, and the status of one node
     Status(StatusArgs),
+    /// Show the background jobs of one node, with their progress and last errors
+    #[command(after_help = "Exits with 1 if a job is failing, has panicked or is stalled.")]
+    Jobs(NodeViewArgs),
     /// Read every copy of large objects now, repair what can be repaired, and name lost objects
     Scrub(ScrubArgs),
     /// Manage the disks that hold the large objects of one node

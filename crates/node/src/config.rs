@@ -1,5 +1,6 @@
 //! The settings that a node starts with.
 
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -148,6 +149,8 @@ pub struct NodeConfig {
     pub unsealed_max: usize,
     /// How often the node looks whether the lifecycle of a bucket has something to do.
     pub lifecycle_every: Duration,
+    /// For tests: divides the pauses between the steps of background jobs. No timeout or safety delay changes.
+    pub job_speed: NonZeroU32,
     /// Whether this node may hold read leases. A virtual machine that can be frozen must not.
     pub hold_leases: bool,
     /// A model file of earlier releases. It is not read; a node that has one logs a warning.
@@ -191,6 +194,7 @@ impl NodeConfig {
             first_checkpoint_after: Duration::from_secs(5),
             unsealed_max: types::limits::UNSEALED_MAX,
             lifecycle_every: Duration::from_secs(60),
+            job_speed: NonZeroU32::MIN,
             hold_leases: true,
             autopilot_model: None,
             vault_credentials: None,
@@ -201,6 +205,11 @@ impl NodeConfig {
             engine: Engine::Dace,
             storage: StorageConfig::default(),
         }
+    }
+
+    /// A pause of a job at `job_speed`. Its lower limit keeps the jobs that poll from using up the CPU.
+    pub(crate) fn job_interval(&self, pause: Duration) -> Duration {
+        (pause / self.job_speed.get()).max(pause.min(Duration::from_millis(100)))
     }
 
     /// The directory of the vaults' credentials files.

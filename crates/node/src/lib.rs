@@ -99,6 +99,7 @@ pub use group::write::accept::{Wait, WriteRequest};
 pub use group::write::ack::Written;
 pub use host::cluster_clock::ClockStatus;
 pub use host::first_start::{FirstStart, is_isolated};
+pub use host::job_board::{JobState, JobStatus};
 pub use host::key_usage::LastUse;
 pub use host::keys::Secret;
 pub use host::{clock, keys, memory};

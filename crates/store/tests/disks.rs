@@ -77,7 +77,7 @@ impl Node {
     }
 
     async fn move_files(&self) -> store::vault::Moved {
-        self.vault.move_files(u64::MAX, FailureDomain::Disk).await.unwrap()
+        self.vault.move_files(|_| tokio::task::yield_now(), FailureDomain::Disk).await.unwrap()
     }
 }
 
@@ -144,7 +144,7 @@ async fn an_unmounted_disk_takes_only_itself_out_and_its_duplicates_go_when_it_r
     assert!(swept.is_partial);
     node.mount(1);
     node.await_condition(1, DiskCondition::Online).await;
-    node.vault.move_files(u64::MAX, FailureDomain::Member).await.unwrap();
+    node.vault.move_files(|_| tokio::task::yield_now(), FailureDomain::Member).await.unwrap();
     assert_eq!((0..3).map(|disk| files(&node.disk(disk)).len()).sum::<usize>(), 60);
     assert_eq!(node.readable(0..60).await, 60);
 }

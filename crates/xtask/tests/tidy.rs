@@ -52,6 +52,18 @@ fn a_tidy_tree_passes() {
 }
 
 #[test]
+fn a_background_task_outside_the_job_runner_is_refused() {
+    let (job, source) = ("crates/node/src/jobs/a.rs", |code: &str| format!("//! A job.\nfn spawn() {{ {code}; }}\n"));
+    for code in ["tokio::spawn(f)", "runtime.spawn(f)", "std::thread::spawn(f)", "use tokio::{select, spawn}"] {
+        assert_refused(job, &source(code), "jobs::runner");
+        assert_refused("crates/node/src/api/a.rs", &source(code), "jobs::runner");
+        assert!(errors_with("crates/node/src/jobs/runner.rs", &source(code)).is_empty());
+    }
+    assert_refused(job, &source("tokio::task::spawn_blocking(f)"), "lifetime::blocking");
+    assert!(errors_with(job, &source("repair::spawn(group); mod tests { tokio::spawn(f) }")).is_empty());
+}
+
+#[test]
 fn long_files_are_refused() {
     let lines = |count: usize| format!("//! Long.\n{}", "\n".repeat(count - 1));
     assert_refused("crates/dace/src/a.rs", &lines(1001), "1001 lines");

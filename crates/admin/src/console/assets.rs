@@ -54,6 +54,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/changes.js",
     "pages/disks.js",
     "pages/groups.js",
+    "pages/jobs.js",
     "pages/moves.js",
     "pages/lifecycle-form.js",
     "pages/lifecycle.js",

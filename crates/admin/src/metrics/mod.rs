@@ -3,6 +3,7 @@
 mod autopilot;
 mod groups;
 mod health;
+mod jobs;
 mod links;
 mod redundancy;
 mod targets;
@@ -72,6 +73,7 @@ impl Collector for NodeCollector {
         autopilot::encode(&status.autopilot, &mut encoder)?;
         groups::encode(&self.0, &status, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;
+        jobs::encode(&self.0.jobs(), &mut encoder)?;
         redundancy::encode(&status, &mut encoder)?;
         targets::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;

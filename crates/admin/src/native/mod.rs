@@ -10,6 +10,7 @@ mod erase;
 mod groups;
 mod import;
 mod inline_limit;
+mod jobs;
 mod keys;
 mod leading_slash;
 mod locations;
@@ -90,6 +91,7 @@ pub struct NativeRoutes {
 enum Route<'a> {
     Status,
     Activity,
+    Jobs,
     Checkpoint,
     Tile(&'a str),
     Policy,
@@ -149,6 +151,7 @@ impl<'a> Route<'a> {
         Some(match rest {
             "status" => Self::Status,
             "activity" => Self::Activity,
+            "jobs" => Self::Jobs,
             "checkpoint" => Self::Checkpoint,
             "policy" => Self::Policy,
             "keys" => Self::Keys,
@@ -213,6 +216,7 @@ impl<'a> Route<'a> {
         match self {
             Self::Status => "NativeStatus",
             Self::Activity => "NativeActivity",
+            Self::Jobs => "NativeJobs",
             Self::Checkpoint => "NativeCheckpoint",
             Self::Tile(_) => "NativeTile",
             Self::Policy | Self::Handover(_) | Self::Founding(_) => "NativePolicy",
@@ -269,7 +273,7 @@ impl<'a> Route<'a> {
             Self::SecretCheck(_) => Right::Administer,
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
-            Self::Groups | Self::BucketGroups(_) | Self::Locations | Self::Moves => Right::MonitorToRead,
+            Self::Groups | Self::BucketGroups(_) | Self::Locations | Self::Moves | Self::Jobs => Right::MonitorToRead,
             Self::Group(_) | Self::Location(_) | Self::Move(_) => Right::Administer,
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) | Self::LeadingSlash(_) => {
                 Right::Administer
@@ -328,6 +332,7 @@ impl NativeRoutes {
                 let members = Box::pin(self.node.activity()).await;
                 json(StatusCode::OK, &serde_json::json!({ "members": members }))
             }
+            (Method::GET, Route::Jobs) => json(StatusCode::OK, &jobs::list(&self.node)),
             (Method::GET, Route::Checkpoint) => {
                 let node = &self.node;
                 let checkpoint = if asks_for_witnesses(&request.uri) {

@@ -9,7 +9,7 @@ const SECTIONS: [(&str, &[&str]); 8] = [
     ("Servers", &["serve", "gateway", "demo"]),
     ("Buckets and objects", &["bucket", "snapshot", "watch", "target", "erase"]),
     ("Access", &["keys", "roles"]),
-    ("Cluster", &["status", "cluster", "group", "location", "mesh", "autopilot"]),
+    ("Cluster", &["status", "jobs", "cluster", "group", "location", "mesh", "autopilot"]),
     ("Storage", &["disk", "vault", "scrub"]),
     ("Backup and migration", &["backup", "restore", "drill", "import"]),
     ("Verification", &["receipt", "ledger", "witness"]),

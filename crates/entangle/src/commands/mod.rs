@@ -20,6 +20,7 @@ mod gateway;
 mod groups;
 mod health;
 mod import;
+mod jobs;
 mod join;
 mod keys;
 mod kme;
@@ -84,6 +85,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Group(command) => Box::pin(groups::run(&command, console, environment)).await,
         Command::Location(command) => Box::pin(locations::run(&command, console, environment)).await,
         Command::Status(args) => status::run(&args, console, environment).await,
+        Command::Jobs(args) => jobs::run(&args, console, environment).await,
         Command::Scrub(args) => scrub::run(&args, console, environment).await,
         Command::Disk(command) => disks::run(&command, console, environment).await,
         Command::Vault(command) => storage::run_vault(&command, console, environment).await,

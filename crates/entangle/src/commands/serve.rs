@@ -89,6 +89,9 @@ fn warn_of_measurements(settings: &Settings) {
              or receipts, and the ledger can never be turned on for this data directory"
         );
     }
+    if let Some(speed) = settings.bench.job_speed {
+        tracing::warn!("ENTANGLE_TEST_JOB_SPEED: background jobs run up to {speed} times as often, for tests");
+    }
     if !settings.bench.flush_delay.is_zero() {
         tracing::warn!(
             "ENTANGLE_FLUSH_DELAY_MS: every flush is delayed by {:?}, for measurements",

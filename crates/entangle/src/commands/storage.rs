@@ -150,13 +150,13 @@ pub(super) fn objects(report: &RepairReport, style: Style) -> String {
     if found.is_empty() { style.good("none under-replicated or lost") } else { style.bad(&found.join(", ")) }
 }
 
-fn age(unix_ms: u64) -> String {
+pub(super) fn age(unix_ms: u64) -> String {
     let seconds =
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().saturating_sub(unix_ms / 1000);
     format!("{} ago", span(seconds))
 }
 
-fn span(seconds: u64) -> String {
+pub(super) fn span(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7200 => format!("{} min", seconds / 60),

@@ -21,6 +21,7 @@ const OTHERS: &[&str] = &[
     "ENTANGLE_POLICY",
     "ENTANGLE_FLUSH_DELAY_MS",
     "ENTANGLE_BENCH_LEDGER",
+    "ENTANGLE_TEST_JOB_SPEED",
     #[cfg(feature = "faults")]
     "ENTANGLE_FAULTS",
 ];

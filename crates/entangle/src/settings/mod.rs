@@ -230,6 +230,8 @@ pub(crate) struct Bench {
     pub(crate) flush_delay: Duration,
     /// The ledger is off.
     pub(crate) without_ledger: bool,
+    /// Divides the pauses of background jobs.
+    pub(crate) job_speed: Option<std::num::NonZeroU32>,
 }
 
 impl Settings {
@@ -377,6 +379,10 @@ fn bench(environment: &Environment) -> Result<Bench, Failure> {
             Failure::usage(format!("ENTANGLE_FLUSH_DELAY_MS: {text:?} is not a number of milliseconds; write it as 5"))
         })?;
         bench.flush_delay = Duration::from_millis(delay_ms);
+    }
+    if let Some(text) = environment.get("ENTANGLE_TEST_JOB_SPEED") {
+        let wrong = |_| Failure::usage(format!("ENTANGLE_TEST_JOB_SPEED: {text:?} is not a factor; write it as 10"));
+        bench.job_speed = Some(text.parse().map_err(wrong)?);
     }
     match environment.get("ENTANGLE_BENCH_LEDGER") {
         None | Some("on") => {}

@@ -51,6 +51,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.cosigning.quorum = settings.witness_quorum;
     config.region.clone_from(&settings.region);
     config.flush_delay = settings.bench.flush_delay;
+    config.job_speed = settings.bench.job_speed.unwrap_or(config.job_speed);
     config.ledger = !settings.bench.without_ledger;
     config.engine = settings.engine;
     config.storage = settings.storage;

@@ -31,6 +31,7 @@ mod guide;
 mod identity;
 mod import;
 mod inputs;
+mod jobs;
 mod keys;
 mod ledger_loss;
 mod limits;

@@ -204,6 +204,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeProof", "GET $N/proof/$ID", "", Signature, ""),
     ("NativePlace", "GET $N/place/$ID", "", Signature, ""),
     ("NativeStatus", "GET $N/status", "", Monitor, ""),
+    ("NativeJobs", "GET $N/jobs", "", Monitor, ""),
     ("NativeActivity", "GET $N/activity", "", Monitor, ""),
     ("NativeTile", "GET $N/tile/0/000", "", Monitor, ""),
     ("NativeMembers", "GET $N/members", "", Monitor, ""),

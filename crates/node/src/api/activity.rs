@@ -11,6 +11,7 @@ use types::ReplicaId;
 use super::Node;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, LOGIC_WITH_ACTIVITY};
+use crate::host::job_board::JobStatus;
 
 /// The health of one member (`docs/monitoring.md`). What the member has not reported is absent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -59,6 +60,18 @@ impl Node {
         self.member_reports().await.into_iter().map(describe).collect()
     }
 
+    /// This member's background jobs, by name.
+    #[must_use]
+    pub fn jobs(&self) -> Vec<JobStatus> {
+        self.group().host.jobs.statuses()
+    }
+
+    /// The member that runs the jobs that the group needs only once, in this node's view.
+    #[must_use]
+    pub fn member_on_duty(&self) -> Option<ReplicaId> {
+        self.group().duty.holder()
+    }
+
     async fn member_reports(&self) -> Vec<(ReplicaId, Option<Value>)> {
         let (group, membership) = (self.group(), self.membership());
         let mut asked = Vec::new();
@@ -83,6 +96,7 @@ pub(super) fn report(group: &Group) -> Value {
         "disks": pulse.disks,
         "disk_losses": pulse.disk_losses,
         "suspect_chunks": pulse.suspect_chunks,
+        "job_faults": pulse.job_faults,
         "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),

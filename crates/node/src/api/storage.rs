@@ -24,12 +24,12 @@ use crate::blobs::vaults::{Handle, VaultTraffic};
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, PassError, Purpose, peers, reports};
-use crate::host::clock;
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
+use crate::host::{clock, progress};
 use crate::jobs::archive::loss;
-use crate::jobs::background::Background;
 use crate::jobs::health::{groups, guards};
+use crate::jobs::runner;
 use crate::net::health::ClusterHealth;
 use crate::net::repair::Report;
 use crate::net::requests::Request;
@@ -149,7 +149,7 @@ impl Scrub {
             repair::publish(group, report).await;
         }
         let check = Box::pin(repair::metadata::check(group, self.scope.as_ref(), &self.findings));
-        Ok(repair::while_running(&group.host, check).await?)
+        Ok(repair::while_running(&group.host, progress::waiting("the members check their metadata", check)).await?)
     }
 }
 
@@ -288,7 +288,7 @@ impl Node {
         if let Some((bucket, _)) = &scope {
             self.bucket(bucket)?.ok_or(StorageError::NoSuchBucket)?;
         }
-        let group = Background::of(self.group()).begin().ok_or(WriteError::Stopping)?;
+        self.group().host.running()?;
         let mut current = self.running().scrub.lock();
         if let Some(running) = current.as_ref().filter(|scrub| scrub.ended.lock().is_none()) {
             return if running.scope == scope && running.accepted_by == accepted_by {
@@ -301,8 +301,9 @@ impl Node {
         let scrub =
             Arc::new(Scrub { began_ms, scope, accepted_by, findings: Mutex::default(), ended: Mutex::default() });
         *current = Some(scrub.clone());
-        tokio::spawn(async move {
-            let ended = scrub.run(&group).await;
+        runner::once(self.group(), "requested-scrub", |group| async move {
+            let ended = runner::catch_panic(Box::pin(scrub.run(&group))).await;
+            let ended = ended.unwrap_or_else(|| Err("the scrub has panicked; see `entangle jobs`".to_owned()));
             // The health in the result must not count the suspects that this scrub has cleared on other members.
             Box::pin(repair::pulse::refresh(&group)).await;
             *scrub.ended.lock() = Some(ended);
@@ -314,7 +315,8 @@ impl Node {
     #[must_use]
     pub fn scrub_status(&self) -> Option<ScrubStatus> {
         let scrub = self.running().scrub.lock().clone()?;
-        let ended = scrub.ended.lock().clone();
+        let cancelled = self.group().host.running().err().map(|error| Err(error.to_string()));
+        let ended = scrub.ended.lock().clone().or(cancelled);
         let findings = scrub.findings.lock().clone();
         let (done, error) = (ended.is_some(), ended.and_then(Result::err));
         Some(ScrubStatus { began_ms: scrub.began_ms, scope: scrub.scope.clone(), done, error, findings })

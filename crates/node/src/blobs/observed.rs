@@ -73,6 +73,8 @@ pub(crate) struct Pulse {
     pub(crate) last_backup_ms: Option<u64>,
     /// Chunks that it found damaged or unreadable, and that no pass has cleared.
     pub(crate) suspect_chunks: u32,
+    /// The state of each faulty job, by name. Absent before release 0.5.0.
+    pub(crate) job_faults: BTreeMap<String, String>,
 }
 
 impl Pulse {

@@ -27,6 +27,7 @@ use crate::host::Host;
 use crate::host::folder::{MARKED, RESTORED, write_durably};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
+use crate::host::progress;
 use crate::net::repair::VaultDistance;
 
 /// A request waits this long for the member's first check of a vault, which may write its marker.
@@ -302,6 +303,7 @@ impl Handle {
             let listed = async {
                 while let Some((name, len)) = pieces.next().await.transpose()? {
                     progress.received();
+                    progress::advance();
                     visit(name, len);
                 }
                 Ok(())
@@ -353,6 +355,7 @@ impl Handle {
         &self,
         request: impl FnOnce(External) -> F,
     ) -> Result<T, VaultFailure> {
+        progress::advance();
         match self.shared.connection.call(request).await {
             Ok(value) => Ok(value),
             Err(ExternalError::Missing) => Err(self.failure(ExternalError::Missing)),

@@ -27,7 +27,9 @@ use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::clock;
 use crate::host::keys::{RotatedKeys, random, read_cluster_key};
 use crate::host::lifetime::{Stopping, blocking};
-use crate::jobs::background::Background;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{JobError, Next, Schedule};
+use crate::jobs::runner;
 use crate::net::requests;
 use crate::replica::SealMarker;
 
@@ -141,7 +143,10 @@ impl Exports {
             }
             sessions.push(Session { id, pause, sections: None, used: Instant::now() });
         }
-        tokio::spawn(keep(Background::of(group), Arc::downgrade(self), id));
+        let exports = Arc::downgrade(self);
+        runner::repeat(group, "backup-session", Schedule::every(PAUSE_RENEWAL), move |group| {
+            keep(group, exports.clone(), id)
+        });
         // Before the snapshot, so that every body that it refers to is still stored.
         pause_collection(group, pause, true).await;
         let begun = self.freeze(group, principal, id, public).await;
@@ -224,23 +229,17 @@ impl Exports {
 }
 
 /// Ends a session once it is idle. Until then, renews its pause if it needs one.
-async fn keep(background: Background, exports: Weak<Exports>, id: SessionId) -> Option<()> {
-    loop {
-        tokio::time::sleep(PAUSE_RENEWAL).await;
-        let (group, exports) = (background.begin()?, exports.upgrade()?);
-        let (pause, used) = exports
-            .sessions
-            .lock()
-            .iter()
-            .find(|session| session.id == id)
-            .map(|session| (session.pause, session.used))?;
-        if used.elapsed() >= IDLE_TIMEOUT {
-            tracing::warn!("a backup was abandoned by its client");
-            exports.end(&group, id).await;
-        } else if group.cluster.logic() < LOGIC_WITH_PINNED_SNAPSHOTS {
-            pause_collection(&group, pause, true).await;
-        }
+async fn keep(group: AtWork, exports: Weak<Exports>, id: SessionId) -> Result<Next, JobError> {
+    let Some(exports) = exports.upgrade() else { return Ok(Next::Finished) };
+    let found = exports.sessions.lock().iter().find(|session| session.id == id).map(|open| (open.pause, open.used));
+    let Some((pause, used)) = found else { return Ok(Next::Finished) };
+    if used.elapsed() >= IDLE_TIMEOUT {
+        tracing::warn!("a backup was abandoned by its client");
+        exports.end(&group, id).await;
+    } else if group.cluster.logic() < LOGIC_WITH_PINNED_SNAPSHOTS {
+        pause_collection(&group, pause, true).await;
     }
+    Ok(Next::Done)
 }
 
 /// A member that misses this may remove a body. The backup then reads another copy, or fails.

@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, RwLock};
 
+use super::progress::CURRENT_JOB;
 use crate::error::{StopReason, WriteError};
 
-pub(crate) use bodies::task::{Stopping, blocking};
+pub(crate) use bodies::task::Stopping;
 
 /// How long a shutdown waits for background jobs.
 const JOBS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -95,6 +96,20 @@ impl Lifetime {
         if !runtime.block_on(jobs_ended) {
             tracing::warn!("background tasks have not exited");
         }
+    }
+}
+
+/// Runs blocking work outside the runtime's worker threads. Inside a job, its progress and its panic are the job's.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stopping> {
+    let job = CURRENT_JOB.try_with(Arc::clone).ok();
+    let is_job = job.is_some();
+    let work = move || match job {
+        Some(job) => CURRENT_JOB.sync_scope(job, work),
+        None => work(),
+    };
+    match tokio::task::spawn_blocking(work).await {
+        Err(error) if is_job && error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        done => done.map_err(|_| Stopping),
     }
 }
 

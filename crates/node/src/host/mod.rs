@@ -8,11 +8,14 @@ pub(crate) mod disks;
 pub(crate) mod epochs;
 pub(crate) mod first_start;
 pub(crate) mod folder;
+pub(crate) mod job_board;
 pub(crate) mod key_usage;
 pub mod keys;
 mod last_backup;
 pub(crate) mod lifetime;
 pub mod memory;
+pub(crate) mod pacing;
+pub(crate) mod progress;
 mod space;
 mod state_folder;
 mod writers;
@@ -26,6 +29,7 @@ use crate::metrics::Metrics;
 use cluster_clock::ClusterClock;
 use departure::Departure;
 use folder::DataFolder;
+use job_board::JobBoard;
 use key_usage::KeyUsage;
 use keys::Keys;
 use last_backup::LastBackup;
@@ -46,6 +50,7 @@ pub(crate) struct Host {
     pub(crate) cluster_clock: ClusterClock,
     pub(crate) writers: Mutex<Writers>,
     pub(crate) lifetime: Lifetime,
+    pub(crate) jobs: JobBoard,
     pub(crate) departure: Departure,
     /// When the node started, in Unix milliseconds.
     pub(crate) started_ms: u64,
@@ -66,6 +71,7 @@ impl Host {
             cluster_clock: ClusterClock::default(),
             writers: Mutex::default(),
             lifetime: Lifetime::default(),
+            jobs: JobBoard::default(),
             departure: Departure::default(),
             started_ms: clock::now().wall_ns / 1_000_000,
             folder: Mutex::new(Some(folder)),
@@ -75,6 +81,12 @@ impl Host {
     /// Fails once the node has failed or has begun to shut down.
     pub(crate) fn running(&self) -> Result<(), WriteError> {
         self.lifetime.running()
+    }
+
+    /// The same for each turn of a long loop, which also counts as progress of the job that runs the loop.
+    pub(crate) fn advance(&self) -> Result<(), WriteError> {
+        progress::advance();
+        self.running()
     }
 
     /// The error for a request that the node dropped because it stopped.

@@ -14,7 +14,9 @@ use types::limits::MESH_REQUEST_LEN_MAX;
 use types::state::ReadError;
 use types::{Op, Outcome, Refusal, ReplicaId};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::error::WriteError;
 use crate::group::autopilot::{Autopilot, Piloting};
 use crate::group::handle::Group;
@@ -52,40 +54,49 @@ enum RoundError {
     Refused(Refusal),
 }
 
-pub(super) fn spawn(group: &Arc<Group>) {
-    tokio::spawn(run(Background::of(group)));
+impl From<RoundError> for JobError {
+    fn from(error: RoundError) -> Self {
+        if let RoundError::Write(error) = error { error.into() } else { Self::failed(error) }
+    }
 }
 
-async fn run(background: Background) {
-    let mut rounds = tokio::time::interval(Duration::from_millis(ROUND_MS));
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut unready_rounds, mut piloted_rounds) = (0, 0_u32);
-    loop {
-        rounds.tick().await;
-        let Some(group) = background.begin() else { return };
+pub(super) fn spawn(group: &Arc<Group>) {
+    let schedule = Schedule::every(Duration::from_millis(ROUND_MS)).fixed_rate().unscaled();
+    runner::start(group, "autopilot", schedule, Rounds::default);
+}
+
+/// Rounds in a row in which this member was the pilot.
+#[derive(Default)]
+struct Rounds {
+    unready: u32,
+    piloted: u32,
+}
+
+impl Job for Rounds {
+    async fn step(&mut self, group: &AtWork) -> Step {
         let autopilot = &group.autopilot;
+        let mut step = Ok(if group.duty.is_mine() { Next::Done } else { Next::OffDuty });
         let (is_pilot, is_ready) =
             (autopilot.pilot_id() == Some(group.identity.replica), group.readiness.check().is_ok());
         if is_pilot && is_ready {
-            if let Err(error) = Box::pin(round(&group)).await {
-                tracing::debug!(%error, "an autopilot round failed; the next one decides again");
-            }
-            piloted_rounds = piloted_rounds.saturating_add(1);
-            if let Err(error) = Box::pin(exchange_lessons(&group, RECALL_ROUNDS.contains(&piloted_rounds))).await {
+            step = Box::pin(round(group)).await.map(|()| Next::Done).map_err(JobError::from);
+            self.piloted = self.piloted.saturating_add(1);
+            if let Err(error) = Box::pin(exchange_lessons(group, RECALL_ROUNDS.contains(&self.piloted))).await {
                 tracing::debug!(%error, "the autopilot's lessons were not exchanged");
             }
         } else if autopilot.piloting.lock().take().is_some() {
-            piloted_rounds = 0;
+            self.piloted = 0;
             let autopilot = autopilot.clone();
             let _ = blocking(move || *autopilot.pilot.lock() = None).await;
         }
         if is_ready {
-            unready_rounds = 0;
-        } else if is_pilot && unready_rounds < UNREADY_ROUNDS_MAX {
-            unready_rounds += 1;
-            keep_plan_alive(&group).await;
+            self.unready = 0;
+        } else if is_pilot && self.unready < UNREADY_ROUNDS_MAX {
+            self.unready += 1;
+            keep_plan_alive(group).await;
         }
         autopilot.tick();
+        step
     }
 }
 

@@ -26,14 +26,15 @@ impl Background {
         let held = self.at_work.clone().try_read_owned().ok()?;
         let group = self.group.upgrade()?;
         group.host.running().ok()?;
-        Some(AtWork { group, _held: held })
+        Some(AtWork { group, _held: Arc::new(held) })
     }
 }
 
 /// A node at which a task works: the shutdown waits until this is dropped.
+#[derive(Clone)]
 pub(crate) struct AtWork {
     group: Arc<Group>,
-    _held: OwnedRwLockReadGuard<()>,
+    _held: Arc<OwnedRwLockReadGuard<()>>,
 }
 
 impl Deref for AtWork {

@@ -17,9 +17,12 @@ use types::{Op, Timestamp};
 
 use super::collect_vaults::{self, Left, SweepError};
 use super::erase::Progress;
+use super::job::JobError;
 use crate::group::handle::Group;
 use crate::group::repair::{peers, while_running};
 use crate::group::write::accept::{Wait, WriteRequest};
+use crate::host::pacing::RateLimit;
+use crate::host::progress;
 
 /// How long the log may take to go on.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,17 +45,13 @@ pub(crate) enum Pace {
 }
 
 impl Pace {
-    /// The pause after `bodies` were looked up in the time `elapsed`.
-    fn pause(self, bodies: u64, elapsed: Duration) -> Duration {
-        match self {
-            Self::Background => Duration::from_micros(bodies * 1_000_000 / BODIES_PER_SECOND).saturating_sub(elapsed),
-            Self::Urgent => Duration::ZERO,
-        }
+    fn limit(self) -> RateLimit {
+        RateLimit::new(matches!(self, Self::Background).then_some(BODIES_PER_SECOND))
     }
 }
 
-/// Whether it came to its end.
-pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: Pace) -> bool {
+/// Sweeps this node's disks and the external vaults.
+pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: Pace) -> Result<(), JobError> {
     let oldest = erasure.lock().unused_since;
     advance_time(group, oldest).await;
     if matches!(pace, Pace::Urgent) {
@@ -64,24 +63,13 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: P
     let began = Instant::now();
     let swept = sweep_disks(group, pace).await;
     let vaults = sweep_vaults(&group.blobs.health.sweeping, erasure, |known| collect_vaults::sweep(group, known));
-    let external = match while_running(&group.host, Box::pin(vaults)).await {
-        Ok(Ok(oldest)) => oldest,
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "an external vault was not swept; it will be tried again");
-            return false;
-        }
-        Err(_) => return false,
-    };
-    match &swept {
-        Ok(swept) => {
-            // A disk that is out of service may hold garbage of any age, and erasures must wait for it.
-            let oldest = if swept.is_partial { Some(Timestamp::ZERO) } else { swept.oldest_waiting };
-            note_oldest(&mut erasure.lock(), began, oldest.into_iter().chain(external).min());
-        }
-        Err(_) if group.host.running().is_err() => {}
-        Err(error) => tracing::warn!(%error, "the vault was not swept; it will be tried again"),
-    }
-    swept.is_ok()
+    let external =
+        while_running(&group.host, Box::pin(vaults)).await?.map_err(|error| JobError::unless_outage(group, error))?;
+    let swept = swept.map_err(|error| JobError::unless_outage(group, error))?;
+    // A disk that is out of service may hold garbage of any age, and erasures must wait for it.
+    let oldest = if swept.is_partial { Some(Timestamp::ZERO) } else { swept.oldest_waiting };
+    note_oldest(&mut erasure.lock(), began, oldest.into_iter().chain(external).min());
+    Ok(())
 }
 
 /// Sweeps the external vaults, and returns their oldest unreferenced body. Only the first sweep after an erasure lists all
@@ -92,7 +80,7 @@ async fn sweep_vaults<F: Future<Output = Result<Left, SweepError>>>(
     erasure: &Mutex<Progress>,
     sweep: impl FnOnce(Vec<String>) -> F,
 ) -> Result<Option<Timestamp>, SweepError> {
-    let _turn = turn.lock().await;
+    let _turn = collect_vaults::await_turn(turn).await;
     let known = erasure.lock().inherited.clone().unwrap_or_default();
     let Left { oldest, inherited } = sweep(known).await?;
     erasure.lock().inherited = (!inherited.is_empty()).then_some(inherited);
@@ -109,14 +97,14 @@ pub(super) async fn sweep_disks(group: &Arc<Group>, pace: Pace) -> Result<Swept,
 }
 
 async fn sweep_prefixes(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
-    let (mut swept, began) = (Swept::default(), Instant::now());
+    let (mut swept, limit, mut counted) = (Swept::default(), pace.limit(), 0);
     for prefix in 0..=u8::MAX {
         sweep_prefix(group, prefix, Scope::All, &mut swept).await?;
-        let pause = pace.pause(swept.kept + swept.waiting + swept.removed, began.elapsed());
-        if !pause.is_zero() {
-            let paused = while_running(&group.host, tokio::time::sleep(pause)).await;
-            paused.map_err(|error| VaultError::Reference(error.to_string()))?;
-        }
+        progress::reach_prefix(prefix);
+        let bodies = swept.kept + swept.waiting + swept.removed;
+        let paused = while_running(&group.host, limit.consume(bodies - counted)).await;
+        paused.map_err(|error| VaultError::Reference(error.to_string()))?;
+        counted = bodies;
     }
     group.host.metrics.collected(swept.removed);
     if swept.removed > 0 {
@@ -167,7 +155,7 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
     let (watermark, listed) = (group.ledger.head().cut, blobs.released.with_prefix(prefix, delay));
     let (mut unreferenced, mut listing) = (Vec::new(), Swept::default());
     for body in blobs.vault.list_bodies(prefix, &mut listing).await? {
-        group.host.running().map_err(|error| failed(&error))?;
+        group.host.advance().map_err(|error| failed(&error))?;
         if scope == Scope::All || listed.contains_key(&body.placement) {
             match group
                 .state
@@ -196,6 +184,7 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
     for body in unreferenced {
         if is_due(&body.placement, body.placed_at) && !in_use.contains(&body.placement) {
             blobs.vault.remove_body(body, swept).await?;
+            progress::advance();
             continue;
         }
         done.remove(&body.placement);
@@ -237,10 +226,11 @@ mod tests {
 
     #[test]
     fn only_a_background_sweep_that_is_ahead_of_its_rate_pauses() {
-        let seconds = Duration::from_secs;
-        assert_eq!(Pace::Background.pause(10 * BODIES_PER_SECOND, seconds(3)), seconds(7));
-        assert_eq!(Pace::Background.pause(10 * BODIES_PER_SECOND, seconds(11)), Duration::ZERO);
-        assert_eq!(Pace::Urgent.pause(10 * BODIES_PER_SECOND, seconds(3)), Duration::ZERO);
+        for (pace, seconds) in [(Pace::Background, 10), (Pace::Urgent, 0)] {
+            let limit = pace.limit();
+            let began = limit.charge(0);
+            assert_eq!(limit.charge(10 * BODIES_PER_SECOND), began + Duration::from_secs(seconds));
+        }
     }
 
     #[tokio::test]

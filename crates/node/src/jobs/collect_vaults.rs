@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bodies::upkeep::garbage::CANDIDATES_MAX;
@@ -16,11 +17,13 @@ use types::object::PlacementId;
 use types::state::{ReadError, StateRead};
 use types::{OrderKey, Timestamp};
 
-use super::background::Background;
+use super::job::{JobError, Next, Schedule};
+use super::runner;
 use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
-use crate::group::repair::{peers, while_running};
+use crate::group::repair::peers;
 use crate::host::lifetime::blocking_here;
+use crate::host::progress;
 
 /// Pieces that one sweep deletes in one vault. The rest waits.
 const DELETIONS_MAX: usize = 200_000;
@@ -46,24 +49,22 @@ pub(super) struct Left {
 }
 
 /// Deletes garbage as it becomes due. A sweep with nothing due sends no request.
-pub(super) async fn run(background: Background) -> Option<()> {
-    loop {
-        let pause = background.begin()?.host.config.storage.repair_every;
-        tokio::time::sleep(pause).await;
-        let group = background.begin()?;
-        let swept = async {
-            let _turn = group.blobs.health.sweeping.lock().await;
-            sweep_own(&group, &*group.blobs.vaults()?, false).await
-        };
-        if let Err(error) = while_running(&group.host, Box::pin(swept)).await.ok()? {
-            tracing::warn!(%error, "an external vault was not swept; it will be tried again");
-        }
-    }
+pub(super) fn spawn(group: &Arc<Group>) {
+    let schedule = Schedule::every(group.host.config.storage.repair_every).cancellable();
+    runner::repeat(group, "collect-vaults", schedule, |group| async move {
+        let _turn = await_turn(&group.blobs.health.sweeping).await;
+        let swept = sweep_own(&group, &*group.blobs.vaults()?, false).await;
+        swept.map(|()| Next::Done).map_err(|error| JobError::unless_outage(&group, error))
+    });
+}
+
+pub(super) async fn await_turn(sweeping: &tokio::sync::Mutex<()>) -> tokio::sync::MutexGuard<'_, ()> {
+    progress::waiting("another job is sweeping the vaults", sweeping.lock()).await
 }
 
 /// Makes the next sweep of the member on duty list everything: earlier bodies of an erased object are not known by name.
 pub(super) async fn note_erasure(group: &Group) {
-    let _turn = group.blobs.health.sweeping.lock().await;
+    let _turn = await_turn(&group.blobs.health.sweeping).await;
     group.blobs.health.garbage.lock().is_listed = false;
 }
 
@@ -107,7 +108,7 @@ pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Res
         vault.delete(&names).await?;
     }
     // A sweep may have listed them before, and the erasure would wait until it looks again.
-    let _turn = group.blobs.health.sweeping.lock().await;
+    let _turn = await_turn(&group.blobs.health.sweeping).await;
     group.blobs.health.garbage.lock().candidates.retain(|body, _| !bodies.contains(body));
     Ok(())
 }

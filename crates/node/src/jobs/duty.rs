@@ -1,14 +1,15 @@
 //! Collects the fitness of the members, from which `group::duty` chooses the one that runs the jobs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use types::ReplicaId;
 
-use super::background::Background;
+use super::job::{Next, Schedule};
+use super::runner;
 use crate::group::duty::{Fitness, LOGIC_WITH_FITNESS};
 use crate::group::handle::Group;
-use crate::host::clock::poll_pause;
 use crate::net::requests::{Request, ask_peer};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,15 +32,14 @@ pub(crate) fn own_fitness(group: &Group) -> Fitness {
     }
 }
 
-pub(super) async fn run(background: Background) -> Option<()> {
-    loop {
-        let group = background.begin()?;
-        let reported = group.host.lifetime.unless_stopped(collect(&group)).await.ok()?;
+pub(super) fn spawn(group: &Arc<Group>) {
+    let schedule = Schedule::every(POLL_INTERVAL).at_start().cancellable().unscaled();
+    runner::repeat(group, "duty", schedule, |group| async move {
+        let reported = collect(&group).await;
         let are_ready = reported.values().all(|fitness| *fitness == Fitness::Ready);
         group.duty.publish(reported);
-        drop(group);
-        poll_pause(if are_ready { POLL_INTERVAL } else { UNREADY_POLL_INTERVAL }).await;
-    }
+        Ok(if are_ready { Next::Done } else { Next::After(UNREADY_POLL_INTERVAL) })
+    });
 }
 
 /// Asks the members in order, up to the first that is ready. In a healthy group that is one request.

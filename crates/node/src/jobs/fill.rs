@@ -10,41 +10,38 @@ use parking_lot::Mutex;
 use types::storage::ConfigureStorage;
 use types::{Op, Outcome, ReplicaId};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::blobs::backup::Backup;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose};
-use crate::host::clock::poll_pause;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Well within the 10 minutes for which release 0.3.0 respects a lock.
 const LOCK_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) fn spawn(group: &Arc<Group>) {
-    tokio::spawn(fetch(Background::of(group)));
-    tokio::spawn(supervise(Background::of(group)));
+    let schedule = Schedule::every(CHECK_EVERY).cancellable();
+    runner::repeat(group, "restore-fetch", schedule, fetch);
+    runner::start(group, "restore-finish", schedule.on_duty(), || Finish { locked_at: None });
 }
 
 fn backup_of(group: &Group) -> Option<Arc<Backup>> {
     group.blobs.vaults().ok()?.backup.clone().filter(|_| group.readiness.check().is_ok())
 }
 
-async fn fetch(background: Background) -> Option<()> {
-    let mut pause = CHECK_EVERY;
-    loop {
-        poll_pause(std::mem::replace(&mut pause, CHECK_EVERY)).await;
-        let group = background.begin()?;
-        let Some((first, last)) = backup_of(&group).and_then(|backup| share(&group, &backup)) else { continue };
-        let (findings, began) = (Mutex::new(Findings::default()), Instant::now());
-        let passed = repair::run(&group, &Purpose::Fill(first, last), &findings).await;
-        let findings = findings.into_inner();
-        if let Some(problem) = passed.err().map(|error| error.to_string()).or(findings.problems.into_iter().next()) {
-            tracing::warn!(problem, "some bodies were not fetched from the backup repository; trying again");
-            pause *= 5;
-        }
-        if findings.report.repaired == 0 {
-            pause = pause.max(began.elapsed() * 4);
-        }
+async fn fetch(group: AtWork) -> Step {
+    let Some((first, last)) = backup_of(&group).and_then(|backup| share(&group, &backup)) else {
+        return Ok(Next::Done);
+    };
+    let (findings, began) = (Mutex::new(Findings::default()), Instant::now());
+    let passed = repair::run(&group, &Purpose::Fill(first, last), &findings).await;
+    let findings = findings.into_inner();
+    let pause = if findings.report.repaired == 0 { began.elapsed() * 4 } else { Duration::ZERO };
+    match passed.err().map(JobError::from).or(findings.problems.first().map(JobError::waiting)) {
+        Some(error) => Err(error.retry_after(pause.max(CHECK_EVERY * 5))),
+        None => Ok(Next::After(pause.max(CHECK_EVERY))),
     }
 }
 
@@ -62,28 +59,27 @@ fn share(group: &Group, backup: &Backup) -> Option<(u8, u8)> {
 }
 
 /// Keeps the repository locked against `--keep`, and forgets it once every object has its redundancy.
-async fn supervise(background: Background) -> Option<()> {
-    let mut locked_at = None::<Instant>;
-    loop {
-        poll_pause(CHECK_EVERY).await;
-        let group = background.begin()?;
-        let Some(backup) = backup_of(&group).filter(|_| group.duty.is_mine()) else { continue };
-        let work = async {
-            if is_complete(&group) {
-                let forget = Op::ConfigureStorage(ConfigureStorage::SetBackupSource(None));
-                if matches!(group.writes.execute("", forget).await, Ok(Outcome::Done)) {
-                    tracing::info!("the restore is complete, and the backup repository is no longer needed");
-                    // A lock that stays behind expires.
-                    let _ = backup.set_lock(false).await;
-                }
-            } else if locked_at.is_none_or(|at| at.elapsed() >= LOCK_EVERY) {
-                let is_first = locked_at.replace(Instant::now()).is_none();
-                if let (Err(error), true) = (backup.set_lock(true).await, is_first) {
-                    tracing::warn!(%error, "cannot lock the backup repository; do not run `backup --keep` on it until the restore is complete");
-                }
+struct Finish {
+    locked_at: Option<Instant>,
+}
+
+impl Job for Finish {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let Some(backup) = backup_of(group) else { return Ok(Next::Done) };
+        if is_complete(group) {
+            let forget = Op::ConfigureStorage(ConfigureStorage::SetBackupSource(None));
+            if group.writes.execute("", forget).await? == Outcome::Done {
+                tracing::info!("the restore is complete, and the backup repository is no longer needed");
+                // A lock that stays behind expires.
+                let _ = backup.set_lock(false).await;
             }
-        };
-        group.host.lifetime.unless_stopped(Box::pin(work)).await.ok()?;
+        } else if self.locked_at.is_none_or(|at| at.elapsed() >= LOCK_EVERY) {
+            let is_first = self.locked_at.replace(Instant::now()).is_none();
+            if let (Err(error), true) = (backup.set_lock(true).await, is_first) {
+                tracing::warn!(%error, "cannot lock the backup repository; do not run `backup --keep` on it until the restore is complete");
+            }
+        }
+        Ok(Next::Done)
     }
 }
 

@@ -6,9 +6,13 @@ use std::time::{Duration, Instant};
 use ledger::handover::{HANDOVER_LEN_MAX, Handover};
 use types::Epoch;
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, Next, Schedule, Step};
+use super::runner;
 use crate::group::handle::Group;
 use crate::group::ledger::Ledger;
+use crate::host::lifetime::{Stopping, blocking};
+use crate::host::progress;
 use crate::net::requests::Request;
 
 /// What is missing is looked for this soon after a start or a change, and then ever more rarely.
@@ -26,52 +30,62 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Starts the tasks that form and fetch handovers; they end with the node. Two, so that a silent peer holds up no forming.
 pub(crate) fn spawn(group: &Arc<Group>) {
     if group.host.config.ledger {
-        tokio::spawn(for_each_missing(Background::of(group), FORM_PAUSE_MAX, form));
-        tokio::spawn(for_each_missing(Background::of(group), FETCH_PAUSE_MAX, fetch));
+        for (name, fetches) in [("handover-form", false), ("handover-fetch", true)] {
+            let new = move || Handovers { fetches, epoch: Epoch(1), pause: Duration::MAX, tried: Instant::now() };
+            runner::start(group, name, Schedule::every(PAUSE_MIN).cancellable(), new);
+        }
     }
 }
 
-async fn for_each_missing<F: Future>(
-    node: Background,
-    pause_max: Duration,
-    get: fn(Background, Epoch) -> F,
-) -> Option<()> {
-    let (mut epoch, mut pause, mut tried) = (Epoch(1), Duration::MAX, Instant::now());
-    loop {
-        tokio::time::sleep(PAUSE_MIN).await;
-        let present = node.begin()?.members.current().epoch;
-        if present != epoch {
-            (epoch, pause) = (present, Duration::ZERO);
+struct Handovers {
+    fetches: bool,
+    epoch: Epoch,
+    pause: Duration,
+    tried: Instant,
+}
+
+impl Job for Handovers {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let present = group.members.current().epoch;
+        if present != self.epoch {
+            (self.epoch, self.pause) = (present, Duration::ZERO);
         }
-        if tried.elapsed() >= pause {
-            for missing in at_work(&node, Ledger::missing_handovers).await? {
-                get(node.clone(), missing).await;
+        if self.tried.elapsed() >= self.pause {
+            for epoch in with_ledger(group, Ledger::missing_handovers).await? {
+                if self.fetches {
+                    fetch(group, epoch).await?;
+                } else {
+                    with_ledger(group, move |ledger| ledger.keep_handover(epoch, &ledger.form_handover(epoch)?))
+                        .await?;
+                }
+                progress::advance();
             }
-            (tried, pause) = (Instant::now(), (pause * 3 / 2).clamp(PAUSE_MIN, pause_max));
+            let pause_max = if self.fetches { FETCH_PAUSE_MAX } else { FORM_PAUSE_MAX };
+            (self.tried, self.pause) = (Instant::now(), (self.pause * 3 / 2).clamp(PAUSE_MIN, pause_max));
         }
+        Ok(Next::Done)
     }
 }
 
-async fn form(node: Background, epoch: Epoch) -> Option<()> {
-    at_work(&node, move |ledger| ledger.keep_handover(epoch, &ledger.form_handover(epoch)?)).await?
-}
-
-async fn fetch(node: Background, epoch: Epoch) -> Option<()> {
-    let links = node.begin().map(|group| group.links.links_to(&group.members.current().members))?;
+async fn fetch(group: &AtWork, epoch: Epoch) -> Result<(), Stopping> {
+    let links = group.links.links_to(&group.members.current().members);
     for link in links {
         let asked = link.request(Request::Handover(epoch).to_bytes(), HANDOVER_LEN_MAX);
         // Older builds do not know the question.
         let Ok(Ok(text)) = tokio::time::timeout(REQUEST_TIMEOUT, asked).await else { continue };
         let keep = move |ledger: &Ledger| ledger.keep_handover(epoch, &Handover::from_bytes(&text).ok()?);
-        if at_work(&node, keep).await?.is_some() {
-            return Some(());
+        if with_ledger(group, keep).await?.is_some() {
+            break;
         }
     }
-    None
+    Ok(())
 }
 
-/// Work with files, beside the runtime; `None` once the node stops.
-async fn at_work<T: Send + 'static>(node: &Background, work: impl FnOnce(&Ledger) -> T + Send + 'static) -> Option<T> {
-    let group = node.begin()?;
-    tokio::task::spawn_blocking(move || work(&group.ledger)).await.ok()
+/// Blocking work with files, which a shutdown waits for.
+async fn with_ledger<T: Send + 'static>(
+    group: &AtWork,
+    work: impl FnOnce(&Ledger) -> T + Send + 'static,
+) -> Result<T, Stopping> {
+    let group = group.clone();
+    blocking(move || work(&group.ledger)).await
 }

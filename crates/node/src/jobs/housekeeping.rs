@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use types::object::PlacementId;
 
-use super::background::{AtWork, Background};
-use super::collect;
+use super::background::AtWork;
 use super::erase::Progress;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::{collect, runner};
 use crate::group::handle::Group;
-use crate::host::clock::poll_pause;
 use crate::host::folder::{RELEASED, write_durably};
 use crate::host::lifetime::blocking;
 
@@ -27,61 +27,52 @@ const FULL_PAUSE_FACTOR: u32 = 10;
 
 /// Starts the housekeeping tasks; they end with the node.
 pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
-    tokio::spawn(every(MEASURE_EVERY, Background::of(group), async |group| {
+    runner::repeat(group, "free-space", Schedule::every(MEASURE_EVERY).fixed_rate(), |group| async move {
         group.host.space.measure();
         group.transfer.snapshots.expire();
-    }));
+        Ok(Next::Done)
+    });
     let saved = std::fs::read(group.host.config.data.join(RELEASED)).unwrap_or_default();
     saved.as_chunks().0.iter().for_each(|body| group.blobs.released.insert(PlacementId(*body), None));
-    tokio::spawn(sweep_released(Background::of(group)));
-    tokio::spawn(sweep_while_full(Background::of(group)));
+    runner::start(group, "collect-released", Schedule::every(FULL_PAUSE_MIN), || ReleasedSweep { due: Instant::now() });
+    runner::repeat(group, "collect-full", Schedule::every(FULL_PAUSE_MIN), sweep_if_full);
     let erasure = erasure.clone();
     let period = group.host.config.storage.repair_every.saturating_mul(2).clamp(SWEEP_EVERY_MIN, SWEEP_EVERY_MAX);
-    tokio::spawn(every(period, Background::of(group), async move |group| {
-        collect::sweep(&group, &erasure, collect::Pace::Background).await;
-    }));
+    runner::repeat(group, "collect", Schedule::every(period).fixed_rate(), move |group| {
+        let erasure = erasure.clone();
+        async move { collect::sweep(&group, &erasure, collect::Pace::Background).await.map(|()| Next::Done) }
+    });
 }
 
 /// Returns the space of replaced and deleted bodies. A listing of a large vault is slow, so the pause follows its duration.
-async fn sweep_released(background: Background) -> Option<()> {
-    let mut due = Instant::now();
-    loop {
-        poll_pause(FULL_PAUSE_MIN).await;
-        let (group, began) = (background.begin()?, Instant::now());
-        collect::note_released(&group);
-        if began >= due {
-            // The regular sweep reports errors.
-            let _ = collect::sweep_released(&group).await;
-            due = began + (began.elapsed() * FULL_PAUSE_FACTOR).min(SWEEP_EVERY_MAX);
+struct ReleasedSweep {
+    due: Instant,
+}
+
+impl Job for ReleasedSweep {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let (began, mut swept) = (Instant::now(), Ok(Next::NotDue));
+        collect::note_released(group);
+        if began >= self.due {
+            swept = collect::sweep_released(group).await.map(|()| Next::Done);
+            self.due = began + (began.elapsed() * FULL_PAUSE_FACTOR).min(SWEEP_EVERY_MAX);
         }
         if let Some(bodies) = group.blobs.released.take_changed() {
             // Without the file, a restart only delays their removal.
             let path = group.host.config.data.join(RELEASED);
             let _ = blocking(move || write_durably(&path, &bodies)).await;
         }
+        swept.map_err(|error| JobError::unless_outage(group, error))
     }
 }
 
 /// Writes are refused or stored without their code meanwhile, so garbage does not wait for the regular sweep.
-async fn sweep_while_full(background: Background) -> Option<()> {
-    let mut pause = FULL_PAUSE_MIN;
-    loop {
-        tokio::time::sleep(pause).await;
-        let (group, began) = (background.begin()?, Instant::now());
-        if collect::is_full(&group) {
-            // The regular sweep reports errors.
-            let _ = collect::sweep_disks(&group, collect::Pace::Background).await;
-        }
-        pause = (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY_MAX);
+async fn sweep_if_full(group: AtWork) -> Step {
+    let began = Instant::now();
+    let pause = || (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY_MAX);
+    if collect::is_full(&group) {
+        let swept = collect::sweep_disks(&group, collect::Pace::Background).await;
+        swept.map_err(|error| JobError::unless_outage(&group, error).retry_after(pause()))?;
     }
-}
-
-async fn every(period: Duration, background: Background, work: impl AsyncFn(AtWork)) {
-    let mut ticks = tokio::time::interval(period);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let Some(group) = background.begin() else { return };
-        work(group).await;
-    }
+    Ok(Next::After(pause()))
 }

@@ -1,18 +1,22 @@
 //! Saves when access keys were last used, and copies those times from the other members, so that they outlive a member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use types::{OrderKey, ReplicaId};
 
-use super::background::Background;
+use super::job::{JobError, Next, Schedule, Step};
+use super::runner;
 use crate::group::handle::Group;
+use crate::group::state::StateStore;
+use crate::host::Host;
 use crate::host::key_usage::{ENTRIES_MAX, Entries};
+use crate::host::lifetime::blocking;
 use crate::net::requests::{Request, ask_peer};
 
 const SAVE_EVERY: Duration = Duration::from_secs(60);
-/// The other members are asked before every tenth save.
-const SAVES_PER_COLLECTION: u64 = 10;
+const COLLECT_EVERY: Duration = Duration::from_secs(600);
 /// How long a member may take to respond, beyond two round trips.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a suspected member, which must not delay a list of keys much.
@@ -20,23 +24,15 @@ const SUSPECT_TIMEOUT: Duration = Duration::from_millis(250);
 /// Bytes of a member's response.
 const RESPONSE_LEN_MAX: usize = 64 * ENTRIES_MAX;
 
-pub(super) async fn run(background: Background) {
-    for round in 1_u64.. {
-        tokio::time::sleep(SAVE_EVERY).await;
-        let Some(group) = background.begin() else { return };
-        let is_collection = round.is_multiple_of(SAVES_PER_COLLECTION);
-        if is_collection {
-            collect(&group, None).await;
-        }
-        // The task fails only if the runtime stops.
-        let _ = tokio::task::spawn_blocking(move || {
-            if is_collection {
-                forget_removed(&group);
-            }
-            save(&group);
-        })
-        .await;
-    }
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::repeat(group, "key-usage-save", Schedule::every(SAVE_EVERY), |group| async move {
+        let saved = blocking(move || group.host.key_usage.save()).await?;
+        saved.map(|()| Next::Done).map_err(|error| JobError::unsaved("the last use of access keys", &error))
+    });
+    runner::repeat(group, "key-usage-collect", Schedule::every(COLLECT_EVERY), |group| async move {
+        collect(&group, None).await;
+        blocking(move || forget_removed(&group.host, &group.state)).await?
+    });
 }
 
 /// Merges the times of the other members, for all keys or one, into this node's. Returns the members whose times are missing.
@@ -61,7 +57,7 @@ pub(crate) async fn collect(group: &Group, only: Option<OrderKey>) -> Vec<Replic
     missing
 }
 
-/// Blocks. A failure loses nothing but these times, so the node keeps running.
+/// For a shutdown. Blocks.
 pub(crate) fn save(group: &Group) {
     if let Err(error) = group.host.key_usage.save() {
         tracing::warn!(%error, "the last use of access keys could not be saved");
@@ -75,8 +71,8 @@ async fn ask(group: &Group, member: ReplicaId, only: Option<OrderKey>) -> Option
     ask_peer(link.as_ref(), &Request::KeyUsage(only), RESPONSE_LEN_MAX, timeout).await.ok()
 }
 
-fn forget_removed(group: &Group) {
-    if let Ok(keys) = group.state.read(|rows| catalog::query::access_keys(rows)) {
-        group.host.key_usage.retain(&keys.iter().map(|(_, row)| row.created()).collect());
-    }
+fn forget_removed(host: &Host, state: &StateStore) -> Step {
+    let keys = state.read(|rows| catalog::query::access_keys(rows))?;
+    host.key_usage.retain(&keys.iter().map(|(_, row)| row.created()).collect());
+    Ok(Next::Done)
 }

@@ -17,10 +17,14 @@ use types::limits::{LIFECYCLE_ITEMS_MAX, LIFECYCLE_NEWER_MAX, LIFECYCLE_VISITS_M
 use types::state::ReadError;
 use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, Next, Schedule, Step};
+use super::runner;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
+use crate::host::lifetime::blocking;
+use crate::host::progress;
 
 /// Between two passes of a round.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -30,17 +34,7 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Starts the task; it ends with the node.
 pub(crate) fn spawn(group: &Arc<Group>) {
-    tokio::spawn(run(Background::of(group), group.host.config.lifecycle_every));
-}
-
-async fn run(background: Background, every: Duration) {
-    let mut sweep = Sweep::default();
-    let mut pause = every;
-    loop {
-        tokio::time::sleep(pause).await;
-        let Some(group) = background.begin() else { return };
-        pause = if sweep.pass(&group).await { PAUSE.min(every) } else { every };
-    }
+    runner::start(group, "lifecycle", Schedule::every(group.host.config.lifecycle_every).on_duty(), Sweep::default);
 }
 
 /// The rules of a bucket: its name, and the command that set them.
@@ -88,16 +82,11 @@ enum Stop {
     NothingDue,
 }
 
-impl Sweep {
-    /// Does a bounded piece of work. Whether the round goes on.
-    async fn pass(&mut self, group: &Arc<Group>) -> bool {
-        if !group.duty.is_mine() {
-            *self = Self::default();
-            return false;
-        }
+impl Job for Sweep {
+    async fn step(&mut self, group: &AtWork) -> Step {
         let now_ms = crate::host::clock::now().wall_ns / 1_000_000;
-        if self.left.is_empty() && !self.begin(group, now_ms) {
-            return false;
+        if self.left.is_empty() && !self.begin(group, now_ms)? {
+            return Ok(Next::Done);
         }
         let mut tally = Tally::default();
         let mut stopped = None;
@@ -109,32 +98,35 @@ impl Sweep {
         }
         group.host.metrics.expired(tally.removed, tally.aborted, tally.refused);
         report(&tally, stopped.as_ref());
-        if matches!(stopped, Some(Stop::Read(_) | Stop::NothingDue)) {
+        // An unreadable page is tried again, but must not keep the other buckets from their next round.
+        let is_old = self.round.as_ref().is_some_and(|round| now_ms.abs_diff(round.began_ms) >= ROUND_EVERY_MS);
+        if matches!((&stopped, is_old), (Some(Stop::NothingDue), _) | (Some(Stop::Read(_)), true)) {
             self.left.clear();
         }
-        stopped.is_none() && !self.left.is_empty()
+        match stopped {
+            Some(Stop::Read(error)) => Err(error.into()),
+            Some(Stop::Write(error)) => Err(error.into()),
+            _ if self.left.is_empty() => Ok(Next::Done),
+            _ => Ok(Next::After(PAUSE.min(group.host.config.lifecycle_every))),
+        }
     }
+}
 
+impl Sweep {
     /// Begins a round, if there is a reason to.
-    fn begin(&mut self, group: &Group, now_ms: u64) -> bool {
-        let rules = match group.state.read(|rows| query::lifecycles(rows)) {
-            Ok(rules) => rules,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the lifecycle rules of the buckets; trying again later");
-                return false;
-            }
-        };
+    fn begin(&mut self, group: &Group, now_ms: u64) -> Result<bool, ReadError> {
+        let rules = group.state.read(|rows| query::lifecycles(rows))?;
         let is_over = |last: &Round| {
             let is_new = last.began_ms / DAY_MS != now_ms / DAY_MS || now_ms.abs_diff(last.began_ms) >= ROUND_EVERY_MS;
             is_new || last.removed || last.rules != rules
         };
         if rules.is_empty() || !self.round.as_ref().is_none_or(is_over) {
-            return false;
+            return Ok(false);
         }
         self.left = rules.iter().rev().cloned().collect();
         self.place = Place::default();
         self.round = Some(Round { began_ms: now_ms, rules, removed: false });
-        true
+        Ok(true)
     }
 
     /// Looks at a page of a bucket and removes what is due there.
@@ -160,7 +152,7 @@ impl Sweep {
 async fn find(group: &Arc<Group>, bucket: String, rules: OrderKey, place: Place) -> Result<Look, Stop> {
     let group = group.clone();
     let now = Timestamp(crate::host::clock::now().wall_ns);
-    let looked = tokio::task::spawn_blocking(move || {
+    let looked = blocking(move || {
         let view = group.state.view();
         // Pages would be read in vain while a move brings or deletes the bucket's rows.
         let hiding = query::bucket(&view, &bucket)?.filter(|row| row.hides_rows());
@@ -202,6 +194,7 @@ fn batches(items: Vec<DeleteItem>) -> Vec<Vec<DeleteItem>> {
 
 async fn write(group: &Group, op: Op) -> Result<Outcome, Stop> {
     let request = WriteRequest { principal: String::new(), request: None, op, wait: Wait::Commit, judged: Vec::new() };
+    progress::advance();
     group.writes.write(request).await.map(|written| written.outcome).map_err(Stop::Write)
 }
 
@@ -234,7 +227,7 @@ async fn abort(group: &Group, bucket: &str, key: String, upload: OrderKey, tally
 fn report(tally: &Tally, stopped: Option<&Stop>) {
     let Tally { visited, removed, aborted, refused } = tally;
     match stopped {
-        Some(Stop::Read(error)) => tracing::warn!(%error, "the lifecycle pass failed; it will run again"),
+        Some(Stop::Read(_)) => {}
         Some(Stop::Write(error)) => {
             tracing::info!(%error, visited, removed, aborted, refused, "lifecycle pass postponed");
         }

@@ -13,30 +13,31 @@ use store::external::{ExternalError, Shape};
 use store::marker::MarkerError;
 use types::state::{ReadError, StateRead};
 
-use super::background::Background;
+use super::job::{Next, Schedule};
+use super::runner;
 use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
-use crate::group::repair::{peers, while_running};
-use crate::host::clock::poll_pause;
+use crate::group::repair::peers;
 use crate::host::lifetime::blocking;
+use crate::host::progress;
 
 const TICK: Duration = Duration::from_millis(100);
 /// Pieces that are looked for in a vault without a marker.
 const SAMPLE_PIECES: usize = 32;
 
-pub(super) async fn run(background: Background) -> Option<()> {
-    loop {
-        let vaults = background.begin()?.blobs.vaults().unwrap_or_default();
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::repeat(group, "vault-check", Schedule::every(TICK).at_start(), |group| async move {
+        let vaults = group.blobs.vaults()?;
         // One task for each, so that a hung vault delays no other.
         for vault in vaults.handles.iter().filter(|vault| vault.begin_check()) {
-            let (group, vaults, vault) = (background.begin()?, vaults.clone(), vault.clone());
-            tokio::spawn(async move {
-                let _ = while_running(&group.host, Box::pin(check(&group, &vaults, &vault))).await;
+            let (vaults, vault) = (vaults.clone(), vault.clone());
+            runner::once(&group, "vault-check", |group| async move {
+                runner::catch_panic(Box::pin(check(&group, &vaults, &vault))).await;
                 vault.end_check();
             });
         }
-        poll_pause(TICK).await;
-    }
+        Ok(Next::Done)
+    });
 }
 
 /// A failure is recorded in the vault's handle.
@@ -108,6 +109,7 @@ async fn has_test_folder(group: &Group, vault: &Arc<Handle>, sources: &[&Arc<Han
 fn expected_pieces(view: &dyn StateRead, vaults: &Vaults, name: &str) -> Result<Vec<(WireChunk, Shape)>, ReadError> {
     let (mut pieces, mut failed) = (Vec::new(), None);
     query::each_body(view, |owner, body| {
+        progress::advance();
         match vaults.stripe_of(view, &owner.bucket) {
             Ok(stripe) => {
                 let assigned = stripe.map(|stripe| stripe.assign(body.id).0).unwrap_or_default();

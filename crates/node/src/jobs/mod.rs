@@ -1,4 +1,4 @@
-//! Background work of a running node.
+//! Background work of a running node. Each module starts its jobs on the `runner`; `docs/jobs.md` lists them.
 
 pub(crate) mod archive;
 mod autopilot;
@@ -16,6 +16,7 @@ mod heal;
 pub(crate) mod health;
 mod history;
 mod housekeeping;
+pub(crate) mod job;
 mod journals;
 pub(crate) mod key_usage;
 mod lifecycle;
@@ -26,6 +27,7 @@ mod repair;
 pub(crate) mod restored;
 mod rewrite;
 pub(crate) mod rotation;
+pub(crate) mod runner;
 pub(crate) mod scrub;
 pub(crate) mod seal;
 mod usage;
@@ -36,29 +38,29 @@ use parking_lot::Mutex;
 
 use crate::config::Engine;
 use crate::group::handle::Group;
-use background::Background;
 use erase::Progress;
 
 /// Starts all jobs of a group; they end with the node. Returns this member's erasure progress, which the jobs keep current.
 pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     let erasure = Arc::default();
-    tokio::spawn(duty::run(Background::of(group)));
+    runner::start_watchdog(group);
+    duty::spawn(group);
     housekeeping::spawn(group, &erasure);
     disks::spawn(group);
     repair::spawn(group);
     scrub::spawn(group);
-    tokio::spawn(markers::run(Background::of(group)));
-    tokio::spawn(collect_vaults::run(Background::of(group)));
-    tokio::spawn(rotation::follow(Background::of(group)));
-    tokio::spawn(rotation::resume::run(Background::of(group)));
-    tokio::spawn(deletions::run(Background::of(group)));
-    tokio::spawn(usage::run(Background::of(group)));
-    tokio::spawn(key_usage::run(Background::of(group)));
-    tokio::spawn(health::run(Background::of(group)));
-    tokio::spawn(seal::run(Background::of(group)));
-    tokio::spawn(exchange::run(Background::of(group)));
-    tokio::spawn(moves::run(Background::of(group)));
-    tokio::spawn(restored::run(Background::of(group)));
+    markers::spawn(group);
+    collect_vaults::spawn(group);
+    rotation::spawn(group);
+    rotation::resume::spawn(group);
+    deletions::spawn(group);
+    usage::spawn(group);
+    key_usage::spawn(group);
+    health::spawn(group);
+    seal::spawn(group);
+    exchange::spawn(group);
+    moves::spawn(group);
+    restored::spawn(group);
     fill::spawn(group);
     handovers::spawn(group);
     history::spawn(group);
@@ -67,7 +69,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     if group.host.config.engine == Engine::Dace {
         erase::spawn(group, &erasure);
         archive::spawn(group);
-        tokio::spawn(heal::run(Background::of(group)));
+        heal::spawn(group);
         autopilot::spawn(group);
     }
     erasure

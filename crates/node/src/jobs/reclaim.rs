@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::background::{AtWork, Background};
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::config::Engine;
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
-use crate::host::clock::poll_pause;
 use crate::host::lifetime::blocking;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -20,47 +21,58 @@ const DELAY_MAX: Duration = Duration::from_secs(180);
 const PAUSE_FACTOR: u32 = 2;
 /// The pause after a failed compaction.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// The state store reports no progress while it compacts a table.
+const STALLED_AFTER: Duration = Duration::from_secs(6 * 3600);
 
 pub(super) fn spawn(group: &Arc<Group>) {
-    tokio::spawn(run(Background::of(group)));
+    let new = || Compaction {
+        seen_len: 0,
+        was_full: false,
+        has_failed: false,
+        changed_at: Instant::now(),
+        clean_at: Instant::now(),
+    };
+    runner::start(group, "compact", Schedule::every(CHECK_EVERY).stalled_after(STALLED_AFTER), new);
 }
 
-async fn run(background: Background) {
-    let (mut pause, mut seen_len, mut was_full, mut has_failed) = (CHECK_EVERY, 0, false, false);
-    let (mut changed_at, mut clean_at) = (Instant::now(), Instant::now());
-    loop {
-        poll_pause(std::mem::replace(&mut pause, CHECK_EVERY)).await;
-        let Some(group) = background.begin() else { return };
+struct Compaction {
+    seen_len: u64,
+    was_full: bool,
+    has_failed: bool,
+    changed_at: Instant,
+    clean_at: Instant,
+}
+
+impl Job for Compaction {
+    async fn step(&mut self, group: &AtWork) -> Step {
         let (garbage, is_full) = (group.state.stored().garbage(), group.host.has_space().is_err());
-        if std::mem::replace(&mut seen_len, garbage.len) != garbage.len {
-            changed_at = Instant::now();
+        if std::mem::replace(&mut self.seen_len, garbage.len) != garbage.len {
+            self.changed_at = Instant::now();
         }
         if !garbage.is_worthwhile {
-            clean_at = Instant::now();
+            self.clean_at = Instant::now();
         }
-        if is_full && !was_full {
-            trim_journal(&group);
+        if !std::mem::replace(&mut self.was_full, is_full) && is_full {
+            trim_journal(group);
         }
-        was_full = is_full;
-        let has_waited = changed_at.elapsed() >= QUIET_FOR || clean_at.elapsed() >= DELAY_MAX;
-        let is_due = if is_full { garbage.len > 0 } else { garbage.is_worthwhile && has_waited };
+        let has_waited = self.changed_at.elapsed() >= QUIET_FOR || self.clean_at.elapsed() >= DELAY_MAX;
+        let is_due = if is_full { garbage.len > 0 } else { garbage.is_worthwhile && (has_waited || self.has_failed) };
         if !is_due {
-            continue;
+            return Ok(Next::Done);
         }
-        trim_journal(&group);
-        let began = Instant::now();
+        trim_journal(group);
+        let (group, began) = (group.clone(), Instant::now());
         let reclaim = move || {
-            let outcome = group.state.stored_owned().reclaim(is_full, &|| group.host.running().is_ok());
+            let outcome = group.state.stored_owned().reclaim(is_full, &|| group.host.advance().is_ok());
             group.host.space.measure();
             outcome
         };
-        let Ok(outcome) = blocking(reclaim).await else { return };
-        if let (Err(error), false) = (&outcome, has_failed) {
-            tracing::warn!(%error, "cannot compact the state to free the space of deleted objects; delete more or add space");
-        }
-        has_failed = outcome.is_err();
-        pause = (began.elapsed() * PAUSE_FACTOR).max(if has_failed { RETRY_AFTER } else { CHECK_EVERY });
-        clean_at = Instant::now();
+        let (outcome, pause) = (blocking(reclaim).await?, began.elapsed() * PAUSE_FACTOR);
+        (self.has_failed, self.clean_at) = (outcome.is_err(), Instant::now());
+        outcome.map(|_| Next::After(pause.max(CHECK_EVERY))).map_err(|error| {
+            let text = format!("cannot compact the state; delete more objects or add space: {error}");
+            JobError::failed(text).retry_after(pause.max(RETRY_AFTER))
+        })
     }
 }
 

@@ -8,13 +8,14 @@ use parking_lot::Mutex;
 use types::storage::ConfigureStorage;
 use types::{Epoch, Op, Outcome, ReplicaId};
 
-use super::background::Background;
+use super::background::AtWork;
 use super::disks::DiskSituation;
 use super::health::promise::rules_in_use;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::blobs::observed::RulesInUse;
 use crate::group::handle::Group;
-use crate::group::repair::{self, Findings, Purpose, while_running};
-use crate::host::clock::poll_pause;
+use crate::group::repair::{self, Findings, PassError, Purpose, while_running};
 use crate::host::folder::RESTORED;
 use crate::host::lifetime::blocking;
 use crate::net::repair::Report;
@@ -33,63 +34,49 @@ const DISK_PASSES_MAX: u32 = 3;
 const LOGGED_MAX: usize = 10;
 
 pub(super) fn spawn(group: &Arc<Group>) {
-    tokio::spawn(watch_members(Background::of(group)));
-    tokio::spawn(detach_restored(Background::of(group)));
-    tokio::spawn(run_passes(Background::of(group)));
+    runner::repeat(group, "member-watch", Schedule::every(TICK), watch_members);
+    runner::repeat(group, "restore-detach", Schedule::every(DETACH_EVERY).at_start().cancellable(), detach_restored);
+    runner::start(group, "repair", Schedule::every(TICK), Passes::new);
 }
 
-async fn watch_members(background: Background) -> Option<()> {
-    loop {
-        poll_pause(TICK).await;
-        let group = background.begin()?;
-        let members = group.members.current().members.clone();
-        let is_absent = |member: &ReplicaId| *member != group.identity.replica && !group.links.is_up(*member);
-        {
-            let mut absent = group.blobs.health.absent.lock();
-            let since = |member: ReplicaId| (member, absent.get(&member).copied().unwrap_or_else(Instant::now));
-            *absent = members.into_iter().filter(is_absent).map(since).collect();
-        }
-        if group.blobs.cache.used_len() > 0 && !group.blobs.has_room_to_cache() {
-            let blobs = group.blobs.clone();
-            let _ = blocking(move || blobs.cache.clear()).await;
-        }
+async fn watch_members(group: AtWork) -> Step {
+    let members = group.members.current().members.clone();
+    let is_absent = |member: &ReplicaId| *member != group.identity.replica && !group.links.is_up(*member);
+    {
+        let mut absent = group.blobs.health.absent.lock();
+        let since = |member: ReplicaId| (member, absent.get(&member).copied().unwrap_or_else(Instant::now));
+        *absent = members.into_iter().filter(is_absent).map(since).collect();
     }
-}
-
-async fn detach_restored(background: Background) -> Option<()> {
-    loop {
-        {
-            let group = background.begin()?;
-            if let Ok(vaults) = group.blobs.vaults()
-                && vaults.is_restored
-                // The release of a quarantined copy detaches it.
-                && vaults.row.quarantine.is_none()
-                && !group.cluster.is_quarantined()
-                && group.readiness.check().is_ok()
-            {
-                while_running(&group.host, Box::pin(detach(&group, !vaults.handles.is_empty()))).await.ok()?;
-            }
-        }
-        poll_pause(DETACH_EVERY).await;
+    if group.blobs.cache.used_len() > 0 && !group.blobs.has_room_to_cache() {
+        let blobs = group.blobs.clone();
+        let _ = blocking(move || blobs.cache.clear()).await;
     }
+    Ok(Next::Done)
 }
 
 /// Leaves the folders of the cluster from which this one was restored or rescued.
-async fn detach(group: &Group, has_vaults: bool) {
-    if has_vaults {
-        if !matches!(group.writes.execute("", Op::ConfigureStorage(ConfigureStorage::Detach)).await, Ok(Outcome::Done))
-        {
-            return;
+async fn detach_restored(group: AtWork) -> Step {
+    let vaults = group.blobs.vaults()?;
+    // The release of a quarantined copy detaches it.
+    if !vaults.is_restored || vaults.row.quarantine.is_some() || group.cluster.is_quarantined() {
+        return Ok(Next::Done);
+    }
+    group.readiness.check()?;
+    if !vaults.handles.is_empty() {
+        let outcome = group.writes.execute("", Op::ConfigureStorage(ConfigureStorage::Detach)).await?;
+        if outcome != Outcome::Done {
+            return Err(JobError::failed(format!("the vaults were not detached: {outcome:?}")));
         }
         tracing::info!(
             "this cluster was restored or rescued: it copies its bodies out of the old vault directories, and only \
              reads those"
         );
     }
-    match std::fs::remove_file(group.host.config.data.join(RESTORED)) {
-        Ok(()) => group.blobs.forget_vaults(),
-        Err(error) => tracing::warn!(%error, "the file `{RESTORED}` in the data directory could not be removed"),
-    }
+    std::fs::remove_file(group.host.config.data.join(RESTORED)).map_err(|error| {
+        JobError::failed(format!("the file `{RESTORED}` in the data directory could not be removed: {error}"))
+    })?;
+    group.blobs.forget_vaults();
+    Ok(Next::Done)
 }
 
 /// A pass begins at once when any of this changes.
@@ -112,86 +99,116 @@ impl Situation {
     }
 }
 
-async fn run_passes(background: Background) -> Option<()> {
-    let (mut known, mut due, mut earliest) = (None, Instant::now(), Instant::now());
-    let (mut followed_at, mut known_disks) = (Instant::now(), DiskSituation::default());
-    let (mut known_uncounted, mut disk_passes_left) = (Vec::new(), 0_u32);
-    let mut known_rules = RulesInUse::default();
-    loop {
-        poll_pause(TICK).await;
-        let group = background.begin()?;
-        let situation = Situation::of(&group);
-        let disks = DiskSituation::of(&group.blobs.vault);
-        if disks != known_disks {
+/// Decides when a pass runs.
+struct Passes {
+    known: Option<Situation>,
+    known_disks: DiskSituation,
+    known_uncounted: Vec<(ReplicaId, u64)>,
+    known_rules: RulesInUse,
+    disk_passes_left: u32,
+    due: Instant,
+    earliest: Instant,
+    off_duty_at: Instant,
+}
+
+impl Job for Passes {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let (disks, storage) = (DiskSituation::of(&group.blobs.vault), &group.host.config.storage);
+        if disks != self.known_disks {
             // The rebuild of a lost disk does not wait for the pause after an earlier pass.
-            if disks.has_more_faults_than(&known_disks) {
-                earliest = Instant::now();
+            if disks.has_more_faults_than(&self.known_disks) {
+                self.earliest = Instant::now();
             }
-            (known_disks, disk_passes_left) = (disks, DISK_PASSES_MAX);
+            (self.known_disks, self.disk_passes_left) = (disks, DISK_PASSES_MAX);
         }
-        if disk_passes_left > 0 && Instant::now() >= earliest && group.readiness.check().is_ok() {
-            let began = Instant::now();
-            let is_done = pass(&group).await;
-            let pause = if is_done { began.elapsed() * 4 } else { RETRY_AFTER };
-            earliest = Instant::now() + pause.min(group.host.config.storage.repair_every);
-            if is_done {
-                let is_short = group
-                    .blobs
-                    .health
-                    .report
-                    .lock()
-                    .as_ref()
-                    .is_some_and(|report| report.under_replicated + report.unavailable > 0);
-                disk_passes_left = if is_short { disk_passes_left - 1 } else { 0 };
-            }
-            continue;
+        if self.disk_passes_left > 0 && Instant::now() >= self.earliest && group.readiness.check().is_ok() {
+            return self.pass_for_disks(group).await;
         }
         if !group.duty.is_mine() {
-            (known, followed_at) = (None, Instant::now());
-            continue;
+            (self.known, self.off_duty_at) = (None, Instant::now());
+            return Ok(if self.disk_passes_left > 0 { Next::NotDue } else { Next::OffDuty });
         }
         let stands_in = group.members.current().members.first() != Some(&group.identity.replica);
         let has_vaults = group.blobs.vaults().is_ok_and(|vaults| !vaults.handles.is_empty());
-        if stands_in
-            && has_vaults
-            && followed_at.elapsed() < TAKE_OVER_AFTER.min(group.host.config.storage.repair_after)
-        {
-            continue;
+        if stands_in && has_vaults && self.off_duty_at.elapsed() < TAKE_OVER_AFTER.min(storage.repair_after) {
+            return Ok(Next::NotDue);
         }
-        let began = Instant::now();
-        // The census still counts the objects of a placement that no bucket has any more.
-        if let Ok(rules) = rules_in_use(&group) {
-            if known_rules.iter().any(|(known, _)| rules.iter().all(|(rule, _)| rule != known)) {
-                due = began;
-            }
-            known_rules = rules;
-        }
-        // A member that has restarted counts as a failure until a pass has listed it.
-        let uncounted = repair::census::uncounted(&group);
-        known_uncounted.retain(|member| uncounted.contains(member));
-        if began < earliest || (situation == known && uncounted == known_uncounted && began < due) {
-            continue;
-        }
-        // A pass for another reason may come before such a member can be listed, and is then repeated once.
-        known_uncounted = if situation == known { uncounted } else { Vec::new() };
-        let has_new_epoch =
-            known.as_ref().zip(situation.as_ref()).is_some_and(|(old, new): (&Situation, _)| old.epoch != new.epoch);
-        let config = &group.host.config;
-        let pause = match pass(&group).await {
-            // A write that timed out may still execute, with its body on members of the old epoch.
-            true if has_new_epoch => config.storage.repair_every.min(config.write_timeout),
-            // The passes are what shows the progress of a restore.
-            true if group.blobs.vaults().is_ok_and(|vaults| vaults.backup.is_some()) => DETACH_EVERY,
-            true => config.storage.repair_every,
-            false => config.storage.repair_every.min(RETRY_AFTER),
-        };
-        // A flapping link must not keep the cluster listing without a pause.
-        earliest = Instant::now() + (began.elapsed() * 4).min(config.storage.repair_every);
-        (known, due) = (situation, Instant::now() + pause);
+        self.pass_if_due(group).await
     }
 }
 
-async fn pass(group: &Group) -> bool {
+impl Passes {
+    fn new() -> Self {
+        Self {
+            known: None,
+            known_disks: DiskSituation::default(),
+            known_uncounted: Vec::new(),
+            known_rules: RulesInUse::default(),
+            disk_passes_left: 0,
+            due: Instant::now(),
+            earliest: Instant::now(),
+            off_duty_at: Instant::now(),
+        }
+    }
+
+    async fn pass_for_disks(&mut self, group: &Group) -> Step {
+        let (began, passed) = (Instant::now(), pass(group).await);
+        let pause = if passed.is_ok() { began.elapsed() * 4 } else { RETRY_AFTER };
+        self.earliest = Instant::now() + pause.min(group.host.config.storage.repair_every);
+        if passed.is_ok() {
+            let report = group.blobs.health.report.lock();
+            let is_short = report.as_ref().is_some_and(|report| report.under_replicated + report.unavailable > 0);
+            self.disk_passes_left = if is_short { self.disk_passes_left - 1 } else { 0 };
+        }
+        passed
+    }
+
+    async fn pass_if_due(&mut self, group: &Group) -> Step {
+        let (began, situation, config) = (Instant::now(), Situation::of(group), &group.host.config);
+        // The census still counts the objects of a placement that no bucket has any more.
+        if let Ok(rules) = rules_in_use(group) {
+            if self.known_rules.iter().any(|(known, _)| rules.iter().all(|(rule, _)| rule != known)) {
+                self.due = began;
+            }
+            self.known_rules = rules;
+        }
+        // A member that has restarted counts as a failure until a pass has listed it.
+        let (uncounted, is_known) = (repair::census::uncounted(group), situation == self.known);
+        self.known_uncounted.retain(|member| uncounted.contains(member));
+        if began < self.earliest || (is_known && uncounted == self.known_uncounted && began < self.due) {
+            return Ok(Next::NotDue);
+        }
+        // A pass for another reason may come before such a member can be listed, and is then repeated once.
+        self.known_uncounted = if is_known { uncounted } else { Vec::new() };
+        let has_new_epoch =
+            self.known.as_ref().zip(situation.as_ref()).is_some_and(|(old, new)| old.epoch != new.epoch);
+        let (passed, interval) = (pass(group).await, config.job_interval(config.storage.repair_every));
+        let pause = match passed {
+            // A write that timed out may still execute, with its body on members of the old epoch.
+            Ok(_) if has_new_epoch => interval.min(config.write_timeout),
+            // The passes are what shows the progress of a restore.
+            Ok(_) if group.blobs.vaults().is_ok_and(|vaults| vaults.backup.is_some()) => DETACH_EVERY,
+            Ok(_) => interval,
+            Err(_) => interval.min(RETRY_AFTER),
+        };
+        // A flapping link must not keep the cluster listing without a pause.
+        self.earliest = Instant::now() + (began.elapsed() * 4).min(config.storage.repair_every);
+        (self.known, self.due) = (situation, Instant::now() + pause);
+        passed
+    }
+}
+
+impl From<PassError> for JobError {
+    fn from(error: PassError) -> Self {
+        match error {
+            PassError::Node(error) => error.into(),
+            PassError::Outdated(_) => Self::waiting(error),
+            PassError::Read(error) => error.into(),
+        }
+    }
+}
+
+async fn pass(group: &Group) -> Step {
     let findings = Mutex::new(Findings::default());
     let mut running = repair::run(group, &Purpose::Repair, &findings);
     let progress = async {
@@ -202,13 +219,9 @@ async fn pass(group: &Group) -> bool {
             repair::publish(group, report).await;
         }
     };
-    let ended = tokio::select! {
-        ended = &mut running => ended,
-        () = progress => return false,
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "a repair pass did not finish; it will run again");
-        return false;
+    tokio::select! {
+        ended = &mut running => ended?,
+        never = progress => return never,
     }
     let Findings { mut report, objects, .. } = findings.lock().clone();
     keep_inherited(group, &mut report);
@@ -229,7 +242,8 @@ async fn pass(group: &Group) -> bool {
             "an object has no good copy; `entangle scrub` lists all such objects"
         );
     }
-    while_running(&group.host, repair::publish(group, report)).await.is_ok()
+    while_running(&group.host, Box::pin(repair::publish(group, report))).await?;
+    Ok(Next::Done)
 }
 
 /// No placement names an inherited vault, so only a pass that lists it learns what it holds.

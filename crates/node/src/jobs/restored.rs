@@ -1,13 +1,15 @@
 //! The first commands of a restored node, which `host::first_start` asks for, and the end of its quarantine.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use types::Outcome;
 use types::groups::GroupOp;
 
-use super::background::Background;
+use super::job::{Next, Schedule};
+use super::runner;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::host::first_start::{self, CUT_OFF, ISOLATED, QUARANTINE, REJOIN};
@@ -19,17 +21,16 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Ends when the instructions are in the replicated state; at once, if the node was not restored.
-pub(super) async fn run(background: Background) -> Option<()> {
-    let mut has_warned = false;
-    loop {
-        let group = background.begin()?;
-        let error = group.host.lifetime.unless_stopped(Box::pin(record(&group))).await.ok()?.err()?;
-        drop(group);
-        if !std::mem::replace(&mut has_warned, true) {
-            tracing::warn!(%error, "this node has not yet recorded that it was restored; trying again");
-        }
-        sleep(RETRY_DELAY).await;
-    }
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::repeat(
+        group,
+        "restore-record",
+        Schedule::every(RETRY_DELAY).at_start().cancellable(),
+        |group| async move {
+            Box::pin(record(&group)).await?;
+            Ok(Next::Finished)
+        },
+    );
 }
 
 /// Ends the group's quarantine. Returns whether there was one.

@@ -20,6 +20,8 @@ use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::state::Copied;
 use crate::host::folder::StateFolder;
+use crate::host::lifetime::blocking;
+use crate::host::progress;
 use crate::replica::rows;
 use crate::replica::seal::{CopyView, SealMarker};
 use crate::replica::stagger::Stagger;
@@ -78,10 +80,10 @@ pub(super) fn all_rows(group: &Group, from: &CopyView, copy: &FjallState) -> Res
 
 /// Puts a copy in place of the stored state. Gives the number of its folder.
 pub(super) async fn rewrite(group: &Arc<Group>, first: impl Fill) -> Result<u32, RewriteError> {
-    let _turn = group.state.rewriting.lock().await;
+    let _turn = progress::waiting("another job is rewriting the state", group.state.rewriting.lock()).await;
     let folder = group.state.folder().next_copy();
     let (copying, to) = (group.clone(), folder.clone());
-    let copied = tokio::task::spawn_blocking(move || {
+    let copied = blocking(move || {
         if is_used(&to.path()) {
             return Err(RewriteError::OldStateInUse);
         }
@@ -92,7 +94,7 @@ pub(super) async fn rewrite(group: &Arc<Group>, first: impl Fill) -> Result<u32,
     let number = folder.number();
     group.inbox.tell(Event::Copied(Box::new(Copied { state: Arc::new(state), folder, taken })));
     let old = is_taken.await.ok().flatten().ok_or(RewriteError::NotReplaced)?;
-    tokio::task::spawn_blocking(move || drop(old)).await.map_err(|_| RewriteError::Stopping)?;
+    blocking(move || drop(old)).await.map_err(|_| RewriteError::Stopping)?;
     Ok(number)
 }
 
@@ -168,7 +170,7 @@ impl<'a> Batch<'a> {
     }
 
     pub(super) fn flush(&mut self) -> Result<(), RewriteError> {
-        self.group.host.running().map_err(|_| RewriteError::Stopping)?;
+        self.group.host.advance().map_err(|_| RewriteError::Stopping)?;
         self.len = 0;
         // No marker yet: a state without one stands nowhere.
         Ok(self.copy.apply(StateBatch { writes: core::mem::take(&mut self.writes), applied: Vec::new() })?)
@@ -202,12 +204,13 @@ fn is_used(path: &Path) -> bool {
 
 /// Removes the files of states that are not used any more, once nobody reads them.
 pub(super) async fn remove_others(group: &Arc<Group>) -> Result<(), RewriteError> {
-    let (_turn, began) = (group.state.rewriting.lock().await, Instant::now());
+    let (_turn, began) =
+        (progress::waiting("another job is rewriting the state", group.state.rewriting.lock()).await, Instant::now());
     loop {
         group.transfer.snapshots.expire();
         group.transfer.fetcher.forget();
         let folder = group.state.folder();
-        let removed = tokio::task::spawn_blocking(move || folder.remove_unused(is_used));
+        let removed = blocking(move || folder.remove_unused(is_used));
         match removed.await.map_err(|_| RewriteError::Stopping)? {
             Ok(true) => return Ok(()),
             Ok(false) if began.elapsed() > READERS => return Err(RewriteError::OldStateInUse),

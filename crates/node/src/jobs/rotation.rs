@@ -17,11 +17,14 @@ use types::state::ReadError;
 use types::{Op, Outcome, ReplicaId};
 use zeroize::Zeroizing;
 
-use super::background::Background;
+use super::job::{JobError, Next, Schedule};
+use super::runner;
 use crate::error::{StartError, WriteError};
 use crate::group::handle::Group;
-use crate::host::keys::rotation::{ApplyError, ROTATIONS_MAX, commitment};
+use crate::host::keys::rotation::{ROTATIONS_MAX, commitment};
 use crate::host::keys::{RotatedKeys, random};
+use crate::host::lifetime::blocking;
+use crate::host::pacing::Backoff;
 use crate::net::requests::{Request, ask_peer};
 use groups::Other;
 pub(crate) use handover::serve;
@@ -80,18 +83,6 @@ pub enum RotationError {
     /// The keys directory could not be read.
     #[error(transparent)]
     Keys(#[from] Box<StartError>),
-}
-
-#[derive(Debug, thiserror::Error)]
-enum FollowError {
-    #[error("no member that can be reached has the new keys")]
-    Unavailable,
-    #[error(transparent)]
-    Write(#[from] WriteError),
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error(transparent)]
-    Apply(#[from] ApplyError),
 }
 
 /// Runs a whole rotation, and returns the members that have the new keys.
@@ -180,24 +171,14 @@ fn newest(group: &Group) -> Result<Option<Rotation>, ReadError> {
 }
 
 /// Applies the stages of rotations at this member, until the node stops.
-pub(super) async fn follow(background: Background) {
-    let mut has_warned = false;
-    loop {
-        sleep(POLL_EVERY).await;
-        let Some(group) = background.begin() else { return };
-        let applied = apply_newest(&group).await;
-        drop(group);
-        if let Err(reason) = &applied {
-            if !has_warned {
-                tracing::warn!(%reason, "this member has not applied the key rotation yet; trying again");
-            }
-            sleep(RETRY_AFTER).await;
-        }
-        has_warned = applied.is_err();
-    }
+pub(super) fn spawn(group: &Arc<Group>) {
+    let schedule = Schedule::every(POLL_EVERY).retry(Backoff::fixed(RETRY_AFTER));
+    runner::repeat(group, "rotation-apply", schedule, |group| async move {
+        apply_newest(&group).await.map(|()| Next::Done)
+    });
 }
 
-async fn apply_newest(group: &Arc<Group>) -> Result<(), FollowError> {
+async fn apply_newest(group: &Arc<Group>) -> Result<(), JobError> {
     let state = &group.host.keys.rotation;
     if newest(group)?.is_none_or(|rotation| Some(rotation) == state.applied()) || group.readiness.check().is_err() {
         return Ok(());
@@ -206,14 +187,16 @@ async fn apply_newest(group: &Arc<Group>) -> Result<(), FollowError> {
     group.reads.catch_up_shared().await?;
     let Some(rotation) = newest(group)? else { return Ok(()) };
     let proposed = state.proposed.lock().clone().filter(|secret| commitment(secret) == rotation.commitment);
-    let stored = RotatedKeys::read(&group.host.config.keys).map_err(ApplyError::from)?.secret(&rotation.commitment);
+    let stored = RotatedKeys::read(&group.host.config.keys).map_err(JobError::failed)?.secret(&rotation.commitment);
     let secret = match stored.or(proposed) {
         Some(secret) => secret,
-        None => handover::fetch(group, rotation.commitment).await.ok_or(FollowError::Unavailable)?,
+        None => handover::fetch(group, rotation.commitment)
+            .await
+            .ok_or_else(|| JobError::waiting("no member that can be reached has the new keys"))?,
     };
     let host = group.host.clone();
     let apply = move || host.keys.rotation.apply(&host.config.keys, &host.keys.cluster, secret, rotation);
-    tokio::task::spawn_blocking(apply).await.map_err(|_| WriteError::Stopping)??;
+    blocking(apply).await?.map_err(JobError::failed)?;
     tracing::info!(stage = ?rotation.stage, "key rotation applied");
     Ok(())
 }

@@ -11,14 +11,17 @@ use parking_lot::Mutex;
 use store::vault::VaultError;
 use types::object::{Chunk, PlacementId};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
+use crate::blobs::Blobs;
 use crate::config::Engine;
 use crate::group::handle::Group;
-use crate::group::repair::{self, Pacer, Purpose, while_running};
-use crate::host::clock;
-use crate::host::clock::poll_pause;
+use crate::group::repair::{self, Purpose, while_running};
 use crate::host::folder::{SCRUB, write_durably};
 use crate::host::lifetime::blocking;
+use crate::host::pacing::RateLimit;
+use crate::host::{clock, progress};
 use crate::net::requests::{decode, encode};
 
 const TICK: Duration = Duration::from_millis(500);
@@ -42,7 +45,7 @@ pub(super) fn spawn(group: &Arc<Group>) {
     group.blobs.health.scrubbed_ms.lock().clone_from(&saved.scrubbed_ms);
     *group.blobs.health.scrub_since_ms.lock() = saved.since_ms;
     group.blobs.health.suspects.lock().extend(&saved.suspects);
-    tokio::spawn(run(Background::of(group), saved));
+    runner::start(group, "scrub", Schedule::every(TICK), move || saved.clone());
 }
 
 /// The time since the slot that was scrubbed longest ago was scrubbed, or since this node began to scrub.
@@ -52,34 +55,31 @@ pub(crate) fn age(group: &Group) -> Duration {
     Duration::from_millis(now_ms().saturating_sub(oldest_ms.max(*health.scrub_since_ms.lock())))
 }
 
-async fn run(background: Background, mut saved: Saved) -> Option<()> {
-    let mut pause = TICK;
-    loop {
-        poll_pause(pause).await;
-        let group = background.begin()?;
+impl Job for Saved {
+    async fn step(&mut self, group: &AtWork) -> Step {
         let health = &group.blobs.health;
         let period_ms = u64::try_from(group.host.config.storage.scrub_period.as_millis()).unwrap_or(u64::MAX);
-        let (began_ms, scrubbed_ms) = (now_ms(), health.scrubbed_ms.lock().clone());
-        pause = TICK;
-        for prefix in due(&scrubbed_ms, saved.since_ms, began_ms, period_ms) {
-            if while_running(&group.host, Box::pin(scrub(&group, prefix))).await.ok()? {
-                health.scrubbed_ms.lock()[usize::from(prefix)] = began_ms;
-            } else {
-                pause = RETRY_AFTER;
+        let (began_ms, scrubbed_ms, mut step) = (now_ms(), health.scrubbed_ms.lock().clone(), Ok(Next::Done));
+        for prefix in due(&scrubbed_ms, self.since_ms, began_ms, period_ms) {
+            progress::advance();
+            match while_running(&group.host, Box::pin(scrub(group, prefix))).await? {
+                Ok(()) => health.scrubbed_ms.lock()[usize::from(prefix)] = began_ms,
+                Err(error) => step = Err(error.retry_after(RETRY_AFTER)),
             }
-            if now_ms().abs_diff(began_ms) > 1000 && pause == TICK {
+            if now_ms().abs_diff(began_ms) > 1000 && step.is_ok() {
                 break;
             }
         }
         let suspects = health.suspects.lock().iter().copied().collect();
-        let current = Saved { since_ms: saved.since_ms, scrubbed_ms: health.scrubbed_ms.lock().clone(), suspects };
-        if current != saved {
+        let current = Self { since_ms: self.since_ms, scrubbed_ms: health.scrubbed_ms.lock().clone(), suspects };
+        if current != *self {
             let (path, bytes) = (group.host.config.data.join(SCRUB), encode(&current));
-            if let Ok(Err(error)) = blocking(move || write_durably(&path, &bytes)).await {
-                tracing::warn!(%error, "the progress of the scrub could not be saved");
+            match blocking(move || write_durably(&path, &bytes)).await? {
+                Ok(()) => *self = current,
+                Err(error) => step = step.and(Err(JobError::unsaved(&format!("the file `{SCRUB}`"), &error))),
             }
-            saved = current;
         }
+        step
     }
 }
 
@@ -99,22 +99,15 @@ fn due(scrubbed_ms: &[u64], since_ms: u64, now_ms: u64, period_ms: u64) -> Vec<u
     due
 }
 
-/// Returns whether everything was read.
-async fn scrub(group: &Group, prefix: u8) -> bool {
-    let (blobs, pacer) = (&group.blobs, Pacer::new(group.host.config.storage.rate));
-    let chunks = match blobs.vault.list_prefix(prefix).await {
-        Ok(chunks) => chunks,
-        Err(error) => {
-            tracing::warn!(%error, "the scrub cannot list the vault");
-            return false;
-        }
-    };
-    for (name, len) in chunks {
+async fn scrub(group: &Group, prefix: u8) -> Result<(), JobError> {
+    let (blobs, limit) = (&group.blobs, RateLimit::new(Some(group.host.config.storage.rate)));
+    let unlisted = |error: VaultError| JobError::unless_outage(group, error);
+    for (name, len) in blobs.vault.list_prefix(prefix).await.map_err(unlisted)? {
         // A file of another length is missing to the listings of repair passes.
         let Some(len) = u32::try_from(len).ok().filter(|len| *len as usize <= types::limits::CHUNK_LEN) else {
             continue;
         };
-        pacer.admit(group.identity.replica, len.into()).await;
+        limit.admit(len.into()).await;
         blobs.health.count(|counters| counters.scrubbed_bytes += u64::from(len));
         let error = match blobs.vault.get_named(name, len).await {
             Ok(_) | Err(VaultError::Missing(_)) => continue,
@@ -128,26 +121,22 @@ async fn scrub(group: &Group, prefix: u8) -> bool {
             Chunk { len, digest: name.digest },
         ));
     }
-    if let Err(error) = scrub_shards(group, prefix, &pacer).await {
-        tracing::warn!(%error, "the scrub cannot list the shards");
-        return false;
-    }
+    scrub_shards(blobs, prefix, &limit).await.map_err(unlisted)?;
     if prefix == 0 && group.host.config.engine == Engine::Dace {
         let ticket = blobs.health.metadata.lock().check(None, false).ticket;
         while blobs.health.metadata.lock().done < ticket {
-            tokio::time::sleep(TICK / 5).await;
+            progress::waiting("the job heal checks the metadata", tokio::time::sleep(TICK / 5)).await;
         }
     }
     if !group.duty.is_mine() || blobs.vaults().is_ok_and(|vaults| vaults.handles.is_empty()) {
-        return true;
+        return Ok(());
     }
-    repair::run(group, &Purpose::VerifyVaults(prefix), &Mutex::default()).await.is_ok()
+    repair::run(group, &Purpose::VerifyVaults(prefix), &Mutex::default()).await.map_err(JobError::from)
 }
 
-async fn scrub_shards(group: &Group, prefix: u8, pacer: &Pacer) -> Result<(), VaultError> {
-    let blobs = &group.blobs;
+async fn scrub_shards(blobs: &Blobs, prefix: u8, limit: &RateLimit) -> Result<(), VaultError> {
     for (name, len) in blobs.vault.list_shards(prefix).await? {
-        pacer.admit(group.identity.replica, len.min(types::limits::CHUNK_LEN as u64)).await;
+        limit.admit(len.min(types::limits::CHUNK_LEN as u64)).await;
         blobs.health.count(|counters| counters.scrubbed_bytes += len);
         match blobs.vault.get_shard(name).await {
             Ok(_) | Err(VaultError::Missing(_)) => {}

@@ -15,11 +15,11 @@ use types::object::{Salt, SealedKey};
 use types::state::{ReadError, StateRead};
 use types::{OrderKey, Outcome};
 
-use super::background::Background;
-use crate::error::WriteError;
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
-use crate::host::clock::poll_pause;
 use crate::host::keys::ClusterKey;
 use crate::host::lifetime::blocking;
 
@@ -37,55 +37,42 @@ pub(crate) struct Scan {
     pub(crate) salt: [u8; 32],
 }
 
-#[derive(Debug, thiserror::Error)]
-enum Failure {
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error(transparent)]
-    Write(#[from] WriteError),
-    #[error("the attestation was refused: {0:?}")]
-    Refused(types::Refusal),
-    #[error("the node is stopping")]
-    Stopping,
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::start(group, "snapshot-seal", Schedule::every(CHECK_EVERY), Sealing::default);
 }
 
-pub(super) async fn run(background: Background) -> Option<()> {
-    let mut failed: BTreeMap<OrderKey, Instant> = BTreeMap::new();
-    loop {
-        poll_pause(CHECK_EVERY).await;
-        failed.retain(|_, at| at.elapsed() < RETRY_AFTER);
-        let group = background.begin()?;
-        if group.readiness.check().is_err() {
-            continue;
-        }
-        // Other readers report a state that cannot be read.
-        let pending = group.state.read(|rows| history::pending_seals(rows)).unwrap_or_default();
-        drop(group);
-        for (bucket, name, SnapshotRow { position, seal, .. }) in pending {
-            let Some(seal) = seal.filter(|seal| !failed.contains_key(&seal.id)) else { continue };
+#[derive(Default)]
+struct Sealing {
+    failed: BTreeMap<OrderKey, Instant>,
+}
+
+impl Job for Sealing {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        self.failed.retain(|_, at| at.elapsed() < RETRY_AFTER);
+        let mut step = Ok(if self.failed.is_empty() { Next::Done } else { Next::NotDue });
+        for (bucket, name, SnapshotRow { position, seal, .. }) in
+            group.state.read(|rows| history::pending_seals(rows))?
+        {
+            group.readiness.check()?;
+            let Some(seal) = seal.filter(|seal| !self.failed.contains_key(&seal.id)) else { continue };
             let scan = Scan { bucket, position, salt: seal.salt };
-            match attest(&background, &scan, &name, &seal).await {
-                Ok(()) => {}
-                Err(Failure::Stopping) => return None,
-                Err(error) => {
-                    tracing::warn!(bucket = scan.bucket, snapshot = name, %error, "cannot seal a snapshot; trying again");
-                    failed.insert(seal.id, Instant::now());
-                }
+            if let Err(error) = attest(group, &scan, &name, &seal).await {
+                self.failed.insert(seal.id, Instant::now());
+                step = Err(JobError { text: format!("snapshot {name} of {}: {}", scan.bucket, error.text), ..error });
             }
         }
+        step
     }
 }
 
-async fn attest(background: &Background, scan: &Scan, name: &str, seal: &Seal) -> Result<(), Failure> {
-    let group = background.begin().ok_or(Failure::Stopping)?;
+async fn attest(group: &AtWork, scan: &Scan, name: &str, seal: &Seal) -> Result<(), JobError> {
     let (member, members) = (group.identity.replica, group.members.current().members.clone());
-    drop(group);
     if !members.contains(&member) {
         return Ok(());
     }
     let of = |member| seal.attestations.iter().find(|(other, _)| *other == member).map(|(_, contents)| *contents);
     let contents = match of(member) {
-        None => match contents(background, scan, name, seal.id).await? {
+        None => match contents(group, scan, name, seal.id).await? {
             Some(contents) => contents,
             None => return Ok(()),
         },
@@ -93,23 +80,25 @@ async fn attest(background: &Background, scan: &Scan, name: &str, seal: &Seal) -
         Some(own) if members.iter().filter(|other| of(**other) == Some(own)).count() > members.len() / 2 => own,
         Some(_) => return Ok(()),
     };
-    let group = background.begin().ok_or(Failure::Stopping)?;
     let mut members = group.members.current().members.clone();
     members.sort_unstable();
     let op =
         Change::Attest(Attest { name: name.to_owned(), seal: seal.id, member, members, contents }).of(&scan.bucket);
     let request = WriteRequest { principal: String::new(), request: None, op, wait: Wait::Commit, judged: Vec::new() };
     match group.writes.write(request).await?.outcome {
-        Outcome::Refused(refusal) if is_pending(&group, scan, name, seal.id)? => Err(Failure::Refused(refusal)),
+        Outcome::Refused(refusal) if is_pending(group, scan, name, seal.id)? => {
+            Err(JobError::failed(format!("the attestation was refused: {refusal:?}")))
+        }
         _ => Ok(()),
     }
 }
 
 /// Scans the whole snapshot. `None` if the seal was completed or removed meanwhile.
-async fn contents(background: &Background, scan: &Scan, name: &str, id: OrderKey) -> Result<Option<Contents>, Failure> {
+async fn contents(group: &AtWork, scan: &Scan, name: &str, id: OrderKey) -> Result<Option<Contents>, JobError> {
     let (scan, mut tree, mut after) = (Arc::new(scan.clone()), Tree::default(), String::new());
     loop {
-        let (group, scan) = (background.begin().ok_or(Failure::Stopping)?, scan.clone());
+        group.host.advance()?;
+        let (group, scan) = (group.clone(), scan.clone());
         if !is_pending(&group, &scan, name, id)? {
             return Ok(None);
         }
@@ -119,7 +108,7 @@ async fn contents(background: &Background, scan: &Scan, name: &str, id: OrderKey
             (tree, next)
         };
         let next;
-        (tree, next) = blocking(work).await.map_err(|_| Failure::Stopping)?;
+        (tree, next) = blocking(work).await?;
         match next? {
             Some(next) => after = next,
             None => return Ok(Some(Contents { count: tree.count(), root: tree.root() })),

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use types::object::PlacementId;
@@ -48,13 +47,20 @@ pub struct Moved {
 }
 
 impl Vault {
-    /// Runs one pass over all files, at no more than `rate` bytes per second. Only one pass may run at a time.
-    pub async fn move_files(&self, rate: u64, domain: FailureDomain) -> Result<Moved, VaultError> {
+    /// Runs one pass over all files. Only one pass may run at a time.
+    ///
+    /// `pace` limits the rate. It is awaited with the length of each moved file, and with 0 before each listing and each attempt.
+    pub async fn move_files<F: Future<Output = ()>>(
+        &self,
+        pace: impl Fn(u64) -> F,
+        domain: FailureDomain,
+    ) -> Result<Moved, VaultError> {
         let may_share = domain == FailureDomain::Member;
         let mut drains: Vec<(Arc<Volume>, Option<String>)> =
             self.volumes.all().into_iter().filter(|volume| volume.is_draining()).map(|disk| (disk, None)).collect();
         let mut moved = Moved::default();
         for prefix in 0..=u8::MAX {
+            pace(0).await;
             let listing = self.list_names(prefix).await?;
             for (disk, obstacle) in &mut drains {
                 if !listing.volumes.iter().any(|listed| Arc::ptr_eq(listed, disk)) {
@@ -80,8 +86,9 @@ impl Vault {
                 if staying.len() == count && is_only_on_failing {
                     continue;
                 }
+                pace(0).await;
                 match Box::pin(self.move_file(name, &staying, &leaving, (count, may_share), &mut moved)).await {
-                    Ok(()) => tokio::time::sleep(Duration::from_secs_f64(file.len as f64 / rate.max(1) as f64)).await,
+                    Ok(()) => pace(file.len).await,
                     Err(error) => {
                         let held = drains.iter_mut().filter(|(disk, _)| leaving.iter().any(|it| Arc::ptr_eq(it, disk)));
                         held.for_each(|(_, obstacle)| *obstacle = Some(error.to_string()));

@@ -10,6 +10,7 @@ mod manifests;
 mod responses;
 mod sources;
 mod structs;
+mod tasks;
 mod test_targets;
 mod tokens;
 mod words;
@@ -138,5 +139,6 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings.extend(layers::check(tree));
     findings.extend(cycles::check(tree));
     findings.extend(structs::check(tree));
+    findings.extend(tasks::check(tree));
     findings
 }

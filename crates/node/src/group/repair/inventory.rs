@@ -25,8 +25,8 @@ use crate::blobs::shards::layout::{Layout, Roster, are_enough};
 use crate::blobs::topology::{Piece, Stripe, has, tolerance};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
-use crate::host::Host;
 use crate::host::lifetime::blocking;
+use crate::host::{Host, progress};
 use crate::net::repair::ChunkPage;
 use crate::net::requests::{AskError, Request};
 
@@ -268,7 +268,7 @@ impl Targets {
 fn scan_catalog(host: &Host, view: &dyn StateRead, range: RangeInclusive<u8>) -> Result<Spool, PassError> {
     let mut spool = Spool::new(range, BUFFERED_LEN_MAX);
     query::each_body(view, |owner, placement| {
-        if host.running().is_err() {
+        if host.advance().is_err() {
             return ControlFlow::Break(());
         }
         spool.push(owner, &placement, || host.has_space().is_ok().then_some(host.config.data.as_path()));
@@ -341,6 +341,7 @@ async fn list_member(
     loop {
         let page: ChunkPage = peers::ask(group, member, &Request::ListChunks(first, last)).await?;
         let (bodies, suspects) = &mut *shared.lock();
+        progress::advance();
         suspects.extend(page.suspects);
         listed.outage = listed.outage.or(page.outage);
         for (id, index, len) in page.chunks {

@@ -18,7 +18,7 @@ mod spool;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bodies::chunk::WireChunk;
 use catalog::query::BodyOwner;
@@ -32,7 +32,8 @@ use types::{OrderKey, ReplicaId};
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::host::lifetime::Stopping;
-use crate::host::{Host, clock};
+use crate::host::pacing::RateLimit;
+use crate::host::{Host, clock, progress};
 use crate::net::repair::{MetadataReport, Report};
 use crate::net::requests::Request;
 use census::Tally;
@@ -198,36 +199,24 @@ impl From<Stopping> for PassError {
 /// Limits the bytes per second that background work has each member move.
 pub(crate) struct Pacer {
     rate: u64,
-    next: Mutex<BTreeMap<ReplicaId, Instant>>,
+    limits: Mutex<BTreeMap<ReplicaId, Arc<RateLimit>>>,
 }
 
 impl Pacer {
     pub(crate) fn new(rate: u64) -> Self {
-        Self { rate: rate.max(1), next: Mutex::default() }
+        Self { rate, limits: Mutex::default() }
     }
 
     pub(crate) async fn admit(&self, member: ReplicaId, len: u64) {
-        let cost = Duration::from_nanos(len * 1_000_000_000 / self.rate);
-        let start = {
-            let mut all = self.next.lock();
-            let next = all.entry(member).or_insert_with(Instant::now);
-            let start = Instant::now().max(*next);
-            *next = start + cost;
-            start
-        };
-        tokio::time::sleep_until(start.into()).await;
+        let new = || Arc::new(RateLimit::new(Some(self.rate)));
+        let limit = self.limits.lock().entry(member).or_insert_with(new).clone();
+        limit.admit(len).await;
     }
 }
 
 /// Runs `work` unless the node stops first.
 pub(crate) async fn while_running<T>(host: &Host, work: impl Future<Output = T>) -> Result<T, WriteError> {
-    let mut work = std::pin::pin!(work);
-    loop {
-        host.running()?;
-        if let Ok(done) = tokio::time::timeout(Duration::from_millis(50), &mut work).await {
-            return Ok(done);
-        }
-    }
+    host.lifetime.unless_stopped(work).await.map_err(|_| host.stop_error())
 }
 
 /// Runs a pass, and keeps `findings` current meanwhile.
@@ -273,12 +262,14 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
             }
             let Some(&(end, _)) = batch.last() else { break };
             let work: Vec<_> = batch.iter().map(|(body, index)| mender.mend(body, *index)).collect();
-            let conditions: Vec<Condition> = stream::iter(work).buffered(CHUNKS_AT_ONCE).collect().await;
+            let conditions: Vec<Condition> =
+                stream::iter(work).buffered(CHUNKS_AT_ONCE).inspect(|_| progress::advance()).collect().await;
             let (outcomes, repaired) = (mender.take_outcomes(), findings.lock().report.repaired);
             if let Some(tally) = &mut tally {
                 tally.add(outcomes, repaired).await;
             }
             mender.retire().await;
+            progress::reach_prefix(end.placement.id.0[0]);
             record(&mut findings.lock(), purpose, &batch, &conditions, inventory.vaults.backup.is_some());
             findings.lock().report.running_percent = u8::try_from(u32::from(end.placement.id.0[0]) * 100 / 256).ok();
         }

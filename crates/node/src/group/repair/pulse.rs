@@ -45,6 +45,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         disk_losses: Some(blobs.health.observed.disk_losses(&blobs.vault)),
         last_backup_ms: host.last_backup.unix_ms(),
         suspect_chunks,
+        job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),
     }
 }
 

@@ -13,21 +13,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use catalog::query;
-use catalog::rows::SegmentRow;
+use catalog::rows::{ArchiveRow, SegmentRow};
 use store::log::LogError;
 use store::state::StateError;
 use types::OrderKey;
 use types::state::{ReadError, StateRead};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::error::WriteError;
 use crate::group::handle::Group;
-use crate::host::clock::poll_pause;
 use crate::host::lifetime::Stopping;
+use crate::host::pacing::Backoff;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// The pause after a failure doubles up to this.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 
 /// Why a step did not complete. It is tried again.
 #[derive(Debug, thiserror::Error)]
@@ -52,52 +53,44 @@ pub(crate) enum ArchiveError {
 
 pub(super) fn spawn(group: &Arc<Group>) {
     if group.host.config.ledger {
-        tokio::spawn(repeat(Background::of(group), Step::Write(write::Writer::default())));
-        tokio::spawn(repeat(Background::of(group), Step::Trim(0)));
+        let schedule = Schedule::every(CHECK_EVERY).cancellable();
+        let new = |stage| Archiving { stage, failures: 0, retry: None };
+        runner::start(group, "archive-write", schedule.on_duty(), move || new(Stage::Write(write::Writer::default())));
+        runner::start(group, "archive-trim", schedule, move || new(Stage::Trim(0)));
     }
 }
 
-enum Step {
+enum Stage {
     Write(write::Writer),
     /// With the index up to which this member has read the archive back.
     Trim(u64),
 }
 
-async fn repeat(background: Background, mut step: Step) -> Option<()> {
-    let mut pause = CHECK_EVERY;
-    loop {
-        pause_unless_changed(&background, pause).await?;
-        let group = background.begin()?;
-        let work = async {
-            match &mut step {
-                Step::Write(writer) => writer.step(&group).await,
-                Step::Trim(verified) => trim::step(&group, verified).await,
-            }
-        };
-        pause = match group.host.lifetime.unless_stopped(Box::pin(work)).await.ok()? {
-            Ok(true) => Duration::ZERO,
-            Ok(false) => CHECK_EVERY,
-            Err(error) => {
-                group.host.running().ok()?;
-                tracing::warn!(%error, "the ledger was not archived; trying again");
-                (pause * 2).clamp(CHECK_EVERY, RETRY_AFTER_MAX)
-            }
-        };
-    }
+struct Archiving {
+    stage: Stage,
+    failures: u32,
+    /// When to try again, and the totals at the failure. A new segment may remove the cause, so it ends the pause.
+    retry: Option<(Instant, Option<ArchiveRow>)>,
 }
 
-/// A new segment may remove the cause of a failure, so it ends a long pause.
-async fn pause_unless_changed(background: &Background, pause: Duration) -> Option<()> {
-    if pause <= CHECK_EVERY {
-        poll_pause(pause).await;
-        return Some(());
+impl Job for Archiving {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let totals = || query::archive(group.state.stored_owned().as_ref()).ok();
+        if self.retry.as_ref().is_some_and(|(due, before)| Instant::now() < *due && totals() == *before) {
+            return Ok(Next::NotDue);
+        }
+        let done = match &mut self.stage {
+            Stage::Write(writer) => writer.step(group).await,
+            Stage::Trim(verified) => trim::step(group, verified).await,
+        };
+        self.failures = if done.is_ok() { 0 } else { self.failures.saturating_add(1) };
+        let pause = group.host.config.job_interval(RETRY.pause(self.failures));
+        self.retry = done.is_err().then(|| (Instant::now() + pause, totals()));
+        done.map(Next::at_once_if).map_err(|error| match error {
+            ArchiveError::Write(error) => error.into(),
+            _ => JobError::unless_outage(group, error),
+        })
     }
-    let totals = || background.begin().map(|group| query::archive(group.state.stored_owned().as_ref()).ok());
-    let (before, began) = (totals()?, Instant::now());
-    while began.elapsed() < pause && totals()? == before {
-        poll_pause(CHECK_EVERY).await;
-    }
-    Some(())
 }
 
 /// Breaks with a segment that lacks an erasure after `after` and up to `upto`. Otherwise returns the last of those erasures.

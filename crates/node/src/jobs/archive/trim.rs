@@ -61,7 +61,7 @@ fn compare(group: &Group, view: &dyn StateRead, segment: &LedgerSegment) -> Resu
     let (log, erased) = (&group.ledger.log, query::forgotten(view, segment.entries(), OrderKey::default())?);
     let (_, name_index) = log.archive()?.names(segment.first)?;
     for range in tiles(segment.entries().start.max(log.floor())..segment.entries().end) {
-        group.host.running()?;
+        group.host.advance()?;
         let tile = range.start / TILE_ENTRIES;
         let root = log.hashes(1, tile..tile + 1)?;
         if segment.tile_of(range.start).is_none_or(|(archived, _)| root != archived.root) {

@@ -21,6 +21,7 @@ use crate::blobs::writer::BodyWriter;
 use crate::group::handle::Group;
 use crate::host::keys::random;
 use crate::host::lifetime::{blocking, blocking_here};
+use crate::host::progress;
 use crate::replica::archive::unreadable;
 use crate::replica::log::{Files, forget, tiles, without_readable};
 
@@ -60,10 +61,7 @@ struct Encoded {
 impl Writer {
     /// Returns whether it has written a segment.
     pub(super) async fn step(&mut self, group: &Arc<Group>) -> Result<bool, ArchiveError> {
-        if !group.duty.is_mine()
-            || group.readiness.check().is_err()
-            || group.cluster.logic() < catalog::LOGIC_WITH_ARCHIVE
-        {
+        if group.cluster.logic() < catalog::LOGIC_WITH_ARCHIVE {
             return Ok(false);
         }
         let Some(task) = blocking_here(|| self.next(group))? else { return Ok(false) };
@@ -171,6 +169,7 @@ pub(super) async fn store(
             Ok::<_, ArchiveError>(Encoded { spared, ..encode(&log, range.start / TILE_ENTRIES, rows)? })
         };
         let tile = blocking(work).await??;
+        progress::advance();
         if let Some(row) = tile.rows.first().filter(|_| is_first) {
             segment.first_entry = Bytes::copy_from_slice(&row.entry);
         }

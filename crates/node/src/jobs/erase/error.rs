@@ -11,6 +11,8 @@ use store::vault::VaultError;
 use types::state::ReadError;
 
 use crate::error::WriteError;
+use crate::group::handle::Group;
+use crate::jobs::job::JobError;
 use crate::jobs::rewrite::RewriteError;
 use crate::net::requests::AskError;
 
@@ -25,8 +27,8 @@ pub(super) enum EraseError {
     LedgerNotDurable,
     #[error("the journals are not trimmed yet: too few members have stored the result")]
     JournalsNotTrimmed,
-    #[error("garbage collection of the vault failed")]
-    NotSwept,
+    #[error("garbage collection of the vault failed: {0}")]
+    NotSwept(String),
     #[error("{0}")]
     External(String),
     #[error("the archived entries of the object are not rewritten yet")]
@@ -60,6 +62,19 @@ pub(super) enum EraseError {
 }
 
 impl EraseError {
+    pub(super) fn for_runner(self, group: &Group) -> JobError {
+        match self {
+            Self::Write(error) => error.into(),
+            Self::RetryWindow
+            | Self::SnapshotInstalled
+            | Self::LedgerNotDurable
+            | Self::JournalsNotTrimmed
+            | Self::Archived
+            | Self::Rewrite(RewriteError::OldStateInUse) => JobError::waiting(self),
+            _ => JobError::unless_outage(group, self),
+        }
+    }
+
     /// An entry or a side record does not decode.
     pub(super) fn malformed(error: impl Display) -> Self {
         Self::Malformed(error.to_string())

@@ -27,17 +27,18 @@ use super::error::EraseError;
 use super::journals::{JournalPurge, soon};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
-use crate::host::clock::poll_pause;
 use crate::host::folder::{ERASED, write_durably};
-use crate::host::lifetime::blocking_here;
-use crate::jobs::background::Background;
-use crate::jobs::{archive, collect, collect_vaults, rewrite};
+use crate::host::lifetime::{blocking, blocking_here};
+use crate::host::pacing::Backoff;
+use crate::host::progress;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Job, Next, Schedule, Step};
+use crate::jobs::{archive, collect, collect_vaults, rewrite, runner};
 use crate::replica::log::{Files, may_be_forgotten, without_readable};
 
 /// How often it is looked whether something is to be forgotten.
 const EVERY: Duration = Duration::from_millis(500);
-/// After something stood in the way; twice as long each time, up to the second.
-const AGAIN: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(60)];
+const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// Time for every holder to execute an erasure, and for the grants of the leases that it drops to expire.
 const LEASE_DRAIN: Duration = Duration::from_secs(4);
 /// Side records that are replaced at a time: the sealer waits meanwhile.
@@ -53,25 +54,23 @@ pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
     let line = |number| OrderKey::from_hex(text.lines().nth(number).unwrap_or_default()).unwrap_or_default();
     erasure.lock().done = line(0);
     erasure.lock().settled = Some(line(1));
-    tokio::spawn(run(Background::of(group), erasure));
+    let new = move || Purges { erasure: erasure.clone(), batch: Batch::default(), work: None, settling: None };
+    runner::start(group, "erase-purge", Schedule::every(EVERY).retry(RETRY), new);
 }
 
-async fn run(background: Background, erasure: Arc<Mutex<Progress>>) {
-    let (mut work, mut settling, mut batch, mut pause) = (None, None, Batch::default(), EVERY);
-    loop {
-        poll_pause(pause).await;
-        let Some(group) = background.begin() else { return };
-        let purged = step(&group, &erasure, &mut batch, &mut work).await;
-        let settled = Box::pin(settle(&group, &erasure, &mut settling)).await;
-        let waits_for = purged.and(settled).err().map(|error| error.to_string());
-        pause = if waits_for.is_some() { (pause * 2).clamp(AGAIN[0], AGAIN[1]) } else { EVERY };
-        let mut progress = erasure.lock();
-        if waits_for != progress.waits_for {
-            if let Some(reason) = &waits_for {
-                tracing::info!(%reason, "erased data is not purged from this node yet");
-            }
-            progress.waits_for = waits_for;
-        }
+struct Purges {
+    erasure: Arc<Mutex<Progress>>,
+    batch: Batch,
+    work: Option<Work>,
+    settling: Option<(OrderKey, JournalPurge)>,
+}
+
+impl Job for Purges {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let purged = step(group, &self.erasure, &mut self.batch, &mut self.work).await;
+        let done = purged.and(Box::pin(settle(group, &self.erasure, &mut self.settling)).await);
+        self.erasure.lock().waits_for = done.as_ref().err().map(ToString::to_string);
+        done.map(|()| Next::Done).map_err(|error| error.for_runner(group))
     }
 }
 
@@ -205,7 +204,7 @@ async fn begin(
         soon(is_durable, EraseError::LedgerNotDurable).await?;
     }
     let log = group.ledger.log.clone();
-    let forgotten = tokio::task::spawn_blocking(move || {
+    let forgotten = blocking(move || {
         let mut work = Work {
             upto,
             placements: Vec::new(),
@@ -284,6 +283,7 @@ fn forget_entries(log: &LogFiles, state: &dyn StateRead, told: &Told) -> Result<
                 }
             }
         }
+        progress::advance();
         log.replace_sides(&sides)?;
     }
     Ok(())
@@ -310,7 +310,7 @@ async fn remove_bodies(
     removed.map_err(|error| EraseError::External(error.to_string()))?;
     // Earlier bodies of the object are not known by name, so the whole cache goes.
     let blobs = group.blobs.clone();
-    tokio::task::spawn_blocking(move || blobs.cache.clear()).await.map_err(|_| EraseError::Stopping)??;
+    blocking(move || blobs.cache.clear()).await.map_err(|_| EraseError::Stopping)??;
     crate::group::repair::while_running(&group.host, collect_vaults::note_erasure(group)).await?;
-    if collect::sweep(group, erasure, collect::Pace::Urgent).await { Ok(()) } else { Err(EraseError::NotSwept) }
+    collect::sweep(group, erasure, collect::Pace::Urgent).await.map_err(|error| EraseError::NotSwept(error.text))
 }

@@ -8,6 +8,7 @@ use store::journal::Writer;
 use super::error::EraseError;
 use crate::group::handle::Group;
 use crate::host::epochs::EpochFolders;
+use crate::host::lifetime::blocking;
 use crate::jobs::journals::ask_to_trim;
 
 /// How long something may take that is to come by itself, before it is asked for again.
@@ -61,7 +62,7 @@ async fn renew_journals(group: &Arc<Group>) -> Result<Vec<(Weak<Writer>, u64)>, 
         let renewed = writers.iter().map(|writer| Ok((Arc::downgrade(writer), writer.renew()?)));
         renewed.collect::<Result<_, store::journal::AppendError>>()
     };
-    let renewed = tokio::task::spawn_blocking(renew).await.map_err(|_| EraseError::Stopping)?;
+    let renewed = blocking(renew).await.map_err(|_| EraseError::Stopping)?;
     renewed.map_err(EraseError::from)
 }
 

@@ -24,34 +24,44 @@ use super::Progress;
 use super::error::EraseError;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
-use crate::host::clock::poll_pause;
-use crate::jobs::background::Background;
+use crate::host::lifetime::blocking;
+use crate::host::pacing::Backoff;
+use crate::host::progress;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Job, Next, Schedule, Step};
+use crate::jobs::runner;
 use crate::replica::log::Files;
 
 /// How often it is looked whether an object is being erased.
 const EVERY: Duration = Duration::from_millis(500);
-/// The pause after a failure doubles up to this.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(16);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
 /// Objects for which the ledger is looked through together.
 const TOGETHER_MAX: usize = 1000;
 /// By so much the clock by which a body was placed may be ahead of the order, in ns.
 const SKEW_NS: u64 = 1_000_000_000;
 
 pub(super) fn spawn(group: &Arc<Group>, progress: Arc<Mutex<Progress>>) {
-    tokio::spawn(run(Background::of(group), progress));
+    let new = move || Searches { progress: progress.clone(), interrupted: None };
+    runner::start(group, "erase-search", Schedule::every(EVERY).on_duty().retry(RETRY), new);
 }
 
-async fn run(background: Background, progress: Arc<Mutex<Progress>>) {
-    let (mut pause, mut interrupted) = (EVERY, None);
-    loop {
-        poll_pause(pause).await;
-        let Some(group) = background.begin() else { return };
-        let failure = pass(&group, &mut interrupted).await.err().map(|error| error.to_string());
-        if let Some(reason) = &failure {
-            tracing::warn!(reason, "the ledger search for an erased object failed; it will resume");
-        }
-        pause = if failure.is_some() { (pause * 2).min(RETRY_AFTER_MAX) } else { EVERY };
-        progress.lock().search_failure = failure;
+struct Searches {
+    progress: Arc<Mutex<Progress>>,
+    interrupted: Option<Search>,
+}
+
+impl Job for Searches {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let passed = pass(group, &mut self.interrupted).await;
+        self.progress.lock().search_failure = passed.as_ref().err().map(ToString::to_string);
+        passed.map(|()| Next::Done).map_err(|error| error.for_runner(group))
+    }
+}
+
+/// A member that is off duty has no failure to report.
+impl Drop for Searches {
+    fn drop(&mut self) {
+        self.progress.lock().search_failure = None;
     }
 }
 
@@ -74,17 +84,13 @@ impl Search {
 }
 
 async fn pass(group: &Arc<Group>, interrupted: &mut Option<Search>) -> Result<(), EraseError> {
-    let resumed = interrupted.take();
-    if !group.duty.is_mine() {
-        return Ok(());
-    }
-    let mut current = resumed.map_or_else(|| Search::begin(group), Ok)?;
+    let mut current = interrupted.take().map_or_else(|| Search::begin(group), Ok)?;
     if current.objects.is_empty() {
         return Ok(());
     }
     let searching = group.clone();
-    let work = move || (search(&searching.ledger.log, &mut current, &|| searching.host.running().is_ok()), current);
-    let (result, current) = tokio::task::spawn_blocking(work).await.map_err(|_| EraseError::Stopping)?;
+    let work = move || (search(&searching.ledger.log, &mut current, &|| searching.host.advance().is_ok()), current);
+    let (result, current) = blocking(work).await.map_err(|_| EraseError::Stopping)?;
     let Search { objects, found, .. } = interrupted.insert(current);
     result?;
     let unlisted = with_unlisted_keys(group.state.stored_owned().as_ref(), group.identity.group)?;
@@ -97,6 +103,7 @@ async fn pass(group: &Arc<Group>, interrupted: &mut Option<Search>) -> Result<()
         if !is_open? {
             continue;
         }
+        progress::advance();
         order(group, object, found).await?;
     }
     *interrupted = None;

@@ -2,6 +2,7 @@
 //! that it knows are gone, as after a restore of the root.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use catalog::groups;
@@ -12,25 +13,33 @@ use types::groups::{GroupInfo, GroupState, Term};
 use super::rescued;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
-use crate::host::clock::poll_pause;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Job, Next, Schedule, Step};
+use crate::jobs::runner;
 use crate::net::groups::{Call, Heard};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The member that was told may fail before it has saved the map or told its peers.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(group: &Group) {
-    let mut told: BTreeMap<GroupId, (GroupInfo, Term)> = BTreeMap::new();
-    let (mut repeated, mut has_warned) = (Instant::now(), false);
-    loop {
-        poll_pause(CHECK_INTERVAL).await;
-        if !group.duty.is_mine() {
-            continue;
-        }
-        let Some(root) = group.cluster.map().group(GroupId::ROOT).cloned() else { continue };
-        let rows = group.state.read_shared(|rows| groups::groups(rows)).unwrap_or_default();
+pub(super) fn spawn(group: &Arc<Group>) {
+    let new = || Announcer { told: BTreeMap::new(), repeated: Instant::now(), has_warned: false };
+    runner::start(group, "group-announce", Schedule::every(CHECK_INTERVAL).on_duty().cancellable(), new);
+}
+
+struct Announcer {
+    told: BTreeMap<GroupId, (GroupInfo, Term)>,
+    repeated: Instant,
+    has_warned: bool,
+}
+
+impl Job for Announcer {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let Self { told, repeated, has_warned } = self;
+        let Some(root) = group.cluster.map().group(GroupId::ROOT).cloned() else { return Ok(Next::Done) };
+        let rows = group.state.read_shared(|rows| groups::groups(rows))?;
         if repeated.elapsed() >= REPEAT_INTERVAL {
-            (told, repeated) = (BTreeMap::new(), Instant::now());
+            (*told, *repeated) = (BTreeMap::new(), Instant::now());
         }
         let mut calls = Vec::new();
         for row in rows.iter().filter(|row| matches!(row.state, GroupState::Forming | GroupState::Complete)) {
@@ -43,14 +52,15 @@ pub(super) async fn run(group: &Group) {
         let responses = join_all(calls).await.into_iter().flatten();
         let (refused, accepted): (Vec<_>, Vec<_>) = responses.partition(|(_, _, heard)| heard.has_root == Some(true));
         told.extend(accepted.into_iter().map(|(to, news, _)| (to, news)));
-        let Some((to, ..)) = refused.first() else { continue };
+        let Some((to, ..)) = refused.first() else { return Ok(Next::Done) };
         // Groups that already follow this root cannot return to the old one.
         if !rows.iter().any(|row| row.is_following() && row.outbox.is_term_confirmed) {
             rescued::cut_off(group).await;
             told.clear();
-        } else if !std::mem::replace(&mut has_warned, true) {
+        } else if !std::mem::replace(has_warned, true) {
             tracing::error!(group = %to, "a group still follows the root that this rescued root replaces; stop the old root's members");
         }
+        Ok(Next::Done)
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::groups::{self, exchange};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use types::groups::{Founding, GroupInfo, GroupRefusal, Item, Reply, Report, Subject};
 use types::notify::Cursor;
 use types::state::ReadError;
@@ -17,10 +17,14 @@ use types::{GroupId, Outcome, Refusal};
 use super::adopt;
 use super::rescued::{self, ROOT_LEN_MAX};
 use crate::error::WriteError;
-use crate::group::cluster::CALL_TIMEOUT;
+use crate::group::cluster::{CALL_TIMEOUT, Cluster};
 use crate::group::handle::Group;
 use crate::host::clock;
 use crate::host::lifetime::blocking;
+use crate::host::pacing::Backoff;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Job, JobError, Next, Schedule, Step};
+use crate::jobs::runner;
 use crate::net::groups::{Call, Failure, Poll};
 use crate::net::requests::{Request, ask_peer};
 
@@ -64,33 +68,53 @@ struct Follower<'a> {
     is_settled: bool,
     behind_since: Option<Instant>,
     has_sent_founding: bool,
+    failing_since: Option<Instant>,
+    has_warned: bool,
 }
 
-pub(super) async fn run(group: &Group) {
-    let mut follower = Follower { group, is_settled: false, behind_since: None, has_sent_founding: false };
-    let (mut failing_since, mut has_warned) = (None, false);
-    loop {
-        match Box::pin(follower.round()).await {
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::once(group, "group-follow", |group| async move {
+        let new = || Follower {
+            group: &group,
+            is_settled: false,
+            behind_since: None,
+            has_sent_founding: false,
+            failing_since: None,
+            has_warned: false,
+        };
+        runner::run(&group, Schedule::every(RETRY_DELAY).at_start().unscaled(), new).await
+    });
+    let schedule = Schedule::every(SAVE_INTERVAL).retry(Backoff::fixed(BLOCKED_DELAY)).cancellable();
+    runner::repeat(group, "group-map", schedule, |group| save_map(group.cluster.clone()));
+}
+
+impl Job for Follower<'_> {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let error = match Box::pin(self.round()).await {
             Ok(pause) => {
-                if std::mem::take(&mut has_warned) {
+                if std::mem::take(&mut self.has_warned) {
                     tracing::info!("this node follows the root group again");
                 }
-                failing_since = None;
-                clock::poll_pause(pause).await;
+                self.failing_since = None;
+                return Ok(Next::After(pause));
             }
-            Err(error) => {
-                follower.is_settled = false;
-                let is_lasting = failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER;
-                if is_lasting && !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(%error, "changes of keys and bucket settings do not reach this node; trying again");
-                }
-                if is_lasting && matches!(error, FollowError::Call(_) | FollowError::Superseded) {
-                    ask_peers_for_root(group).await;
-                }
-                sleep(if is_lasting && !matches!(error, FollowError::Call(_)) { BLOCKED_DELAY } else { RETRY_DELAY })
-                    .await;
-            }
+            Err(error) => error,
+        };
+        self.is_settled = false;
+        let is_lasting = self.failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER;
+        if is_lasting && !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(%error, "changes of keys and bucket settings do not reach this node; trying again");
         }
+        if is_lasting && matches!(error, FollowError::Call(_) | FollowError::Superseded) {
+            ask_peers_for_root(group).await;
+        }
+        let pause = if is_lasting && !matches!(error, FollowError::Call(_)) { BLOCKED_DELAY } else { RETRY_DELAY };
+        let error = match error {
+            FollowError::Read(_) | FollowError::Refused(_) => JobError::failed(error),
+            FollowError::Write(error) => error.into(),
+            _ => JobError::waiting(error),
+        };
+        Err(error.retry_after(pause))
     }
 }
 
@@ -258,21 +282,10 @@ async fn ask_peers_for_root(group: &Group) {
 }
 
 /// Writes the map to its file whenever it has changed.
-pub(super) async fn save_maps(group: &Arc<Group>) {
-    let mut has_warned = false;
-    loop {
-        sleep(SAVE_INTERVAL).await;
-        if !group.cluster.maps.is_unsaved() {
-            continue;
-        }
-        let cluster = group.cluster.clone();
-        let Ok(saved) = blocking(move || cluster.maps.save()).await else { return };
-        if let Err(error) = &saved {
-            if !has_warned {
-                tracing::warn!(%error, "the map of the cluster could not be saved; trying again");
-            }
-            sleep(BLOCKED_DELAY).await;
-        }
-        has_warned = saved.is_err();
+async fn save_map(cluster: Arc<Cluster>) -> Step {
+    if cluster.maps.is_unsaved() {
+        let saved = blocking(move || cluster.maps.save()).await?;
+        saved.map_err(|error| JobError::unsaved("the map of the cluster", &error))?;
     }
+    Ok(Next::Done)
 }

@@ -18,28 +18,30 @@ mod rescued;
 mod serve;
 mod usage;
 
-use super::background::Background;
+use std::sync::Arc;
+
+use super::runner;
 use crate::group::handle::Group;
+use crate::host::progress;
 pub(crate) use serve::serve;
 
-/// Runs until the node stops.
-pub(super) async fn run(background: Background) {
-    let Some(group) = background.begin() else { return };
-    // Its only error is that the node stops.
-    let _ = group.host.lifetime.unless_stopped(Box::pin(exchange(&group))).await;
+/// Starts the jobs between groups once the cluster has several.
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::once(group, "group-start", |group| async move { start_with_groups(&group).await });
 }
 
-async fn exchange(group: &std::sync::Arc<Group>) {
+async fn start_with_groups(group: &Arc<Group>) {
     loop {
         let seen = group.state.overlay.shared_generation();
         if group.cluster.has_groups() {
             break;
         }
-        group.state.overlay.shared_changed(seen).await;
+        progress::waiting("the cluster has one group", group.state.overlay.shared_changed(seen)).await;
     }
     if group.cluster.is_root() {
-        tokio::join!(announce::run(group), usage::run(group));
+        announce::spawn(group);
     } else {
-        tokio::join!(follow::run(group), follow::save_maps(group), usage::run(group));
+        follow::spawn(group);
     }
+    usage::spawn(group);
 }

@@ -1,18 +1,23 @@
 //! Asks the other groups what they hold of the sharded buckets that have a quota and a shard here.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::query;
 use futures::future::join_all;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 use types::GroupId;
 use types::attributes::Quota;
 use types::limits::BUCKETS_MAX;
 use types::state::ReadError;
 
 use crate::group::handle::Group;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Job, Next, Schedule, Step};
+use crate::jobs::runner;
 use crate::net::groups::{Call, Failure};
+use crate::replica::gate::SharedGeneration;
 use crate::replica::usage::Usage;
 
 /// Time between two rounds, and the limit for one.
@@ -23,23 +28,30 @@ type Wanted = BTreeMap<GroupId, BTreeSet<String>>;
 /// Objects and bytes of each bucket in a call.
 type Figures = Vec<Option<(u64, u64)>>;
 
-pub(super) async fn run(group: &Group) {
-    let (mut ticks, mut wanted, mut read_at) = (interval(INTERVAL), Wanted::new(), None);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::start(group, "group-usage", Schedule::every(INTERVAL).fixed_rate().cancellable(), UsagePolls::default);
+}
+
+#[derive(Default)]
+struct UsagePolls {
+    wanted: Wanted,
+    read_at: Option<SharedGeneration>,
+}
+
+impl Job for UsagePolls {
+    async fn step(&mut self, group: &AtWork) -> Step {
         let generation = Some(group.state.overlay.shared_generation());
-        if read_at != generation
-            && let Ok(found) = find_wanted(group)
-        {
-            (wanted, read_at) = (found, generation);
+        if self.read_at != generation {
+            let wanted = find_wanted(group)?;
             group.cluster.shards.retain(|bucket, of| wanted.get(&of).is_some_and(|buckets| buckets.contains(bucket)));
+            *self = Self { wanted, read_at: generation };
         }
         let mut calls = Vec::new();
-        for (other, buckets) in &wanted {
+        for (other, buckets) in &self.wanted {
             calls.push(timeout(INTERVAL, ask(group, *other, buckets)));
         }
         join_all(calls).await;
+        Ok(Next::Done)
     }
 }
 

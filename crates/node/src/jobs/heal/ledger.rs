@@ -107,7 +107,7 @@ impl Repair<'_> {
         }
         let (mut mended, mut count, mut lost) = (BTreeMap::new(), 0, Unmended::default());
         for tile in tiles(range.clone()) {
-            self.group.host.running().map_err(unreadable)?;
+            self.group.host.advance().map_err(unreadable)?;
             let rows = Files(log).rows(tile.clone()).unwrap_or_else(|_| {
                 let rows = mend(self.group, self.supplied, tile.clone(), &mut lost);
                 count += 1;

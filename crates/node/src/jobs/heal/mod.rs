@@ -12,10 +12,12 @@ mod state;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, Next, Schedule, Step};
+use super::runner;
 use crate::blobs::metadata::{Needs, Supplied};
 use crate::group::handle::Group;
-use crate::host::clock::poll_pause;
+use crate::host::pacing::RateLimit;
 use crate::net::repair::MetadataReport;
 
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -36,20 +38,26 @@ struct Pass {
     needs: Needs,
 }
 
-pub(super) async fn run(background: Background) -> Option<()> {
-    let (mut earliest, mut retry_at) = (Instant::now(), None::<Instant>);
-    loop {
-        poll_pause(CHECK_EVERY).await;
-        let group = background.begin()?;
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::start(group, "heal", Schedule::every(CHECK_EVERY), || Checks { earliest: Instant::now(), retry_at: None });
+}
+
+struct Checks {
+    earliest: Instant,
+    retry_at: Option<Instant>,
+}
+
+impl Job for Checks {
+    async fn step(&mut self, group: &AtWork) -> Step {
         let (health, began) = (&group.blobs.health, Instant::now());
         let (ticket, is_asked) = {
             let metadata = health.metadata.lock();
             (metadata.requested, metadata.requested > metadata.done)
         };
         let is_suspect = || group.state.stored().take_suspicion() | group.ledger.log.take_suspicion();
-        let is_due = began >= earliest && (is_suspect() || retry_at.is_some_and(|at| began >= at));
+        let is_due = began >= self.earliest && (is_suspect() || self.retry_at.is_some_and(|at| began >= at));
         if !is_asked && !is_due {
-            continue;
+            return Ok(Next::Done);
         }
         let supplied = {
             let mut metadata = health.metadata.lock();
@@ -57,25 +65,26 @@ pub(super) async fn run(background: Background) -> Option<()> {
             Arc::new(core::mem::take(&mut metadata.supplied))
         };
         let mut pass =
-            Pass { group: group.clone(), supplied, report: MetadataReport::default(), needs: Needs::default() };
-        Box::pin(start_files::heal(&mut pass)).await.ok()?;
-        Box::pin(journal::heal(&mut pass)).await.ok()?;
-        Box::pin(state::heal(&mut pass)).await.ok()?;
-        Box::pin(ledger::heal(&mut pass)).await.ok()?;
-        group.host.running().ok()?;
+            Pass { group: Arc::clone(group), supplied, report: MetadataReport::default(), needs: Needs::default() };
+        Box::pin(start_files::heal(&mut pass)).await?;
+        Box::pin(journal::heal(&mut pass)).await?;
+        Box::pin(state::heal(&mut pass)).await?;
+        Box::pin(ledger::heal(&mut pass)).await?;
+        group.host.running()?;
         let Pass { report, needs, .. } = pass;
         let remains = !report.unrepaired.is_empty();
         if remains {
             // The check itself has met that damage.
             is_suspect();
         }
-        earliest = Instant::now() + if remains { (began.elapsed() * 10).max(PAUSE_MIN) } else { PAUSE_MIN };
-        retry_at = (remains && !is_single_node(&group)).then(|| Instant::now() + RETRY_AFTER);
+        self.earliest = Instant::now() + if remains { (began.elapsed() * 10).max(PAUSE_MIN) } else { PAUSE_MIN };
+        self.retry_at = (remains && !is_single_node(group)).then(|| Instant::now() + RETRY_AFTER);
         health.count(|counters| counters.repaired_metadata += report.repaired);
         log(&report, &health.metadata.lock().report);
         let mut metadata = health.metadata.lock();
         metadata.is_urgent &= metadata.requested > ticket;
         (metadata.done, metadata.report, metadata.needs) = (ticket, report, needs);
+        Ok(Next::Done)
     }
 }
 
@@ -105,28 +114,27 @@ impl Pass {
 /// Counts what a check reads, and holds it to `repair.rate` unless somebody waits.
 struct Meter<'a> {
     group: &'a Group,
-    began: Instant,
+    limit: RateLimit,
     bytes: u64,
-    /// The count at which the pace is checked next.
-    next: u64,
+    /// The bytes that the limit has counted.
+    charged: u64,
 }
 
 impl<'a> Meter<'a> {
     fn new(group: &'a Group) -> Self {
-        Self { group, began: Instant::now(), bytes: 0, next: 0 }
+        Self { group, limit: RateLimit::new(Some(group.host.config.storage.rate)), bytes: 0, charged: 0 }
     }
 
     /// Returns whether to continue.
     fn add(&mut self, len: u64) -> bool {
         self.bytes += len;
-        if self.bytes >= self.next {
-            self.next = self.bytes + (1 << 20);
-            let due = Duration::from_secs_f64(self.bytes as f64 / self.group.host.config.storage.rate.max(1) as f64);
-            let is_paced = || !self.group.blobs.health.metadata.lock().is_urgent && self.group.host.running().is_ok();
-            while self.began.elapsed() < due && is_paced() {
+        if self.bytes - self.charged >= 1 << 20 {
+            let due = self.limit.charge(self.bytes - std::mem::replace(&mut self.charged, self.bytes));
+            let is_paced = || !self.group.blobs.health.metadata.lock().is_urgent && self.group.host.advance().is_ok();
+            while Instant::now() < due && is_paced() {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
-        self.group.host.running().is_ok()
+        self.group.host.advance().is_ok()
     }
 }

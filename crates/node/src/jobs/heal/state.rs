@@ -14,6 +14,7 @@ use crate::blobs::metadata::Supplied;
 use crate::group::handle::Group;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::jobs::rewrite::{self, Batch, RewriteError, copy_table};
+use crate::jobs::runner;
 use crate::replica::check::{StateDamage, check_state, inline_body};
 use crate::replica::seal::CopyView;
 
@@ -44,10 +45,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
     match rewritten {
         Some(Ok(_)) => {
             // A reader may hold the old files for minutes. A start removes them too.
-            let removing = group.clone();
-            tokio::spawn(async move {
-                removing.host.lifetime.unless_stopped(Box::pin(rewrite::remove_others(&removing))).await
-            });
+            runner::once(&group, "heal", |group| async move { rewrite::remove_others(&group).await.is_ok() });
             damage = check(pass).await?;
             pass.report.repaired += found.saturating_sub(places(&damage));
         }

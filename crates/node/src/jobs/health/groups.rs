@@ -8,10 +8,12 @@ use types::GroupId;
 use types::groups::{GroupInfo, GroupState, ROOT_NAME};
 use types::versions::LOGIC_WITH_HEALTH;
 
-use super::{ASK_EVERY, verdict};
+use super::verdict;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::AGE_MAX;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Next, Step};
 use crate::net::groups::{Call, Failure};
 use crate::net::health::{ClusterHealth, GroupVerdict, HealthState, Tolerance};
 
@@ -45,18 +47,16 @@ pub(crate) fn serve(group: &Group) -> Result<ClusterHealth, Failure> {
     Ok(ClusterHealth::new(health.groups, health.last_backup_ms))
 }
 
-pub(super) async fn watch(group: &Group) {
-    loop {
-        tokio::time::sleep(ASK_EVERY).await;
-        let (map, mut calls) = (group.cluster.map(), Vec::new());
-        for other in &map.groups {
-            if other.state != GroupState::Waiting && (other.id == GroupId::ROOT) != group.cluster.is_root() {
-                calls.push(refresh(group, other));
-            }
+pub(super) async fn refresh_all(group: AtWork) -> Step {
+    let (map, mut calls) = (group.cluster.map(), Vec::new());
+    for other in &map.groups {
+        if other.state != GroupState::Waiting && (other.id == GroupId::ROOT) != group.cluster.is_root() {
+            calls.push(refresh(&group, other));
         }
-        join_all(calls).await;
-        group.blobs.health.observed.groups.lock().retain(|id, _| map.group(GroupId(*id)).is_some());
     }
+    join_all(calls).await;
+    group.blobs.health.observed.groups.lock().retain(|id, _| map.group(GroupId(*id)).is_some());
+    Ok(Next::Done)
 }
 
 async fn refresh(group: &Group, other: &GroupInfo) {

@@ -21,12 +21,14 @@ pub(super) mod promise;
 pub(crate) mod survey;
 mod verdict;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::group::handle::Group;
 use crate::group::repair::pulse;
-use crate::host::clock::poll_pause;
 use crate::host::lifetime::blocking;
 
 /// Between two requests to a member or a group.
@@ -35,31 +37,36 @@ const ASK_EVERY: Duration = Duration::from_secs(3);
 const TICK: Duration = Duration::from_millis(500);
 
 /// Keeps the observations current until the node stops.
-pub(super) async fn run(background: Background) {
-    let Some(group) = background.begin() else { return };
-    let watch = async { tokio::join!(watch_members(&group), groups::watch(&group)) };
-    // Its only error is that the node stops.
-    let _ = group.host.lifetime.unless_stopped(Box::pin(watch)).await;
+pub(super) fn spawn(group: &Arc<Group>) {
+    let every = |interval| Schedule::every(interval).cancellable().unscaled();
+    let saved_ms = group.host.last_backup.unix_ms();
+    runner::start(group, "member-health", every(TICK), move || MemberPolls { asked_at: Instant::now(), saved_ms });
+    runner::repeat(group, "group-health", every(ASK_EVERY), groups::refresh_all);
 }
 
-async fn watch_members(group: &Group) {
-    let (mut asked_at, mut saved_ms) = (Instant::now(), group.host.last_backup.unix_ms());
-    loop {
-        poll_pause(TICK).await;
+struct MemberPolls {
+    asked_at: Instant,
+    /// The time of the last backup, as the data directory has it.
+    saved_ms: Option<u64>,
+}
+
+impl Job for MemberPolls {
+    async fn step(&mut self, group: &AtWork) -> Step {
         let (pulses, membership) = (pulse::recent(group), group.members.current());
         let is_starting = membership
             .members
             .iter()
             .any(|member| group.links.is_up(*member) && pulses.get(member).is_none_or(|pulse| pulse.reason.is_some()));
-        if is_starting || asked_at.elapsed() >= ASK_EVERY {
-            asked_at = Instant::now();
+        if is_starting || self.asked_at.elapsed() >= ASK_EVERY {
+            self.asked_at = Instant::now();
             pulse::refresh(group).await;
         }
         let (host, backup_ms) = (group.host.clone(), group.host.last_backup.unix_ms());
-        if std::mem::replace(&mut saved_ms, backup_ms) != backup_ms
-            && let Ok(Err(error)) = blocking(move || host.last_backup.save()).await
-        {
-            tracing::warn!(%error, "the time of the last backup could not be saved");
+        if self.saved_ms != backup_ms {
+            let saved = blocking(move || host.last_backup.save()).await?;
+            saved.map_err(|error| JobError::unsaved("the time of the last backup", &error))?;
+            self.saved_ms = backup_ms;
         }
+        Ok(Next::Done)
     }
 }

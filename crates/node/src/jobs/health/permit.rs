@@ -10,7 +10,8 @@ use types::state::ReadError;
 use super::verdict::Facts;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose, pulse};
-use crate::jobs::background::Background;
+use crate::jobs::background::AtWork;
+use crate::jobs::runner;
 use crate::net::repair::Report;
 
 /// How long a request waits for a listing of the members. The Kubernetes operator waits 10 s for the response.
@@ -59,7 +60,7 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
         // A task of its own, so that the listing of a large store outlives the request and serves the next one.
         let listing = async {
             let slot = group.blobs.health.observed.assessment.clone().lock_owned().await;
-            tokio::spawn(assess(Background::of(group), slot, deadline.into_std())).await.ok().flatten()
+            runner::once(group, "permit-check", |group| assess(group, slot, deadline.into_std())).await.ok()?.flatten()
         };
         report = match tokio::time::timeout_at(deadline, listing).await {
             Ok(Some(report)) => Some(report),
@@ -120,11 +121,10 @@ fn check_reads(facts: &Facts, member: ReplicaId) -> Result<(), StopRefusal> {
 
 /// Lists the members, without repairing anything. `None` if that fails, or if something changes meanwhile.
 async fn assess(
-    background: Background,
+    group: AtWork,
     mut slot: tokio::sync::OwnedMutexGuard<Option<(Instant, Report)>>,
     awaited_until: Instant,
 ) -> Option<Report> {
-    let group = background.begin()?;
     let is_exact = |report: &Report| {
         Facts::read(&group, pulse::recent(&group), Some(report.clone()))
             .is_ok_and(|facts| facts.exact_census().is_some())

@@ -23,7 +23,7 @@ pub(super) const PROBLEMS_MAX: usize = 20;
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
     let (mut problems, tolerates) = match Facts::read(group, pulse::recent(group), report) {
-        Ok(facts) => (facts.problems(group), facts.tolerance()),
+        Ok(facts) => ([facts.problems(group), facts.job_problems()].concat(), facts.tolerance()),
         Err(error) => (vec![(Unknown, format!("this node cannot read its state: {error}"))], None),
     };
     problems.sort_by_key(|(state, _)| std::cmp::Reverse(*state));
@@ -183,6 +183,26 @@ impl Facts {
             ),
         };
         problems.push((state, problem.to_owned()));
+        problems
+    }
+
+    /// The errors stay out of these texts, because they may name buckets and files.
+    fn job_problems(&self) -> Vec<(HealthState, String)> {
+        let mut problems = Vec::new();
+        for (member, pulse) in &self.pulses {
+            for (job, state) in &pulse.job_faults {
+                let name = self.label(*member);
+                let command = format!("`entangle jobs --node {name}`");
+                let problem = match state.as_str() {
+                    "stalled" => "makes no progress (check that member's disks and mounts, then restart it)".to_owned(),
+                    "panicked" => format!(
+                        "has panicked (report the error that {command} shows; if it repeats, restart that member)"
+                    ),
+                    _ => format!("keeps failing (correct the error that {command} shows)"),
+                };
+                problems.push((Degraded, format!("the job {job} of {name} {problem}")));
+            }
+        }
         problems
     }
 

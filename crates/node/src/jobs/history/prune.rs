@@ -2,17 +2,17 @@
 //!
 //! A *round* visits all history rows. One begins after the history of a bucket has changed, and at least every hour.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use catalog::history::{PruneCursor, PrunePage, prune_candidates};
 use types::history::Change;
 use types::{Op, Outcome};
 
-use super::Job;
-use crate::error::{HistoryError, WriteError};
+use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Job, Next, Step};
 
 const ROUND_EVERY: Duration = Duration::from_secs(3600);
 /// The least pause after a round, as a multiple of the time that it spent reading. A frequent schedule would otherwise keep this member
@@ -31,15 +31,16 @@ pub(super) struct Pruning {
 }
 
 impl Job for Pruning {
-    const NAME: &'static str = "prune";
-    const IDLE: Duration = Duration::from_secs(1);
-
-    async fn step(&mut self, group: &Arc<Group>) -> Result<bool, HistoryError> {
+    async fn step(&mut self, group: &AtWork) -> Step {
         if self.cursor.is_none() {
             let changes = Some(group.state.overlay.history_changes());
-            let pause = if changes == self.changes { ROUND_EVERY } else { self.read_for * PAUSE_FACTOR };
+            let pause = if changes == self.changes {
+                group.host.config.job_interval(ROUND_EVERY)
+            } else {
+                self.read_for * PAUSE_FACTOR
+            };
             if self.ended.is_some_and(|ended| ended.elapsed() < pause) {
-                return Ok(false);
+                return Ok(Next::NotDue);
             }
             *self = Self { cursor: Some(PruneCursor::default()), changes, ..Self::default() };
         }
@@ -57,7 +58,7 @@ impl Job for Pruning {
                 tracing::info!(rows = self.removed, "pruned history that nothing needs");
             }
         }
-        Ok(self.cursor.is_some())
+        Ok(Next::at_once_if(self.cursor.is_some()))
     }
 }
 

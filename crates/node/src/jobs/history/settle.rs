@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use catalog::history::{KeysPage, settle_candidates};
 use catalog::query;
@@ -11,10 +10,13 @@ use types::history::Change;
 use types::state::ReadError;
 use types::{OrderKey, Outcome};
 
-use super::{Buckets, Job};
+use super::Buckets;
 use crate::error::{HistoryError, WriteError};
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
+use crate::host::progress;
+use crate::jobs::background::AtWork;
+use crate::jobs::job::{Job, Next, Step};
 
 #[derive(Default)]
 pub(super) struct Settling {
@@ -24,23 +26,21 @@ pub(super) struct Settling {
 }
 
 impl Job for Settling {
-    const NAME: &'static str = "settle";
-    const IDLE: Duration = Duration::from_millis(100);
-
     /// Handles one page of each bucket, so that a large rollback does not delay a small one.
-    async fn step(&mut self, group: &Arc<Group>) -> Result<bool, HistoryError> {
-        let buckets = self.buckets.current(group)?.iter();
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let buckets = self.buckets.current(&group.state)?.iter();
         let bases = buckets.filter_map(|(bucket, row)| Some((bucket, row.base().filter(|base| base.is_settling)?)));
         let bases: Vec<(&String, &Base)> = bases.collect();
         self.cursors.retain(|id, _| bases.iter().any(|(_, base)| base.id == *id));
         let mut has_more = false;
         for (bucket, base) in bases {
+            progress::advance();
             if let Some(next) = settle_page(group, bucket, base, self.cursors.get(&base.id).cloned()).await? {
                 self.cursors.insert(base.id, next);
                 has_more = true;
             }
         }
-        Ok(has_more)
+        Ok(Next::at_once_if(has_more))
     }
 }
 

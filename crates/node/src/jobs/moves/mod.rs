@@ -25,10 +25,13 @@ use types::groups::{GroupOp, GroupRefusal, MoveStep};
 use types::state::ReadError;
 use types::{GroupId, OrderKey, Outcome, Refusal};
 
-use super::background::Background;
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
 use crate::error::WriteError;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
+use crate::host::progress;
 use crate::net::groups::{Call, Failure};
 use target::Target;
 
@@ -57,25 +60,28 @@ enum MoveError {
     Read(#[from] ReadError),
 }
 
-/// Runs until the node stops.
-pub(super) async fn run(background: Background) -> Option<()> {
-    let group = background.begin()?;
-    group.host.lifetime.unless_stopped(Box::pin(supervise(&group, &background))).await.ok()
+pub(super) fn spawn(group: &Arc<Group>) {
+    let copies = Arc::new(Semaphore::new(COPIES_MAX));
+    let new = move || Supervisor { copies: copies.clone(), tasks: BTreeMap::new() };
+    runner::start(group, "move-watch", Schedule::every(IDLE_INTERVAL).at_start().cancellable(), new);
 }
 
-async fn supervise(group: &Group, background: &Background) {
-    let (overlay, copies) = (&group.state.overlay, Arc::new(Semaphore::new(COPIES_MAX)));
-    let mut tasks: BTreeMap<String, JoinHandle<Option<()>>> = BTreeMap::new();
-    loop {
+struct Supervisor {
+    copies: Arc<Semaphore>,
+    tasks: BTreeMap<String, JoinHandle<Option<()>>>,
+}
+
+impl Job for Supervisor {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let (overlay, Self { copies, tasks }) = (&group.state.overlay, self);
         let (seen, began) = (overlay.shared_generation(), Instant::now());
         if !group.cluster.has_groups() {
-            overlay.shared_changed(seen).await;
-            continue;
+            progress::waiting("the cluster has one group", overlay.shared_changed(seen)).await;
+            return Ok(Next::AT_ONCE);
         }
         group.cluster.moves.note_ledger_size(group.ledger.head().size);
         tasks.retain(|_, task| !task.is_finished());
-        // Other readers report a state that cannot be read.
-        let holdings = group.state.read_shared(moves::holdings).unwrap_or_default();
+        let holdings = group.state.read_shared(moves::holdings)?;
         let mut interval = IDLE_INTERVAL;
         for (bucket, holding) in holdings {
             if holding.outgoing.as_ref().is_some_and(|outgoing| outgoing.frozen.is_some()) {
@@ -84,12 +90,13 @@ async fn supervise(group: &Group, background: &Background) {
             if moves::next(&bucket, &holding, group.host.cluster_clock.now()).is_some_and(|work| is_mine(group, &work))
                 || (kept::expired_spare(group, &holding).is_some() && group.duty.is_mine())
             {
-                let start = || tokio::spawn(drive(background.clone(), bucket.clone(), copies.clone()));
+                let start = || runner::once(group, "move", |group| drive(group, bucket.clone(), copies.clone()));
                 tasks.entry(bucket.clone()).or_insert_with(start);
             }
         }
         let pause = LOOK_PAUSE.max(began.elapsed() * 10);
         let _ = tokio::join!(sleep(pause), timeout(interval, overlay.shared_changed(seen)));
+        Ok(Next::AT_ONCE)
     }
 }
 
@@ -99,30 +106,44 @@ fn is_mine(group: &Group, work: &Work) -> bool {
 }
 
 /// Works on one bucket until nothing is left for this member.
-async fn drive(background: Background, bucket: String, copies: Arc<Semaphore>) -> Option<()> {
-    let group = background.begin()?;
-    let work = async {
-        let (mut target, mut failing_since) = (Target::new(&group, &bucket, copies), None);
-        loop {
-            match Box::pin(step(&group, &bucket, &mut target)).await {
-                Ok(false) => break,
-                Ok(true) if failing_since.take().is_some() => group.cluster.moves.set_trouble(&bucket, None),
-                Ok(true) => {}
-                Err(error) => {
-                    target.pause();
-                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER {
-                        if group.cluster.moves.trouble(&bucket).is_none() {
-                            tracing::warn!(bucket, %error, "the move of a bucket makes no progress; trying again");
-                        }
-                        group.cluster.moves.set_trouble(&bucket, Some(error.to_string()));
-                    }
-                    sleep(RETRY_DELAY).await;
+async fn drive(group: AtWork, bucket: String, copies: Arc<Semaphore>) {
+    let new = || Mover { bucket: &bucket, target: Target::new(&group, &bucket, copies.clone()), failing_since: None };
+    runner::run(&group, Schedule::every(RETRY_DELAY).at_start(), new).await;
+    group.cluster.moves.set_trouble(&bucket, None);
+}
+
+struct Mover<'a> {
+    bucket: &'a str,
+    target: Target<'a>,
+    failing_since: Option<Instant>,
+}
+
+impl Job for Mover<'_> {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let bucket = self.bucket;
+        let error = match Box::pin(step(group, bucket, &mut self.target)).await {
+            Ok(false) => return Ok(Next::Finished),
+            Ok(true) => {
+                if self.failing_since.take().is_some() {
+                    group.cluster.moves.set_trouble(bucket, None);
                 }
+                return Ok(Next::AT_ONCE);
             }
+            Err(error) => error,
+        };
+        self.target.pause();
+        if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER {
+            if group.cluster.moves.trouble(bucket).is_none() {
+                tracing::warn!(bucket, %error, "the move of a bucket makes no progress; trying again");
+            }
+            group.cluster.moves.set_trouble(bucket, Some(error.to_string()));
         }
-        group.cluster.moves.set_trouble(&bucket, None);
-    };
-    group.host.lifetime.unless_stopped(Box::pin(work)).await.ok()
+        Err(match error {
+            MoveError::Read(_) | MoveError::Refused(_) => JobError::failed(error),
+            MoveError::Write(error) => error.into(),
+            _ => JobError::waiting(error),
+        })
+    }
 }
 
 /// Does the next piece of work. Returns whether there was one.

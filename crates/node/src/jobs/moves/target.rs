@@ -8,7 +8,7 @@ use catalog::groups::moves::{self, is_following};
 use catalog::rows::Holding;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use types::groups::{FREEZE_MS_MAX, MoveStep, MovedRow, Plan, Pull, Pulled, REASON_LEN_MAX, RowPage, Transfer, Value};
 use types::{Refusal, Timestamp};
 
@@ -17,6 +17,8 @@ use crate::blobs::renew::Named;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::group::repair::pulse;
+use crate::host::pacing::RateLimit;
+use crate::host::progress;
 use crate::jobs::health::survey;
 use crate::net::groups::Call;
 
@@ -78,7 +80,8 @@ impl<'a> Target<'a> {
     async fn pull(&mut self, holding: &Holding, mut pull: Pull) -> Result<(), MoveError> {
         let (group, bucket, transfer) = (self.group, self.bucket, pull.transfer);
         if self.permit.is_none() && pull.complete.is_none() {
-            self.permit = self.copies.clone().acquire_owned().await.ok();
+            self.permit =
+                progress::waiting("other buckets are being copied", self.copies.clone().acquire_owned()).await.ok();
         }
         let is_copying = !pull.position.as_ref().is_some_and(|(_, bookmark)| is_following(bookmark));
         let rate = holding.plan.as_ref().and_then(|plan| plan.terms.rate).filter(|_| is_copying);
@@ -86,6 +89,7 @@ impl<'a> Target<'a> {
         pull.freeze_ms = if is_copying { None } else { self.freeze_ms() };
         Box::pin(self.check_conditions(&pull, is_copying)).await?;
         let (began, seen) = (Instant::now(), group.state.overlay.shared_generation());
+        let pace = RateLimit::new(rate);
         let call = Call::Pull(Box::new(pull.clone()), rate);
         let (pulled, source_now): (Pulled, Timestamp) =
             match group.cluster.call(transfer.from, &call, PULL_TIMEOUT).await {
@@ -97,7 +101,7 @@ impl<'a> Target<'a> {
         match pulled {
             Pulled::Page(page, is_current) => {
                 let is_frozen = page.end.is_some();
-                Box::pin(self.store(transfer, page, Pace::new(rate, began))).await?;
+                Box::pin(self.store(transfer, page, pace)).await?;
                 self.current = (if is_current && !is_copying { self.current.0 + 1 } else { 0 }, began.elapsed());
                 if self.current.0 > 0 && group.host.cluster_clock.now().plus_ns(CLOCK_LEAD_NS_MAX) < source_now {
                     return Err(MoveError::Waiting(
@@ -161,7 +165,7 @@ impl<'a> Target<'a> {
         Some(u32::try_from(4 * last.as_millis()).unwrap_or(u32::MAX).clamp(FREEZE_MS_MIN, FREEZE_MS_MAX))
     }
 
-    async fn store(&self, transfer: Transfer, page: Box<RowPage>, pace: Pace) -> Result<(), MoveError> {
+    async fn store(&self, transfer: Transfer, page: Box<RowPage>, pace: RateLimit) -> Result<(), MoveError> {
         let (group, bucket, bodies) = (self.group, self.bucket, moves::bodies_of(&page)?);
         let mut pairs = Vec::new();
         if !bodies.is_empty() {
@@ -172,7 +176,7 @@ impl<'a> Target<'a> {
             }
             let (pace, unread) = (&pace, &Mutex::new(None));
             let fetch = move |chunk: WireChunk| async move {
-                pace.wait(chunk.chunk.len.into()).await;
+                pace.consume(chunk.chunk.len.into()).await;
                 let called = group.cluster.call::<Value>(transfer.from, &Call::Chunk(chunk), CHUNK_TIMEOUT).await;
                 called
                     .map(|Value(bytes)| bytes)
@@ -189,7 +193,7 @@ impl<'a> Target<'a> {
             }
             stored?;
         }
-        pace.wait(page.rows.iter().map(MovedRow::held_len).sum::<usize>() as u64).await;
+        pace.consume(page.rows.iter().map(MovedRow::held_len).sum::<usize>() as u64).await;
         let named = Named::new(&group.blobs, pairs.into_iter().map(|(_, body)| (bucket.to_owned(), body)).collect());
         named.renew().await?;
         execute(group, bucket, MoveStep::Store(page)).await?;
@@ -204,28 +208,5 @@ async fn plan_changed(group: &Group, bucket: &str, known: Option<&Plan>) {
         if holding.is_ok_and(|holding| holding.and_then(|holding| holding.plan).as_ref() != known) {
             return;
         }
-    }
-}
-
-/// Keeps the bytes of one round within a rate.
-struct Pace {
-    rate: Option<u64>,
-    /// When the bytes so far may have been sent.
-    due: Mutex<Instant>,
-}
-
-impl Pace {
-    fn new(rate: Option<u64>, began: Instant) -> Self {
-        Self { rate, due: Mutex::new(began) }
-    }
-
-    async fn wait(&self, len: u64) {
-        let Some(rate) = self.rate else { return };
-        let due = {
-            let mut due = self.due.lock();
-            *due += Duration::from_secs_f64(len as f64 / rate.max(1) as f64);
-            *due
-        };
-        sleep_until(due).await;
     }
 }

@@ -1,5 +1,6 @@
 //! Finishes a key rotation whose node has failed, or has stopped waiting for a member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::query;
@@ -8,7 +9,8 @@ use types::identity::{Rotation, RotationStage};
 
 use super::{RotationError, advance, confirm, groups, newest};
 use crate::group::handle::Group;
-use crate::jobs::background::Background;
+use crate::jobs::job::{JobError, Next, Schedule};
+use crate::jobs::runner;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A stage counts as abandoned if no next one follows this long after all members have applied it.
@@ -16,16 +18,15 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// An older rotation is left to the operator. Finishing it disconnects all gateways, which nobody expects by then.
 const STAGE_AGE_NS_MAX: u64 = 3600 * 1_000_000_000;
 
-pub(in crate::jobs) async fn run(background: Background) -> Option<()> {
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        let group = background.begin()?;
-        if group.cluster.is_root()
-            && group.duty.is_mine()
-            && let Err(error) = group.host.lifetime.unless_stopped(Box::pin(resume(&group))).await.ok()?
-        {
-            tracing::debug!(%error, "an unfinished key rotation cannot continue now");
-        }
+pub(in crate::jobs) fn spawn(group: &Arc<Group>) {
+    if group.cluster.is_root() {
+        let schedule = Schedule::every(CHECK_INTERVAL).on_duty().cancellable();
+        runner::repeat(group, "rotation-resume", schedule, |group| async move {
+            Box::pin(resume(&group)).await.map(|()| Next::Done).map_err(|error| match error {
+                RotationError::Read(_) | RotationError::Keys(_) => JobError::failed(error),
+                _ => JobError::waiting(error),
+            })
+        });
     }
 }
 

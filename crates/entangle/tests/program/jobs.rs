@@ -1,0 +1,58 @@
+//! `entangle jobs`, and what an operator sees of a job that keeps failing.
+
+use std::fs;
+
+use serde_json::Value;
+use testkit::wait::{blocking, ensure};
+
+use crate::cluster::{change, founded, join, token_of};
+use crate::support::{Ended, Place, Serving};
+
+fn job(listed: &Ended, name: &str) -> Value {
+    listed.json()["jobs"].as_array().unwrap().iter().find(|job| job["name"] == name).unwrap().clone()
+}
+
+#[tokio::test]
+async fn a_failing_job_degrades_the_cluster_until_its_cause_ends_and_does_not_block_the_permit() {
+    let place = Place::new();
+    let first = founded(&place);
+    let _second = join(&place, "second", "data");
+    change(&place, &first, &["add", "second"]);
+    let arguments = ["--data", "third", "--name", "third", "--mesh", "127.0.0.1:0", "--scrub-period", "60s"];
+    let token = token_of(&place, "data");
+    let third = Serving::start(&place, &arguments, &[("ENTANGLE_JOIN", &token), ("ENTANGLE_TEST_JOB_SPEED", "60")]);
+    change(&place, &first, &["add", "third"]);
+    let ends_with = |code: i32, command: &str| {
+        let words: Vec<_> = command.split(' ').chain(["--endpoint", first.endpoint(), "--keys", "data-keys"]).collect();
+        blocking(|| place.run(&words).provided(|ended| ended.code == code))
+    };
+    ends_with(0, "status --check");
+    blocking(|| {
+        let listed = ends_with(0, "jobs --json --node third");
+        // At normal speed, the first collection of key usage runs after ten minutes.
+        let has_run = job(&listed, "key-usage-collect")["last_success_ms"].is_u64();
+        ensure(has_run && job(&listed, "lifecycle")["state"] == "off_duty", listed)
+    });
+
+    // The scrub cannot replace a directory with its file.
+    let obstacle = place.path("third/scrub");
+    blocking(|| fs::remove_file(&obstacle).and_then(|()| fs::create_dir(&obstacle)));
+    let failing = ends_with(1, "jobs --node third");
+    assert!(failing.out.contains("`scrub` could not be saved") && failing.out.contains("failing"), "{failing:?}");
+    blocking(|| {
+        ends_with(1, "status --check --json").provided(|it| it.out.contains("job scrub of third keeps failing"))
+    });
+    let admin = crate::support::client(&format!("http://{}", third.text("admin")), None);
+    testkit::wait::eventually(async || {
+        let metrics = admin.send_ok(client::Request::new(http::Method::GET, "/metrics")).await.unwrap();
+        let metrics = String::from_utf8(metrics.bytes(1 << 20).await.unwrap().to_vec()).unwrap();
+        ensure(metrics.contains("entangle_job_faulty{name=\"scrub\"} 1"), metrics)
+    })
+    .await;
+    ends_with(0, "cluster maintenance begin third");
+
+    fs::remove_dir(&obstacle).unwrap();
+    ends_with(0, "status --check");
+    let recovered = job(&ends_with(0, "jobs --json --node third"), "scrub");
+    assert!(recovered["failures"].as_u64() >= Some(3) && recovered["last_error"].is_string(), "{recovered}");
+}
