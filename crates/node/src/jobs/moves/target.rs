@@ -118,7 +118,7 @@ impl<'a> Target<'a> {
                 changed.map_err(|_| MoveError::Waiting("the root group has not recorded the handover".to_owned()))
             }
             Pulled::Wait(reason) => Err(MoveError::Waiting(reason)),
-            other => self.react(moves::reaction(holding, &pull, other, group.members.current().logic), transfer).await,
+            other => self.react(moves::reaction(holding, &pull, other, group.cluster.logic()), transfer).await,
         }
     }
 
