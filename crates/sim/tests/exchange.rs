@@ -20,7 +20,8 @@ fn moves_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
     // In 113, a restored root forgets the bucket's move while the target waits for its clock.
     // 17 and 20 reach the last scenes. In 990912, a group is restored while a restored root does not know that it owns the keys.
-    for seed in (0..15).chain([17, 20, 113, 990_685, 990_912]) {
+    // In 1230213, a group is restored to a handover whose keys have come back since.
+    for seed in (0..15).chain([17, 20, 113, 990_685, 990_912, 1_230_213]) {
         let report = run(Options { moves: true, ..Options::new(seed) });
         reached.extend(report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason)).counts.into_keys());
     }

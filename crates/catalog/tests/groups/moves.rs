@@ -144,6 +144,20 @@ fn a_root_from_an_undone_move_takes_no_keys_from_a_running_group() {
 }
 
 #[test]
+fn a_backup_from_a_handover_does_not_pass_for_the_keys_that_came_back() {
+    let mut cluster = Cluster::with_object();
+    cluster.give();
+    let given = cluster.state(EU).clone();
+    cluster.settle();
+    cluster.move_to("eu");
+    cluster.restore(EU, given);
+    cluster.settle();
+    assert_eq!(cluster.refused(EU, ops::put("new", "body")), because(GroupRefusal::Missing));
+    cluster.done(EU, step(MoveStep::Adopt));
+    assert_eq!(cluster.at(EU).read("key").as_deref(), Some("body"));
+}
+
+#[test]
 fn a_spare_copy_outlives_a_root_that_has_forgotten_its_bucket() {
     let mut cluster = Cluster::new();
     let before = cluster.state(ROOT).clone();

@@ -127,8 +127,10 @@ fn take_route(
     };
     // Without a new tenure, the span is that of a new bucket or of a lost group, and begins empty.
     let is_missing = |hash| if owns(&held.route, hash) { held.lacks(hash) } else { is_newer(hash) || has_hidden_rows };
-    let missing = Span::matching(|hash| owns(&route, hash) && is_missing(hash));
-    let lost = Span::matching(|hash| held.holds(hash) && !owns(&route, hash));
+    // Keys that were given away before the backup have come back since. Their rows lack the other group's writes.
+    let has_returned = |hash| held.withdrawn.is_some() && is_newer(hash) && since(&route, hash) > held.withdrawn;
+    let missing = Span::matching(|hash| owns(&route, hash) && (is_missing(hash) || has_returned(hash)));
+    let lost = Span::matching(|hash| held.holds(hash) && (!owns(&route, hash) || has_returned(hash)));
     let is_given = lost.iter().flat_map(|span| span.hashes()).all(|hash| {
         let outgoing = held.outgoing.as_ref().filter(|outgoing| outgoing.transfer.span.contains(hash));
         let given = outgoing.and_then(Outgoing::given_with_rows);
@@ -193,7 +195,7 @@ pub(super) fn store(run: &mut Run<'_>, bucket: &str, mut held: Holding) -> Resul
     if let Some(freeze) = held.arrived().filter(|freeze| freeze.timestamp < run.timestamp) {
         activate(run, &mut held, &mut row, freeze)?;
     }
-    if !held.route.has(held.here)
+    if (!held.route.has(held.here) || held.kept.as_ref().is_some_and(|kept| kept.spans == [Span::ALL]))
         && let (Some(history), Some(kept)) = (row.history.take(), &mut held.kept)
     {
         kept.history = Some(history);
