@@ -54,6 +54,11 @@ enum ExchangeError {
     Status { status: u16, text: String },
     #[error(transparent)]
     Proof(#[from] ProofError),
+    #[error(
+        "its last checkpoint lies in a gap of the ledger, and this node lacks the hashes for a proof from there; if every \
+         member reports this, create a new witness with `entangle witness --dir NEW`, and name that one with --witness"
+    )]
+    InGap,
     #[error(transparent)]
     ProofPanicked(#[from] JoinError),
     #[error("{0}; compare its key with the one in --witness")]
@@ -214,7 +219,12 @@ impl Asker {
             if self.old > size {
                 return Err(Unsigned::Passed);
             }
-            let (status, answer) = self.post(round.checkpoint()).await?;
+            let posted = self.post(round.checkpoint()).await;
+            if matches!(posted, Err(ExchangeError::InGap | ExchangeError::Proof(_))) {
+                // Another member may bring the witness further, so the next attempt asks for its size again.
+                self.old = 0;
+            }
+            let (status, answer) = posted?;
             match status {
                 200 => {
                     let signature = self.signature(round.checkpoint(), &answer)?;
@@ -285,7 +295,10 @@ impl Asker {
     /// Submits a head, with the proof that it continues the one that the witness has cosigned last.
     async fn post(&self, checkpoint: &SignedCheckpoint) -> Result<(u16, Bytes), ExchangeError> {
         let (node, old, size) = (self.node.clone(), self.old, checkpoint.checkpoint().size);
-        let proof = tokio::task::spawn_blocking(move || node.consistency(old, size)).await??;
+        let proof = match tokio::task::spawn_blocking(move || node.consistency(old, size)).await? {
+            Err(ProofError::Lost) => return Err(ExchangeError::InGap),
+            proof => proof?,
+        };
         let request = AddCheckpoint { old, proof, checkpoint: checkpoint.clone() };
         self.exchange(Request::new(Method::POST, format!("{}/add-checkpoint", self.prefix)).body(request.to_string()))
             .await

@@ -8,7 +8,6 @@ use ledger::verify::{Defect, Walker};
 use ledger::{Entry, Handover};
 use node::stopped::{HANDOVERS, handover_files, handover_holds};
 use store::log::{LogError, LogFiles};
-use types::Epoch;
 use types::archive::TILE_ENTRIES;
 
 use super::{Found, Sources, hex};
@@ -154,7 +153,7 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, has_archive: bool,
         if size.is_some_and(|size| size > log.len()) {
             found.note(place, "it is for a longer ledger than is stored here, as after a crash; it was not checked");
         } else if !handover.is_some_and(|it| handover_holds(&it, epoch, sources.state.as_ref(), log)) {
-            if !has_archive || size.is_some_and(|size| needs_lost_entries(sources, log, epoch, size)) {
+            if !has_archive {
                 found.note(place, "it needs archived entries that are not here; it was not checked");
                 continue;
             }
@@ -164,18 +163,4 @@ pub(super) fn check_handovers(data: &Path, sources: &Sources, has_archive: bool,
             );
         }
     }
-}
-
-/// Whether a gap holds the end of a handover's checkpoint of `size` entries, or the start of the epoch before `epoch`.
-fn needs_lost_entries(sources: &Sources, log: &LogFiles, epoch: Epoch, size: u64) -> bool {
-    let epoch_at = |index: u64| {
-        let bytes: [u8; Entry::LEN] = log.entries(index..index + 1).ok()?.try_into().ok()?;
-        Entry::from_bytes(&bytes).ok().map(|entry| entry.epoch.0)
-    };
-    catalog::query::ledger_gaps(sources.state.as_ref()).unwrap_or_default().iter().any(|gap| {
-        // The command that begins an epoch is two entries before that epoch's first entry.
-        let before = gap.start.checked_sub(1).and_then(epoch_at).unwrap_or(1);
-        let after = epoch_at(gap.end + 1).unwrap_or(u32::MAX);
-        gap.contains(&size) || (before + 1..=after).contains(&epoch.0.saturating_sub(1))
-    })
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use catalog::query;
+use dace::Membership;
 use ledger::checkpoint::Checkpoint;
 use ledger::handover::{Handover, epoch_begun, node_put};
 use ledger::note::VerifierKey;
@@ -15,7 +16,7 @@ use ledger::policy::of_epoch;
 use ledger::receipt::{Proof, Receipt};
 use ledger::tree::root_at;
 use ledger::{Entry, SideRecord};
-use store::log::LogFiles;
+use store::log::{LogError, LogFiles};
 use types::command::Genesis;
 use types::state::StateRead;
 use types::{Epoch, ReplicaId};
@@ -31,13 +32,28 @@ use driver::SignedHead;
 /// Signatures that are remembered of each node: those of five seconds or more.
 const RECENT_MAX: usize = 512;
 
-/// What each node has signed last, rising, unchecked.
+/// Epochs whose members are remembered.
+const EPOCHS_MAX: usize = 8;
+
+/// What a handover is formed from.
 #[derive(Default)]
-pub(super) struct Recent(BTreeMap<ReplicaId, VecDeque<SignedHead>>);
+pub(super) struct Recent {
+    /// What each node has signed last, rising, unchecked.
+    heads: BTreeMap<ReplicaId, VecDeque<SignedHead>>,
+    /// The members of the last epochs. The entry that names them may be lost.
+    members: BTreeMap<Epoch, Vec<ReplicaId>>,
+}
 
 impl Recent {
+    pub(super) fn note_members(&mut self, membership: &Membership) {
+        self.members.entry(membership.epoch).or_insert_with(|| membership.members.clone());
+        if self.members.len() > EPOCHS_MAX {
+            self.members.pop_first();
+        }
+    }
+
     pub(super) fn hear(&mut self, from: ReplicaId, signed: &[SignedHead]) {
-        let heads = self.0.entry(from).or_default();
+        let heads = self.heads.entry(from).or_default();
         for head in signed {
             if heads.back().is_none_or(|last| last.size < head.size) {
                 heads.push_back(head.clone());
@@ -50,7 +66,7 @@ impl Recent {
     fn signed_by(&self, own: ReplicaId, index: u64, epochs: [&[ReplicaId]; 2]) -> Option<Signatures> {
         let signers = |head: &SignedHead| -> Signatures {
             let members = epochs.into_iter().flatten().filter_map(|by| {
-                let heads = self.0.get(by)?;
+                let heads = self.heads.get(by)?;
                 Some((*by, heads[heads.binary_search_by_key(&head.size, |head| head.size).ok()?].clone()))
             });
             members.filter(|(_, same)| same.root == head.root).collect()
@@ -58,7 +74,7 @@ impl Recent {
         let is_enough = |signed: &Signatures| {
             epochs.iter().all(|members| members.iter().filter(|by| signed.contains_key(by)).count() > members.len() / 2)
         };
-        self.0.get(&own)?.iter().filter(|head| head.size > index).map(signers).find(is_enough)
+        self.heads.get(&own)?.iter().filter(|head| head.size > index).map(signers).find(is_enough)
     }
 }
 
@@ -89,17 +105,43 @@ fn beginning(epoch: Epoch, genesis: &Genesis, log: &LogFiles) -> Option<(u64, Ve
     (begun == epoch).then_some((index, members))
 }
 
+/// Whether the entry that begins an epoch is in a gap, or has lost its details.
+fn is_beginning_lost(epoch: Epoch, log: &LogFiles) -> bool {
+    Files(log).partition_point(0..log.len(), |entry| entry.epoch < epoch).is_ok_and(|first| {
+        let index = first.saturating_sub(2);
+        is_in_gap(log, first) || is_in_gap(log, index) || log.side(index).is_ok_and(|side| side.is_empty())
+    })
+}
+
+fn is_in_gap(log: &LogFiles, index: u64) -> bool {
+    matches!(log.entries(index..index + 1), Err(LogError::Lost(_)))
+}
+
 /// Whether a handover is of this log, and leads to an epoch whoever knows nothing but the members of the one before.
+///
+/// A gap may hide those members, or the root of the handover's checkpoint. The handover is then checked without them, because
+/// a verifier needs it, and checks it against its own trust file.
 pub fn holds(handover: &Handover, epoch: Epoch, state: &dyn StateRead, log: &LogFiles) -> bool {
     let leads_to = || {
         let (genesis, before) = (query::genesis(state).ok()??.genesis, Epoch(epoch.0.checked_sub(1)?));
-        let (nodes, (_, old)) = (query::nodes(state).ok()?, beginning(before, &genesis, log)?);
+        let (nodes, checkpoint) = (query::nodes(state).ok()?, handover.checkpoint().ok()?);
         let known = genesis.members.iter().chain(nodes.iter().map(|row| &row.node.member));
-        let members: Vec<_> = old.iter().filter_map(|by| known.clone().find(|it| it.replica == *by).cloned()).collect();
-        let trusted =
-            of_epoch(&genesis.origin, &members, (before, &old), u32::try_from(old.len() / 2 + 1).ok()?).ok()?;
-        let Checkpoint { size, root, .. } = *handover.checkpoint().ok()?.checkpoint();
-        let is_ours = size <= log.len() && root_at(&Files(log), size).ok()? == root;
+        let signers = match beginning(before, &genesis, log) {
+            Some((_, old)) => old,
+            None if is_beginning_lost(before, log) => {
+                let first = handover.receipts.first()?;
+                let Proof::Included(proof) = &first.proof else { return None };
+                let entry = Entry::from_bytes(proof.extra.as_deref()?.try_into().ok()?).ok()?;
+                // The directory still has the keys of the new members.
+                epoch_begun(&entry, first.side.as_ref()?)?.1
+            }
+            None => return None,
+        };
+        let members: Vec<_> = signers.iter().filter_map(|by| known.clone().find(|it| it.replica == *by).cloned()).collect();
+        let trusted = of_epoch(&genesis.origin, &members, (before, &signers), u32::try_from(signers.len() / 2 + 1).ok()?).ok()?;
+        let Checkpoint { size, root, .. } = *checkpoint.checkpoint();
+        let is_ours =
+            size <= log.len() && root_at(&Files(log), size).map_or_else(|_| is_in_gap(log, size), |own| own == root);
         handover.follow(&trusted).ok().filter(|_| is_ours)
     };
     leads_to().is_some_and(|(begun, _)| begun == epoch)
@@ -130,7 +172,9 @@ impl Ledger {
 
     pub(crate) fn form_handover(&self, epoch: Epoch) -> Option<Handover> {
         let log = self.log.as_ref();
-        let (_, old) = beginning(Epoch(epoch.0 - 1), &self.identity.genesis, log)?;
+        let before = Epoch(epoch.0 - 1);
+        let logged = beginning(before, &self.identity.genesis, log).map(|(_, members)| members);
+        let old = logged.or_else(|| self.heads.lock().recent.members.get(&before).cloned())?;
         // Who signs as the log has to be known to the new policy.
         let (begins, new) =
             beginning(epoch, &self.identity.genesis, log).filter(|(_, new)| new.contains(&self.identity.replica))?;
@@ -150,7 +194,7 @@ impl Ledger {
         Some(Handover { receipts: receipts.collect::<Option<_>>()? })
     }
 
-    /// One of the own heads, with those of these signatures that hold. Whose does not is not counted again before it signs anew.
+    /// One of the own heads, if all these signatures hold. A member whose signature fails is not counted before it signs again.
     fn cosigned(&self, signed: &Signatures) -> Option<Certified> {
         let SignedHead { size, root, .. } = *signed.get(&self.identity.replica)?;
         let text = Checkpoint::new(&self.identity.genesis.origin, size, root).to_string();
@@ -159,10 +203,10 @@ impl Ledger {
             let holds = |key: VerifierKey| Some(line(&key, &said.signature)).filter(|it| key.check(&text, it).is_ok());
             match self.verifier(*by).and_then(holds) {
                 Some(line) => lines.push(line),
-                None => drop(self.heads.lock().recent.0.remove(by)),
+                None => drop(self.heads.lock().recent.heads.remove(by)),
             }
         }
         let head = Head { size, root, ..Head::default() };
-        Some(Certified::cosigned(head, None, lines))
+        (lines.len() == signed.len()).then(|| Certified::cosigned(head, None, lines))
     }
 }

@@ -3,6 +3,7 @@
 //! Each member signs the head after each batch that it seals, once that head is durable, and sends the signature with its
 //! notices. A head that a quorum of the epoch has signed is *certified*: it proves the log below it to anyone.
 
+mod anchors;
 pub(crate) mod archive;
 mod certified;
 pub(crate) mod demand;
@@ -63,6 +64,7 @@ pub(crate) struct Ledger {
     writing_handover: Mutex<()>,
     early_buckets: early_buckets::EarlyBuckets,
     pub(crate) witnesses: Witnesses,
+    pub(crate) anchors: anchors::Anchors,
     pub(crate) demand: Demand,
 }
 
@@ -91,6 +93,7 @@ impl Ledger {
             early_buckets: Arc::default(),
             writing_handover: Mutex::default(),
             witnesses: Witnesses::new(&host.config.cosigning.witnesses),
+            anchors: anchors::Anchors::new(&host.config),
             host,
             identity,
             members,
@@ -212,6 +215,7 @@ impl Ledger {
     pub(crate) fn certify(&self) {
         let mut heads = self.heads.lock();
         let membership = self.members.current();
+        heads.recent.note_members(&membership);
         let Some((head, lines)) = heads.certify(&Quorum::of(&membership, self.identity.genesis.quorum)) else { return };
         self.certified.send_replace(Certified::cosigned(head, Some(membership), lines));
     }

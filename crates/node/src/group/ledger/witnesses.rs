@@ -10,9 +10,10 @@ use std::sync::Arc;
 use dace::Membership;
 use ledger::checkpoint::SignedCheckpoint;
 use ledger::note::{NOTE_LEN_MAX, NoteSignature};
-use ledger::tree::{Hash, consistency_proof, verify_consistency};
+use ledger::tree::{Hash, consistency_proof, root_at, verify_consistency};
 use parking_lot::Mutex;
 use serde::Serialize;
+use store::log::LogError;
 use tokio::sync::watch;
 use types::OrderKey;
 
@@ -22,6 +23,7 @@ use super::heads::Quorum;
 use crate::config::WitnessConfig;
 use crate::error::ProofError;
 use crate::host::clock;
+use crate::host::lifetime::blocking_here;
 use crate::replica::log::Files;
 use crate::replica::seal::Head;
 
@@ -133,10 +135,14 @@ impl Ledger {
         if older == 0 {
             return Ok(Vec::new());
         }
-        let files = Files(&self.log);
-        let proof = consistency_proof(&files, older, newer).map_err(|error| ProofError::Read(error.to_string()))?;
+        let (files, hashes) = (Files(&self.log), self.anchors.over(&self.log));
+        let read = consistency_proof(&hashes, older, newer).and_then(|proof| Ok((proof, root_at(&hashes, older)?)));
+        let (proof, older_root) = read.map_err(|error| match self.log.entries(older - 1..older) {
+            Err(LogError::Lost(_)) => ProofError::Lost,
+            _ => ProofError::Read(error.to_string()),
+        })?;
         // A witness would take the proof of damaged files for a fork.
-        verify_consistency(older, newer, &proof, &self.root_at(older)?, &self.root_at(newer)?)
+        verify_consistency(older, newer, &proof, &older_root, &self.root_at(newer)?)
             .map(|()| proof)
             .map_err(|_| files.damaged(&format!("the hashes between entries {older} and {newer} are inconsistent")))
     }
@@ -148,6 +154,7 @@ impl Ledger {
 
     /// A witness, by its number, has cosigned a head; the signature holds.
     pub(crate) fn witnessed(&self, witness: usize, round: &WitnessRound, signature: NoteSignature) {
+        blocking_here(|| self.anchors.advance(witness, round.head.size, &self.log));
         let witnesses = &self.witnesses;
         if let Some(account) = witnesses.accounts.lock().get_mut(witness) {
             account.size = account.size.max(round.head.size);

@@ -34,9 +34,10 @@ pub(super) async fn step(group: &Arc<Group>, verified: &mut u64) -> Result<bool,
             group.inbox.tell(Event::Store);
             return Ok(false);
         }
-        let (state, floor) = (group.state.stored_owned(), *verified);
+        let (state, ledger, floor) = (group.state.stored_owned(), group.ledger.clone(), *verified);
         let drop_entries = move || {
             state.sync()?;
+            ledger.anchors.keep_below(floor, &log);
             Ok::<_, ArchiveError>(log.rewrite(floor..log.len(), &mut |range| log.rows(range))?)
         };
         match blocking(drop_entries).await? {
