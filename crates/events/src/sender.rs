@@ -107,6 +107,10 @@ impl Sender {
         let mut watch = node.watch_for_target(WatchFrom::Cursor(cursor)).await?;
         loop {
             let changes = watch.next(RECORD_INTERVAL).await?;
+            let (name, entries) = (&self.target.name, watch.take_skipped());
+            if entries > 0 {
+                tracing::error!(name, entries, "a notification target gets no events for ledger entries that are lost");
+            }
             let has_changes = !changes.is_empty();
             let mut pending = Vec::new();
             for change in changes {

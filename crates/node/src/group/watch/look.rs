@@ -1,19 +1,17 @@
 //! Scans the log's files for changes.
 
-use core::ops::{ControlFlow, Range};
+use core::ops::Range;
 use std::sync::Arc;
 
 use ledger::side::names;
 use ledger::{Entry, Position};
-use store::log::{LogError, LogFiles};
+use store::log::{LogError, LogFiles, LogRow};
 use types::Timestamp;
-use types::fact::FactOutcome;
+use types::fact::{FactKind, FactOutcome};
 use types::limits::{WATCH_PIECE_LEN_MAX, WATCH_PIECE_MAX};
 
 use super::change::Change;
-
-/// Entries that are read at a time, once one of them is of interest: the rest of its tile, because the next may be lost.
-const ENTRIES_AT_A_TIME: u64 = 256;
+use crate::replica::log::{Files, tiles};
 
 /// Which changes somebody wants to hear of.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,6 +33,8 @@ impl Filter {
 pub(crate) struct Found {
     pub(crate) changes: Vec<Arc<Change>>,
     pub(crate) end: Position,
+    /// How many of those entries are lost, or are changes of objects whose details are lost.
+    pub(crate) lost: u64,
 }
 
 /// Why the log could not be scanned.
@@ -44,41 +44,37 @@ pub(crate) enum LookError {
     Log(#[from] LogError),
     #[error("entry {index} of the ledger: {reason}")]
     Entry { index: u64, reason: String },
-    #[error("entry {0} of the ledger is missing")]
-    Missing(u64),
 }
 
 /// Looks through a range; ends early when it has found as much as a piece may hold.
 pub(crate) fn look_through(log: &LogFiles, range: Range<u64>, filter: Option<&Filter>) -> Result<Found, LookError> {
-    let mut entries = Entries { log, range: range.clone(), first: 0, bytes: Vec::new() };
-    let (mut changes, mut len, mut end, mut failed) = (Vec::new(), 0, range.end, None);
-    let visited = crate::replica::log::Files(log).visit_sides(range, &mut |index, side| {
-        match entries.change(index, side, filter) {
-            Ok(None) => return ControlFlow::Continue(()),
-            Ok(Some(change)) => {
-                len += change.memory_len();
-                changes.push(Arc::new(change));
+    let (mut changes, mut len, mut lost) = (Vec::new(), 0, 0);
+    for tile in tiles(range.clone()) {
+        let rows = match Files(log).rows(tile.clone()) {
+            Err(LogError::Lost(_)) => {
+                lost += tile.end - tile.start;
+                continue;
             }
-            Err(error) => failed = Some(error),
+            rows => rows?,
+        };
+        for (index, row) in tile.zip(&rows) {
+            lost += u64::from(is_lost_change(row));
+            let Some(change) = change_of(index, row, filter)? else { continue };
+            len += change.memory_len();
+            changes.push(Arc::new(change));
+            if changes.len() >= WATCH_PIECE_MAX || len >= WATCH_PIECE_LEN_MAX {
+                return Ok(Found { changes, end: position(log, index + 1)?, lost });
+            }
         }
-        if failed.is_none() && changes.len() < WATCH_PIECE_MAX && len < WATCH_PIECE_LEN_MAX {
-            return ControlFlow::Continue(());
-        }
-        end = index + 1;
-        ControlFlow::Break(())
-    });
-    visited?;
-    match failed {
-        Some(error) => Err(error),
-        None => Ok(Found { changes, end: position(log, end)? }),
     }
+    Ok(Found { changes, end: position(log, range.end)?, lost })
 }
 
 /// The position in front of an entry.
 pub(crate) fn position(log: &LogFiles, index: u64) -> Result<Position, LookError> {
     let Some(last) = index.checked_sub(1) else { return Ok(Position::default()) };
     // Inside a gap, the time of the next entry stands in.
-    let (_, bytes) = crate::replica::log::Files(log).next_entry(last)?;
+    let (_, bytes) = Files(log).next_entry(last)?;
     let entry = Entry::from_bytes(&bytes).map_err(|error| LookError::Entry { index, reason: error.to_string() })?;
     Ok(Position { index, timestamp: entry.order.timestamp })
 }
@@ -90,43 +86,24 @@ pub(crate) fn has(log: &LogFiles, claimed: Position) -> Result<bool, LookError> 
     Ok(matches!(log.entries(last..claimed.index), Err(LogError::Lost(_))) || position(log, claimed.index)? == claimed)
 }
 
-/// Entries of a range, of which some are read ahead.
-struct Entries<'a> {
-    log: &'a LogFiles,
-    range: Range<u64>,
-    first: u64,
-    bytes: Vec<u8>,
+fn is_lost_change(row: &LogRow) -> bool {
+    use FactKind::{Complete, Copy, Delete, ObjectChange, Put};
+    row.side.is_empty()
+        && Entry::from_bytes(&row.entry).is_ok_and(|entry| {
+            entry.outcome == FactOutcome::Applied && matches!(entry.kind, Put | Copy | Complete | Delete | ObjectChange)
+        })
 }
 
-impl Entries<'_> {
-    fn change(&mut self, index: u64, side: &[u8], filter: Option<&Filter>) -> Result<Option<Change>, LookError> {
-        let broken = |error: &dyn core::fmt::Display| LookError::Entry { index, reason: error.to_string() };
-        let Some((bucket, key)) = names(side).map_err(|error| broken(&error))? else { return Ok(None) };
-        // What is of no bucket is no object.
-        if bucket.is_empty() || filter.is_some_and(|filter| !filter.takes(bucket, key)) {
-            return Ok(None);
-        }
-        let entry = self.at(index)?;
-        if entry.outcome != FactOutcome::Applied {
-            return Ok(None);
-        }
-        Change::of(index, &entry, side).map_err(|error| broken(&error))
+fn change_of(index: u64, row: &LogRow, filter: Option<&Filter>) -> Result<Option<Change>, LookError> {
+    let broken = |error: &dyn core::fmt::Display| LookError::Entry { index, reason: error.to_string() };
+    let Some((bucket, key)) = names(&row.side).map_err(|error| broken(&error))? else { return Ok(None) };
+    // An entry without a bucket is not about an object.
+    if bucket.is_empty() || filter.is_some_and(|filter| !filter.takes(bucket, key)) {
+        return Ok(None);
     }
-
-    fn at(&mut self, index: u64) -> Result<Entry, LookError> {
-        let find = |entries: &Self| {
-            let place = usize::try_from(index.checked_sub(entries.first)?).ok()?;
-            entries.bytes.as_chunks::<{ Entry::LEN }>().0.get(place).copied()
-        };
-        let bytes = match find(self) {
-            Some(bytes) => bytes,
-            None => {
-                let end = self.range.end.min((index + 1).next_multiple_of(ENTRIES_AT_A_TIME));
-                self.bytes = self.log.entries(index..end)?;
-                self.first = index;
-                find(self).ok_or(LookError::Missing(index))?
-            }
-        };
-        Entry::from_bytes(&bytes).map_err(|error| LookError::Entry { index, reason: error.to_string() })
+    let entry = Entry::from_bytes(&row.entry).map_err(|error| broken(&error))?;
+    if entry.outcome != FactOutcome::Applied {
+        return Ok(None);
     }
+    Change::of(index, &entry, &row.side).map_err(|error| broken(&error))
 }

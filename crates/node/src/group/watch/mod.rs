@@ -105,8 +105,11 @@ pub struct Watch {
     next: Position,
     /// Whether the log here has come to that position, and has it.
     is_proved: bool,
-    /// A notification target gets the events that remain, and continues after a gap.
-    skips_gaps: bool,
+    /// A loss before this index does not end the watch. A notification target continues after any loss, and a watch from
+    /// the beginning after those that it was opened with.
+    skips_until: u64,
+    /// The lost entries that it has skipped since [`Watch::take_skipped`].
+    skipped: u64,
     listener: Option<Arc<Listener>>,
     _permit: OwnedSemaphorePermit,
     _hurry: Hurry,
@@ -194,8 +197,12 @@ impl Watchers {
         }
         let permit = permits.clone().try_acquire_owned().map_err(|_| WatchError::TooMany)?;
         let (tokens, expired) = (Tokens::new(&self.origin), self.ledger.expired().map_err(WriteError::unreadable)?);
-        let (skips_gaps, gaps_end) =
-            (matches!(from, WatchFrom::Cursor(_)), self.ledger.gaps_end().map_err(WriteError::unreadable)?);
+        let gaps_end = self.ledger.gaps_end().map_err(WriteError::unreadable)?;
+        let skips_until = match from {
+            WatchFrom::Cursor(_) => u64::MAX,
+            WatchFrom::Beginning => self.ledger.head().size,
+            WatchFrom::Now | WatchFrom::Position(_) => 0,
+        };
         let next = match from {
             WatchFrom::Now => self.sealed().await?,
             WatchFrom::Position(token) => {
@@ -217,7 +224,8 @@ impl Watchers {
             tokens,
             next,
             is_proved,
-            skips_gaps,
+            skips_until,
+            skipped: 0,
             listener,
             _permit: permit,
             _hurry: self.ledger.demand.hurry(),
@@ -287,6 +295,11 @@ impl Watch {
         self.tokens.token(change.end())
     }
 
+    /// How many lost entries the watch has skipped since the last call.
+    pub fn take_skipped(&mut self) -> u64 {
+        std::mem::take(&mut self.skipped)
+    }
+
     /// Why nothing new may be expected here, though there may be elsewhere.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
@@ -319,8 +332,13 @@ impl Watch {
         let look = move || look::look_through(&log, first..until.min(first + LOOK_MAX), Some(&filter));
         let found = tokio::task::spawn_blocking(look).await.map_err(|_| WriteError::Stopping)?;
         drop(turn);
-        self.watchers.unexpired(self.next, self.skips_gaps)?;
-        found.map(Some).map_err(WatchError::from)
+        self.watchers.unexpired(self.next, self.skips_until == u64::MAX)?;
+        let found = found?;
+        if found.lost > 0 && first >= self.skips_until {
+            return Err(WatchError::Lost);
+        }
+        self.skipped += found.lost;
+        Ok(Some(found))
     }
 
     /// Everything in front of `end` was looked through.

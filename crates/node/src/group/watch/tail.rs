@@ -15,7 +15,7 @@ use types::limits::{WATCH_PIECE_LEN_MAX, WATCH_PIECE_MAX, WATCH_RECENT_LEN_MAX};
 
 use super::change::Change;
 use super::interests::Interests;
-use super::look::{Filter, Found, LookError, look_through};
+use super::look::{Filter, Found, look_through};
 use crate::replica::seal::Head;
 
 /// Entries that are read one after the other for all; more at once (a state of another member was installed) each watcher looks through
@@ -130,7 +130,7 @@ impl Tail {
         }
         // What comes later waits for the lock, so nothing is missed between the two.
         let pending = listener.pending.swap(NOTHING, Ordering::AcqRel);
-        let mut found = Found { changes: Vec::new(), end: inner.end };
+        let mut found = Found { changes: Vec::new(), end: inner.end, lost: 0 };
         if pending == NOTHING {
             return Taken::Changes(found);
         }
@@ -225,13 +225,14 @@ async fn follow(tail: Arc<Tail>, log: Arc<LogFiles>, mut published: watch::Recei
         let (to, from) = (tail.clone(), log.clone());
         let read = tokio::task::spawn_blocking(move || {
             while to.next() < head.size {
-                to.add(look_through(&from, to.next()..head.size, None)?);
+                match look_through(&from, to.next()..head.size, None) {
+                    Ok(found) if found.lost == 0 => to.add(found),
+                    // Each watcher then reads these entries itself, and learns of the error or the loss.
+                    _ => to.skip_to(position_of(head)),
+                }
             }
-            Ok(())
         });
-        if let Ok(Err(reason)) = read.await {
-            let reason: LookError = reason;
-            tracing::error!(%reason, "cannot follow the ledger; watchers are no longer served");
+        if read.await.is_err() {
             return tail.close();
         }
         // An error: the node is gone.
