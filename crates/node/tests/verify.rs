@@ -187,6 +187,26 @@ async fn what_is_missing_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_does_not_take_unreadable_inline_bodies_for_lost() {
+    let folder = tempdir().unwrap();
+    let data = folder.path().join("data");
+    fill(&data).await;
+    spread(&data).await;
+    let node = Node::start(config(&data)).unwrap();
+    let blobs = files(&data.join("state")).into_iter().find(|path| path.parent().unwrap().ends_with("blobs")).unwrap();
+    // Permissions do not stop root, but nobody can open a link to itself.
+    let aside = folder.path().join("aside");
+    fs::rename(&blobs, &aside).unwrap();
+    std::os::unix::fs::symlink(&blobs, &blobs).unwrap();
+    let found = crate::storage::scrub(&node).await.findings;
+    assert_eq!((found.report.lost, found.metadata.unwrap().damaged), (0, 0), "{found:?}");
+    assert!(found.report.unavailable > 0, "{found:?}");
+    fs::rename(&aside, &blobs).unwrap();
+    assert_eq!(crate::storage::scrub(&node).await.findings.objects, []);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn progress_is_told() {
     let folder = tempdir().unwrap();
     let data = folder.path().join("data");

@@ -117,6 +117,9 @@ pub(crate) struct MetadataReport {
     /// The first entry in the member's files, and the index after the last.
     #[n(6)]
     pub(crate) held_entries: Option<(u64, u64)>,
+    /// The positions in `unrepaired`, rising, of what the operating system refused to read.
+    #[n(7)]
+    pub(crate) unreadable: Option<Vec<u32>>,
 }
 
 /// The response to `Request::CheckMetadata`.

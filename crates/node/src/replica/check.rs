@@ -6,7 +6,7 @@ use bytes::Bytes;
 use catalog::digest::StateDigest;
 use catalog::query::{self, BodyOwner, InlineBody};
 use store::log::{LogError, LogFiles};
-use store::state::FjallState;
+use store::state::{FjallState, StateError};
 use types::state::{ReadError, StateRead, Table};
 
 use super::log::check_row;
@@ -23,6 +23,8 @@ pub(crate) type Progress<'a> = dyn FnMut(u64) -> bool + 'a;
 pub(crate) struct StateDamage {
     /// A file fails its checksum.
     pub(crate) files: Option<String>,
+    /// The operating system refused to read that file, which may be intact.
+    pub(crate) are_files_unreadable: bool,
     /// The catalog cannot be read, or does not match its digest.
     pub(crate) catalog: Option<String>,
     /// The outcomes that are kept for retries cannot be read.
@@ -35,6 +37,8 @@ pub(crate) struct DamagedBody {
     pub(crate) body: InlineBody,
     /// It has no row, so a copy of the state loses nothing of it.
     pub(crate) is_missing: bool,
+    /// Why the operating system refused to read it. Only [`check_state`] sets this.
+    pub(crate) read_failure: Option<String>,
 }
 
 impl StateDamage {
@@ -47,8 +51,12 @@ impl StateDamage {
 
 /// Reads every file and every row. The result is incomplete if `progress` has ended the check.
 pub(crate) fn check_state(state: &FjallState, progress: &mut Progress<'_>) -> StateDamage {
-    let files = state.check_files(progress).err().map(|error| error.to_string());
-    let mut damage = StateDamage { files, ..StateDamage::default() };
+    let files = state.check_files(progress).err();
+    let mut damage = StateDamage {
+        are_files_unreadable: matches!(files, Some(StateError::Io { .. })),
+        files: files.map(|error| error.to_string()),
+        ..StateDamage::default()
+    };
     let rows = state.frozen().map_err(|error| ReadError(error.to_string())).and_then(|(view, marker)| {
         let Some(marker) = marker else { return Ok(()) };
         let marker = SealMarker::from_bytes(&marker).map_err(|error| ReadError(error.to_string()))?;
@@ -60,7 +68,13 @@ pub(crate) fn check_state(state: &FjallState, progress: &mut Progress<'_>) -> St
         {
             return Err(ReadError("its rows do not match the digest that they were sealed with".to_owned()));
         }
-        damaged_bodies(view.as_ref(), progress).map(|bodies| damage.bodies = bodies)
+        damage.bodies = damaged_bodies(view.as_ref(), progress)?;
+        damage.bodies.retain_mut(|damaged| {
+            damaged.read_failure = state.read_failure(Table::Bodies, &damaged.body.key).map(|error| error.to_string());
+            // The first read may have met an error that has passed.
+            !matches!(inline_body(view.as_ref(), damaged.body), Ok(Some(_)))
+        });
+        Ok(())
     });
     damage.catalog = rows.err().map(|error| format!("the catalog: {error}"));
     damage
@@ -73,7 +87,7 @@ pub(crate) fn damaged_bodies(view: &dyn StateRead, progress: &mut Progress<'_>) 
         let len = match inline_body(view, body) {
             Ok(Some(bytes)) => bytes.len(),
             read => {
-                damaged.push(DamagedBody { owner: owner.clone(), body, is_missing: read.is_ok() });
+                damaged.push(DamagedBody { owner: owner.clone(), body, is_missing: read.is_ok(), read_failure: None });
                 0
             }
         };

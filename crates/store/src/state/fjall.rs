@@ -305,6 +305,14 @@ impl FjallState {
         failed(&self.folder, error)
     }
 
+    /// The error with which the operating system refuses to read a row, if it does. The row may then be intact.
+    pub fn read_failure(&self, table: Table, key: &[u8]) -> Option<std::io::Error> {
+        match self.failed(self.table(table).get(key).err()?) {
+            StateError::Io { source, .. } => Some(source),
+            _ => None,
+        }
+    }
+
     fn unreadable(&self, error: &fjall::Error) -> ReadError {
         self.suspect();
         ReadError(error.to_string())

@@ -36,8 +36,6 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
     let members = group.members.current().members.clone();
     let checks: Vec<_> = members.iter().map(|member| check_member(group, *member)).collect();
     let reports = join_all(checks).await;
-    // Another member may have a good copy that could not be fetched.
-    let condition = if members.len() == 1 { Condition::Lost } else { Condition::Unavailable };
     let (mut findings, mut totals) = (findings.lock(), MetadataTotals::default());
     let lost = reports.iter().map(|report| {
         report.as_ref().ok().map(|report| report.lost_entries.iter().flatten().copied().collect::<BTreeSet<u64>>())
@@ -57,7 +55,11 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
         totals.damaged += report.damaged;
         totals.repaired += report.repaired;
         report.problems.iter().for_each(|problem| findings.problem(&format_args!("member {member}: {problem}")));
-        for (bucket, key, version, upload) in report.unrepaired {
+        let unreadable = report.unreadable.unwrap_or_default();
+        for (position, (bucket, key, version, upload)) in (0..).zip(report.unrepaired) {
+            // Another member may have a good copy that could not be fetched.
+            let is_lost = members.len() == 1 && unreadable.binary_search(&position).is_err();
+            let condition = if is_lost { Condition::Lost } else { Condition::Unavailable };
             let key = if bucket.is_empty() { format!("{key} of member {member}") } else { key };
             let object = Affected { bucket, key, version, upload, condition };
             let is_outside =
@@ -65,7 +67,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
             if (is_outside && !object.bucket.is_empty()) || findings.objects.contains(&object) {
                 continue;
             }
-            *if members.len() == 1 { &mut findings.report.lost } else { &mut findings.report.unavailable } += 1;
+            *if is_lost { &mut findings.report.lost } else { &mut findings.report.unavailable } += 1;
             if findings.objects.len() < NAMED_MAX {
                 findings.objects.push(object);
             }

@@ -1,6 +1,7 @@
 //! Repairs the state by rewriting it. Damaged inline bodies are fetched one by one. Other rows change, and must all be of one
 //! cut, so damage to them is repaired from a snapshot of another member.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use catalog::query::{self, InlineBody};
@@ -15,7 +16,7 @@ use crate::group::handle::Group;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::jobs::rewrite::{self, Batch, RewriteError, copy_table};
 use crate::jobs::runner;
-use crate::replica::check::{StateDamage, check_state, inline_body};
+use crate::replica::check::{DamagedBody, StateDamage, check_state, inline_body};
 use crate::replica::seal::CopyView;
 
 pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
@@ -39,7 +40,9 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         let (asking, offered) = (group.clone(), supplied.clone());
         let is_useful;
         (is_useful, damage) = blocking(move || (is_copy_useful(&asking, &offered, &damage), damage)).await?;
-        let fill = move |group: &Group, from: &CopyView, copy: &FjallState| with_spares(group, from, copy, &supplied);
+        let droppable = damage.bodies.iter().filter(|damaged| may_drop(damaged, &supplied));
+        let droppable: BTreeSet<Vec<u8>> = droppable.map(|damaged| damaged.body.key.to_vec()).collect();
+        let fill = move |group: &Group, from: &CopyView, copy: &FjallState| with_spares(group, from, copy, &supplied, &droppable);
         if is_useful { Some(rewrite::rewrite(&group, fill).await) } else { None }
     };
     match rewritten {
@@ -75,18 +78,42 @@ fn places(damage: &StateDamage) -> u64 {
 
 fn report(pass: &mut Pass, damage: StateDamage) {
     let is_explained = damage.catalog.is_some() || !damage.bodies.is_empty();
-    if damage.catalog.is_some() && is_single_node(&pass.group) {
-        pass.report.problems.push("the catalog of a single node cannot be repaired; restore a backup".to_owned());
+    if damage.catalog.is_some() && !damage.are_files_unreadable && is_single_node(&pass.group) {
+        pass.report.problems.push("the catalog of a single node cannot be repaired; run `entangle restore --from URL --key-file FILE --data NEW`".to_owned());
     }
     if let Some(summary) = damage.summary().filter(|_| damage.catalog.is_some() || !is_explained) {
         pass.report.problems.push(summary);
+        if damage.are_files_unreadable {
+            next_is_unreadable(pass);
+        }
         pass.unrepaired("the state".to_owned());
     }
+    if let Some(failure) = damage.bodies.iter().find_map(|damaged| damaged.read_failure.as_ref()) {
+        pass.report.problems.push(format!(
+            "small objects cannot be read, and may be intact: {failure}; check the disk and the permissions of the data directory"
+        ));
+    }
     for damaged in damage.bodies.into_iter().take(NAMED_MAX) {
+        if damaged.read_failure.is_some() {
+            next_is_unreadable(pass);
+        }
         let owner = damaged.owner;
         pass.report.unrepaired.push((owner.bucket.clone(), owner.key.clone(), owner.version(), owner.is_upload));
         pass.needs.bodies.push(damaged.body.key);
     }
+}
+
+/// Reports the next unrepaired place as unreadable instead of damaged.
+fn next_is_unreadable(pass: &mut Pass) {
+    let report = &mut pass.report;
+    report.damaged = report.damaged.saturating_sub(1);
+    report.unreadable.get_or_insert_default().push(report.unrepaired.len() as u32);
+}
+
+/// Damaged bytes are dropped without a replacement only after an operator has supplied what a backup has. Bytes that could
+/// not be read are never dropped.
+fn may_drop(damaged: &DamagedBody, supplied: &Supplied) -> bool {
+    damaged.is_missing || (damaged.read_failure.is_none() && !supplied.bodies.is_empty())
 }
 
 fn spare(group: &Group, supplied: &Supplied, body: InlineBody) -> Option<bytes::Bytes> {
@@ -94,14 +121,13 @@ fn spare(group: &Group, supplied: &Supplied, body: InlineBody) -> Option<bytes::
     given.cloned().or_else(|| group.state.spares.inline_body(body))
 }
 
-/// Whether a local copy would have less damage, and lose nothing unasked. Damaged bytes are dropped without a replacement only
-/// after an operator has supplied what a backup has.
+/// Whether a local copy would have less damage, and lose nothing unasked.
 fn is_copy_useful(group: &Group, supplied: &Supplied, damage: &StateDamage) -> bool {
     let mut gains = damage.files.is_some() || damage.retries.is_some();
     for damaged in &damage.bodies {
         if spare(group, supplied, damaged.body).is_some() {
             gains = true;
-        } else if !damaged.is_missing && supplied.bodies.is_empty() {
+        } else if !may_drop(damaged, supplied) {
             return false;
         }
     }
@@ -114,6 +140,7 @@ fn with_spares(
     from: &CopyView,
     copy: &FjallState,
     supplied: &Supplied,
+    droppable: &BTreeSet<Vec<u8>>,
 ) -> Result<Timestamp, RewriteError> {
     copy_table(group, from, Table::Catalog, copy)?;
     // A single node has no other copy of the outcomes of the last minutes, and only retries need them.
@@ -129,7 +156,7 @@ fn with_spares(
             (Some(bytes), _) => {
                 batch.push(Write { table: Table::Bodies, key: body.key.to_vec().into(), value: Some(bytes) })
             }
-            (None, Err(error)) if supplied.bodies.is_empty() => Err(error.into()),
+            (None, Err(error)) if !droppable.contains(&body.key[..]) => Err(error.into()),
             (None, _) => Ok(()),
         };
         if pushed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
