@@ -7,7 +7,7 @@ use server::cluster::{RescueConfig, rescue};
 
 use super::serve::{absolute, quoted};
 use crate::cli::ClusterRescueArgs;
-use crate::console::{Console, Report, bytes, columns, count, counted};
+use crate::console::{Console, Report, bytes, columns, count, counted, escaped};
 use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::settings::{Origin, Sourced, reached, region};
@@ -99,6 +99,12 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
             "\nPossibly lost: {commands} of the journal. Only the missing ledger segments could say whether the state \
              includes them. If another member's directory survives, rescue again with --also before you serve.\n"
         ));
+        for object in made.doubtful_objects.iter().take(NAMED_MAX) {
+            text.push_str(&format!("  check {}\n", escaped(object)));
+        }
+        if made.doubtful_objects.len() > NAMED_MAX {
+            text.push_str("  … (--json names all)\n");
+        }
     }
     if made.unchecked_in_vaults > 0 {
         let bodies = counted(made.unchecked_in_vaults, "body", "bodies");

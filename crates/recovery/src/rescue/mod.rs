@@ -14,6 +14,7 @@ mod sealed;
 mod stand_in;
 pub(crate) mod successor;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -34,11 +35,11 @@ use types::groups::GroupOp;
 use types::journal::RecordKind;
 use types::sign::Signer as _;
 use types::state::ReadError;
-use types::{ClusterId, Command, Epoch, Op, ReplicaId, Timestamp};
+use types::{ClusterId, Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
 
 use super::progress::Report;
 use super::verify::{CACHE_LEN, VerifyError, hex, places_of, verify_but_bodies};
-use sealed::{Sealed, sealed_from};
+use sealed::{Sealed, objects_of, sealed_from};
 use stand_in::{Decisions, StandIns};
 
 pub use bodies::Missing;
@@ -90,6 +91,8 @@ pub struct Rescued {
     pub taken_up: u64,
     /// Delayed commands that were not executed, because only missing ledger segments could say whether the state has them.
     pub doubtful: u64,
+    /// The objects that those commands write, as `s3://BUCKET/KEY`.
+    pub doubtful_objects: BTreeSet<String>,
     /// Entries of the ledger.
     pub tree_size: u64,
     /// The root over them, in hex.
@@ -214,6 +217,7 @@ fn fill(
     let Replay { recovered, begun, members_before, signed } =
         replay((source, keys, &rescue.also), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
     let Begun { replica, epoch, taken_up, doubtful } = begun;
+    let doubtful_objects = objects_of(&recovered, &doubtful)?;
     let regions = successor::regions(recovered.state.as_ref()).unwrap_or_default();
     // The catalog has then refused the node, and the new epoch has a member without a key.
     if !regions.is_empty() && !regions.contains(&rescue.region) {
@@ -249,7 +253,8 @@ fn fill(
         epoch: epoch.0,
         members_before,
         taken_up,
-        doubtful,
+        doubtful: doubtful.len() as u64,
+        doubtful_objects,
         tree_size: head.size,
         root: hex(&head.root),
         signed_size: signed.map_or(0, |(size, _)| size),
@@ -314,7 +319,7 @@ pub(super) fn replay(
     // What was sealed and not made durable in the state says best where commands were ordered.
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
-    let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0, doubtful: 0 };
+    let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0, doubtful: BTreeSet::new() };
     let begun = left.go_on(sealed.decisions, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),
@@ -377,7 +382,7 @@ struct Left {
     /// Commands that were executed above the stored state.
     executed: u64,
     /// See [`Rescued::doubtful`].
-    doubtful: u64,
+    doubtful: BTreeSet<CommandId>,
 }
 
 /// The new node is the only member.
@@ -385,7 +390,7 @@ struct Begun {
     replica: ReplicaId,
     epoch: Epoch,
     taken_up: u64,
-    doubtful: u64,
+    doubtful: BTreeSet<CommandId>,
 }
 
 impl Left {
@@ -427,7 +432,7 @@ impl Left {
         let began = self.changed.take().filter(|changed| changed.members == [replica]);
         let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
         self.recovered.sealer.checkpoint()?;
-        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful: self.doubtful })
+        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful: self.doubtful.clone() })
     }
 
     fn execute(&mut self, op: Op) -> Result<(), Stuck> {
@@ -509,7 +514,7 @@ impl Left {
                 // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
                 let is_doubtful =
                     sealed.as_ref().is_some_and(|(_, sealed)| sealed.may_hide(at) && !sealed.may_hide(attached));
-                self.doubtful += u64::from(is_doubtful && !decisions.contains_key(&id));
+                self.doubtful.extend((is_doubtful && !decisions.contains_key(&id)).then_some(id));
                 let executed = sealed
                     .as_ref()
                     .and_then(|(_, sealed)| sealed.decisions.get(&id).copied().or(sealed.may_hide(at).then_some(at)));
