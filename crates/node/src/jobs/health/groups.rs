@@ -66,7 +66,9 @@ async fn refresh(group: &Group, other: &GroupInfo) {
         asked.unwrap_or_else(|_| Err(Failure::declined("the request timed out"))).unwrap_or_else(|failure| {
             let problem = format!(
                 "no member of the group responds with a quorum: {failure} (start its members; if they are lost \
-                 for good, run `entangle cluster rescue` or `entangle restore`)"
+                 for good, run `entangle cluster rescue --from DIR --data NEW` on a survivor, or `entangle restore \
+                 --from URL --key-file FILE --data NEW --group {} --join TOKEN`)",
+                other.name
             );
             vec![unmeasured(other.id, &other.name, HealthState::Unavailable, problem)]
         });
@@ -92,7 +94,7 @@ fn exchange_problem(root: &Group, other: &GroupInfo) -> Option<(HealthState, &'s
     if other.state == GroupState::Forming {
         return Some((
             HealthState::Degraded,
-            "the group is forming: it lacks members or a copy of the root's keys (run `entangle serve --join`)",
+            "the group is forming: it lacks members or a copy of the root's keys (run `entangle serve --join TOKEN` with a token of the group)",
         ));
     }
     let Ok(lag) = root.cluster.lag(other.id) else {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bodies::survival::domains_within;
 use catalog::rows::NodeRow;
 use dace::Membership;
+use store::vault::DiskCondition;
 use types::ReplicaId;
 use types::command::PutNode;
 use types::state::ReadError;
@@ -35,6 +36,13 @@ pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
         tolerates: if state == Unavailable { Some(Tolerance::NOTHING) } else { tolerates },
         problems: problems.into_iter().take(PROBLEMS_MAX).map(|(_, problem)| problem).collect(),
     }
+}
+
+/// The flag that sends a command to this group from any endpoint; empty in a cluster of one group.
+fn group_flag(group: &Group) -> String {
+    let map = group.cluster.map();
+    let own = map.group(group.identity.group).filter(|_| map.groups.len() > 1);
+    own.map(|own| format!(" --group {}", own.name)).unwrap_or_default()
 }
 
 /// Everything that the health of a group follows from.
@@ -140,9 +148,9 @@ impl Facts {
     }
 
     fn problems(&self, group: &Group) -> Vec<(HealthState, String)> {
-        let mut problems = self.member_problems(group);
+        let (mut problems, scope) = (self.member_problems(group), group_flag(group));
         for vault in self.vaults.handles.iter().filter(|vault| vault.trouble().is_some()) {
-            problems.push((Degraded, format!("the vault {0} is failing (`entangle vault list` shows why; if it is gone, run `entangle vault remove {0}`)", vault.name())));
+            problems.push((Degraded, format!("the vault {0} is failing (`entangle vault list{scope}` shows why; if it is gone, run `entangle vault remove {0}{scope}`)", vault.name())));
         }
         for (state, count, condition) in [
             (
@@ -160,7 +168,7 @@ impl Facts {
                 self.report.under_replicated,
                 "under-replicated (`entangle scrub` repairs now, or says why it cannot)",
             ),
-            (Degraded, self.report.restoring.unwrap_or(0), "not restored from the backup repository yet"),
+            (Degraded, self.report.restoring.unwrap_or(0), "not restored from the backup repository yet (the line `restore` of `entangle status` says what the restore waits for)"),
         ] {
             let objects = if count == 1 { "object is" } else { "objects are" };
             problems.extend((count > 0).then(|| (state, format!("{count} {objects} {condition}"))));
@@ -171,7 +179,7 @@ impl Facts {
         let (state, problem) = match (self.margins(), self.exact_census()) {
             (Some(margins), _) if !margins.is_below(intact) || !problems.is_empty() => return problems,
             (Some(_), _) if present.is_below(intact) => {
-                (Degraded, "too few disks take writes for the erasure code (run `entangle disk add`)")
+                (Degraded, "too few disks take writes for the erasure code (run `entangle disk add PATH`)")
             }
             (Some(_), Some(_)) => (
                 Degraded,
@@ -208,19 +216,20 @@ impl Facts {
 
     fn member_problems(&self, group: &Group) -> Vec<(HealthState, String)> {
         let (mut problems, members) = (Vec::new(), &self.membership.members);
+        let scope = group_flag(group);
         for member in members {
             let name = self.label(*member);
             let Some(pulse) = self.pulses.get(member) else {
                 problems.push(if group.links.is_up(*member) {
-                    (Unknown, format!("{name} has not reported its health"))
+                    (Unknown, format!("{name} has not reported its health (restart it if this lasts)"))
                 } else {
-                    (Degraded, format!("{name} is unreachable (start it, or run `entangle cluster replace`)"))
+                    (Degraded, format!("{name} is unreachable (start it, or join a new node with `entangle serve --join TOKEN --name NEW` and run `entangle cluster replace {name} NEW{scope}`)"))
                 });
                 continue;
             };
             problems.extend(
-                pulse.reason.as_ref().map(|_| {
-                    (Degraded, format!("{name} is not ready (`entangle status` at its own address shows why)"))
+                pulse.reason.as_ref().map(|reason| {
+                    (Degraded, format!("{name} is not ready ({reason}; if this lasts, run `entangle scrub`, and then `entangle cluster replace {name} NEW{scope}`)"))
                 }),
             );
             if pulse.disk_free < pulse.disk_reserve {
@@ -239,12 +248,20 @@ impl Facts {
                 problems.push((Degraded, problem));
             }
             for (path, state) in &pulse.disk_states {
-                problems.push((Degraded, format!("the disk {path} of {name} is {state} (see `entangle disk list --node {name}`; `entangle disk replace` replaces a failed disk)")));
+                let node = format!("--node {name}{scope}");
+                let advice = if state == DiskCondition::Full.name() {
+                    format!("delete objects, or run `entangle disk add PATH {node}`")
+                } else {
+                    format!(
+                        "mount or repair it; if it is lost, put an empty disk there and run `entangle disk replace {path} {node}`"
+                    )
+                };
+                problems.push((Degraded, format!("the disk {path} of {name} is {state} ({advice})")));
             }
         }
         let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
         if members.iter().filter(is_absent).count() > self.membership.f as usize {
-            problems.push((Unavailable, "too few members are reachable for a quorum (start them; if they are lost for good, run `entangle cluster rescue`)".to_owned()));
+            problems.push((Unavailable, "too few members are reachable for a quorum (start them; if they are lost for good, stop a survivor and run `entangle cluster rescue --from DIR --data NEW`)".to_owned()));
         }
         problems
     }
