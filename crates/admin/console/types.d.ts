@@ -324,6 +324,8 @@ interface StorageDocument {
   buckets: Record<string, Placement>;
   warnings?: string[];
   health: Health;
+  gaps?: { first: number; last: number }[];
+  former_retention?: { seconds: number | null; until_ms: number };
 }
 
 interface AccessKey {

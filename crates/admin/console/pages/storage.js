@@ -4,9 +4,9 @@ import { get, native, unless } from "../api.js";
 import { status } from "../cluster.js";
 import { ask, checkbox, confirm, field, labelled, select } from "../dialogs.js";
 import { h } from "../dom.js";
-import { ago, bytes, count, counted, duration, placement, words } from "../format.js";
+import { ago, bytes, count, counted, date, duration, placement, words } from "../format.js";
 import { href, objectHref, reload } from "../router.js";
-import { badge, button, card, empty, facts, heading, live, loaded, name, stat, table } from "../ui.js";
+import { badge, button, card, empty, facts, heading, live, loaded, name, notice, stat, table } from "../ui.js";
 import { disksCard } from "./disks.js";
 
 /** Affected objects that a scrub's result lists. */
@@ -73,6 +73,7 @@ export function storagePage({ session, signal }) {
   const scrubNote = "Reads every copy and repairs the damaged ones. A slow scrub always runs in the background";
   return [
     heading("Storage", "Objects over the inline limit. Smaller objects and all metadata are on every member."),
+    live(signal, 10000, async () => ledgerNotices(await get("storage", signal), session)),
     live(signal, 1000, draw),
     card(
       { title: "Placement", note: "Give a bucket its own placement in its settings" },
@@ -117,10 +118,38 @@ function spaceCard({ archive, garbage_bytes }, session) {
     },
     facts([
       ["Archived", `${counted(archive.entries, "entry", "entries")} (${bytes(archive.bytes)})`],
-      ["Details of old writes", seconds ? `Kept for ${duration(seconds)}` : "Kept for ever"],
+      ["Details of old writes", `Kept ${kept(seconds)}`],
       ["Garbage on this node", `${bytes(garbage_bytes)} of deleted and replaced objects`],
     ]),
   );
+}
+
+/** @param {number | null | undefined} seconds */
+const kept = (seconds) => (seconds ? `for ${duration(seconds)}` : "for ever");
+
+/**
+ * @param {StorageDocument} storage
+ * @param {Session} session
+ */
+function ledgerNotices({ gaps, former_retention: former, health }, session) {
+  const lost = gaps?.map(({ first, last }) => `${count(first)} to ${count(last)}`).join("; ");
+  const next = kept(health.archive?.retention_seconds);
+  const cancel = () => native("POST", "storage", { retention: { seconds: former?.seconds ?? null } }).then(reload);
+  return [
+    gaps &&
+      notice(
+        "warn",
+        `The ledger has ${counted(gaps.length, "gap")}`,
+        h("p", "", `An operator has accepted the loss of entries ${lost}. They have no proofs and no events.`),
+      ),
+    former &&
+      notice(
+        "warn",
+        "A shorter ledger retention is pending",
+        h("p", "", `From ${date(former.until_ms)}, details are kept ${next} instead of ${kept(former.seconds)}.`),
+        session.admin && button("Cancel the change", cancel),
+      ),
+  ];
 }
 
 /** @param {number | null} seconds */
