@@ -51,7 +51,7 @@ pub(crate) use identity::{
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};
 pub(crate) use moves::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
 pub(crate) use serve::ServeArgs;
-pub(crate) use storage::{LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
+pub(crate) use storage::{LedgerRebuildArgs, LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
 pub(crate) use targets::{TargetAddArgs, TargetCommand};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
@@ -328,6 +328,8 @@ pub(crate) enum LedgerCommand {
     Evidence(LedgerEvidenceArgs),
     /// Show the ledger's archive, or set for how long it keeps the details of old writes
     Retention(LedgerRetentionArgs),
+    /// Let a stopped single node start again after its ledger directory was lost. Never for a volume that is only not mounted
+    Rebuild(LedgerRebuildArgs),
 }
 
 /// `entangle ledger verify`

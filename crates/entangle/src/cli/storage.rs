@@ -1,4 +1,4 @@
-//! The flags of `entangle scrub`, `vault`, `bucket placement` and `ledger retention`.
+//! The flags of `entangle scrub`, `vault`, `bucket placement`, `ledger retention` and `ledger rebuild`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -126,4 +126,12 @@ pub(crate) struct PlacementArgs {
     pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle ledger rebuild`
+#[derive(Debug, Args)]
+pub(crate) struct LedgerRebuildArgs {
+    /// Data directory of the node
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: PathBuf,
 }

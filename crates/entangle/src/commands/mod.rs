@@ -25,6 +25,7 @@ mod join;
 mod keys;
 mod kme;
 mod ledger;
+mod ledger_rebuild;
 mod locations;
 mod man;
 mod member_health;
@@ -111,6 +112,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Bucket(command) => Box::pin(bucket::run(&command, console, environment)).await,
         Command::Snapshot(command) => Box::pin(snapshot::run(&command, console, environment)).await,
         Command::Ledger(LedgerCommand::Retention(args)) => Box::pin(retention::run(&args, console, environment)).await,
+        Command::Ledger(LedgerCommand::Rebuild(args)) => ledger_rebuild::run(args).await,
         Command::Ledger(LedgerCommand::Log(args)) => audit::run(&args, environment).await,
         Command::Cluster(ClusterCommand::RotateKeys(args)) => {
             keys::run_rotate_cluster(&args, console, environment).await

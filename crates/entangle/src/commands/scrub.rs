@@ -38,13 +38,22 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
     let check = async |remote: &Remote| {
         // Only the member that runs the scrub knows its progress and its result.
         let remote = remote.at_one_member().await;
+        let waiting = if args.accept_loss { targets_behind(&remote).await? } else { Vec::new() };
         // A loss is accepted only after the backups were searched.
-        let mut report = scrub(&remote, scope.as_ref(), args.accept_loss && root.is_none(), console).await?;
+        let (mut report, mut losses) = scrub(&remote, scope.as_ref(), args.accept_loss && root.is_none(), console).await?;
         if let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) {
-            let sent =
-                supply(&remote, args, root, console).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
-            if sent > 0 || args.accept_loss {
-                report = scrub(&remote, scope.as_ref(), args.accept_loss, console).await?;
+            // A scrub names a limited number of losses, so a large one takes several rounds.
+            let (mut sent, mut before) = (0, None);
+            while report.exit != Exit::Done && before.as_ref() != Some(&losses) {
+                before = Some(losses.clone());
+                let more = supply(&remote, args, root, console).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
+                if more > 0 {
+                    (report, losses) = scrub(&remote, scope.as_ref(), false, console).await?;
+                }
+                sent += more;
+            }
+            if args.accept_loss {
+                (report, _) = scrub(&remote, scope.as_ref(), true, console).await?;
             }
             report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
             report.json["from_backups"] = sent.into();
@@ -54,11 +63,24 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
             if !gaps.is_empty() {
                 report.text = format!("The ledger records {} as lost.\n{}", describe_gaps(&gaps), report.text);
             }
+            if !waiting.is_empty() {
+                report.text += &format!(
+                    "\nThese notification targets were behind, and get no events for lost entries: {}.",
+                    escaped(&waiting.join(", "))
+                );
+            }
+            report.json["targets_behind"] = serde_json::json!(waiting);
             report.json["gaps"] = serde_json::json!(gaps);
         }
         Ok(report)
     };
     Ok(every_group::run(&remote, groups, console, check).await?)
+}
+
+/// The notification targets that may not have received the events of entries that are about to be given up.
+async fn targets_behind(remote: &Remote) -> Result<Vec<String>, Failure> {
+    let targets = remote.request(|api| api.targets()).await?.into_inner().targets;
+    Ok(targets.into_iter().filter(|target| target.lag_ms > 0 || target.trouble.is_some()).map(|target| target.name).collect())
 }
 
 /// Sends the member what it lacks, from the repository of its group.
@@ -73,12 +95,13 @@ async fn supply(remote: &Remote, args: &ScrubArgs, root: &Repository, console: C
     Ok(supply_spares(&repository, remote, backup::spool()?).await?)
 }
 
+/// Also returns the keys of what remains lost or unavailable.
 async fn scrub(
     remote: &Remote,
     scope: Option<&ScrubScope>,
     accepts_loss: bool,
     console: Console,
-) -> Result<Report, Failure> {
+) -> Result<(Report, BTreeSet<String>), Failure> {
     let mut scrub = if accepts_loss {
         remote.request(|api| api.accept_ledger_loss()).await?
     } else {
@@ -98,6 +121,7 @@ async fn scrub(
     if let Some(error) = &scrub.error {
         return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
     }
+    let losses = scrub.objects.iter().map(|object| object.key.clone()).collect();
     let report = &scrub.report;
     let exit = match (report.lost, report.unavailable + report.under_replicated + report.restoring.unwrap_or(0)) {
         (0, 0) if scrub.problems.is_empty() => Exit::Done,
@@ -110,7 +134,7 @@ async fn scrub(
         Ok(hidden) => advice_for_lost_objects(&scrub, hidden),
         Err(failure) => format!("\nDelete nothing yet: another group may serve these objects ({}).", failure.sentence),
     };
-    Ok(Report { exit, json: scrub.into_json(), text })
+    Ok((Report { exit, json: scrub.into_json(), text }, losses))
 }
 
 /// The next steps, from the one that loses nothing to those that give data up.

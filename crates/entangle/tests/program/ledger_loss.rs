@@ -11,10 +11,10 @@ use crate::cluster::{change, join, read_at};
 use crate::scrub::{flip, flip_text, run, succeeds};
 use crate::support::{Place, Serving};
 
-const SMALL_SEGMENTS: [&str; 2] = ["--ledger-segment", "256"];
+pub(crate) const SMALL_SEGMENTS: [&str; 2] = ["--ledger-segment", "256"];
 
 /// Overwrites one object until the node has dropped so many entries from its files. Returns the last body.
-async fn archive(place: &Place, writer: &Serving, node: &Serving, entries: u64) -> String {
+pub(crate) async fn archive(place: &Place, writer: &Serving, node: &Serving, entries: u64) -> String {
     let (writer, client) = (writer.client(), node.client_with(place, "data-keys"));
     let mut count = 0;
     while client.status().await.unwrap()["ledger"]["size"].as_u64().unwrap() <= entries {
@@ -31,7 +31,7 @@ async fn archive(place: &Place, writer: &Serving, node: &Serving, entries: u64) 
     count.to_string()
 }
 
-fn segments(place: &Place, data: &str) -> Vec<PathBuf> {
+pub(crate) fn segments(place: &Place, data: &str) -> Vec<PathBuf> {
     files(&place.path(data).join("vault")).into_iter().filter(|path| path.file_name().unwrap().len() > 100).collect()
 }
 
@@ -146,4 +146,103 @@ async fn a_member_without_the_archive_is_rescued_and_grows_again() {
     change(&place, &new, &["add", "third"]);
     assert_eq!(read_at(&place, &third, "counter").await, last.as_bytes());
     is_operable(&place, &third);
+}
+
+/// A stopped node with a full and a partial tile, which only the ledger's files hold, and a backup of the full tile.
+async fn stopped_with_a_backup(place: &Place) {
+    let node = place.serve(&[]);
+    let client = node.client();
+    client.create_bucket("photos").await.unwrap();
+    for number in 0..130 {
+        client.put_object("photos", &format!("early-{number}"), "x").await.unwrap();
+    }
+    while client.status().await.unwrap()["ledger"]["size"].as_u64() < Some(260) {
+        client.put_object("photos", "filler", "x").await.unwrap();
+    }
+    std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
+    succeeds(place, &node, "backup --to repository --key-file key");
+    for key in ["late", "erased"] {
+        client.put_object("photos", key, "x").await.unwrap();
+    }
+    // An erasure pads side records, and removes the state's copies of the entries so far.
+    succeeds(place, &node, "erase s3://photos/erased");
+    node.stop();
+}
+
+#[tokio::test]
+async fn a_single_node_starts_without_any_one_file_of_its_ledger() {
+    let place = Place::new();
+    stopped_with_a_backup(&place).await;
+    let remove = |name: &str| std::fs::remove_file(place.path("data/ledger").join(name)).unwrap();
+    for name in ["hash-0", "hash-1", "mark", "side-index"] {
+        remove(name);
+        assert_eq!(place.run(&["ledger", "verify", "--data", "data"]).code, 3, "{name}");
+        let node = place.serve(&[]);
+        succeeds(&place, &node, "scrub");
+        succeeds(&place, &node, "receipt get s3://photos/late --out receipt");
+        node.stop();
+    }
+
+    remove("entries");
+    let node = place.serve(&[]);
+    assert_eq!(read_at(&place, &node, "late").await, b"x");
+    blocking(|| run(&place, &node, "status").provided(|status| status.out.contains("has found damaged")));
+    node.kill();
+    let node = place.serve(&[]);
+    let accepted = succeeds(&place, &node, "--json scrub --from repository --key-file key --accept-loss");
+    assert_eq!(accepted.json()["gaps"], json!([{ "first": 256, "last": 511 }]), "the backup has the first tile");
+    succeeds(&place, &node, "receipt get s3://photos/early-0 --out receipt");
+    node.client().put_object("photos", "last", "x").await.unwrap();
+    succeeds(&place, &node, "erase s3://photos/late");
+    node.stop();
+
+    remove("side");
+    let node = place.serve(&[]);
+    assert_eq!(run(&place, &node, "scrub").code, 3, "only an operator gives details up");
+    succeeds(&place, &node, "scrub --accept-loss");
+    succeeds(&place, &node, "ledger verify --allow-gap=1:256-511");
+}
+
+#[tokio::test]
+async fn a_single_node_continues_after_the_loss_of_its_ledger_directory() {
+    let place = Place::new();
+    stopped_with_a_backup(&place).await;
+    files(&place.path("data/ledger")).iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    let refused = place.run(&["serve", "--data", "data", "--s3", "127.0.0.1:0", "--admin", "off"]);
+    assert!(refused.code == 1 && refused.err.contains("entangle ledger rebuild"), "{refused:?}");
+    let rebuild = || place.run(&["ledger", "rebuild", "--data", "data"]);
+    flip(&place.path("data/ledger-hashes"), 20);
+    assert_eq!(rebuild().code, 1, "a wrong hash would fork the ledger");
+    flip(&place.path("data/ledger-hashes"), 20);
+    rebuild().succeeded().unwrap();
+
+    let node = place.serve(&[]);
+    assert_eq!(read_at(&place, &node, "late").await, b"x");
+    blocking(|| run(&place, &node, "status").provided(|status| status.out.contains("has found damaged")));
+    succeeds(&place, &node, "scrub --from repository --key-file key --accept-loss");
+    succeeds(&place, &node, "receipt get s3://photos/early-0 --out receipt");
+    succeeds(&place, &node, "ledger verify --allow-gap=1:256-511");
+    succeeds(&place, &node, "backup --to repository --key-file key --verify");
+}
+
+#[tokio::test]
+async fn a_loss_of_more_entries_than_a_scrub_names_is_accepted_at_once() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    let objects = (0..1000).map(|key| format!("<Object><Key>{key}</Key></Object>")).collect::<Vec<_>>().concat();
+    for _ in 0..11 {
+        let request = client::Request::new(http::Method::POST, "/photos").query("delete", "");
+        node.client().send_ok(request.body(format!("<Delete><Quiet>true</Quiet>{objects}</Delete>"))).await.unwrap();
+    }
+    eventually(async || {
+        let size = node.client().status().await.unwrap()["ledger"]["size"].as_u64();
+        size.filter(|size| *size > 11_000).ok_or("not sealed")
+    })
+    .await;
+    let mut entries = std::fs::File::options().write(true).open(place.path("data/ledger/entries")).unwrap();
+    std::io::Write::write_all(&mut entries, &vec![0; 10_240 * 128]).unwrap();
+    let accepted = run(&place, &node, "--json scrub --accept-loss");
+    assert_eq!(accepted.json()["gaps"], json!([{ "first": 0, "last": 10_239 }]), "{}", accepted.err);
+    blocking(|| run(&place, &node, "scrub").succeeded());
 }

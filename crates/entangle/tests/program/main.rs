@@ -33,6 +33,7 @@ mod import;
 mod inputs;
 mod jobs;
 mod keys;
+mod ledger_gaps;
 mod ledger_loss;
 mod limits;
 mod links;

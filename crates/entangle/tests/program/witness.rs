@@ -17,14 +17,14 @@ const WAIT: HeaderName = HeaderName::from_static("x-entangle-wait");
 
 impl Place {
     /// Starts a witness in a folder of this place, at an address of its own or the one that it had.
-    fn witness(&self, dir: &str, listen: &str) -> Serving {
+    pub(crate) fn witness(&self, dir: &str, listen: &str) -> Serving {
         let command = self.command(&["--json", "witness", "--dir", dir, "--listen", listen]);
         Serving::spawn(command, self.path(&format!("{dir}-log")))
     }
 }
 
 /// As `--witness` takes it.
-fn named(witness: &Serving) -> String {
+pub(crate) fn named(witness: &Serving) -> String {
     format!("{}={}", witness.text("url"), witness.text("key"))
 }
 
@@ -86,7 +86,7 @@ async fn time_writes(clients: &[client::Client]) {
 }
 
 /// Waits until the node's account of a witness is so.
-async fn until(serving: &Serving, what: &str, is_so: impl Fn(&Value) -> bool) {
+pub(crate) async fn until(serving: &Serving, what: &str, is_so: impl Fn(&Value) -> bool) {
     until_of(serving, 0, what, is_so).await;
 }
 

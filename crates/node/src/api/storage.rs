@@ -126,16 +126,21 @@ impl Scrub {
     async fn run(&self, group: &Arc<Group>) -> Result<(), String> {
         Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
         let Some(principal) = &self.accepted_by else { return Ok(()) };
-        let findings = self.findings.lock().clone();
-        let accepted = repair::while_running(&group.host, Box::pin(loss::accept(group, principal, &findings))).await;
-        if accepted
-            .map_err(|error| error.to_string())?
-            .map_err(|error| format!("the loss was not accepted: {error}"))?
-        {
+        // A check names a limited number of entries, so a large loss takes several rounds.
+        loop {
+            let findings = self.findings.lock().clone();
+            let accepted = repair::while_running(&group.host, Box::pin(loss::accept(group, principal, &findings))).await;
+            let accepted = accepted.map_err(|error| error.to_string())?;
+            if !accepted.map_err(|error| format!("the loss was not accepted: {error}"))? {
+                return Ok(());
+            }
             *self.findings.lock() = Findings::default();
             Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
+            let last = |findings: &Findings| findings.lost_entries.as_ref().and_then(|lost| lost.last().copied());
+            if last(&self.findings.lock()) <= last(&findings) {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     async fn check(&self, group: &Group) -> Result<(), PassError> {

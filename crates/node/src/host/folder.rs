@@ -42,6 +42,8 @@ pub const MAP: &str = "map";
 pub(crate) const KEY_USAGE: &str = "key-usage";
 /// The file with the time of the last backup.
 pub(crate) const LAST_BACKUP: &str = "last-backup";
+/// The file with a single node's copy of the ledger's newest hashes.
+pub(crate) const LEDGER_HASHES: &str = "ledger-hashes";
 /// The file with the progress of the scrub. It holds no data: without it the scrub starts again.
 pub(crate) const SCRUB: &str = "scrub";
 /// The file that says how far this member has carried out erasures.
@@ -63,8 +65,8 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 10] =
-        [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, MAP, MARKED, SCRUB];
+    const OTHERS: [&str; 11] =
+        [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, LEDGER_HASHES, MAP, MARKED, SCRUB];
     let name = name.strip_suffix(".new").unwrap_or(name);
     state_number(name).is_some() || [&PARTS[..], &FIXED, &MARKERS, &OTHERS].iter().any(|names| names.contains(&name))
 }

@@ -20,12 +20,14 @@ mod open;
 mod paths;
 mod rewrite;
 mod rows;
+mod salvage;
 mod side;
 mod verify;
 
 pub use archive::{Archive, decode_tile, encode_tile};
 pub use names::NameIndex;
 pub use rewrite::{ReadRows, TileRoots};
+pub use salvage::{DAMAGED_SIDE, Expected, salvage};
 pub use side::VisitSide;
 pub use verify::{VerifiedLog, VisitRow};
 

@@ -16,7 +16,9 @@ impl LogFiles {
         rewrite::recover(disk.as_ref())?;
         let open = |name: &str| Named::create_or_open(disk.as_ref(), name);
         let mut rows = RowFiles::open(0, open)?;
-        let mark = MarkFile::open(disk.as_ref(), open("entries")?.len()? == 0)?;
+        // A new mark would cut off whatever remains in any of the files.
+        let stored_len = rows.all().into_iter().map(Named::len).sum::<Result<u64, _>>()?;
+        let mark = MarkFile::open(disk.as_ref(), stored_len == 0)?;
         let Mark { len, side_len, floor, .. } = mark.current;
         rows.floor = floor;
         let (mut levels, mut width) = (Vec::new(), TILE);

@@ -51,14 +51,41 @@ impl LogFiles {
 
     /// Makes an empty log begin at `floor`, after archived entries of which it keeps only the hashes above level 0.
     pub fn begin_at(&self, floor: u64, roots: &mut TileRoots<'_>) -> Result<(), LogError> {
-        let _maintenance = self.maintenance.lock();
-        if !floor.is_multiple_of(TILE) || !self.is_empty() || self.durable_len() > 0 {
+        if !self.is_empty() || self.durable_len() > 0 {
             return Err(LogError::NotReady);
+        }
+        self.skip_to(floor, roots)
+    }
+
+    /// Like [`LogFiles::begin_at`], for a log that ends before `floor`. Its full tiles must be those of the archive.
+    pub fn skip_to(&self, floor: u64, roots: &mut TileRoots<'_>) -> Result<(), LogError> {
+        let _maintenance = self.maintenance.lock();
+        if !floor.is_multiple_of(TILE) || self.len().max(self.durable_len()) > floor {
+            return Err(LogError::NotReady);
+        }
+        if let Some(tile) = self.first_other_root(self.len() / TILE, roots)? {
+            return Err(LogError::Conflict(tile * TILE));
         }
         self.write_archived_roots(floor / TILE, roots)?;
         let mut writer = self.writer()?;
         let mark = self.prepare(&mut writer, &self.new_files(floor)?, floor, 0)?;
         self.switch(&mut writer, mark)
+    }
+
+    /// The first of so many tiles whose stored root is not that of the archive.
+    pub fn first_other_root(&self, tiles: u64, roots: &mut TileRoots<'_>) -> Result<Option<u64>, LogError> {
+        let mut next = 0;
+        while next < tiles {
+            let archived = roots(next)?;
+            let end = tiles.min(next + archived.len().max(1) as u64);
+            for (at, stored) in self.hashes(1, next..end)?.as_chunks().0.iter().enumerate() {
+                if archived.get(at) != Some(stored) {
+                    return Ok(Some(next + at as u64));
+                }
+            }
+            next = end;
+        }
+        Ok(None)
     }
 
     /// Writes all hashes above level 0 again, in place: from the roots of the archived tiles, and from the leaf hashes.
@@ -106,9 +133,7 @@ impl LogFiles {
     fn switch(&self, writer: &mut WriterState, mark: Mark) -> Result<(), LogError> {
         let disk = self.disk.as_ref();
         let switched = (|| {
-            MarkFile::create(Named::create(disk, &new_name(mark::NAME))?, mark)?;
-            sync_names(disk)?;
-            rename_new(disk)?;
+            commit(disk, mark)?;
             Ok((RowFiles::open(mark.floor, |name| Named::create_or_open(disk, name))?, MarkFile::open(disk, false)?))
         })();
         let (files, file) = switched.inspect_err(|_: &LogError| writer.poisoned = true)?;
@@ -117,6 +142,13 @@ impl LogFiles {
         self.len.store(mark.len, Ordering::Release);
         Ok(())
     }
+}
+
+/// Puts the new files, which must be durable, in the place of the old ones.
+pub(super) fn commit(disk: &dyn Disk, mark: Mark) -> Result<(), LogError> {
+    MarkFile::create(Named::create(disk, &new_name(mark::NAME))?, mark)?;
+    sync_names(disk)?;
+    rename_new(disk)
 }
 
 /// Completes a rewrite that a crash interrupted after its commit, or removes what it left before that.
@@ -157,20 +189,20 @@ fn rename_new(disk: &dyn Disk) -> Result<(), LogError> {
     Ok(())
 }
 
-fn remove_new(disk: &dyn Disk) -> Result<(), LogError> {
+pub(super) fn remove_new(disk: &dyn Disk) -> Result<(), LogError> {
     for name in [mark::NAME].into_iter().chain(NAMES) {
         unless_missing(disk, name, disk.remove(&new_name(name)))?;
     }
     sync_names(disk)
 }
 
-fn unless_missing(disk: &dyn Disk, name: &str, result: std::io::Result<()>) -> Result<(), LogError> {
+pub(super) fn unless_missing(disk: &dyn Disk, name: &str, result: std::io::Result<()>) -> Result<(), LogError> {
     match result {
         Err(source) if source.kind() != ErrorKind::NotFound => Err(failed(&disk.locate(name), source)),
         _ => Ok(()),
     }
 }
 
-fn new_name(name: &str) -> String {
+pub(super) fn new_name(name: &str) -> String {
     format!("{name}.new")
 }

@@ -9,7 +9,7 @@ use super::{LogError, LogFiles, Named, TILE, failed, sync_names};
 /// What [`LogFiles::visit_sides`] calls for each entry: its index and its side record.
 pub type VisitSide<'a> = dyn FnMut(u64, &[u8]) -> ControlFlow<()> + 'a;
 
-const REDO: &str = "side-redo";
+pub(super) const REDO: &str = "side-redo";
 const REDO_MAGIC: [u8; 8] = *b"ENTLGRDO";
 const REDO_FIXED_LEN: usize = 24;
 

@@ -16,6 +16,7 @@ pub(crate) mod recover;
 mod report;
 mod run;
 pub(crate) mod sealing;
+mod spare_hashes;
 pub(crate) mod start;
 pub(crate) mod threads;
 mod transport;

@@ -8,7 +8,7 @@ use dace::{Core, EpochJournal, LeaseTiming, Membership, Remains};
 use ledger::Entry;
 use store::disk::Disk;
 use store::journal::{Journal, JournalOptions, KeptKind, Replayed};
-use store::log::LogFiles;
+use store::log::{LogError, LogFiles};
 use store::state::{FjallOptions, FjallState};
 use types::command::Genesis;
 use types::journal::RecordHeader;
@@ -228,11 +228,14 @@ impl Recovered {
         Layered { overlay: &self.overlay, state: self.state.as_ref() }
     }
 
-    /// The newest command of which the stored state has entries.
+    /// The newest command of which the stored state has intact entries. Damaged ones are left to the scrub.
     fn last_sealed(&self) -> Result<Option<CommandId>, StartError> {
-        for index in (0..self.sealer.head().size).rev() {
+        for index in (self.log.floor()..self.sealer.head().size).rev() {
             let refused = |error: &dyn core::fmt::Display| StartError::Ledger(format!("entry {index}: {error}"));
-            let bytes = self.log.entries(index..index + 1).map_err(|error| refused(&error))?;
+            let bytes = match self.log.entries(index..index + 1) {
+                Err(LogError::Damaged { .. }) => continue,
+                bytes => bytes.map_err(|error| refused(&error))?,
+            };
             for bytes in bytes.as_chunks::<{ Entry::LEN }>().0 {
                 let entry = Entry::from_bytes(bytes).map_err(|error| refused(&error))?;
                 if !entry.is_block() {

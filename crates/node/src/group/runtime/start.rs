@@ -37,9 +37,20 @@ use crate::replica::seal::{Head, Sealer};
 
 /// Opens the data directory, recovers, and starts the loop and the sealer.
 pub(crate) fn start(config: &NodeConfig) -> Result<Arc<Group>, StartError> {
-    damage::check_if_suspect(config)?;
+    let check_and_open = || {
+        let was_suspect = damage::check_if_suspect(config)?;
+        let group = open(config.clone())?;
+        if was_suspect && group.members.current().members.len() == 1 {
+            group.ledger.log.suspect();
+        }
+        Ok::<_, StartError>(group)
+    };
     // Damaged files make fjall's parsers panic in places.
-    match catch_unwind(AssertUnwindSafe(|| open(config.clone()))) {
+    match catch_unwind(AssertUnwindSafe(check_and_open)) {
+        Ok(Err(StartError::Ledger(_))) if damage::salvage_ledger(config) => {
+            tracing::warn!("rebuilt damaged ledger files; run `entangle scrub`, and check the disk");
+            check_and_open()
+        }
         Ok(Err(error @ (StartError::State(_) | StartError::Ledger(_) | StartError::Core(_)))) => {
             Err(damage::find(config, true).map_or(error, StartError::Damaged))
         }

@@ -142,7 +142,7 @@ impl Fetcher {
             match self.bring_up_from(staged, &Peer { host: self.host.clone(), link: link.clone() }, wanted).await {
                 Ok(()) => return Ok(()),
                 Err(error) => {
-                    if matches!(error, FetchError::Unsound(_) | FetchError::Store(_)) {
+                    if matches!(error, FetchError::Unsound(_) | FetchError::Store(_) | FetchError::NewGap) {
                         *staged = None;
                     }
                     self.effort.note_failure(before, self.host.metrics.fetched_state_bytes(), staged.is_some());
@@ -178,7 +178,7 @@ impl Fetcher {
         let log_len = self.log.durable_len();
         let has_gap =
             |kept: &Staged| if kept.skips_archive { !self.log.is_empty() } else { kept.entries_from > log_len };
-        if kept.as_ref().is_some_and(has_gap) {
+        if kept.as_ref().is_some_and(|kept| !kept.skips_gap && has_gap(kept)) {
             *kept = None;
         }
         let before = self.host.metrics.fetched_state_bytes();
@@ -189,10 +189,17 @@ impl Fetcher {
         let from = self.source(peer, offer, &staged.state);
         from.take_tables().await?;
         staged.cut = marker.cut;
+        let archive = catalog::query::archive(&staged.state).map_err(unsound)?;
         if log_len == 0 && self.log.is_empty() && staged.entries_len == 0 {
-            let archived = catalog::query::archive(&staged.state).map_err(unsound)?.end;
-            staged.entries_from = archived.min(self.floor_max).min(frontier.size());
+            staged.entries_from = archive.end.min(self.floor_max).min(frontier.size());
             staged.skips_archive = staged.entries_from > 0;
+        }
+        // No member can send lost entries. Everything before them is archived, so the log continues after the last gap.
+        if let Some(loss) = archive.loss.filter(|loss| loss.end > staged.entries_from + staged.entries_len) {
+            if staged.entries_len > 0 {
+                return Err(FetchError::NewGap);
+            }
+            (staged.entries_from, staged.skips_gap) = (loss.end.min(frontier.size()), true);
         }
         from.take_entries(staged, frontier.size()).await?;
         from.check_digest(marker.digest.clone()).await?;
@@ -216,14 +223,14 @@ impl Fetcher {
         let opened = blocking(move || FjallState::open(path, options)).await;
         let state = opened.map_err(not_stored)?.map_err(not_stored)?;
         // Where the state was lost, its files have entries that count again only once there is a state: those cannot be read yet.
-        let last = match entries_from.checked_sub(1).filter(|_| self.log.len() >= entries_from) {
+        let last = match entries_from.checked_sub(1).filter(|index| (self.log.floor()..self.log.len()).contains(index)) {
             Some(index) => {
                 let entry = Files(&self.log).entry_at(index).map_err(not_stored)?;
                 Some(Entry::from_bytes(&entry).map_err(not_stored)?.order)
             }
             None => None,
         };
-        Ok(Staged { state, folder, cut: Timestamp::ZERO, entries_from, entries_len: 0, skips_archive: false, last })
+        Ok(Staged { state, folder, cut: Timestamp::ZERO, entries_from, entries_len: 0, skips_archive: false, skips_gap: false, last })
     }
 }
 

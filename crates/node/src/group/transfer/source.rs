@@ -49,6 +49,8 @@ pub(super) struct Staged {
     pub(super) entries_len: u64,
     /// The entries below `entries_from` are archived, and the local log is empty.
     pub(super) skips_archive: bool,
+    /// The entries below `entries_from` end with a gap, which the local log has not reached.
+    pub(super) skips_gap: bool,
     /// Where the last entry stands that is here or in the log's files.
     pub(super) last: Option<OrderKey>,
 }
@@ -64,6 +66,8 @@ pub(crate) enum FetchError {
     Old(Timestamp),
     #[error("the received snapshot is invalid: {0}")]
     Unsound(String),
+    #[error("the ledger has a new gap, so the transfer starts again")]
+    NewGap,
     #[error("it cannot be stored here: {0}")]
     Store(String),
 }

@@ -31,7 +31,7 @@ use crate::host::lifetime::blocking_here;
 use crate::jobs::heal::mend::{Unmended, mend};
 use crate::net::repair::MetadataReport;
 use crate::replica::archive::unreadable;
-use crate::replica::log::Files;
+use crate::replica::log::{Files, tiles};
 
 /// Commands that fill a tile are proposed so many at a time.
 const BARRIERS_AT_ONCE: u64 = 32;
@@ -89,8 +89,10 @@ pub(crate) async fn accept(group: &Arc<Group>, principal: &str, findings: &Findi
             written => written?,
         }
     }
-    let began = Instant::now();
-    while group.ledger.log.floor() < end && began.elapsed() < WAIT_MAX {
+    // The files keep these entries for as long as later ones are damaged.
+    let (log, began) = (&group.ledger.log, Instant::now());
+    let is_rest_intact = blocking_here(|| tiles(end..log.len()).all(|tile| log.rows(tile).is_ok()));
+    while is_rest_intact && log.floor() < end && began.elapsed() < WAIT_MAX {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     Ok(true)
@@ -106,7 +108,7 @@ async fn fill_to(group: &Group, end: u64) -> Result<(), ArchiveError> {
     }
     let order = OrderKey { timestamp: ledger.head().cut, ..OrderKey::default() };
     ledger.wait_included(order).await;
-    // No consistency proof can begin inside a gap.
+    // A consistency proof from inside a gap needs leaf hashes, which may be damaged too.
     if !group.host.config.cosigning.witnesses.is_empty() {
         let _ = tokio::time::timeout(WAIT_MAX, ledger.witnesses.wait_witnessed(order)).await;
     }

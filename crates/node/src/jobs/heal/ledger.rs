@@ -1,10 +1,11 @@
-//! Repairs the ledger's files. Whatever the source of an entry, nothing is written unless all entries give the sealed root.
+//! Repairs the ledger's files. Whatever the source of an entry, it is written only if the sealed root or a stored hash confirms it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use catalog::query;
-use ledger::tree::Frontier;
-use store::log::LogError;
+use ledger::tree::{Frontier, root_of_hashes};
+use store::log::{DAMAGED_SIDE, LogError, LogRow};
 use store::state::Snapshot;
 use types::OrderKey;
 use types::archive::TILE_ENTRIES;
@@ -119,12 +120,13 @@ impl Repair<'_> {
         outcome.damaged = count.max(1);
         let has_entries = frontier.root() == sealed.root();
         let lost: BTreeSet<u64> = lost.entries.into_iter().filter(|_| !has_entries).chain(lost.sides).collect();
-        outcome.lost = lost.into_iter().take(NAMED_MAX).collect();
+        outcome.lost = self.to_report(&lost);
         // A damaged side record is dropped without a replacement only after an operator has supplied what a backup has.
-        if !has_entries || (!outcome.lost.is_empty() && self.supplied.rows.is_empty()) {
+        if (!has_entries || !lost.is_empty()) && self.supplied.rows.is_empty() {
             return Ok(());
         }
         if count > 0 {
+            let last_requested = self.group.blobs.health.metadata.lock().needs.entries.last().copied();
             log.rewrite(range, &mut |tile| {
                 let Err(_) = Files(log).rows(tile.clone()) else { return log.rows(tile) };
                 let mut rows = mended
@@ -134,11 +136,60 @@ impl Repair<'_> {
                 let state = self.group.state.view();
                 let erased = query::forgotten(&state, tile.clone(), OrderKey::default()).map_err(unreadable)?;
                 forget(&state, &erased, tile.start, &mut rows).map_err(unreadable)?;
+                if !has_entries {
+                    self.keep_unconfirmed(tile.start, &mut rows)?;
+                }
+                for (index, row) in tile.zip(&mut rows) {
+                    // The backups were searched only for the entries that the last report named.
+                    let is_given_up = has_entries && Some(index) <= last_requested;
+                    if row.side.is_empty() && lost.contains(&index) && !is_given_up {
+                        row.side = log.side(index).unwrap_or(Bytes::from_static(DAMAGED_SIDE));
+                    }
+                }
                 Ok(rows)
             })?;
         }
-        log.rewrite_levels(&mut roots)?;
-        outcome.is_repaired = outcome.lost.is_empty();
+        if has_entries {
+            log.rewrite_levels(&mut roots)?;
+            outcome.is_repaired = lost.is_empty();
+        }
         Ok(())
+    }
+
+    /// What a backup has is written even if it lacks other entries, so that only those must be given up. The sealed root
+    /// cannot confirm such rows, so each stays as it is stored unless the root of its tile or its leaf hash confirms it.
+    fn keep_unconfirmed(&self, first: u64, rows: &mut [LogRow]) -> Result<(), LogError> {
+        let (log, tile) = (&self.group.ledger.log, first / TILE_ENTRIES);
+        if log.hashes(1, tile..tile + 1).is_ok_and(|root| root == root_of_hashes(rows.iter().map(|row| row.leaf))) {
+            return Ok(());
+        }
+        for (index, row) in (first..).zip(rows) {
+            let leaf = log.hashes(0, index..index + 1)?;
+            if leaf != row.leaf {
+                row.leaf.copy_from_slice(&leaf);
+                row.side = log.side(index).unwrap_or(Bytes::from_static(DAMAGED_SIDE));
+                if let Ok(entry) = log.stored_entries(index..index + 1) {
+                    row.entry.copy_from_slice(&entry);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A loss that one report cannot name is repaired or accepted in rounds of whole tiles. Tiles whose loss is accepted
+    /// stay in the files until the last round, so they must make way for the others.
+    fn to_report(&self, lost: &BTreeSet<u64>) -> Vec<u64> {
+        let (lost, mut named) = (Vec::from_iter(lost.iter().copied()), Vec::new());
+        if lost.len() <= NAMED_MAX {
+            return lost;
+        }
+        for of_tile in lost.chunk_by(|one, other| one / TILE_ENTRIES == other / TILE_ENTRIES) {
+            match self.group.ledger.log.archive().and_then(|archive| archive.tile(of_tile[0] / TILE_ENTRIES)) {
+                Ok(_) | Err(LogError::Lost(_)) => {}
+                Err(_) if named.len() + of_tile.len() > NAMED_MAX => break,
+                Err(_) => named.extend_from_slice(of_tile),
+            }
+        }
+        named
     }
 }

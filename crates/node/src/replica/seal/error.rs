@@ -32,8 +32,9 @@ pub enum SealError {
     Mixed(&'static str),
     /// The log's files hold less than the marker says, and no rows stand in for the rest.
     #[error(
-        "the ledger files hold {files} entries and the state {rows_from}: entries are missing; restore a backup into \
-         a new directory"
+        "the ledger files hold {files} entries and the state {rows_from}: entries are missing; mount or put back the \
+         directory `ledger`; if it is lost, run `entangle ledger rebuild --data DIR` on a single node, replace a member, or \
+         restore a backup into a new directory"
     )]
     Missing {
         /// Entries in the files.

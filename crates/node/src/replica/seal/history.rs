@@ -1,6 +1,8 @@
 //! Checks that a ledger contains every head that this node signed and every result that it returned. Without this
 //! check, dishonest members could give the node a different history, and its signature on both would be evidence
 //! against it (`docs/formats/evidence.md`).
+//!
+//! A member that skips a gap cannot read the entries before its end, and has compared only the roots of its full tiles.
 
 use std::sync::Arc;
 
@@ -18,7 +20,8 @@ impl<S: State + ?Sized> Sealer<S> {
     pub fn keeps_head(&self, signed: &Head) -> Result<(), SealError> {
         let head = self.head();
         let mut has_it = !signed.contradicts(&head);
-        if has_it && 0 < signed.size && signed.size < head.size {
+        let is_skipped = signed.size < self.log.floor() && signed.size < self.gaps_end()?;
+        if has_it && !is_skipped && 0 < signed.size && signed.size < head.size {
             let root = root_at(&Files(&self.log), signed.size).map_err(|_| SealError::Root { size: signed.size })?;
             has_it = root == signed.root;
         }
@@ -27,8 +30,16 @@ impl<S: State + ?Sized> Sealer<S> {
 
     /// Refuses a log that lacks something that was executed here at or below its cut, or tells it otherwise: a client may have been answered.
     pub fn keeps_answers(&self, executed: &[Arc<Executed>]) -> Result<(), SealError> {
+        let (floor, mut skipped_until) = (self.log.floor(), None);
+        if floor > 0 && floor <= self.gaps_end()? {
+            let first = Files(&self.log).entry_at(floor).map_err(|error| SealError::Entries(error.to_string()))?;
+            skipped_until = Entry::from_bytes(&first).ok().map(|entry| entry.order);
+        }
         for executed in executed {
             for (own, _) in executed.entries(self.group) {
+                if Some(own.order) <= skipped_until {
+                    continue;
+                }
                 let found = Files(&self.log).seek(own.order, self.frontier.size());
                 let (_, found) = found.map_err(|error| SealError::Entries(error.to_string()))?;
                 if !found.is_some_and(|found| Entry::from_bytes(&found).is_ok_and(|found| own.tells_same(&found))) {

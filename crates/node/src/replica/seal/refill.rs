@@ -33,10 +33,9 @@ impl<S: State + ?Sized> Sealer<S> {
             // The state was lost and fetched from another member: what the files had before is still in them.
             files = self.log.recall(self.rows_from)?;
         }
-        if files == 0 && (1..=query::archive(&*self.state.snapshot())?.end).contains(&self.rows_from) {
-            // A new member has not fetched the archived entries.
+        if files < self.rows_from && self.rows_from <= self.skippable(files)? {
             let view = self.state.snapshot();
-            self.log.begin_at(self.rows_from, &mut |tile| tile_roots(view.as_ref(), tile))?;
+            self.log.skip_to(self.rows_from, &mut |tile| tile_roots(view.as_ref(), tile))?;
             files = self.rows_from;
         }
         if files < self.rows_from {
@@ -81,6 +80,16 @@ impl<S: State + ?Sized> Sealer<S> {
             self.rows = keys;
         }
         Ok(())
+    }
+
+    /// Up to where a snapshot may lack entries: a new member fetches no archived ones, and no member fetches across a gap.
+    fn skippable(&self, files: u64) -> Result<u64, SealError> {
+        if files == 0 { Ok(query::archive(&*self.state.snapshot())?.end) } else { self.gaps_end() }
+    }
+
+    /// The index after the last gap; 0 without gaps.
+    pub(super) fn gaps_end(&self) -> Result<u64, SealError> {
+        Ok(query::archive(&*self.state.snapshot())?.loss.map_or(0, |loss| loss.end))
     }
 
     /// Whether there are old rows whose entries a checkpoint has made durable in the files.
