@@ -51,7 +51,9 @@ pub(crate) use identity::{
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};
 pub(crate) use moves::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
 pub(crate) use serve::ServeArgs;
-pub(crate) use storage::{LedgerRebuildArgs, LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand};
+pub(crate) use storage::{
+    LedgerRebuildArgs, LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand,
+};
 pub(crate) use targets::{TargetAddArgs, TargetCommand};
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 

@@ -40,20 +40,23 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
         let remote = remote.at_one_member().await;
         let waiting = if args.accept_loss { targets_behind(&remote).await? } else { Vec::new() };
         // A loss is accepted only after the backups were searched.
-        let (mut report, mut losses) = scrub(&remote, scope.as_ref(), args.accept_loss && root.is_none(), console).await?;
+        let (mut report, mut losses) =
+            scrub(&remote, args, scope.as_ref(), args.accept_loss && root.is_none(), console).await?;
         if let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) {
             // A scrub names a limited number of losses, so a large one takes several rounds.
             let (mut sent, mut before) = (0, None);
             while report.exit != Exit::Done && before.as_ref() != Some(&losses) {
                 before = Some(losses.clone());
-                let more = supply(&remote, args, root, console).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
+                let more = supply(&remote, args, root, console)
+                    .await
+                    .map_err(|error| Failure::failed(format!("{error:#}")))?;
                 if more > 0 {
-                    (report, losses) = scrub(&remote, scope.as_ref(), false, console).await?;
+                    (report, losses) = scrub(&remote, args, scope.as_ref(), false, console).await?;
                 }
                 sent += more;
             }
             if args.accept_loss {
-                (report, _) = scrub(&remote, scope.as_ref(), true, console).await?;
+                (report, _) = scrub(&remote, args, scope.as_ref(), true, console).await?;
             }
             report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
             report.json["from_backups"] = sent.into();
@@ -80,7 +83,11 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
 /// The notification targets that may not have received the events of entries that are about to be given up.
 async fn targets_behind(remote: &Remote) -> Result<Vec<String>, Failure> {
     let targets = remote.request(|api| api.targets()).await?.into_inner().targets;
-    Ok(targets.into_iter().filter(|target| target.lag_ms > 0 || target.trouble.is_some()).map(|target| target.name).collect())
+    Ok(targets
+        .into_iter()
+        .filter(|target| target.lag_ms > 0 || target.trouble.is_some())
+        .map(|target| target.name)
+        .collect())
 }
 
 /// Sends the member what it lacks, from the repository of its group.
@@ -98,6 +105,7 @@ async fn supply(remote: &Remote, args: &ScrubArgs, root: &Repository, console: C
 /// Also returns the keys of what remains lost or unavailable.
 async fn scrub(
     remote: &Remote,
+    args: &ScrubArgs,
     scope: Option<&ScrubScope>,
     accepts_loss: bool,
     console: Console,
@@ -129,7 +137,7 @@ async fn scrub(
         _ => Exit::Unverified,
     };
     let hidden = hidden_copies(remote, &scrub).await;
-    let mut text = describe_scrub(&scrub, hidden.as_ref().ok(), console.style) + &advice(&scrub);
+    let mut text = describe_scrub(&scrub, hidden.as_ref().ok(), console.style) + &advice(&scrub, args.from.is_some());
     text += &match &hidden {
         Ok(hidden) => advice_for_lost_objects(&scrub, hidden),
         Err(failure) => format!("\nDelete nothing yet: another group may serve these objects ({}).", failure.sentence),
@@ -138,13 +146,16 @@ async fn scrub(
 }
 
 /// The next steps, from the one that loses nothing to those that give data up.
-fn advice(scrub: &Scrub) -> String {
+fn advice(scrub: &Scrub, has_tried_backups: bool) -> String {
     let steps = [
         (
             !scrub.problems.is_empty() || scrub.report.under_replicated > 0,
             "\nNot everything was checked and repaired. Correct the problems above, and run `entangle scrub` again.",
         ),
-        (!scrub.objects.is_empty(), "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`."),
+        (
+            !scrub.objects.is_empty() && !has_tried_backups,
+            "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`.",
+        ),
         (
             scrub.objects.iter().any(|object| object.bucket.is_empty()),
             "\nTo give up ledger entries that no backup has: `entangle scrub --accept-loss`.",

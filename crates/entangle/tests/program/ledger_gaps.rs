@@ -26,7 +26,8 @@ fn accept_first_tile(place: &Place, node: &Serving) {
 fn first_position(place: &Place, node: &Serving) -> String {
     let mut command = place.command(&["--json", "watch", "s3://photos", "--after", "beginning", "--keys", "data-keys"]);
     let mut watch = command.args(["--endpoint", node.endpoint()]).stdout(std::process::Stdio::piped()).spawn().unwrap();
-    let change = serde_json::Deserializer::from_reader(watch.stdout.take().unwrap()).into_iter::<serde_json::Value>().next();
+    let change =
+        serde_json::Deserializer::from_reader(watch.stdout.take().unwrap()).into_iter::<serde_json::Value>().next();
     watch.kill().unwrap();
     watch.wait().unwrap();
     change.unwrap().unwrap()["position"].as_str().unwrap().to_owned()
@@ -76,7 +77,9 @@ async fn a_lagging_member_and_the_chain_of_trust_cross_a_gap() {
     }
     succeeds(&place, &first, "erase --no-wait s3://photos/Zq-erased-Wx");
     for journals in ["data/epochs", "second/epochs"] {
-        blocking(|| testkit::wait::ensure(testkit::disk::find(&place.path(journals), &["counter"]).is_empty(), journals));
+        blocking(|| {
+            testkit::wait::ensure(testkit::disk::find(&place.path(journals), &["counter"]).is_empty(), journals)
+        });
     }
     first.stop();
     second.stop();

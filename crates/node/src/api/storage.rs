@@ -129,7 +129,8 @@ impl Scrub {
         // A check names a limited number of entries, so a large loss takes several rounds.
         loop {
             let findings = self.findings.lock().clone();
-            let accepted = repair::while_running(&group.host, Box::pin(loss::accept(group, principal, &findings))).await;
+            let accepted =
+                repair::while_running(&group.host, Box::pin(loss::accept(group, principal, &findings))).await;
             let accepted = accepted.map_err(|error| error.to_string())?;
             if !accepted.map_err(|error| format!("the loss was not accepted: {error}"))? {
                 return Ok(());

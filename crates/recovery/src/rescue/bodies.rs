@@ -40,8 +40,10 @@ impl Missing {
 
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let slash = if self.bucket.is_empty() { "" } else { "/" };
-        write!(f, "{}{slash}{} (version {}, {} bytes)", self.bucket, self.key, self.version, self.len)
+        if self.bucket.is_empty() {
+            return write!(f, "{} ({} bytes)", self.key, self.len);
+        }
+        write!(f, "{}/{} (version {}, {} bytes)", self.bucket, self.key, self.version, self.len)
     }
 }
 

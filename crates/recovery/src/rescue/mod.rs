@@ -319,7 +319,8 @@ pub(super) fn replay(
     // What was sealed and not made durable in the state says best where commands were ordered.
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
-    let mut left = Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0, doubtful: BTreeSet::new() };
+    let mut left =
+        Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0, doubtful: BTreeSet::new() };
     let begun = left.go_on(sealed.decisions, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use ledger::Entry;
 use node::error::StartError;
 use node::stopped::{Recovered, kept_command};
-use store::journal::{KeptKind, Replayed};
+use store::journal::{KeptKind, Replayed, StoredBody, StoredRecord};
 use store::log::{LogError, LogFiles};
+use types::transaction::Operation;
 use types::{Command, CommandId, Op, Timestamp};
 
 use super::stand_in::Decisions;
@@ -62,13 +63,16 @@ pub(super) fn objects_of(recovered: &Recovered, ids: &BTreeSet<CommandId>) -> Re
     for (_, journal) in recovered.journals.values().filter(|_| !ids.is_empty()) {
         for replayed in journal.reader().replay(recovered.group.group()) {
             let record = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
-                Replayed::Said(record) => Some((record.header.id, record.body)),
+                Replayed::Said(StoredRecord { header, body: StoredBody::Present { bytes, .. }, .. }) => {
+                    Some((header.id, bytes))
+                }
                 Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
                     kept_command(&kept.bytes).map(|command| (command.header.id, command.body))
                 }
-                Replayed::Kept(_) => None,
+                _ => None,
             };
-            let command = record.filter(|(id, _)| ids.contains(id)).and_then(|(_, body)| Command::from_bytes(&body).ok());
+            let command =
+                record.filter(|(id, _)| ids.contains(id)).and_then(|(_, body)| Command::from_bytes(&body).ok());
             let keys = command.iter().flat_map(Command::parts).flat_map(|part| keys_of(&part.op));
             objects.extend(keys.map(|(bucket, key)| format!("s3://{bucket}/{key}")));
         }
@@ -79,7 +83,7 @@ pub(super) fn objects_of(recovered: &Recovered, ids: &BTreeSet<CommandId>) -> Re
 fn keys_of(op: &Op) -> Vec<(&str, &str)> {
     match op {
         Op::DeleteObjects(delete) => delete.items.iter().map(|item| (&*delete.bucket, &*item.key)).collect(),
-        Op::Transact(transact) => transact.operations.iter().map(|operation| operation.key()).collect(),
+        Op::Transact(transact) => transact.operations.iter().map(Operation::key).collect(),
         _ => op.first_key().into_iter().collect(),
     }
 }

@@ -74,7 +74,8 @@ struct Remains<'a> {
 impl Remains<'_> {
     /// The files begin after the archive, unless their first tile is archived and was not dropped yet.
     fn find_floor(&self) -> Result<u64, LogError> {
-        let root = root_of_hashes(item::<{ TILE_WIDTH * HASH_LEN }>(self.files.all()[1], 0)?.as_chunks().0.iter().copied());
+        let root =
+            root_of_hashes(item::<{ TILE_WIDTH * HASH_LEN }>(self.files.all()[1], 0)?.as_chunks().0.iter().copied());
         let archived = &self.expected.archived;
         Ok(archived.iter().position(|known| *known == root).unwrap_or(archived.len()) as u64 * TILE)
     }
@@ -121,8 +122,14 @@ impl Remains<'_> {
 
     /// A hash of level 0 or 1; zeros if it is absent.
     fn hash(&self, level: u8, index: u64) -> Result<Hash, LogError> {
-        let stored: Hash = if level == 0 { item(self.files.all()[1], index - self.files.floor)? } else { item(&self.roots, index)? };
-        Ok(self.expected.spare_hashes.get(&(level, index)).filter(|_| stored == [0; HASH_LEN]).map_or(stored, |spare| *spare))
+        let stored: Hash =
+            if level == 0 { item(self.files.all()[1], index - self.files.floor)? } else { item(&self.roots, index)? };
+        Ok(self
+            .expected
+            .spare_hashes
+            .get(&(level, index))
+            .filter(|_| stored == [0; HASH_LEN])
+            .map_or(stored, |spare| *spare))
     }
 
     /// A row without its side record. An intact row is never replaced: if it contradicts the state, it is evidence.

@@ -294,8 +294,8 @@ fn initialize(disk: &Disk, registry: &Registry, data_vault: &Path, call: &Call) 
             let mut found = Vec::new();
             (&marker).take(MARKER_LEN_MAX).read_to_end(&mut found).map_err(failed)?;
             if !registry.owns(&found) {
-                let reason = "its marker is damaged or belongs to another data directory; empty it if its contents are \
-                              not needed";
+                let reason = "its marker is damaged or belongs to another data directory; it may hold the last \
+                              copies of objects, so name a new directory, which may be on the same disk";
                 return Err(unusable(path, &reason));
             }
             if crate::disk::try_lock(marker, &path.join(Marker::NAME)).is_err() {
@@ -337,7 +337,10 @@ fn check_no_foreign_bodies(path: &Path, data_vault: &Path, call: &Call) -> Resul
     }
     for prefix in 0..=u8::MAX {
         if !directory::list(&folder, prefix, false, call)?.is_empty() {
-            return Err(unusable(path, &"it holds bodies and has no marker; empty it if they are not needed"));
+            return Err(unusable(
+                path,
+                &"it holds bodies and has no marker; name a new directory, which may be on the same disk",
+            ));
         }
     }
     Ok(())

@@ -30,7 +30,8 @@ pub(super) struct Anchored<'a> {
 
 impl Anchors {
     pub(super) fn new(config: &NodeConfig) -> Self {
-        let names = config.cosigning.witnesses.iter().map(|witness| blake3::hash(witness.key.name().as_bytes()).to_hex());
+        let names =
+            config.cosigning.witnesses.iter().map(|witness| blake3::hash(witness.key.name().as_bytes()).to_hex());
         let paths = names.map(|name| config.data.join(format!("ledger/witness-{}", &name[..16]))).collect();
         Self { paths, writing: Mutex::default() }
     }

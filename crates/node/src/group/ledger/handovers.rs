@@ -137,8 +137,10 @@ pub fn holds(handover: &Handover, epoch: Epoch, state: &dyn StateRead, log: &Log
             }
             None => return None,
         };
-        let members: Vec<_> = signers.iter().filter_map(|by| known.clone().find(|it| it.replica == *by).cloned()).collect();
-        let trusted = of_epoch(&genesis.origin, &members, (before, &signers), u32::try_from(signers.len() / 2 + 1).ok()?).ok()?;
+        let members: Vec<_> =
+            signers.iter().filter_map(|by| known.clone().find(|it| it.replica == *by).cloned()).collect();
+        let trusted =
+            of_epoch(&genesis.origin, &members, (before, &signers), u32::try_from(signers.len() / 2 + 1).ok()?).ok()?;
         let Checkpoint { size, root, .. } = *checkpoint.checkpoint();
         let is_ours =
             size <= log.len() && root_at(&Files(log), size).map_or_else(|_| is_in_gap(log, size), |own| own == root);

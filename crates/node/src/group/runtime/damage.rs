@@ -66,7 +66,9 @@ pub(super) fn salvage_ledger(config: &NodeConfig) -> bool {
         let folder = DataFolder::open_for(&config.data, group).ok()?;
         let state = open_state(&folder).ok()?;
         in_ledger(&folder, &state, true)?;
-        rebuild_in(&folder, &state).inspect_err(|error| tracing::error!(%error, "the damaged ledger files were not rebuilt")).ok()
+        rebuild_in(&folder, &state)
+            .inspect_err(|error| tracing::error!(%error, "the damaged ledger files were not rebuilt"))
+            .ok()
     };
     salvage().is_some()
 }
@@ -96,7 +98,8 @@ fn rebuild_in(folder: &DataFolder, state: &FjallState) -> Result<(), StartError>
 
 fn expected_ledger(folder: &DataFolder, state: &FjallState) -> Option<Expected> {
     let marker = SealMarker::from_bytes(&state.applied().ok()??).ok()?;
-    let (sealed, mut archived, mut recent) = (Frontier::from_bytes(&marker.frontier).ok()?, Vec::new(), BTreeMap::new());
+    let (sealed, mut archived, mut recent) =
+        (Frontier::from_bytes(&marker.frontier).ok()?, Vec::new(), BTreeMap::new());
     let listed = query::each_segment(state, 0, |row| {
         if row.segment.first != archived.len() as u64 * TILE_ENTRIES {
             return ControlFlow::Break(());

@@ -157,7 +157,9 @@ impl Sealing {
             if is_wanted || since.is_due(members, journal_len, self.group.host.config.checkpoint_len) {
                 let cut = self.sealer.checkpoint().map_err(StopReason::ledger)?;
                 self.inbox.tell(Event::Trim(cut));
-                if members == 1 && let Err(error) = super::spare_hashes::write(&self.group.host.config.data, &self.group.ledger.log) {
+                if members == 1
+                    && let Err(error) = super::spare_hashes::write(&self.group.host.config.data, &self.group.ledger.log)
+                {
                     tracing::warn!(%error, "the copy of the ledger's newest hashes was not written");
                 }
                 since = Since::checkpoint(self.group.host.journal_statistics().len, stagger);

@@ -223,14 +223,24 @@ impl Fetcher {
         let opened = blocking(move || FjallState::open(path, options)).await;
         let state = opened.map_err(not_stored)?.map_err(not_stored)?;
         // Where the state was lost, its files have entries that count again only once there is a state: those cannot be read yet.
-        let last = match entries_from.checked_sub(1).filter(|index| (self.log.floor()..self.log.len()).contains(index)) {
+        let last = match entries_from.checked_sub(1).filter(|index| (self.log.floor()..self.log.len()).contains(index))
+        {
             Some(index) => {
                 let entry = Files(&self.log).entry_at(index).map_err(not_stored)?;
                 Some(Entry::from_bytes(&entry).map_err(not_stored)?.order)
             }
             None => None,
         };
-        Ok(Staged { state, folder, cut: Timestamp::ZERO, entries_from, entries_len: 0, skips_archive: false, skips_gap: false, last })
+        Ok(Staged {
+            state,
+            folder,
+            cut: Timestamp::ZERO,
+            entries_from,
+            entries_len: 0,
+            skips_archive: false,
+            skips_gap: false,
+            last,
+        })
     }
 }
 

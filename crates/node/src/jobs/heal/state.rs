@@ -42,7 +42,9 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         (is_useful, damage) = blocking(move || (is_copy_useful(&asking, &offered, &damage), damage)).await?;
         let droppable = damage.bodies.iter().filter(|damaged| may_drop(damaged, &supplied));
         let droppable: BTreeSet<Vec<u8>> = droppable.map(|damaged| damaged.body.key.to_vec()).collect();
-        let fill = move |group: &Group, from: &CopyView, copy: &FjallState| with_spares(group, from, copy, &supplied, &droppable);
+        let fill = move |group: &Group, from: &CopyView, copy: &FjallState| {
+            with_spares(group, from, copy, &supplied, &droppable)
+        };
         if is_useful { Some(rewrite::rewrite(&group, fill).await) } else { None }
     };
     match rewritten {

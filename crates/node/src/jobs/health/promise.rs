@@ -14,8 +14,7 @@ use crate::blobs::topology::{Stripe, copies, in_vaults};
 use crate::group::handle::Group;
 use crate::net::health::Margins;
 
-const CODE_UNAPPLIED: &str =
-    "a bucket with an erasure code has no redundancy on one disk (run `entangle disk add PATH`, add members, or \
+const CODE_UNAPPLIED: &str = "a bucket with an erasure code has no redundancy on one disk (run `entangle disk add PATH`, add members, or \
      run `entangle bucket placement s3://BUCKET --members`)";
 const VAULTS_UNAPPLIED: &str = "a bucket that is placed in vaults gets a single copy on this node until the restored cluster is released \
      (run `entangle cluster release` only if it replaces its source)";

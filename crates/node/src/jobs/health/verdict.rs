@@ -168,7 +168,11 @@ impl Facts {
                 self.report.under_replicated,
                 "under-replicated (`entangle scrub` repairs now, or says why it cannot)",
             ),
-            (Degraded, self.report.restoring.unwrap_or(0), "not restored from the backup repository yet (the line `restore` of `entangle status` says what the restore waits for)"),
+            (
+                Degraded,
+                self.report.restoring.unwrap_or(0),
+                "not restored from the backup repository yet (the line `restore` of `entangle status` says what the restore waits for)",
+            ),
         ] {
             let objects = if count == 1 { "object is" } else { "objects are" };
             problems.extend((count > 0).then(|| (state, format!("{count} {objects} {condition}"))));
@@ -217,21 +221,28 @@ impl Facts {
     fn member_problems(&self, group: &Group) -> Vec<(HealthState, String)> {
         let (mut problems, members) = (Vec::new(), &self.membership.members);
         let scope = group_flag(group);
+        let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
+        let has_quorum = members.iter().filter(is_absent).count() <= self.membership.f as usize;
         for member in members {
             let name = self.label(*member);
             let Some(pulse) = self.pulses.get(member) else {
                 problems.push(if group.links.is_up(*member) {
                     (Unknown, format!("{name} has not reported its health (restart it if this lasts)"))
+                } else if !has_quorum {
+                    (Degraded, format!("{name} is unreachable"))
                 } else {
                     (Degraded, format!("{name} is unreachable (start it, or join a new node with `entangle serve --join TOKEN --name NEW` and run `entangle cluster replace {name} NEW{scope}`)"))
                 });
                 continue;
             };
-            problems.extend(
-                pulse.reason.as_ref().map(|reason| {
-                    (Degraded, format!("{name} is not ready ({reason}; if this lasts, run `entangle scrub`, and then `entangle cluster replace {name} NEW{scope}`)"))
-                }),
-            );
+            problems.extend(pulse.reason.as_ref().map(|reason| {
+                let advice = has_quorum.then(|| {
+                    format!(
+                        "; if this lasts, run `entangle scrub`, and then `entangle cluster replace {name} NEW{scope}`"
+                    )
+                });
+                (Degraded, format!("{name} is not ready ({reason}{})", advice.unwrap_or_default()))
+            }));
             if pulse.disk_free < pulse.disk_reserve {
                 problems.push((
                     Degraded,
@@ -259,8 +270,7 @@ impl Facts {
                 problems.push((Degraded, format!("the disk {path} of {name} is {state} ({advice})")));
             }
         }
-        let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
-        if members.iter().filter(is_absent).count() > self.membership.f as usize {
+        if !has_quorum {
             problems.push((Unavailable, "too few members are reachable for a quorum (start them; if they are lost for good, stop a survivor and run `entangle cluster rescue --from DIR --data NEW`)".to_owned()));
         }
         problems
