@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use super::keys::write_private;
 use super::losses::Exposed;
 use super::{advice, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
+use crate::product::deployment::s3::{FIRST_SECRET, get};
 use crate::product::model::verdict::Check;
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -41,25 +43,35 @@ pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
 
 /// Rescues a stopped member, starts the member again, and then serves the copy. No group may follow the copy.
 pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
-    // Only other groups can tell the copy that its group is alive.
+    // Only another group could follow the copy.
     if run.live.groups().len() < 2 {
         return Ok(());
     }
     run.meet(step);
     let (member, group) = run.member(step);
     with_peer(&mut run.live, &group)?;
+    let leaver = format!("leaver{}", run.model.serial());
+    write_private(run, "secret", FIRST_SECRET)?;
+    run.live.require(&format!("keys add {leaver} --secret-file ../secret --allow read:s3://main/"))?;
+    await_caught_up(&mut run.live, member, &group)?;
     run.live.kill(member)?;
     let name = run.live.members[member].node.name();
     let mut copy = rescue(&mut run.live, &name)?;
     run.live.members[member].node.start(None)?;
     run.live.await_ready()?;
     audit::everything(run, Depth::Sample)?;
+    run.live.require(&format!("keys remove {leaver}"))?;
     copy.start(None)?;
     run.live.wait(|_| {
         let listens = TcpStream::connect((Ipv4Addr::LOCALHOST, copy.s3_port)).is_ok();
         Ok(Check::Recovery.that(listens, "a rescued copy does not start", copy.last_words()))
     })??;
     std::thread::sleep(COPY_RUNS_FOR);
+    // Requests go to each node in turn, also to the gateway.
+    for _ in 0..=run.live.members.len() {
+        let reply = run.live.send(&leaver, &get("main"))?;
+        run.note(&leaver, Check::Access.that(reply.status == 403, "a rescued copy revives a revoked key", reply));
+    }
     drop(copy);
     // Every group has to confirm a change of keys, which it can do only while it follows the live root.
     let key = format!("after-rescue{}", run.model.serial());
