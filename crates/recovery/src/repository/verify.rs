@@ -9,7 +9,8 @@ use serde::Serialize;
 
 use super::RepositoryError;
 use super::blobs::Repository;
-use super::manifest::Manifest;
+use super::bodies::Rows;
+use super::manifest::{GroupBackup, Manifest, Scope};
 use super::take::{BLOBS_AT_ONCE, Taken};
 use crate::progress::{Phase, Report, Unit};
 
@@ -94,6 +95,7 @@ impl Verifier<'_> {
                     (false, "its manifest is damaged, or was made with another key".to_owned())
                 }
                 Err(error @ (RepositoryError::TooNew | RepositoryError::Unverified(_))) => (false, error.to_string()),
+                Err(RepositoryError::GroupOmitted(name)) => (false, format!("it has no part for the group {name}")),
                 // An operator has deleted it since the listing.
                 Err(RepositoryError::NoSuchBackup(_)) => continue,
                 Err(error) => return Err(error),
@@ -115,6 +117,11 @@ impl Verifier<'_> {
             };
             self.indexes.insert(index.digest, damage);
             total = Damage { metadata: total.metadata + damage.metadata, chunks: total.chunks + damage.chunks };
+        }
+        // Release 0.4.0 could leave out a group that was added during the backup. Later releases refuse to write such a manifest.
+        let is_whole = manifest.scope == Some(Scope::Cluster) && manifest.snapshot.group() == types::GroupId::ROOT;
+        if is_whole && total.metadata == 0 && manifest.snapshot.logic <= catalog::LOGIC_WITH_MOVES {
+            check_groups(self.repository, &manifest.indexes, manifest.groups.as_deref().unwrap_or_default()).await?;
         }
         Ok(total)
     }
@@ -146,5 +153,55 @@ impl Verifier<'_> {
             *if blob.kind == Kind::Chunk { &mut damage.chunks } else { &mut damage.metadata } += 1;
         }
         Ok(damage)
+    }
+}
+
+/// Fails unless there is a part for each group that has a node, by the root's rows below these indexes.
+async fn check_groups(repository: &Repository, indexes: &[u8], parts: &[GroupBackup]) -> Result<(), RepositoryError> {
+    for index in Reference::parse_all(indexes)? {
+        for blob in repository.index(index).await?.into_iter().filter(|blob| blob.kind == Kind::Catalog) {
+            for row in catalog::groups::groups(&Rows::parse(repository.get(blob).await?)?)? {
+                if row.is_following() && parts.iter().all(|part| part.id != row.profile.group.0) {
+                    return Err(RepositoryError::GroupOmitted(row.profile.name));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use catalog::rows::{GroupRow, ROW_VERSION};
+    use types::GroupId;
+    use types::groups::{GroupState, Profile};
+
+    use super::super::key::BackupKey;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_backup_needs_a_part_for_each_group_in_its_rows() {
+        let directory = tempfile::tempdir().unwrap();
+        let (key, url) = (directory.path().join("key"), directory.path().join("repository"));
+        std::fs::write(&key, "5a".repeat(32)).unwrap();
+        let repository =
+            Repository::open(url.to_str().unwrap(), (None, None), BackupKey::read(&key).unwrap(), true).unwrap();
+        let profile = Profile { group: GroupId(2), name: "eu".to_owned(), ..Profile::default() };
+        let (row, mut bytes) = (GroupRow { profile, state: GroupState::Complete, ..GroupRow::default() }, Vec::new());
+        node::export::segments::put_row(
+            &mut bytes,
+            b"Xg\0\0\0\x02",
+            &[vec![ROW_VERSION], minicbor::to_vec(row).unwrap()].concat(),
+        );
+        for kind in [Kind::Catalog, Kind::Index] {
+            let blob = Reference::of(kind, &bytes);
+            repository.put(blob, bytes.into()).await.unwrap();
+            bytes = blob.to_bytes();
+        }
+        let omitted = check_groups(&repository, &bytes, &[]).await;
+        assert!(matches!(&omitted, Err(RepositoryError::GroupOmitted(name)) if name == "eu"), "{omitted:?}");
+        let part = GroupBackup { id: 2, name: "eu".to_owned(), repository: None, backup: None };
+        check_groups(&repository, &bytes, &[part]).await.unwrap();
     }
 }
