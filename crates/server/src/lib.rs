@@ -17,6 +17,7 @@ mod config;
 mod error;
 pub mod gateways;
 mod policy;
+mod rescued;
 mod root_key;
 mod server;
 

@@ -40,6 +40,7 @@ impl Server {
                 "the keys are inside the data directory, so a copy of that directory can decrypt secrets; move them to another volume and name it with --keys"
             );
         }
+        Box::pin(crate::rescued::check_source(&config.node)).await?;
         let is_isolated = node::is_isolated(&config.node.data);
         let mut links = if is_isolated { None } else { Links::open(&config)? };
         if is_isolated {

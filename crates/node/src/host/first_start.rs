@@ -12,10 +12,11 @@ pub const QUARANTINE: &str = "quarantine";
 pub const ISOLATED: &str = "isolated";
 /// Present until a restored root has recorded the running groups.
 pub const REJOIN: &str = "rejoin";
-/// Marks a rescued node, which replaces its source only if that has no quorum.
+/// Marks a rescued node, which replaces its source only if that has no quorum. Until the node has asked the source's
+/// members, the file lists their mesh addresses.
 pub const RESCUED: &str = "rescued";
 /// Marks a rescued node whose source was found to have a quorum, until it is released.
-pub(crate) const CUT_OFF: &str = "cut-off";
+pub const CUT_OFF: &str = "cut-off";
 
 /// What a restored node does when it starts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

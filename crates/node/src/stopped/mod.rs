@@ -7,7 +7,7 @@ mod chunks;
 // The layout of the data directory.
 pub use crate::host::disks::prepare as prepare_disks;
 pub use crate::host::epochs::{EpochFolders, FIRST};
-pub use crate::host::first_start::{ISOLATED, QUARANTINE, REJOIN, RESCUED};
+pub use crate::host::first_start::{CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RESCUED};
 pub use crate::host::folder::{
     ALLOW_ADMIN, DataFolder, EVIDENCE, HANDOVERS, MAP, RESTORED, RESTORING, RESTORING_NEW, is_own_entry, write_durably,
 };

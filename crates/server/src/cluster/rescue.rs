@@ -124,7 +124,9 @@ fn fill(
     };
     let made = recovery::rescue::rescue(&rescue, report)?;
     let marker = config.data.join(node::stopped::RESCUED);
-    node::stopped::write_durably(&marker, b"").map_err(|error| ClusterError::Write(marker, error))?;
+    let addresses: Vec<&str> = record.nodes.iter().filter_map(|node| node.mesh.as_deref()).collect();
+    node::stopped::write_durably(&marker, addresses.join("\n").as_bytes())
+        .map_err(|error| ClusterError::Write(marker, error))?;
     let replica = ReplicaId(made.replica);
     let mut identity: Identity = authority.issue_identity(replica, name, &Clock::system())?;
     identity.save(keys)?;

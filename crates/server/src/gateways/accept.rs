@@ -122,6 +122,7 @@ impl Acceptor {
             members: groups::member_addresses(&self.node),
             batches: gateway::BATCH_VERSION,
             drained: self.requests.is_drained(),
+            rescued: self.node.config().data.join(node::stopped::RESCUED).exists(),
         }
     }
 

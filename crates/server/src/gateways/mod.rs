@@ -7,6 +7,7 @@ mod caller;
 mod connection;
 mod groups;
 mod pool;
+mod probe;
 
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -14,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 pub(crate) use accept::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
 pub use groups::GroupPools;
 pub use pool::{MemberPool, Rejected};
+pub(crate) use probe::is_serving;
 
 /// Bytes of a heartbeat.
 const HEARTBEAT_LEN_MAX: u32 = 64 * 1024;
@@ -35,6 +37,9 @@ struct Heartbeat {
     /// The gateway has received the response to every request that the member has started, and the member will start no other.
     #[serde(default)]
     drained: bool,
+    /// A rescue has made this member, so members with lower numbers belong to the group that it was rescued from.
+    #[serde(default)]
+    rescued: bool,
 }
 
 impl Heartbeat {

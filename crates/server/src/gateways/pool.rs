@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gateway::{MemberLink, MemberStatus, Members};
 use mesh::links::gateway::LinkError;
@@ -28,6 +28,8 @@ const DIAL_INTERVAL: Duration = Duration::from_secs(1);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Members this much farther away than the nearest one share the requests with it.
 const NEAR_MARGIN: Duration = Duration::from_millis(5);
+/// For this long, a connection to a rescued node yields to its source. After that, old members that return do not displace it.
+const RESCUE_PROBATION: Duration = Duration::from_secs(10);
 
 /// The cluster does not accept the gateway's token.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -204,7 +206,7 @@ impl MemberPool {
             Ok(connected) => connected,
             Err(error) => return Some(error),
         };
-        let mut is_first = true;
+        let (mut is_first, connected) = (true, Instant::now());
         loop {
             let transport = link.transport();
             if transport == Transport::Tcp {
@@ -217,6 +219,13 @@ impl MemberPool {
                     // Another group's node may have taken over the address.
                     let group = GroupId::of(ReplicaId(heartbeat.replica));
                     if *self.group.get_or_init(|| group) != group {
+                        break;
+                    }
+                    // So may a rescued copy that cannot reach its source, and takes it for lost.
+                    if heartbeat.rescued
+                        && connected.elapsed() < RESCUE_PROBATION
+                        && self.has_ready_below(heartbeat.replica)
+                    {
                         break;
                     }
                     let connection = current.get_or_insert_with(|| Arc::new(Connection::new(link.clone(), &heartbeat)));
@@ -260,6 +269,10 @@ impl MemberPool {
         let closed = tokio::time::timeout(Duration::ZERO, link.closed()).await;
         link.close(RefusalKind::Garbage, "the heartbeats ended");
         Some(closed.unwrap_or_else(|_| LinkError::Unreachable("the heartbeats ended".to_owned())))
+    }
+
+    fn has_ready_below(&self, replica: u32) -> bool {
+        self.links.lock().values().any(|(_, heartbeat)| heartbeat.ready && heartbeat.replica < replica)
     }
 
     fn log(&self, member: &str, error: &dyn std::fmt::Display) {

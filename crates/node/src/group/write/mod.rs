@@ -73,6 +73,12 @@ impl Writes {
     /// A request is large, and each future in the call chain would hold a copy of it.
     #[boxed]
     async fn write_boxed(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
+        // Clients may reach a rescued copy at the address of an old member, and the real group would never see their writes.
+        if self.cluster.standing.is_cut_off() && !request.principal.is_empty() && !matches!(request.op, Op::Group(_)) {
+            let reason = "it is a read-only copy, rescued from a group that still has a quorum; if that group is gone for good, \
+                          run `entangle cluster release`";
+            return Err(WriteError::NotReady(reason.to_owned()));
+        }
         if catalog::groups::is_root_only(&request.op) {
             return Box::pin(self.write_at_root(request)).await;
         }

@@ -8,11 +8,13 @@ use super::{check, client_of, done, filled, is_refused, words};
 use crate::groups::Groups;
 use crate::support::Serving;
 
-/// Rescues the stopped third member of a group as the node `name`, and starts that.
+/// Rescues the stopped third member of a group as the node `name`, and starts that. The node cannot ask the old members
+/// itself, as in a partition, so the other groups decide.
 fn rescue(cluster: &Groups, group: &str, name: &str) -> Serving {
     let mesh = free_address();
     let node = format!("--data {name} --name {name} --region {group}-region --mesh {mesh}");
     done(&cluster.place.run(&words(&format!("--json cluster rescue --from {group}-3 --without-bodies {node}"))));
+    std::fs::write(cluster.place.path(name).join("rescued"), "").unwrap();
     cluster.place.serve(&["--data", name, "--mesh", &mesh])
 }
 
@@ -53,4 +55,36 @@ async fn a_rescued_copy_does_not_replace_a_group_that_has_a_quorum() {
     until(async || cluster.place.path("copy/cut-off").exists()).await;
     cluster.bucket("later", "europe").await;
     assert_eq!(eventually(async || admin.read_object("placed", "later", 100).await).await, "kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_at_the_address_of_a_member_takes_no_write() {
+    let mut cluster = Groups::start(&[("root", 3)]).await;
+    let (admin, gateway) = (cluster.client("root-1"), cluster.gateway("root-1"));
+    cluster.client("root-3").create_bucket("plain").await.unwrap();
+    cluster.stop("root-3");
+    let (mesh, through_gateway) = (&cluster.nodes["root-3"].mesh, client_of(&gateway, &cluster.credentials()));
+    for (name, reaches_source) in [("copy", true), ("partitioned", false)] {
+        let rescue = format!("--json cluster rescue --from root-3 --data {name} --name {name} --mesh {mesh}");
+        done(&cluster.place.run(&words(&rescue)));
+        if !reaches_source {
+            std::fs::write(cluster.place.path(name).join("rescued"), "").unwrap();
+        }
+        let copy = cluster.place.serve(&["--data", name, "--mesh", mesh]);
+        let at_copy = client_of(&copy, &cluster.credentials());
+        // A gateway dials each address once a second.
+        for number in 0..30 {
+            let key = format!("{name}-{number}");
+            eventually(async || through_gateway.put_object("plain", &key, "kept").await).await;
+            assert_eq!(eventually(async || admin.read_object("plain", &key, 100).await).await, "kept");
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+        if reaches_source {
+            let refused = crate::groups::refusal(at_copy.put_object("plain", "direct", "x").await);
+            assert!(refused.message.contains("read-only copy"), "{refused:?}");
+            done(&run_at(&cluster, &copy, "cluster release"));
+        }
+        eventually(async || at_copy.put_object("plain", "direct", "x").await).await;
+        copy.kill();
+    }
 }
