@@ -1,6 +1,8 @@
-//! Gaps in a group's ledger, and a retention that is not in force yet (`docs/archive.md`). Since 0.5.0.
+//! Gaps in a group's ledger, the ledgers of removed groups, and a retention that is not in force yet (`docs/archive.md`). Since 0.5.0.
 
 use serde::{Deserialize, Serialize};
+
+use crate::groups::GroupName;
 
 /// A response of the routes `storage` and `log`, with the fields that describe the ledger.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -54,4 +56,41 @@ pub struct FormerRetention {
 pub struct AcceptLoss {
     /// Whether to record the entries without any good copy as lost for good.
     pub accept_loss: bool,
+}
+
+/// A response of the routes `groups` and `group-names`, with the removed groups whose ledgers are still served.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WithRetired<T> {
+    /// The other fields.
+    #[serde(flatten)]
+    pub response: T,
+    /// Those groups, by number.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired: Vec<RetiredGroup>,
+}
+
+impl<T> WithRetired<T> {
+    /// Extends a response.
+    pub fn new(response: T, retired: Vec<RetiredGroup>) -> Self {
+        Self { response, retired }
+    }
+}
+
+/// A removed group that has handed over its ledger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RetiredGroup {
+    /// The group.
+    pub group: GroupName,
+    /// The group that serves its ledger.
+    pub heir: GroupName,
+}
+
+impl RetiredGroup {
+    /// Pairs a group with its heir.
+    #[must_use]
+    pub fn new(group: GroupName, heir: GroupName) -> Self {
+        Self { group, heir }
+    }
 }

@@ -10,7 +10,7 @@ pub use lookup::{group, groups, is_enabled, orphans, route, standing};
 
 use core::ops::ControlFlow;
 
-use types::groups::{GroupInfo, GroupOp, GroupState, Location, Map, MoveStep, Profile, Route, Subject};
+use types::groups::{GroupInfo, GroupOp, GroupState, Inheritance, Location, Map, MoveStep, Profile, Route, Subject};
 use types::identity::IdentityChange;
 use types::notify::Notify;
 use types::state::{ReadError, StateRead};
@@ -102,7 +102,19 @@ pub fn map(state: &dyn StateRead, root_members: &[ReplicaId]) -> Result<Map, Rea
         locations: locations(state)?,
         default_location: directory.default_location,
         buckets: buckets.collect(),
+        inheritances: inheritances(state)?,
     })
+}
+
+/// The ledgers of which a present group has a whole or partial copy.
+pub fn inheritances(state: &dyn StateRead) -> Result<Vec<Inheritance>, ReadError> {
+    let all = groups(state)?;
+    let is_present = |id: &GroupId| all.iter().any(|row| row.profile.group == *id && row.state != GroupState::Removed);
+    let describe = |row: &GroupRow| {
+        let heir = row.heir.filter(is_present)?;
+        Some(Inheritance { group: row.profile.group, name: row.profile.name.clone(), heir, is_retired: row.is_retired })
+    };
+    Ok(all.iter().filter_map(describe).collect())
 }
 
 /// The groups whose state or ledger may name objects of a bucket with this name: its owners, and those of deleted buckets.
@@ -114,8 +126,14 @@ pub fn erasure_groups(state: &dyn StateRead, bucket: &str) -> Result<Vec<GroupId
     if check::is_bucket_name(bucket) {
         owners.extend(row::<FormerOwnersRow>(state, &place::former_owners(bucket))?.unwrap_or_default().0);
     }
-    let present = groups(state)?.into_iter().filter(|row| row.state != GroupState::Removed);
-    let found: Vec<GroupId> = present.map(|row| row.profile.group).filter(|group| owners.contains(group)).collect();
+    let (mut removed, present): (Vec<_>, Vec<_>) =
+        groups(state)?.into_iter().partition(|row| row.state == GroupState::Removed);
+    // An heir stands in for a removed group, and may have passed on a part of the ledger before it was removed itself.
+    while let Some(at) = removed.iter().position(|row| owners.contains(&row.profile.group)) {
+        owners.extend(removed.swap_remove(at).heir);
+    }
+    let found: Vec<GroupId> =
+        present.iter().map(|row| row.profile.group).filter(|group| owners.contains(group)).collect();
     Ok(if found.is_empty() { vec![GroupId::ROOT] } else { found })
 }
 

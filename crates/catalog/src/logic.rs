@@ -70,6 +70,10 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::Group(op) if uses_kept_copy(op) => return LOGIC_WITH_KEPT_COPIES,
         Op::Group(op) if matches!(**op, GroupOp::Move { .. } | GroupOp::Drain { .. }) => return LOGIC_WITH_MOVES,
+        Op::Group(op) if matches!(**op, GroupOp::Retire { .. }) => return LOGIC_WITH_HEIRS,
+        Op::ConfigureStorage(ConfigureStorage::InheritLedger { .. } | ConfigureStorage::InheritSegment { .. }) => {
+            return LOGIC_WITH_HEIRS;
+        }
         Op::Group(_) => return LOGIC_WITH_GROUPS,
         Op::Erase(erase) if erase.spans_forks => return LOGIC_WITH_FORK_ERASURE,
         Op::Erase(_) => return LOGIC_WITH_ERASURE,

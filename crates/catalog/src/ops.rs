@@ -14,6 +14,7 @@ pub(crate) mod groups;
 pub(crate) mod history;
 pub(crate) mod identity;
 pub(crate) mod import;
+mod inherit;
 mod lifecycle;
 pub(crate) mod new_bucket;
 mod new_task;

@@ -18,6 +18,7 @@ mod walk;
 
 pub use crate::retry::Recollection;
 pub use archive::{Forgotten, archive, each_segment, forgotten, is_write_kept, ledger_gaps, segment_of};
+pub use archive::{inherited_gaps, inherited_ledger, inherited_ledgers};
 pub use body::{Segment, SegmentAt, inline_body, layout, part_rows, parts};
 pub use buckets::{bucket, buckets, document, lifecycle, lifecycles, retained_quota, retained_quotas};
 pub(crate) use list::visit_stored_objects;

@@ -37,7 +37,7 @@ pub use moves::{Gate, Holding, Incoming, KeptCopy, Outgoing};
 pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
 pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
-pub use storage::{AcceptedLoss, ArchiveRow, FormerRetention, RuleRow, SegmentRow, StorageRow, VaultRow};
+pub use storage::{AcceptedLoss, ArchiveRow, FormerRetention, InheritedRow, RuleRow, SegmentRow, StorageRow, VaultRow};
 
 use minicbor::{Decode, Encode};
 use types::command::{Genesis, PutNode, PutZone, QkdPolicy, QkdScope, Told};
@@ -59,6 +59,7 @@ row!(EpochRow, "epoch");
 row!(ZoneRow, "zone");
 row!(StorageRow, "storage");
 row!(ArchiveRow, "ledger archive");
+row!(InheritedRow, "inherited ledger");
 row!(SegmentRow, "ledger segment");
 row!(RuleRow, "placement rule");
 row!(TokenRow, "join token");

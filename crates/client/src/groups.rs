@@ -4,6 +4,7 @@ use api::cluster::{Released, Upgraded};
 use api::groups::{
     BucketGroups, Group, GroupNames, Groups, Locations, Losses, NewGroup, NewLocation, Purge, Purged, RemoveLost,
 };
+use api::ledger::WithRetired;
 use http::Method;
 
 use crate::typed::{native, with_body};
@@ -19,6 +20,22 @@ impl Api<'_> {
     /// The names of the groups and the locations, which every access key may read.
     pub async fn group_names(self) -> Result<Parsed<GroupNames>, Error> {
         self.get("group-names").await
+    }
+
+    /// Like [`Api::group_names`], with the removed groups whose ledgers are still served.
+    pub async fn ledger_names(self) -> Result<Parsed<WithRetired<GroupNames>>, Error> {
+        self.get("group-names").await
+    }
+
+    /// Like [`Api::groups`], with those removed groups.
+    pub async fn groups_and_retired(self) -> Result<Parsed<WithRetired<Groups>>, Error> {
+        self.get("groups").await
+    }
+
+    /// Like [`Api::remove_group`], and names the group that keeps its ledger. Returns once that is copied.
+    pub async fn retire_group(self, group: &str, heir: &str, force: bool) -> Result<(), Error> {
+        let request = native(Method::DELETE, &format!("groups/{group}")).query("heir", heir);
+        self.client.read(if force { request.query("force", "") } else { request }).await.map(drop)
     }
 
     /// Adds a group. Its nodes join with tokens from [`Api::issue_token`].

@@ -9,6 +9,7 @@ mod proxy;
 use std::time::Duration;
 
 pub(crate) use api::groups::GroupName;
+use api::ledger::RetiredGroup;
 use client::{Api, Client, Error, List, Options};
 use types::GroupId;
 use types::groups::ROOT_NAME;
@@ -94,6 +95,26 @@ impl Remote {
         match self.client.group() {
             Some(chosen) => Ok(vec![self.group_named(chosen).await?]),
             None => Ok(self.group_names().await?.0),
+        }
+    }
+
+    /// Like [`Remote::groups`], with the removed groups whose ledgers are still served.
+    pub(crate) async fn ledgers(&self) -> Result<Vec<GroupName>, Failure> {
+        let mut retired = self.retired().await?.into_iter().map(|retired| retired.group);
+        match (self.client.group(), self.groups().await) {
+            (None, groups) => Ok(groups?.into_iter().chain(retired).collect()),
+            (Some(text), Err(failure)) if failure.exit == Exit::NotFound => {
+                Ok(vec![retired.rfind(|group| group.name == text || text.parse() == Ok(group.id)).ok_or(failure)?])
+            }
+            (Some(_), groups) => groups,
+        }
+    }
+
+    /// Those removed groups, with their heirs.
+    pub(crate) async fn retired(&self) -> Result<Vec<RetiredGroup>, Failure> {
+        match self.client.api().ledger_names().await {
+            Err(error) if is_unknown_route(&error) => Ok(Vec::new()),
+            names => Ok(names.map_err(|error| self.failure(&error))?.into_inner().retired),
         }
     }
 

@@ -69,6 +69,7 @@ pub mod grant {
     pub use bodies::grant::{ChunkGrant, KeyBytes};
 }
 
+pub use api::InheritedLedger;
 pub use api::KeyUses;
 pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};

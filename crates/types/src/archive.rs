@@ -6,7 +6,7 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::object::{Placement, cbor_bytes};
-use crate::{OrderKey, Timestamp};
+use crate::{Epoch, GroupId, OrderKey, Timestamp};
 
 /// Entries in a tile, the unit that is compressed and read.
 pub const TILE_ENTRIES: u64 = 256;
@@ -16,6 +16,38 @@ pub const SEGMENT_TILES_MAX: usize = 256;
 pub const RETENTION_SECONDS_MIN: u64 = 3600;
 /// A shorter retention takes effect after this time, so that a mistake can be corrected.
 pub const RETENTION_DELAY_NS: u64 = 24 * 3600 * 1_000_000_000;
+
+/// An archive has this many indexes for each ledger. The group's own ledger has the first ones.
+pub const LEDGER_ENTRIES_MAX: u64 = 1 << 48;
+
+/// The index in an archive at which the ledger begins that was inherited from `group`.
+#[must_use]
+pub fn inherited_base(group: GroupId) -> u64 {
+    u64::from(group.0).saturating_mul(LEDGER_ENTRIES_MAX)
+}
+
+/// The group from which the entry at an index of an archive was inherited; `None` for an entry of the own ledger.
+#[must_use]
+pub fn inherited_from(index: u64) -> Option<GroupId> {
+    u32::try_from(index / LEDGER_ENTRIES_MAX).ok().filter(|group| *group > 0).map(GroupId)
+}
+
+/// The last signed state of a ledger that is handed over. Its heir cannot sign for it, so all later proofs lead to this checkpoint.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Closing {
+    /// The entries under the checkpoint.
+    #[n(0)]
+    pub size: u64,
+    /// The checkpoint, as a signed note.
+    #[n(1)]
+    pub checkpoint: String,
+    /// The trust file that verifies it.
+    #[n(2)]
+    pub policy: String,
+    /// The handovers that lead to that trust file, each with its new epoch.
+    #[n(3)]
+    pub handovers: Vec<(Epoch, String)>,
+}
 
 /// Consecutive tiles of the ledger in one body.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -103,6 +135,9 @@ impl LedgerSegment {
     /// What messages call it.
     #[must_use]
     pub fn name(&self) -> String {
-        format!("ledger entries {} to {}", self.first, self.entries().end.saturating_sub(1))
+        let (first, last) =
+            (self.first % LEDGER_ENTRIES_MAX, self.entries().end.saturating_sub(1) % LEDGER_ENTRIES_MAX);
+        let owner = inherited_from(self.first).map(|group| format!(" of group {group}")).unwrap_or_default();
+        format!("ledger entries {first} to {last}{owner}")
     }
 }

@@ -13,7 +13,7 @@ use minicbor::{Decode, Encode};
 
 pub use exchange::{Adoption, Generation};
 pub use exchange::{Delivery, Item, Page, Phase, Position, Profile, Reply, Report, Subject, Term, Verdict};
-pub use map::{GroupInfo, GroupState, Location, Map, Route, Shard, Span, Tenure};
+pub use map::{GroupInfo, GroupState, Inheritance, Location, Map, Route, Shard, Span, Tenure};
 pub use moves::{Bookmark, Claim, Destination, FrozenBucket, MoveStep, MovedRow, Plan, Pull, Pulled, RowPage, Terms};
 pub use moves::{CLAIMS_MAX, FREEZE_MS_MAX, REASON_LEN_MAX, Transfer, Value};
 
@@ -228,6 +228,23 @@ pub enum GroupOp {
     /// [missing](GroupRefusal::Missing) keys, gives those up instead.
     #[n(23)]
     Purge(#[n(0)] String),
+    /// Like `Remove`, for a group whose ledger another group keeps. From cluster version 8 on.
+    #[n(12)]
+    Retire {
+        /// The group.
+        #[n(0)]
+        group: GroupId,
+        /// As in `Remove`.
+        #[n(1)]
+        force: bool,
+        /// The group that keeps the ledger.
+        #[n(2)]
+        heir: GroupId,
+        /// The ledgers that the heir has copied: the group's own, and those that the group had inherited. `None` only
+        /// records the heir, before the copy begins.
+        #[n(3)]
+        copied: Option<Vec<GroupId>>,
+    },
 }
 
 impl From<GroupOp> for Op {

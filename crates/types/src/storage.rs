@@ -6,9 +6,9 @@
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
-use crate::Timestamp;
-use crate::archive::LedgerSegment;
+use crate::archive::{Closing, LedgerSegment};
 use crate::object::{PlacementId, cbor_bytes};
+use crate::{GroupId, OrderKey, Timestamp};
 
 /// External vaults of a cluster.
 pub const VAULTS_MAX: usize = 64;
@@ -167,6 +167,32 @@ pub enum ConfigureStorage {
         /// The body of the segment that it replaces.
         #[n(1)]
         replaces: Option<PlacementId>,
+    },
+    /// Begins or completes the copy of another group's ledger. From cluster version 8 on.
+    #[n(9)]
+    InheritLedger {
+        /// The group that wrote the ledger.
+        #[n(0)]
+        group: GroupId,
+        /// The root's command that started or last restored that group. A restore forks its ledger.
+        #[n(1)]
+        lineage: OrderKey,
+        /// `None` begins the copy.
+        #[n(2)]
+        closing: Option<Box<Closing>>,
+    },
+    /// Extends that copy. From cluster version 8 on.
+    #[n(10)]
+    InheritSegment {
+        /// The segment, whose index names the group.
+        #[n(0)]
+        segment: Box<LedgerSegment>,
+        /// As in `InheritLedger`.
+        #[n(1)]
+        lineage: OrderKey,
+        /// The entries that the copy then has. The rest of the last tile is padding.
+        #[n(2)]
+        entries: u64,
     },
 }
 

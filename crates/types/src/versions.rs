@@ -138,6 +138,8 @@ pub const LOGIC_WITH_HEALTH: u32 = 7;
 pub const LOGIC_WITH_LEDGER_GAPS: u32 = 8;
 /// The version in which a group keeps the rows of keys that it loses, a restored group claims nothing, and a cancelled move returns.
 pub const LOGIC_WITH_KEPT_COPIES: u32 = 8;
+/// The version in which a group hands over its ledger when it is removed.
+pub const LOGIC_WITH_HEIRS: u32 = 8;
 /// The version in which execution checks the tags that an access decision has read ([`crate::command::SeenTags`]).
 pub const LOGIC_WITH_SEEN_TAGS: u32 = 8;
 /// Below this cluster version, a member may run a release that serves a request for another member itself.

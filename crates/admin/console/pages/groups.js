@@ -15,8 +15,9 @@ const NAME_HINT = "Lower-case letters, digits and hyphens.";
 /** @param {View} view */
 export function groupsPage({ session, signal }) {
   const draw = async () => {
-    /** @type {[{ groups: Group[] }, { locations: BucketLocation[] }]} */
-    const [{ groups }, { locations }] = await Promise.all([get("groups", signal), get("locations", signal)]);
+    /** @type {[{ groups: Group[], retired?: { group: Group, heir: Group }[] }, { locations: BucketLocation[] }]} */
+    const [listed, { locations }] = await Promise.all([get("groups", signal), get("locations", signal)]);
+    const { groups, retired } = listed;
     const verdicts = (await status().catch(() => null))?.health.cluster?.groups ?? [];
     /** @type {Moves | null} */
     const moving = groups.length > 1 ? await get("moves", signal).catch(() => null) : null;
@@ -43,6 +44,14 @@ export function groupsPage({ session, signal }) {
         ),
       ),
       moving && loadCards(moving),
+      retired &&
+        card(
+          { title: "Removed groups", note: "An heir serves the receipts, the audit log and the trust file of each" },
+          table(
+            [["Group", "wide"], ["Heir"]],
+            retired.map(({ group, heir }) => [group.name, heir.name]),
+          ),
+        ),
       card(
         {
           title: "Locations",
@@ -87,7 +96,8 @@ function groupRow(group, verdicts, hasOthers, session) {
   const remove = () =>
     confirm(
       { title: `Remove ${group.name}?`, action: "Remove", typed: group.name },
-      "It must have no bucket and be in no location. Stop its nodes afterwards, and delete their directories.",
+      "It must be drained, or have no bucket and be in no location. A drained group first hands over its ledger. " +
+        "Afterwards, stop its nodes, take a backup, and delete their directories.",
       () => native("DELETE", `groups/${id}`).then(reload),
     );
   const verdict = verdicts.find((verdict) => verdict.id === id);

@@ -17,29 +17,36 @@ use super::{NativeRoutes, json, proof};
 
 impl NativeRoutes {
     pub(super) async fn search_log(&self, uri: &Uri) -> S3Result<S3Response<Body>> {
-        let mut query = LogQuery { limit: LIST_PAGE_MAX, ..LogQuery::default() };
-        for (name, value) in Query::of(uri).pairs() {
-            let number =
-                || value.parse::<u64>().map_err(|_| s3_error!(InvalidArgument, "{name} must be a whole number."));
-            match name {
-                "bucket" => query.bucket = Some(value.to_owned()),
-                "prefix" => value.clone_into(&mut query.prefix),
-                "principal" => query.principal = Some(value.to_owned()),
-                "since_ms" => query.since_ms = Some(number()?),
-                "until_ms" => query.until_ms = Some(number()?),
-                "from" => query.from = number()?,
-                "limit" => query.limit = usize::try_from(number()?).unwrap_or(usize::MAX).clamp(1, LIST_PAGE_MAX),
-                _ => return Err(s3_error!(InvalidArgument, "There is no parameter {name:?} on this route.")),
-            }
-        }
+        let query = log_query(uri)?;
         self.node.catch_up_ledger().await;
         let node = self.node.clone();
         let page =
             tokio::task::spawn_blocking(move || node.search_log(&query)).await.map_err(S3Error::internal_error)?;
-        let page = page.map_err(|error| proof(&error))?;
-        let page = LogPage { entries: page.entries.into_iter().map(describe).collect(), next: page.next };
+        let page = describe_page(page.map_err(|error| proof(&error))?);
         json(StatusCode::OK, &self.with_ledger(page)?)
     }
+}
+
+pub(super) fn log_query(uri: &Uri) -> S3Result<LogQuery> {
+    let mut query = LogQuery { limit: LIST_PAGE_MAX, ..LogQuery::default() };
+    for (name, value) in Query::of(uri).pairs() {
+        let number = || value.parse::<u64>().map_err(|_| s3_error!(InvalidArgument, "{name} must be a whole number."));
+        match name {
+            "bucket" => query.bucket = Some(value.to_owned()),
+            "prefix" => value.clone_into(&mut query.prefix),
+            "principal" => query.principal = Some(value.to_owned()),
+            "since_ms" => query.since_ms = Some(number()?),
+            "until_ms" => query.until_ms = Some(number()?),
+            "from" => query.from = number()?,
+            "limit" => query.limit = usize::try_from(number()?).unwrap_or(usize::MAX).clamp(1, LIST_PAGE_MAX),
+            _ => return Err(s3_error!(InvalidArgument, "There is no parameter {name:?} on this route.")),
+        }
+    }
+    Ok(query)
+}
+
+pub(super) fn describe_page(page: node::LogPage) -> LogPage {
+    LogPage { entries: page.entries.into_iter().map(describe).collect(), next: page.next }
 }
 
 fn describe((index, entry, Readable { bucket, key, detail, .. }): (u64, Entry, Readable)) -> LogEntry {

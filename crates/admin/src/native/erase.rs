@@ -70,7 +70,7 @@ impl NativeRoutes {
         }
         let groups = groups.map_err(|reason| incomplete(&format!("the root group cannot say where else: {reason}")))?;
         let mut failures = Vec::new();
-        for group in groups.into_iter().filter(|group| *group != own) {
+        for group in groups.clone().into_iter().filter(|group| *group != own) {
             let result = match of_owner.take_if(|_| owner == Some(group)) {
                 Some(erasure) => Ok(erasure),
                 None => others.repeat::<Erasure>(group, "erasures").await,
@@ -87,6 +87,15 @@ impl NativeRoutes {
         // A move that began and ended meanwhile may have taken the key to a group that had already erased it.
         if failures.is_empty() && (before.is_none() || before != route().await) {
             failures.push("the bucket may have moved meanwhile".to_owned());
+        }
+        // The map is now newer than those erasures. An heir may have copied the details before them, even after its own erasure.
+        let map = self.node.map();
+        for ledger in &map.inheritances {
+            if failures.is_empty() && groups.contains(&ledger.group) {
+                let name = name_of(&map, ledger.heir).name;
+                let failed = |error| incomplete(&format!("the group {name} has not begun ({})", trouble(&error)));
+                started.push(others.repeat(ledger.heir, "erasures").await.map_err(failed)?);
+            }
         }
         let forks = started.iter_mut().find_map(|erasure| erasure.forks.take());
         let mut started = started.into_iter();

@@ -17,6 +17,7 @@ use types::command::PutNode;
 use types::groups::{GroupInfo, GroupOp, GroupState, Map, MoveStep, ROOT_NAME, Route};
 use types::{GroupId, Outcome};
 
+use super::inherited::with_retired;
 use super::keys::accept;
 use super::others::{Others, trouble};
 use super::{NativeRoutes, decode, document, has_parameter, json, no_such_route};
@@ -39,7 +40,7 @@ impl NativeRoutes {
             let reports = reports.map(|(group, report)| (group.id, report.map_err(|error| trouble(&error))));
             listed = merge((own, listed), reports.collect());
         }
-        json(StatusCode::OK, &Groups { groups: listed, responding_group: own.0 })
+        json(StatusCode::OK, &with_retired(&map, Groups { groups: listed, responding_group: own.0 }))
     }
 
     pub(super) async fn group_names(&self) -> S3Result<S3Response<Body>> {
@@ -57,7 +58,7 @@ impl NativeRoutes {
             locations: map.locations.iter().map(|location| location.name.clone()).collect(),
             default_location: map.default_location.clone(),
         };
-        json(StatusCode::OK, &names)
+        json(StatusCode::OK, &with_retired(&map, names))
     }
 
     pub(super) async fn bucket_groups(&self, bucket: &str) -> S3Result<S3Response<Body>> {
@@ -106,13 +107,7 @@ impl NativeRoutes {
         let map = self.current_map().await?;
         let group = find_group(&map, &decode(name)?)?;
         let op = match (method, action) {
-            (Method::DELETE, "") => {
-                Box::pin(self.check_removal(group, has_parameter(uri, "discard-ledger"))).await?;
-                if !has_parameter(uri, "force") {
-                    Box::pin(self.refuse_spares(group)).await?;
-                }
-                GroupOp::Remove { group, force: has_parameter(uri, "force") }
-            }
+            (Method::DELETE, "") => Box::pin(self.prepare_removal(context, &map, group, uri)).await?,
             (Method::POST, "drain") => {
                 return json(StatusCode::OK, &Box::pin(self.drain(context, group, has_parameter(uri, "force"))).await?);
             }

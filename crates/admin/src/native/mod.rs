@@ -9,6 +9,7 @@ mod disks;
 mod erase;
 mod groups;
 mod import;
+mod inherited;
 mod inline_limit;
 mod jobs;
 mod keys;
@@ -23,6 +24,7 @@ mod others;
 mod outcome;
 mod qkd;
 mod receipt;
+mod removal;
 mod rights;
 mod roles;
 mod snapshots;
@@ -314,6 +316,9 @@ impl NativeRoutes {
         if forwarded.is_some_and(|forwarded| !forwarded.allows_administration) && !route.is_data() {
             return Err(refused_at_gateway());
         }
+        if let Some(group) = self.retired_group(route, &request.headers).filter(|_| request.method == Method::GET) {
+            return Box::pin(self.read_inherited(group, request.uri.clone())).await;
+        }
         let others = Others::of(&self.node, &context, &request.headers);
         let others = others.as_ref();
         if request.method == Method::GET && route.reads_local_settings() && self.node.ready().is_ok() {
@@ -358,13 +363,7 @@ impl NativeRoutes {
                     self.node.catch_up_checkpoint().await;
                     tile = self.node.tile(path);
                 }
-                let tile = tile.map_err(|error| proof(&error))?;
-                let mut response = S3Response::new(Body::from(tile));
-                set_type(&mut response, "application/octet-stream");
-                // Tiles of one width never change.
-                let immutable = HeaderValue::from_static("max-age=31536000, immutable");
-                response.headers.insert(header::CACHE_CONTROL, immutable);
-                Ok(response)
+                tile.map(tile_response).map_err(|error| proof(&error))
             }
             (Method::GET, Route::Receipt(object)) => self.receipt(&context, object, request.uri.query()).await,
             (Method::GET, Route::Proof(order)) => self.proof(order, asks_for_witnesses(&request.uri)).await,
@@ -540,6 +539,15 @@ fn decode(piece: &str) -> S3Result<String> {
 
 fn set_type(response: &mut S3Response<Body>, content_type: &'static str) {
     response.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+}
+
+fn tile_response(tile: bytes::Bytes) -> S3Response<Body> {
+    let mut response = S3Response::new(Body::from(tile));
+    set_type(&mut response, "application/octet-stream");
+    // Tiles of one width never change.
+    let immutable = HeaderValue::from_static("max-age=31536000, immutable");
+    response.headers.insert(header::CACHE_CONTROL, immutable);
+    response
 }
 
 fn text(bytes: Vec<u8>) -> S3Response<Body> {

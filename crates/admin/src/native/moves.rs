@@ -274,33 +274,8 @@ impl NativeRoutes {
         self.node.health().cluster.last_backup_ms
     }
 
-    /// Refuses to remove a group whose ledger has the receipts of buckets that have moved away, or that has yet to send their events.
-    pub(super) async fn check_removal(&self, group: GroupId, discards_ledger: bool) -> S3Result<()> {
-        if group == GroupId::ROOT || self.node.group_id() != GroupId::ROOT {
-            return Ok(());
-        }
-        let has_left = |row: &BucketRow| {
-            let hosting = row.hosting.as_ref();
-            hosting.is_some_and(|hosting| hosting.visited.contains(&group) && !hosting.route.has(group))
-        };
-        let left: Vec<_> = self.root_buckets().await?.into_iter().filter(|(_, row)| has_left(row)).collect();
-        if let Some((bucket, _)) = left.first().filter(|_| !discards_ledger) {
-            return Err(s3_error!(
-                InvalidArgument,
-                "The group's ledger may have the receipts of objects that have moved away, for example in {bucket}. Keep the \
-                 group running, or give up new proofs for them with --discard-ledger. Before that, save its trust file \
-                 (`entangle ledger policy --out-dir DIR`) and its audit log (`entangle ledger log`), which go with it."
-            ));
-        }
-        let heirs: BTreeSet<GroupId> = left.iter().flat_map(|(_, row)| route_of(row).groups()).collect();
-        for heir in heirs {
-            self.await_events(group, heir).await?;
-        }
-        Ok(())
-    }
-
     /// Returns once `former` has sent the events of the buckets that `heir` has taken over.
-    async fn await_events(&self, former: GroupId, heir: GroupId) -> S3Result<()> {
+    pub(super) async fn await_events(&self, former: GroupId, heir: GroupId) -> S3Result<()> {
         let deadline = Instant::now() + EVENTS_TIMEOUT;
         loop {
             let report = self.node.moves_in(heir).await.map_err(|error| error::write(&error))?;
@@ -315,7 +290,7 @@ impl NativeRoutes {
         }
     }
 
-    async fn root_buckets(&self) -> S3Result<Vec<(String, BucketRow)>> {
+    pub(super) async fn root_buckets(&self) -> S3Result<Vec<(String, BucketRow)>> {
         if self.node.group_id() != GroupId::ROOT {
             return Err(s3_error!(
                 InvalidArgument,

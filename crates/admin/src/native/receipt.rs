@@ -137,6 +137,6 @@ impl NativeRoutes {
     }
 }
 
-fn order_key(text: &str) -> S3Result<OrderKey> {
+pub(super) fn order_key(text: &str) -> S3Result<OrderKey> {
     OrderKey::from_hex(text).ok_or_else(|| s3_error!(InvalidArgument, "An order key has 56 lower-case hex digits."))
 }

@@ -222,8 +222,7 @@ impl Call<'_> {
         let node = &self.routes.node;
         let snapshot = catalog::history::snapshot(&node.read(), self.bucket, name)?;
         let Some(group) = snapshot.and_then(|row| row.seal?.proof?.order.group()) else { return Ok(false) };
-        let is_unknown = node.has_groups() && node.map().group(group).is_none();
-        Ok(is_unknown && node.refresh_map().await?.group(group).is_none())
+        Ok(node.has_groups() && node.ledger_keeper(group).await?.is_none())
     }
 
     /// `source` is the bucket that has the snapshot.

@@ -299,7 +299,16 @@ fn describe(fact: &mut Fact, command: &Command) {
                     *key = format!("ledger/loss/{}-{}", segment.first, segment.entries().end);
                     segment.tiles.clear();
                 }
-                Op::ConfigureStorage(ConfigureStorage::Archive { segment, .. }) => {
+                Op::ConfigureStorage(ConfigureStorage::InheritLedger { group, closing, .. }) => {
+                    *key = format!("ledger/inherit/{group}");
+                    // The signed texts may not fit into a side record.
+                    if let Some(closing) = closing {
+                        **closing = types::archive::Closing { size: closing.size, ..Default::default() };
+                    }
+                }
+                Op::ConfigureStorage(
+                    ConfigureStorage::Archive { segment, .. } | ConfigureStorage::InheritSegment { segment, .. },
+                ) => {
                     *key = format!("ledger/archive/{}-{}", segment.first, segment.entries().end);
                     segment.tiles.clear();
                 }
@@ -327,7 +336,7 @@ fn group_key(op: &GroupOp) -> String {
         GroupOp::Remove { group, .. } | GroupOp::RemoveLost { group, .. } | GroupOp::Resync(group) => {
             format!("group/{group}")
         }
-        GroupOp::Drain { group, .. } => format!("group/{group}"),
+        GroupOp::Drain { group, .. } | GroupOp::Retire { group, .. } => format!("group/{group}"),
         GroupOp::Move { bucket, .. } => format!("move/{}", clip(bucket, BUCKET_NAME_LEN_MAX)),
         GroupOp::Confirm(report) => format!("group/{}", report.group),
         GroupOp::Adopt(adoption) => format!("group/{}", adoption.report.group),

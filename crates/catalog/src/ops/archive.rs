@@ -2,7 +2,7 @@
 //! entries before it drops them.
 
 use bytes::Bytes;
-use types::archive::{LedgerSegment, RETENTION_DELAY_NS, SEGMENT_TILES_MAX, TILE_ENTRIES};
+use types::archive::{LedgerSegment, RETENTION_DELAY_NS, SEGMENT_TILES_MAX, TILE_ENTRIES, inherited_from};
 use types::object::{Body, PlacementId};
 use types::state::Table;
 use types::{Outcome, Refusal};
@@ -11,7 +11,7 @@ use crate::check::ensure;
 use crate::context::{Run, Stop, bodies};
 use crate::logic::LOGIC_WITH_LEDGER_GAPS;
 use crate::query;
-use crate::rows::{FormerRetention, SegmentRow, StorageRow, key};
+use crate::rows::{ArchiveRow, FormerRetention, SegmentRow, StorageRow, key};
 
 /// Checks what needs no state.
 pub(super) fn check(segment: &LedgerSegment) -> Result<(), Refusal> {
@@ -50,7 +50,10 @@ pub(super) fn put(
     let old = query::segment_of(&run.draft, segment.first)?;
     ensure(old.as_ref().map(|old| old.segment.placement.id) == replaces, "another member has written this segment")?;
     let old_gaps = old.iter().flat_map(|old| old.segment.gaps());
-    if accepts_loss {
+    if accepts_loss && inherited_from(segment.first).is_some() {
+        // The other totals describe the group's own ledger.
+        archive.loss.get_or_insert_default().at = run.timestamp;
+    } else if accepts_loss {
         let loss = archive.loss.get_or_insert_default();
         loss.entries = loss.entries.saturating_sub(old_gaps.map(|gap| gap.end - gap.start).sum());
         loss.at = run.timestamp;
@@ -60,21 +63,18 @@ pub(super) fn put(
     } else {
         ensure(old_gaps.eq(segment.gaps()), "only an operator can accept the loss of entries")?;
     }
-    match old {
+    match &old {
         None => {
             ensure(segment.first == archive.end, "the segment does not follow the archive")?;
             archive.end = entries.end;
         }
-        Some(SegmentRow { order, segment: old }) => {
+        Some(row) => {
+            let old = &row.segment;
             let roots = |segment: &LedgerSegment| segment.tiles.iter().map(|tile| tile.root).collect::<Vec<_>>();
-            ensure(old.first == segment.first && roots(&old) == roots(segment), "the segment has other entries")?;
-            if old.has_body() {
-                run.draft.delete(Table::Catalog, key::reference(old.placement.id, order, 0));
-            }
-            archive.bytes = archive.bytes.saturating_sub(old.placement.len());
+            ensure(old.first == segment.first && roots(old) == roots(segment), "the segment has other entries")?;
+            release(run, &mut archive, row);
         }
     }
-    archive.bytes += segment.placement.len();
     if segment.expiry.is_some() && entries.end > archive.expired {
         let retention_ns = query::storage(&run.draft)?
             .retention_at(run.timestamp)
@@ -85,11 +85,25 @@ pub(super) fn put(
         )?;
         archive.expired = entries.end;
     }
+    store(run, archive, segment);
+    Ok(Outcome::Done)
+}
+
+/// Gives up the body of a segment.
+pub(super) fn release(run: &mut Run<'_>, archive: &mut ArchiveRow, SegmentRow { order, segment }: &SegmentRow) {
+    if segment.has_body() {
+        run.draft.delete(Table::Catalog, key::reference(segment.placement.id, *order, 0));
+    }
+    archive.bytes = archive.bytes.saturating_sub(segment.placement.len());
+}
+
+/// Stores a segment, and the totals with its bytes.
+pub(super) fn store(run: &mut Run<'_>, mut archive: ArchiveRow, segment: &LedgerSegment) {
+    archive.bytes += segment.placement.len();
     let order = run.order(0);
     if segment.has_body() {
         run.draft.put(Table::Catalog, key::reference(segment.placement.id, order, 0), Bytes::new());
     }
-    run.draft.put_row(key::segment(entries.end), &SegmentRow { order, segment: segment.clone() });
+    run.draft.put_row(key::segment(segment.entries().end), &SegmentRow { order, segment: segment.clone() });
     run.draft.put_row(key::ARCHIVE, &archive);
-    Ok(Outcome::Done)
 }

@@ -38,6 +38,9 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         }
         (None, GroupOp::Found(founding)) => directory::found(run, founding)?,
         (None, GroupOp::Remove { group, force }) => directory::remove(run, *group, *force)?,
+        (None, GroupOp::Retire { group, force, heir, copied }) => {
+            directory::retire(run, (*group, *force), *heir, copied.as_deref())?;
+        }
         (None, &GroupOp::RemoveLost { group, silent_s, drops_shards }) => {
             return lost::remove(run, group, silent_s, drops_shards, fact);
         }

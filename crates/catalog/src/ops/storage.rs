@@ -8,7 +8,7 @@ use types::storage::{
 };
 use types::{Outcome, Refusal};
 
-use super::{archive, standing};
+use super::{archive, inherit, standing};
 use crate::check::{ensure, is_bucket_name};
 use crate::context::{Run, Stop, bucket_row};
 use crate::logic::LOGIC_WITH_MEMBER_CODES;
@@ -46,9 +46,10 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
             }
             ensure(rule.width() <= rule.vaults.len(), "each copy or shard needs a vault of its own")
         }
-        ConfigureStorage::Archive { segment, .. } | ConfigureStorage::AcceptLoss { segment, .. } => {
-            archive::check(segment)
-        }
+        ConfigureStorage::Archive { segment, .. }
+        | ConfigureStorage::AcceptLoss { segment, .. }
+        | ConfigureStorage::InheritSegment { segment, .. } => archive::check(segment),
+        ConfigureStorage::InheritLedger { group, .. } => inherit::check_group(*group),
         ConfigureStorage::SetRetention(Some(seconds)) => {
             ensure(*seconds >= RETENTION_SECONDS_MIN, "the ledger keeps details for at least an hour")
         }
@@ -119,6 +120,15 @@ fn apply(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
         ConfigureStorage::Detach => detach(&mut storage, run)?,
         // No rule changes, so the generation stays.
         ConfigureStorage::Archive { segment, replaces } => return archive::put(run, segment, *replaces, false),
+        ConfigureStorage::InheritLedger { group, lineage, closing: None } => {
+            return inherit::begin(run, *group, *lineage);
+        }
+        ConfigureStorage::InheritLedger { group, lineage, closing: Some(closing) } => {
+            return inherit::close(run, *group, *lineage, closing);
+        }
+        ConfigureStorage::InheritSegment { segment, lineage, entries } => {
+            return inherit::extend(run, segment, *lineage, *entries);
+        }
         // The new generation begins a repair pass, whose report no longer counts the lost body.
         ConfigureStorage::AcceptLoss { segment, replaces } => _ = archive::put(run, segment, *replaces, true)?,
         ConfigureStorage::SetRetention(seconds) => archive::set_retention(run, &mut storage, *seconds),

@@ -3,12 +3,13 @@
 use core::ops::{ControlFlow, Range};
 use std::collections::BTreeMap;
 
-use types::OrderKey;
+use types::archive::{LEDGER_ENTRIES_MAX, inherited_base};
 use types::state::{ReadError, StateRead, Table};
+use types::{GroupId, OrderKey};
 
 use super::objects::possible;
 use super::scan;
-use crate::rows::{ArchiveRow, ErasureRow, ObjectRow, Row, SegmentRow, key};
+use crate::rows::{ArchiveRow, ErasureRow, InheritedRow, ObjectRow, Row, SegmentRow, key};
 
 /// The totals of the archive; zeros before its first segment.
 pub fn archive(state: &dyn StateRead) -> Result<ArchiveRow, ReadError> {
@@ -19,7 +20,8 @@ pub fn archive(state: &dyn StateRead) -> Result<ArchiveRow, ReadError> {
 pub fn segment_of(state: &dyn StateRead, index: u64) -> Result<Option<SegmentRow>, ReadError> {
     let mut found = None;
     each_row(state, index, |row| {
-        found = Some(row);
+        // The next segment may be one of an inherited ledger.
+        found = Some(row).filter(|row| row.segment.first <= index);
         ControlFlow::Break(())
     })?;
     Ok(found)
@@ -27,16 +29,42 @@ pub fn segment_of(state: &dyn StateRead, index: u64) -> Result<Option<SegmentRow
 
 /// The runs of entries whose loss an operator has accepted, in order.
 pub fn ledger_gaps(state: &dyn StateRead) -> Result<Vec<Range<u64>>, ReadError> {
+    archive(state)?.loss.map_or(Ok(Vec::new()), |loss| gaps_in(state, 0..loss.end))
+}
+
+/// The same for an inherited ledger, by its own indexes.
+pub fn inherited_gaps(state: &dyn StateRead, group: GroupId) -> Result<Vec<Range<u64>>, ReadError> {
+    gaps_in(state, inherited_base(group)..inherited_base(group).saturating_add(LEDGER_ENTRIES_MAX))
+}
+
+/// The copy of another group's ledger.
+pub fn inherited_ledger(state: &dyn StateRead, group: GroupId) -> Result<Option<InheritedRow>, ReadError> {
+    scan::row(state, &key::inherited(group))
+}
+
+/// The groups of whose ledgers there is a whole or partial copy, by number.
+pub fn inherited_ledgers(state: &dyn StateRead) -> Result<Vec<GroupId>, ReadError> {
+    let mut found = Vec::new();
+    scan::visit_prefix(state, key::ALL_INHERITED, |_, value| {
+        found.push(InheritedRow::from_value(value)?.group);
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
+}
+
+fn gaps_in(state: &dyn StateRead, ledger: Range<u64>) -> Result<Vec<Range<u64>>, ReadError> {
     let mut gaps: Vec<Range<u64>> = Vec::new();
-    let Some(loss) = archive(state)?.loss else { return Ok(gaps) };
-    each_row(state, 0, |row| {
-        for gap in row.segment.gaps() {
+    each_row(state, ledger.start, |row| {
+        if !ledger.contains(&row.segment.first) {
+            return ControlFlow::Break(());
+        }
+        for gap in row.segment.gaps().map(|gap| gap.start - ledger.start..gap.end - ledger.start) {
             match gaps.last_mut() {
                 Some(last) if last.end == gap.start => last.end = gap.end,
                 _ => gaps.push(gap),
             }
         }
-        if row.segment.entries().end < loss.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        ControlFlow::Continue(())
     })?;
     Ok(gaps)
 }

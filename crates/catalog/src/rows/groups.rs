@@ -64,6 +64,12 @@ pub struct GroupRow {
     /// Whether a restored root has yet to learn which keys have moved to it since the backup.
     #[cbor(n(15), skip_if = "is_default")]
     pub is_unheard: bool,
+    /// The group that has all or a part of its ledger. It counts only while that group is not removed.
+    #[n(16)]
+    pub heir: Option<GroupId>,
+    /// Whether it was removed after the heir had copied its whole ledger.
+    #[cbor(n(17), skip_if = "is_default")]
+    pub is_retired: bool,
 }
 
 impl GroupRow {

@@ -100,6 +100,12 @@ pub(crate) fn storage() -> Vec<u8> {
 /// The totals of the ledger's archive.
 pub(crate) const ARCHIVE: &[u8] = b"Le";
 pub(crate) const ALL_SEGMENTS: &[u8] = b"Ls";
+pub(crate) const ALL_INHERITED: &[u8] = b"Li";
+
+/// The copy of another group's ledger.
+pub(crate) fn inherited(group: types::GroupId) -> Vec<u8> {
+    [ALL_INHERITED, &group.0.to_be_bytes()].concat()
+}
 
 /// A segment of the ledger's archive, by the index after its last entry.
 pub(crate) fn segment(end: u64) -> Vec<u8> {

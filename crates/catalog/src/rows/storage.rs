@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
-use types::archive::LedgerSegment;
+use types::archive::{Closing, LedgerSegment};
 use types::object::cbor_bytes;
 use types::storage::{BackupSource, Rule, VaultSpec, VaultState};
-use types::{OrderKey, Timestamp};
+use types::{GroupId, OrderKey, Timestamp};
 
 /// The external vaults and the default placement rule (`V`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -138,4 +138,21 @@ pub struct SegmentRow {
     /// The segment.
     #[n(1)]
     pub segment: LedgerSegment,
+}
+
+/// The copy of another group's ledger (`Li`). Its segments are in the archive.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct InheritedRow {
+    /// The group that wrote the ledger.
+    #[n(0)]
+    pub group: GroupId,
+    /// The root's command that started or last restored that group.
+    #[n(1)]
+    pub lineage: OrderKey,
+    /// The entries that are copied.
+    #[n(2)]
+    pub entries: u64,
+    /// Present once the copy was verified.
+    #[n(3)]
+    pub closing: Option<Closing>,
 }

@@ -6,6 +6,7 @@ mod copies;
 mod directory;
 mod exchange;
 mod formats;
+mod heirs;
 mod history;
 mod lost;
 mod moves;

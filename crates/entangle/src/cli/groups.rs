@@ -75,10 +75,13 @@ pub(crate) struct TokenArgs {
 pub(crate) struct GroupRemoveArgs {
     /// Name or number of the group
     pub(crate) name: String,
-    /// Continue even if the group holds orphaned buckets or spare copies
+    /// Continue even if the group holds orphaned buckets or spare copies, or its heir is degraded
     #[arg(long)]
     pub(crate) force: bool,
-    /// Continue even if its ledger has the receipts of objects that have moved away; no new proofs exist for them
+    /// Group that keeps its ledger [default: the one with most of its former buckets]
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["lost", "discard_ledger"])]
+    pub(crate) heir: Option<String>,
+    /// Do not hand over its ledger: give up its audit log, its trust file, and new receipts for the objects that it wrote
     #[arg(long, conflicts_with = "lost")]
     pub(crate) discard_ledger: bool,
     /// The group is lost for good and has no backup: permanently delete its buckets, and take it out of its locations

@@ -52,7 +52,7 @@ pub(super) async fn run(args: &LedgerLogArgs, environment: &Environment) -> anyh
         limit: None,
     };
     let (remote, limit) = (Remote::open(&args.remote, environment)?, args.limit as usize);
-    let mut groups = remote.groups().await?;
+    let mut groups = remote.ledgers().await?;
     if groups.len() < 2 {
         let Found { entries, next, gaps } = search(&remote, query, limit).await?;
         let mut text: String = entries.iter().map(|(entry, _)| line(entry, "")).collect();
@@ -74,8 +74,11 @@ pub(super) async fn run(args: &LedgerLogArgs, environment: &Environment) -> anyh
     }
     // The root's ledger has the changes to the bucket itself.
     if let Some(bucket) = bucket.filter(|bucket| !bucket.is_empty())
-        && let Some(ledgers) = remote.request(|api| api.bucket_groups(bucket)).await?.into_inner().ledgers
+        && let Some(mut ledgers) = remote.request(|api| api.bucket_groups(bucket)).await?.into_inner().ledgers
     {
+        let mut retired = remote.retired().await?;
+        retired.retain(|retired| ledgers.contains(&retired.heir.id));
+        ledgers.extend(retired.iter().map(|retired| retired.group.id));
         groups.retain(|group| group.id == types::GroupId::ROOT.0 || ledgers.contains(&group.id));
     }
     let mut results = Vec::new();

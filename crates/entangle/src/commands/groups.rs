@@ -17,7 +17,7 @@ use crate::settings::{Environment, Origin, Sourced, reached};
 
 /// A change that has waited longer for a group, or a longer silence of the root, is reported as a problem.
 const LAG_MS_MAX: u64 = 30_000;
-/// The node responds once the whole bucket is deleted.
+/// The node responds once the whole bucket is deleted, or the whole ledger is copied.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) async fn run(command: &GroupCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
@@ -29,10 +29,16 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
         GroupCommand::List(args) => {
             let remote = Remote::open(&args.remote, environment)?;
             // Only the root knows of moves, and the list matters most while the root is away.
-            let (listed, moves) =
-                tokio::join!(remote.request(|api| api.groups()), remote.request(|api| api.moves_overview()));
+            let (listed, moves) = tokio::join!(
+                remote.request(|api| api.groups_and_retired()),
+                remote.request(|api| api.moves_overview())
+            );
             let listed = listed?;
-            let mut text = describe(&listed.groups, console.style);
+            let mut text = describe(&listed.response.groups, console.style);
+            for retired in &listed.retired {
+                let (name, heir) = (escaped(&retired.group.name), escaped(&retired.heir.name));
+                text += &format!("  {heir} keeps the ledger of the removed group {name} ({})\n", retired.group.id);
+            }
             let mut json = listed.into_json();
             match moves {
                 Ok(moves) => {
@@ -48,25 +54,46 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
         }
         GroupCommand::Drain(args) => Box::pin(super::moves::drain(args, console, environment)).await,
         GroupCommand::Remove(args) if args.lost => Box::pin(remove_lost(args, console, environment)).await,
-        GroupCommand::Remove(args) => {
-            let remote = Remote::open(&args.remote, environment)?;
-            if args.discard_ledger {
-                remote.request(|api| api.remove_group_and_ledger(&args.name, args.force)).await?;
-            } else {
-                remote.request(|api| api.remove_group(&args.name, args.force)).await?;
-            }
-            let text = format!(
-                "The group {} is removed. Stop its nodes and delete their directories, which hold the cluster's keys.",
-                escaped(&args.name)
-            );
-            Ok(Report::done(json!({ "removed": args.name }), text))
-        }
+        GroupCommand::Remove(args) => Box::pin(remove(args, console, environment)).await,
         GroupCommand::Resync(args) => {
             Remote::open(&args.remote, environment)?.request(|api| api.resync_group(&args.name)).await?;
             let text = format!("The group {} copies all keys and bucket settings again.", escaped(&args.name));
             Ok(Report::done(json!({ "group": args.name }), text))
         }
     }
+}
+
+async fn remove(args: &GroupRemoveArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let remote = Remote::open_for(&args.remote, environment, PURGE_TIMEOUT)?;
+    let (id, name) = (remote.group_named(&args.name).await?.id, escaped(&args.name));
+    let mut removal = Box::pin(remote.request(|api| async move {
+        match &args.heir {
+            Some(heir) => api.retire_group(&args.name, heir, args.force).await,
+            None if args.discard_ledger => api.remove_group_and_ledger(&args.name, args.force).await,
+            None => api.remove_group(&args.name, args.force).await,
+        }
+    }));
+    if let Ok(removed) = tokio::time::timeout(Duration::from_secs(10), &mut removal).await {
+        removed?;
+    } else {
+        console.remark("a long ledger takes time to hand over; keep the group running until this command ends");
+        removal.await?;
+    }
+    let mut json = json!({ "removed": args.name });
+    let mut next = "Stop its nodes and".to_owned();
+    // The node that responds may belong to the removed group, so this is only for the message.
+    if let Some(retired) = remote.retired().await.unwrap_or_default().iter().find(|retired| retired.group.id == id) {
+        json["heir"] = json!(retired.heir);
+        next = format!(
+            "The group {} has verified its ledger, and serves its receipts, audit log and trust file.\nStop the nodes of {name}, \
+             take a backup, and then",
+            escaped(&retired.heir.name)
+        );
+    }
+    Ok(Report::done(
+        json,
+        format!("The group {name} is removed. {next} delete their directories, which hold the cluster's keys."),
+    ))
 }
 
 /// The lines of `entangle status`; empty in a cluster of one group.

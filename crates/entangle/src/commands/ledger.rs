@@ -42,7 +42,7 @@ pub(super) async fn run_verify(
         Err(_) => None,
     };
     let audit = Audit { trust, is_named, allowed_gaps: args.allow_gap.clone(), console };
-    let groups = match remote.groups().await {
+    let groups = match remote.ledgers().await {
         // A public ledger can be read without an access key, and the list of groups cannot.
         Err(failure) if failure.exit == Exit::Failed && remote.is_anonymous() => Vec::new(),
         groups => groups?,

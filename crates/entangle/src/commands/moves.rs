@@ -120,9 +120,8 @@ pub(super) async fn drain(
             ))
             .into());
         }
-        format!(
-            "The group {name} holds no bucket. While it runs, its ledger serves the receipts of the objects that have left."
-        )
+        let next = format!(" Keep it running until `entangle group remove {name}` has handed over its ledger.");
+        format!("The group {name} holds no bucket.{}", if group == types::GroupId::ROOT.0 { "" } else { &next })
     };
     Ok(Report::done(draining.into_json(), text))
 }

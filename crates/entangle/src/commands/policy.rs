@@ -72,7 +72,7 @@ async fn write_all(
     witnesses: Option<usize>,
     directory: &Path,
 ) -> anyhow::Result<Report> {
-    let groups = remote.groups().await?;
+    let groups = remote.ledgers().await?;
     std::fs::create_dir_all(directory)
         .map_err(|error| Failure::failed(format!("{} cannot be created: {error}", directory.display())))?;
     let (mut exit, mut lines, mut documents, mut written) = (Exit::Done, String::new(), Vec::new(), 0);

@@ -41,10 +41,25 @@ pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> 
     if head.headers.contains_key(MEMBER_HEADER) && !head.headers.contains_key(GROUP_HEADER) {
         return Err(s3_error!(InvalidArgument, "x-entangle-member needs x-entangle-group."));
     }
+    if let Some(heir) = heir_for(node, head, route, &plan.need) {
+        return Ok(Need::Named { group: heir, bucket: None }.into());
+    }
     if !head.headers.contains_key(GROUP_HEADER) || is_fixed {
         return Ok(plan);
     }
     named(node, head, plan.need.bucket().filter(|_| route != "log").map(str::to_owned))
+}
+
+/// The group that serves a request for the ledger of a removed group. No other route may reach it under that group's name.
+fn heir_for(node: &Node, head: &Parts, route: &str, need: &Need) -> Option<GroupId> {
+    const ROUTES: [&str; 8] = ["checkpoint", "group-names", "handover", "log", "place", "policy", "proof", "tile"];
+    route.split('/').next().filter(|name| ROUTES.contains(name))?;
+    let name = match (head.headers.get(GROUP_HEADER), need) {
+        (Some(name), _) => name.to_str().ok()?.to_owned(),
+        (None, Need::Named { group, .. }) => group.0.to_string(),
+        _ => return None,
+    };
+    node.map().find_retired(&name).filter(|ledger| ledger.group != node.group_id()).map(|ledger| ledger.heir)
 }
 
 /// The plan for a request with the header `x-entangle-group`.

@@ -80,24 +80,27 @@ impl Node {
 
     /// Searches the ledger. Blocks.
     pub fn search_log(&self, query: &LogQuery) -> Result<LogPage, ProofError> {
-        let (log, size) = (&self.group().ledger.log, self.group().ledger.head().size);
-        let start = query.since_ms.map_or(Ok(0), |ms| first_at(log, 0..size, ms))?.max(query.from).min(size);
-        let end = query.until_ms.map_or(Ok(size), |ms| first_at(log, start..size, ms))?;
-        let (mut entries, mut failed, mut stop) = (Vec::new(), None, end.min(start + SEARCHED_MAX));
-        let visited = Files(log).visit_sides(start..stop, &mut |index, side| {
-            match matching(log, query, index, side) {
-                Ok(found) => entries.extend(found),
-                Err(error) => failed = Some(error),
-            }
-            if failed.is_none() && entries.len() < query.limit {
-                return ControlFlow::Continue(());
-            }
-            stop = index + 1;
-            ControlFlow::Break(())
-        });
-        visited.map_err(unreadable)?;
-        failed.map_or(Ok(LogPage { entries, next: (stop < end).then_some(stop) }), Err)
+        search(&self.group().ledger.log, self.group().ledger.head().size, query)
     }
+}
+
+pub(super) fn search(log: &LogFiles, size: u64, query: &LogQuery) -> Result<LogPage, ProofError> {
+    let start = query.since_ms.map_or(Ok(0), |ms| first_at(log, 0..size, ms))?.max(query.from).min(size);
+    let end = query.until_ms.map_or(Ok(size), |ms| first_at(log, start..size, ms))?;
+    let (mut entries, mut failed, mut stop) = (Vec::new(), None, end.min(start + SEARCHED_MAX));
+    let visited = Files(log).visit_sides(start..stop, &mut |index, side| {
+        match matching(log, query, index, side) {
+            Ok(found) => entries.extend(found),
+            Err(error) => failed = Some(error),
+        }
+        if failed.is_none() && entries.len() < query.limit {
+            return ControlFlow::Continue(());
+        }
+        stop = index + 1;
+        ControlFlow::Break(())
+    });
+    visited.map_err(unreadable)?;
+    failed.map_or(Ok(LogPage { entries, next: (stop < end).then_some(stop) }), Err)
 }
 
 fn matching(

@@ -97,7 +97,7 @@ impl Node {
     }
 
     /// The receipt file of an entry, from the group that has ordered it. `None` if there is no such entry, it was erased, it is
-    /// not about the bucket and the key in `names`, or its group was removed.
+    /// not about the bucket and the key in `names`, or its group was removed without an heir.
     #[boxed]
     pub async fn receipt_file(
         &self,
@@ -108,8 +108,9 @@ impl Node {
         let Some(id) = order.group().filter(|id| *id != self.group_id() && self.has_groups()) else {
             return group.ledger.receipt_file(order, names).await;
         };
-        if self.map().group(id).is_none() && self.refresh_map().await?.group(id).is_none() {
-            return Ok(None);
+        let Some(id) = self.ledger_keeper(id).await? else { return Ok(None) };
+        if id == self.group_id() {
+            return Box::pin(crate::jobs::archive::inherit::receipt_file(group, order, names)).await;
         }
         let call = Call::Receipt(order, names.map(|(bucket, key)| (bucket.to_owned(), key.to_owned())));
         let called = Box::pin(group.cluster.call(id, &call, RECEIPT_TIMEOUT + CALL_TIMEOUT)).await;

@@ -152,7 +152,9 @@ impl<'a> Named<'a> {
         let bodies: Vec<(String, Placement)> = match op {
             Op::PutObject(put) => placed(&put.bucket, &put.body).into_iter().collect(),
             Op::ConfigureStorage(
-                ConfigureStorage::Archive { segment, .. } | ConfigureStorage::AcceptLoss { segment, .. },
+                ConfigureStorage::Archive { segment, .. }
+                | ConfigureStorage::AcceptLoss { segment, .. }
+                | ConfigureStorage::InheritSegment { segment, .. },
             ) if segment.has_body() => {
                 vec![(String::new(), segment.placement.clone())]
             }

@@ -124,6 +124,43 @@ pub(crate) enum Call {
     /// Like [`Call::EventsSent`], for the notification target of this name.
     #[n(38)]
     EventsSentTo(#[n(0)] String, #[n(1)] OrderKey, #[n(2)] String),
+    /// From the root to an heir, which copies one more segment: [`Copied`].
+    #[n(50)]
+    Inherit(#[n(0)] Bequest),
+    /// The [`Closing`](types::archive::Closing) of this group's ledger, if the recipient's group has that ledger.
+    #[n(51)]
+    Closing(#[n(0)] GroupId),
+    /// Tiles of this group's ledger, from one entry up to at most another: for each its root, and its bytes unless it is lost.
+    #[n(52)]
+    Tiles(#[n(0)] GroupId, #[n(1)] u64, #[n(2)] u64),
+}
+
+/// A ledger that an heir is to copy.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct Bequest {
+    /// The group that wrote it.
+    #[n(0)]
+    pub(crate) ledger: GroupId,
+    /// The root's command that started or last restored that group.
+    #[n(1)]
+    pub(crate) lineage: OrderKey,
+    /// The group that has it.
+    #[n(2)]
+    pub(crate) source: GroupId,
+}
+
+/// The result of [`Call::Inherit`].
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) enum Copied {
+    /// The heir has verified and stored all that the source has.
+    #[n(0)]
+    All,
+    /// It has made progress.
+    #[n(1)]
+    Part,
+    /// Its catalog has refused the step, for a reason that may pass.
+    #[n(2)]
+    Refused(#[n(0)] String),
 }
 
 /// The size and the load of a group, and its part in moves.

@@ -25,6 +25,26 @@ pub struct Map {
     /// The buckets that have a location, by name. All others are in the root.
     #[n(4)]
     pub buckets: Vec<(String, Route)>,
+    /// The groups that have begun or completed to hand over their ledgers, by number.
+    #[cbor(n(5), skip_if = "Vec::is_empty")]
+    pub inheritances: Vec<Inheritance>,
+}
+
+/// A ledger of which another group has a copy.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Inheritance {
+    /// The group that wrote it.
+    #[n(0)]
+    pub group: GroupId,
+    /// Its name.
+    #[n(1)]
+    pub name: String,
+    /// The group with the copy.
+    #[n(2)]
+    pub heir: GroupId,
+    /// Whether the copy is complete and the group is removed, so that the heir serves the ledger.
+    #[n(3)]
+    pub is_retired: bool,
 }
 
 impl Map {
@@ -45,6 +65,24 @@ impl Map {
     #[must_use]
     pub fn group(&self, id: GroupId) -> Option<&GroupInfo> {
         self.groups.iter().find(|group| group.id == id)
+    }
+
+    /// The removed groups whose ledgers are still served.
+    pub fn retired(&self) -> impl Iterator<Item = &Inheritance> {
+        self.inheritances.iter().filter(|ledger| ledger.is_retired)
+    }
+
+    /// The newest of those with this name or number, unless a present group has that name.
+    #[must_use]
+    pub fn find_retired(&self, text: &str) -> Option<&Inheritance> {
+        let named = self.retired().filter(|ledger| ledger.name == text || text.parse() == Ok(ledger.group.0));
+        named.max_by_key(|ledger| ledger.group).filter(|_| self.find_group(text).is_none())
+    }
+
+    /// The group that serves the ledger of a present or removed group.
+    #[must_use]
+    pub fn ledger_keeper(&self, id: GroupId) -> Option<GroupId> {
+        self.group(id).map(|_| id).or_else(|| Some(self.retired().find(|ledger| ledger.group == id)?.heir))
     }
 
     /// The group with this name, or with this number in decimal.

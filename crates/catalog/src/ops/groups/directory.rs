@@ -80,8 +80,54 @@ pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> 
 }
 
 pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(), Stop> {
+    let mut row = load_removable(run, group, force)?;
+    if row.is_draining {
+        leave_locations(run, group)?;
+    }
+    if row.is_unheard {
+        outbox::publish_heard(run, group)?;
+    }
+    outbox::clear(run, group, &mut row);
+    // The row stays for its founder, from whom the group's ledger is verified.
+    let removed = GroupRow { state: GroupState::Removed, members: Vec::new(), orphans: Vec::new(), ..row };
+    run.draft.put_row(place::group(group), &removed);
+    Ok(touch_map(run)?)
+}
+
+/// Records the heir of a group's ledger and, once that has `copied` it, removes the group.
+pub(super) fn retire(
+    run: &mut Run<'_>,
+    (group, force): (GroupId, bool),
+    heir: GroupId,
+    copied: Option<&[GroupId]>,
+) -> Result<(), Stop> {
+    let row = load_removable(run, group, force)?;
+    let is_fit = heir != group && load_group(run, heir)?.state == GroupState::Complete;
+    ensure(is_fit, "the heir must be another group that has all its members")?;
+    let ledgers = groups::inheritances(&run.draft)?;
+    // Erasures reach only the recorded heir, so no second group may have a part of the ledger.
+    if let Some(earlier) = ledgers.iter().find(|ledger| ledger.group == group && ledger.heir != heir) {
+        let name = load_group(run, earlier.heir)?.profile.name;
+        return Err(invalid(format!("the group {name} has begun to copy this ledger, and must be its heir")));
+    }
+    let Some(copied) = copied else {
+        run.draft.put_row(place::group(group), &GroupRow { heir: Some(heir), ..row });
+        return Ok(touch_map(run)?);
+    };
+    ensure(row.heir == Some(heir), "the heir was not recorded before the copy")?;
+    for held in groups::groups(&run.draft)? {
+        let id = held.profile.group;
+        if id == group || (held.is_retired && held.heir == Some(group)) {
+            ensure(copied.contains(&id), "the group has inherited another ledger meanwhile; repeat the command")?;
+            run.draft.put_row(place::group(id), &GroupRow { heir: Some(heir), is_retired: true, ..held });
+        }
+    }
+    remove(run, group, force)
+}
+
+fn load_removable(run: &Run<'_>, group: GroupId, force: bool) -> Result<GroupRow, Stop> {
     ensure(group != GroupId::ROOT, "the root group cannot be removed")?;
-    let mut row = load_group(run, group)?;
+    let row = load_group(run, group)?;
     let name = &row.profile.name;
     if row.buckets > 0 {
         return Err(invalid(format!(
@@ -93,23 +139,15 @@ pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(
     if let Some((bucket, _)) = query::buckets(&run.draft)?.iter().find(|(_, row)| is_target(row)) {
         return Err(invalid(format!("the bucket {bucket} is moving to the group {name}; cancel that first")));
     }
-    if row.is_draining {
-        leave_locations(run, group)?;
-    }
-    if let Some(location) = groups::locations(&run.draft)?.iter().find(|location| location.groups.contains(&group)) {
+    if let Some(location) =
+        groups::locations(&run.draft)?.iter().find(|location| !row.is_draining && location.groups.contains(&group))
+    {
         return Err(invalid(format!("the group {name} is in the location {}; remove that first", location.name)));
     }
     if let Some(orphan) = row.orphans.first().filter(|_| !force) {
         return Err(invalid(format!("the group {name} holds the orphaned bucket {orphan}; purge it first")));
     }
-    if row.is_unheard {
-        outbox::publish_heard(run, group)?;
-    }
-    outbox::clear(run, group, &mut row);
-    // The row stays for its founder, from whom the group's ledger is verified.
-    let removed = GroupRow { state: GroupState::Removed, members: Vec::new(), orphans: Vec::new(), ..row };
-    run.draft.put_row(place::group(group), &removed);
-    Ok(touch_map(run)?)
+    Ok(row)
 }
 
 /// A location stays even without groups. Without it, its buckets could be created in the root, outside its regions.

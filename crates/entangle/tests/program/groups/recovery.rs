@@ -1,6 +1,7 @@
 //! Backups of a cluster of several groups, and recovery from the loss of one group or of all.
 
 mod drill;
+mod heirs;
 mod moves;
 mod rejoin;
 mod rescued;

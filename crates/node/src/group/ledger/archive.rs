@@ -33,7 +33,7 @@ pub(crate) fn connect(log: &LogFiles, state: &Arc<StateStore>, blobs: &Arc<Blobs
     log.set_archive(Arc::new(ArchiveReader::new(Box::new(stored), Box::new(read))));
 }
 
-async fn read(blobs: &Arc<Blobs>, chunk: WireChunk, range: Range<usize>) -> Result<Bytes, BodyError> {
+pub(crate) async fn read(blobs: &Arc<Blobs>, chunk: WireChunk, range: Range<usize>) -> Result<Bytes, BodyError> {
     let whereabouts = Whereabouts::of(blobs.stripe("")?.as_deref(), chunk.placement)
         .with_layout(blobs.layout("")?.as_ref(), chunk.placement);
     // A reader of whole chunks goes through the archive once, and would only displace objects from the cache.

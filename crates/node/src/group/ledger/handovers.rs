@@ -152,6 +152,13 @@ pub fn holds(handover: &Handover, epoch: Epoch, state: &dyn StateRead, log: &Log
 impl Ledger {
     /// The text of the handover to an epoch, if this node has it.
     pub(crate) fn handover(&self, epoch: Epoch) -> Option<Vec<u8>> {
+        if let Some(closing) = &self.closing {
+            return closing
+                .handovers
+                .iter()
+                .find(|(known, _)| *known == epoch)
+                .map(|(_, text)| text.clone().into_bytes());
+        }
         std::fs::read(self.host.config.data.join(HANDOVERS).join(epoch.to_string())).ok()
     }
 

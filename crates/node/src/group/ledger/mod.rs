@@ -10,6 +10,7 @@ pub(crate) mod demand;
 mod early_buckets;
 pub(crate) mod handovers;
 mod heads;
+mod inherited;
 pub(crate) mod lookup;
 mod proofs;
 pub(crate) mod receipt;
@@ -63,6 +64,9 @@ pub(crate) struct Ledger {
     /// Held while a handover file is written.
     writing_handover: Mutex<()>,
     early_buckets: early_buckets::EarlyBuckets,
+    inherited: inherited::OpenLogs,
+    /// Set if this is the ledger of a removed group, which never grows.
+    closing: Option<types::archive::Closing>,
     pub(crate) witnesses: Witnesses,
     pub(crate) anchors: anchors::Anchors,
     pub(crate) demand: Demand,
@@ -91,6 +95,8 @@ impl Ledger {
             heads: Mutex::new(heads),
             certified: watch::Sender::new(Certified::default()),
             early_buckets: Arc::default(),
+            inherited: Mutex::default(),
+            closing: None,
             writing_handover: Mutex::default(),
             witnesses: Witnesses::new(&host.config.cosigning.witnesses),
             anchors: anchors::Anchors::new(&host.config),
@@ -232,6 +238,9 @@ impl Ledger {
     /// The policy that verifies what the members sign, the same at each of them: it knows the founders and the nodes of the directory, and
     /// asks for the quorum of the epoch whose members have signed the newest certified head.
     pub(crate) fn policy(&self) -> String {
+        if let Some(closing) = &self.closing {
+            return closing.policy.clone();
+        }
         let membership = self.certified.borrow().membership.clone().unwrap_or_else(|| self.members.current());
         let genesis = &self.identity.genesis;
         let mut known = self.members.known();

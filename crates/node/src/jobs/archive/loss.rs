@@ -150,6 +150,10 @@ async fn write(group: &Arc<Group>, principal: &str, task: Task, evidence: &Arc<E
 
 /// What the members' own files still have of a tile. The entries must be complete, and side records may be missing.
 fn remains(group: &Group, evidence: &Evidence, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
+    // An inherited ledger was never in those files.
+    if types::archive::inherited_from(range.start).is_some() {
+        return Err(LogError::Lost(range));
+    }
     let (log, tile) = (&group.ledger.log, range.start / TILE_ENTRIES);
     let mut unmended = Unmended::default();
     let rows = if range.start >= log.floor() {

@@ -3,7 +3,9 @@
 //! The member on duty stores closed segments as large bodies, and rewrites those that an erasure or the retention concerns
 //! (`write.rs`). Every member then reads each new segment back, and drops its entries from the local files (`trim.rs`).
 //! `loss.rs` writes segments without the entries whose loss an operator accepts.
+//! `inherit.rs` copies the ledger of a group that is being removed.
 
+pub(crate) mod inherit;
 pub(crate) mod loss;
 mod trim;
 mod write;
@@ -102,7 +104,7 @@ pub(super) fn stale_segment(
     let (end, mut found) = (query::archive(state)?.end, Ok(ControlFlow::Continue(after)));
     let check = |order: OrderKey, entries: &[u64]| {
         let mut current = 0..0;
-        for index in entries.iter().filter(|index| **index < end) {
+        for index in entries.iter().filter(|index| **index < end || types::archive::inherited_from(**index).is_some()) {
             if !current.contains(index)
                 && let Some(row) = query::segment_of(state, *index)?
             {

@@ -154,19 +154,21 @@ pub(super) async fn store(
         names_len: None,
     };
     let (has_expired, mut spared) = (segment.expiry.is_some(), 0);
+    let (log, base) = blocking_here(|| group.ledger.log_at(entries.start))?;
     for range in tiles(entries.clone()) {
-        let (log, view, erased, salvage) = (group.ledger.log.clone(), view.clone(), erased.clone(), salvage.clone());
+        let (log, view, erased, salvage) = (log.clone(), view.clone(), erased.clone(), salvage.clone());
         let (is_first, is_last) = (range.start == entries.start, range.end == entries.end);
         let is_gap = old.iter().flat_map(LedgerSegment::gaps).any(|gap| gap.contains(&range.start));
         let work = move || {
-            let read = || read_tile(&log, range.clone(), has_expired).or_else(|error| salvage(range.clone(), error));
+            let own = range.start - base..range.end - base;
+            let read = || read_tile(&log, own.clone(), has_expired).or_else(|error| salvage(range.clone(), error));
             let mut rows = match (!is_gap).then(read) {
                 None | Some(Err(LogError::Lost(_))) => Vec::new(),
                 Some(rows) => rows?,
             };
             forget(view.as_ref(), &erased, range.start, &mut rows)?;
             let spared = if expires { expire(view.as_ref(), &mut rows)? } else { 0 };
-            Ok::<_, ArchiveError>(Encoded { spared, ..encode(&log, range.start / TILE_ENTRIES, rows)? })
+            Ok::<_, ArchiveError>(Encoded { spared, ..encode(&log, own.start / TILE_ENTRIES, rows)? })
         };
         let tile = blocking(work).await??;
         progress::advance();

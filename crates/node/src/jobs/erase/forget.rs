@@ -273,7 +273,8 @@ fn forget_entries(log: &LogFiles, state: &dyn StateRead, told: &Told) -> Result<
     for indexes in told.entries.chunks(SIDES_AT_A_TIME) {
         let mut sides = Vec::new();
         // The member on duty rewrites the archive.
-        for &index in indexes.iter().filter(|index| **index >= log.floor()) {
+        for &index in indexes.iter().filter(|index| (log.floor()..types::archive::LEDGER_ENTRIES_MAX).contains(*index))
+        {
             for row in Files(log).rows(index..index + 1)? {
                 let Some(side) = without_readable(&row) else { continue };
                 if may_be_forgotten(state, &row, told.erasure)? {

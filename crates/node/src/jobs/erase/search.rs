@@ -14,6 +14,7 @@ use ledger::side::names;
 use parking_lot::Mutex;
 use store::log::{LogError, LogFiles};
 use store::state::FjallState;
+use types::archive::inherited_base;
 use types::command::{Erase, Told};
 use types::fact::FactKind;
 use types::limits::{ERASE_ENTRIES_MAX, RETRY_WINDOW_NS};
@@ -69,6 +70,8 @@ impl Drop for Searches {
 struct Search {
     objects: Vec<Erasing>,
     found: Vec<Found>,
+    /// Where in the archive the ledger begins that is being searched: 0 for the group's own.
+    base: u64,
     next: u64,
     /// Entries to search. They include everything that was ordered before the erasures.
     size: u64,
@@ -79,7 +82,7 @@ impl Search {
         let head = group.ledger.head();
         let mut objects = query::erasing(group.state.stored_owned().as_ref(), TOGETHER_MAX)?;
         objects.retain(|object| object.erasure.timestamp <= head.cut);
-        Ok(Self { found: vec![Found::default(); objects.len()], objects, next: 0, size: head.size })
+        Ok(Self { found: vec![Found::default(); objects.len()], objects, base: 0, next: 0, size: head.size })
     }
 }
 
@@ -89,7 +92,7 @@ async fn pass(group: &Arc<Group>, interrupted: &mut Option<Search>) -> Result<()
         return Ok(());
     }
     let searching = group.clone();
-    let work = move || (search(&searching.ledger.log, &mut current, &|| searching.host.advance().is_ok()), current);
+    let work = move || (search_all(&searching, &mut current), current);
     let (result, current) = blocking(work).await.map_err(|_| EraseError::Stopping)?;
     let Search { objects, found, .. } = interrupted.insert(current);
     result?;
@@ -134,6 +137,26 @@ struct Found {
     outcomes_until: Timestamp,
 }
 
+/// Searches the group's own ledger, and then those that it has inherited.
+fn search_all(group: &Group, current: &mut Search) -> Result<(), EraseError> {
+    let is_running = || group.host.advance().is_ok();
+    if current.base == 0 {
+        search(&group.ledger.log, current, &is_running)?;
+    }
+    let inherited = query::inherited_ledgers(group.state.stored_owned().as_ref())?;
+    for id in inherited {
+        if current.base < inherited_base(id) {
+            (current.base, current.next) = (inherited_base(id), 0);
+        }
+        if current.base == inherited_base(id) {
+            let (log, size) = group.ledger.inherited_log(id)?;
+            current.size = size;
+            search(&log, current, &is_running)?;
+        }
+    }
+    Ok(())
+}
+
 /// Looks through the log once for all of them.
 fn search(log: &LogFiles, current: &mut Search, goes_on: &dyn Fn() -> bool) -> Result<(), EraseError> {
     let (objects, found, next, size) = (&current.objects, &mut current.found, &mut current.next, current.size);
@@ -161,7 +184,7 @@ fn search(log: &LogFiles, current: &mut Search, goes_on: &dyn Fn() -> bool) -> R
                 continue;
             }
             let found = &mut found[*place];
-            found.entries.push(index);
+            found.entries.push(current.base + index);
             // What changes several keys is remembered at the first, with the ETags of all. An erasure is not.
             if has_outcome_elsewhere {
                 found.outcomes_until = found.outcomes_until.max(entry.order.timestamp.plus_ns(RETRY_WINDOW_NS));
@@ -274,7 +297,7 @@ mod tests {
         log.begin_at(768, &mut |_| Ok(vec![[0; 32]])).unwrap();
         log.set_archive(archive.clone());
         let object = Erasing { erasure: OrderKey::default(), bucket: "photos".to_owned(), key: "cat".to_owned() };
-        let mut current = Search { objects: vec![object], found: vec![Found::default()], next: 0, size: 768 };
+        let mut current = Search { objects: vec![object], found: vec![Found::default()], base: 0, next: 0, size: 768 };
         assert!(search(&log, &mut current, &|| true).is_err());
         search(&log, &mut current, &|| true).unwrap();
         assert_eq!(*archive.0.lock(), [0, 2, 2]);

@@ -9,6 +9,7 @@ use types::{GroupId, OrderKey, Outcome, ReplicaId};
 use super::{adopt, outbox, rescued, usage};
 use crate::group::cluster::failure_of;
 use crate::group::handle::Group;
+use crate::jobs::archive::inherit;
 use crate::jobs::moves::{kept, report, source};
 use crate::jobs::rotation;
 use crate::net::groups::{Call, Failure, Heard};
@@ -44,7 +45,16 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
         Call::Obstacles(buckets) => ok(report::obstacles(group, &buckets).await.map_err(Failure::declined)?),
         Call::Receipt(order, names) => {
             let names = names.as_ref().map(|(bucket, key)| (bucket.as_str(), key.as_str()));
-            ok(Box::pin(group.ledger.receipt_file(order, names)).await.map_err(Failure::declined)?)
+            ok(Box::pin(inherit::receipt_file(group, order, names)).await.map_err(Failure::declined)?)
+        }
+        Call::Inherit(bequest) if from == GroupId::ROOT => {
+            ok(Box::pin(inherit::step(group, bequest)).await.map_err(Failure::declined)?)
+        }
+        Call::Closing(ledger) => {
+            ok(Box::pin(inherit::serve_closing(group, ledger)).await.map_err(Failure::declined)?)
+        }
+        Call::Tiles(ledger, first, end) => {
+            ok(Box::pin(inherit::serve_tiles(group, ledger, first..end)).await.map_err(Failure::declined)?)
         }
         Call::Poll(poll) if at_root && poll.report.as_ref().is_none_or(|report| report.group == from) => {
             ok(outbox::serve(group, &poll).await?)

@@ -229,7 +229,7 @@ async fn a_drained_group_serves_its_receipts_until_it_is_removed() {
     assert_eq!(done(&cluster, "group drain eu --location america")["buckets"], json!(["paris", "wide"]));
     assert_eq!(groups_of(&client, "wide").await, ["root", "us"]);
     client.receipt("paris", "key-1", None).await.unwrap();
-    refused(&cluster, "group remove eu", "--discard-ledger");
+    refused(&cluster, "group remove eu", "events of paris");
     refused(&cluster, "bucket create late --location europe", "draining");
     refused(&cluster, "group remove eu --discard-ledger", "events of paris");
     done(&cluster, "target remove hook --force");

@@ -1,0 +1,129 @@
+//! What precedes the removal of a group: the checks, and the handover of its ledger to an heir.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use access::RequestContext;
+use http::Uri;
+use node::{HealthState, WriteError};
+use s3s::{S3Result, s3_error};
+use s3wire::error;
+use s3wire::request::Query;
+use types::GroupId;
+use types::groups::{GroupOp, Map, Route};
+
+use super::groups::find_group;
+use super::{NativeRoutes, has_parameter};
+use crate::groups::name_of;
+
+impl NativeRoutes {
+    /// Returns the command that removes a group, once its ledger is safe or the request gives it up.
+    pub(super) async fn prepare_removal(
+        &self,
+        context: &RequestContext,
+        map: &Map,
+        group: GroupId,
+        uri: &Uri,
+    ) -> S3Result<GroupOp> {
+        let force = has_parameter(uri, "force");
+        let plain = GroupOp::Remove { group, force };
+        if group == GroupId::ROOT {
+            return Ok(plain);
+        }
+        let inherited = map.retired().filter(|ledger| ledger.heir == group).map(|ledger| ledger.group);
+        // The group's own ledger still grows, so it is copied last.
+        let ledgers: Vec<GroupId> = inherited.chain([group]).collect();
+        let mut visitors: Vec<_> = self.root_buckets().await?.into_iter().filter_map(|(_, row)| row.hosting).collect();
+        let held = visitors.iter().filter(|hosting| hosting.route.has(group)).count();
+        if held > 0 {
+            let name = name_of(map, group).name;
+            return Err(s3_error!(
+                InvalidArgument,
+                "The group {name} holds buckets ({held}); drain it, or delete them first."
+            ));
+        }
+        visitors.retain(|hosting| ledgers.iter().any(|ledger| hosting.visited.contains(ledger)));
+        let routes: Vec<Route> = visitors.into_iter().map(|hosting| hosting.route).collect();
+        for owner in routes.iter().flat_map(Route::groups).collect::<BTreeSet<_>>() {
+            self.await_events(group, owner).await?;
+        }
+        if !force {
+            Box::pin(self.refuse_spares(group)).await?;
+        }
+        let named = Query::of(uri).get("heir").map(|name| find_group(map, name)).transpose()?;
+        let named = named.or_else(|| Some(map.inheritances.iter().find(|ledger| ledger.group == group)?.heir));
+        if has_parameter(uri, "discard-ledger") || (named.is_none() && routes.is_empty() && ledgers.len() == 1) {
+            return Ok(plain);
+        }
+        let heir = named.or_else(|| choose_heir(&routes)).ok_or_else(|| {
+            s3_error!(
+                InvalidArgument,
+                "Name the group that keeps this group's ledger with --heir, or give it up with --discard-ledger. No heir is \
+                 chosen if the ledger's buckets are deleted, or are in strict locations and share no group."
+            )
+        })?;
+        self.check_heir(heir, force).await?;
+        self.change_groups(context, GroupOp::Retire { group, force, heir, copied: None }).await?;
+        let rows = self.node.group_rows().map_err(|error| error::read(&error))?;
+        let mut copied = Vec::new();
+        for ledger in ledgers {
+            let Some(author) = rows.iter().find(|row| row.profile.group == ledger) else { continue };
+            self.node.copy_ledger(author, group, heir).await.map_err(|error| match error {
+                WriteError::GroupUnreachable { reason, .. } => s3_error!(
+                    ServiceUnavailable,
+                    "The group is not removed, because the group {} has not copied its ledger: {reason}. Repeat the command to \
+                     continue, or give the ledger up with --discard-ledger.",
+                    name_of(map, heir).name
+                ),
+                error => error::write(&error),
+            })?;
+            copied.push(ledger);
+        }
+        Ok(GroupOp::Retire { group, force, heir, copied: Some(copied) })
+    }
+
+    async fn check_heir(&self, heir: GroupId, force: bool) -> S3Result<()> {
+        if self.node.cluster_version() < catalog::LOGIC_WITH_HEIRS {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The group can hand over its ledger only after `entangle cluster upgrade`. Run that first, or give up its \
+                 receipts, its audit log and its trust file with --discard-ledger."
+            ));
+        }
+        let health = self.node.survey(heir, Vec::new()).await.map_err(|error| error::write(&error))?.health;
+        if health.state >= HealthState::Degraded && !force {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The group {} would keep the ledger, but is {} ({}). Repair it first, or accept that with --force.",
+                health.name,
+                health.state.name(),
+                health.problems.first().map_or("", String::as_str)
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// The group with most of the buckets that a ledger names. The ledger has their keys, so it must not leave a strict location.
+fn choose_heir(routes: &[Route]) -> Option<GroupId> {
+    let holders: BTreeSet<GroupId> = routes.iter().flat_map(Route::groups).collect();
+    let allowed = holders.into_iter().filter(|group| routes.iter().all(|route| !route.strict || route.has(*group)));
+    allowed.min_by_key(|group| Reverse(routes.iter().filter(|route| route.has(*group)).count()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_heir_has_most_buckets_and_all_strict_ones() {
+        let route = |group, strict| {
+            let mut route = Route { strict, ..Route::in_root() };
+            route.shards[0].group = GroupId(group);
+            route
+        };
+        assert_eq!(choose_heir(&[route(2, false), route(3, false), route(3, false)]), Some(GroupId(3)));
+        assert_eq!(choose_heir(&[route(2, true), route(3, false), route(3, false)]), Some(GroupId(2)));
+        assert_eq!(choose_heir(&[route(2, true), route(3, true)]), None);
+    }
+}
