@@ -133,8 +133,9 @@ pub fn logic_needed(op: &Op) -> u32 {
 }
 
 fn uses_kept_copy(op: &GroupOp) -> bool {
-    use MoveStep::{Adopt, Cede, Discard, Inherit};
-    matches!(op, GroupOp::Move { step: Inherit { .. } | Discard(_) | Cede(..) | Adopt, .. })
+    use MoveStep::{Adopt, Cede, Discard, Inherit, Introduce, Orphan, Purge, Yield};
+    let GroupOp::Move { step, .. } = op else { return false };
+    matches!(step, Inherit { .. } | Introduce { .. } | Discard(_) | Cede(..) | Adopt | Orphan(_) | Yield(..) | Purge { .. })
 }
 
 fn trusts_claims(change: &IdentityChange) -> bool {
