@@ -135,7 +135,10 @@ pub fn logic_needed(op: &Op) -> u32 {
 fn uses_kept_copy(op: &GroupOp) -> bool {
     use MoveStep::{Adopt, Cede, Discard, Inherit, Introduce, Orphan, Purge, Yield};
     let GroupOp::Move { step, .. } = op else { return false };
-    matches!(step, Inherit { .. } | Introduce { .. } | Discard(_) | Cede(..) | Adopt | Orphan(_) | Yield(..) | Purge { .. })
+    matches!(
+        step,
+        Inherit { .. } | Introduce { .. } | Discard(_) | Cede(..) | Adopt | Orphan(_) | Yield(..) | Purge { .. }
+    )
 }
 
 fn trusts_claims(change: &IdentityChange) -> bool {

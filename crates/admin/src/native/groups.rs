@@ -192,12 +192,12 @@ impl NativeRoutes {
         }
         let planned = self.node.plan_purge(&bucket, bypass).await.map_err(|error| error::write(&error))?;
         let op = planned.map_err(|key| {
-            s3_error!(
-                AccessDenied,
+            let message = format!(
                 "A version of {key:?} is protected by object lock, and this may be its only copy. Adopt the copy, or write \
                  the version to the bucket with the same lock (docs/groups.md). --bypass-locks overrides legal holds and \
                  governance mode, but not compliance mode."
-            )
+            );
+            error::custom("ObjectLocked", StatusCode::FORBIDDEN, message)
         })?;
         let steps = if all { usize::MAX } else { PURGE_STEPS_MAX };
         for _ in 0..steps {
