@@ -207,7 +207,7 @@ async fn a_single_node_starts_without_any_one_file_of_its_ledger() {
 async fn a_single_node_continues_after_the_loss_of_its_ledger_directory() {
     let place = Place::new();
     stopped_with_a_backup(&place).await;
-    files(&place.path("data/ledger")).iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    std::fs::remove_dir_all(place.path("data/ledger")).unwrap();
     let refused = place.run(&["serve", "--data", "data", "--s3", "127.0.0.1:0", "--admin", "off"]);
     assert!(refused.code == 1 && refused.err.contains("entangle ledger rebuild"), "{refused:?}");
     let rebuild = || place.run(&["ledger", "rebuild", "--data", "data"]);
@@ -223,6 +223,28 @@ async fn a_single_node_continues_after_the_loss_of_its_ledger_directory() {
     succeeds(&place, &node, "receipt get s3://photos/early-0 --out receipt");
     succeeds(&place, &node, "ledger verify --allow-gap=1:256-511");
     succeeds(&place, &node, "backup --to repository --key-file key --verify");
+}
+
+#[tokio::test]
+async fn zeroed_details_stay_damaged_until_a_backup_supplies_them() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
+    let (side, mut len) = (place.path("data/ledger/side"), 0);
+    for name in ["older", "newer"] {
+        node.client().put_object("photos", name, "x").await.unwrap();
+        succeeds(&place, &node, &format!("receipt get s3://photos/{name} --out receipt"));
+        len = std::fs::read(&side).unwrap().len();
+        succeeds(&place, &node, &format!("backup --to {name} --key-file key"));
+    }
+    let mut file = std::fs::File::options().write(true).open(side).unwrap();
+    std::io::Write::write_all(&mut file, &vec![0; len]).unwrap();
+    for command in ["scrub", "scrub --from older --key-file key", "scrub"] {
+        assert_eq!(run(&place, &node, command).code, 3, "{command}");
+    }
+    succeeds(&place, &node, "scrub --from newer --key-file key");
+    succeeds(&place, &node, "receipt get s3://photos/newer --out receipt");
 }
 
 #[tokio::test]

@@ -161,6 +161,8 @@ impl RowFiles {
     /// The record in a place: its length, the record, and zeros.
     fn record_in<'a>(&self, index: u64, place: &'a [u8]) -> Result<&'a [u8], LogError> {
         let record = take_side(place).filter(|(_, padding)| padding.iter().all(|byte| *byte == 0));
+        // A zeroed sector would otherwise read as records whose loss was accepted. Those never have padding.
+        let record = record.filter(|(record, padding)| !record.is_empty() || padding.is_empty());
         let damaged = || self.side.damaged(&format!("the record of entry {index} does not fit its allotted space"));
         record.map(|(record, _)| record).ok_or_else(damaged)
     }

@@ -121,12 +121,11 @@ impl Repair<'_> {
         let has_entries = frontier.root() == sealed.root();
         let lost: BTreeSet<u64> = lost.entries.into_iter().filter(|_| !has_entries).chain(lost.sides).collect();
         outcome.lost = self.to_report(&lost);
-        // A damaged side record is dropped without a replacement only after an operator has supplied what a backup has.
+        // A partial repair is written only for what a backup has supplied, because a peer can be asked again.
         if (!has_entries || !lost.is_empty()) && self.supplied.rows.is_empty() {
             return Ok(());
         }
         if count > 0 {
-            let last_requested = self.group.blobs.health.metadata.lock().needs.entries.last().copied();
             log.rewrite(range, &mut |tile| {
                 let Err(_) = Files(log).rows(tile.clone()) else { return log.rows(tile) };
                 let mut rows = mended
@@ -140,9 +139,8 @@ impl Repair<'_> {
                     self.keep_unconfirmed(tile.start, &mut rows)?;
                 }
                 for (index, row) in tile.zip(&mut rows) {
-                    // The backups were searched only for the entries that the last report named.
-                    let is_given_up = has_entries && Some(index) <= last_requested;
-                    if row.side.is_empty() && lost.contains(&index) && !is_given_up {
+                    // Another backup may have the record. Only `scrub --accept-loss` gives it up.
+                    if row.side.is_empty() && lost.contains(&index) {
                         row.side = log.side(index).unwrap_or(Bytes::from_static(DAMAGED_SIDE));
                     }
                 }
