@@ -190,6 +190,9 @@ impl NativeRoutes {
             };
             return others.repeat(group, &format!("groups/{}/purge{query}", group.0)).await;
         }
+        if let Some(reason) = self.node.purge_obstacle(&bucket).await.map_err(|error| error::write(&error))? {
+            return Err(error::custom("CopyNeeded", StatusCode::CONFLICT, reason));
+        }
         let planned = self.node.plan_purge(&bucket, bypass).await.map_err(|error| error::write(&error))?;
         let op = planned.map_err(|key| {
             let message = format!(

@@ -175,6 +175,22 @@ impl NativeRoutes {
             let query = if replaces { "?replace" } else { "" };
             return others.repeat(group, &format!("groups/{}/adopt{query}", group.0)).await;
         }
+        if replaces {
+            let map = self.node.refresh_map().await.map_err(|error| error::write(&error))?;
+            if let Some(route) = map.route(&bucket).filter(|route| route.strict)
+                && !map
+                    .locations
+                    .iter()
+                    .any(|location| location.name == route.location && location.groups.contains(&group))
+            {
+                let location = &route.location;
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "The group is outside the bucket's strict location {location}. Copy the orphan's objects with \
+                     `entangle bucket restore --orphan` (docs/groups.md)."
+                ));
+            }
+        }
         accept(&self.node.reclaim_keys(&bucket, replaces).await.map_err(|error| error::write(&error))?)?;
         let held = moves::holding(&self.node.read(), &bucket).map_err(|error| error::read(&error))?;
         if !held.is_some_and(|held| held.can_adopt()) {

@@ -72,6 +72,12 @@ impl Node {
         kept::reclaim(self.group(), bucket, replaces).await
     }
 
+    /// Why this group's copy of a bucket must not be purged: the bucket lacks its objects or one of its retained snapshots.
+    #[boxed]
+    pub async fn purge_obstacle(&self, bucket: &str) -> Result<Option<String>, WriteError> {
+        kept::purge_obstacle(self.group(), bucket).await
+    }
+
     /// The command that purges a bucket in this group, or the key of a locked version that no other group is known to have.
     /// With `bypass`, legal holds and retention in governance mode do not count.
     #[boxed]

@@ -121,6 +121,10 @@ pub(crate) enum Call {
     /// The key of the first of these versions of a bucket that the recipient's group does not serve: `Option<String>`.
     #[n(39)]
     Unmatched(#[n(0)] String, #[n(1)] Vec<catalog::groups::moves::LockedVersion>),
+    /// The positions of the snapshots that the recipient's group serves of a bucket, each with the end of its retention:
+    /// `Vec<(OrderKey, Option<u64>)>`.
+    #[n(49)]
+    Snapshots(#[n(0)] String),
     /// Like [`Call::EventsSent`], for the notification target of this name.
     #[n(38)]
     EventsSentTo(#[n(0)] String, #[n(1)] OrderKey, #[n(2)] String),

@@ -16,7 +16,7 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)
         } else {
             format!(
                 "adopt a copy if `entangle group list` shows one, restore a later backup, or give them up with \
-                 `entangle group purge {own} {bucket}`"
+                 `entangle group purge {own} {bucket}`, which also deletes any copy of the bucket that this group keeps"
             )
         };
         problems.push((Unavailable, format!("objects of {bucket} that moved here are missing; {advice}")));

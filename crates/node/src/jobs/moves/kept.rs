@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use catalog::groups::moves::{self, LOGIC_WITH_KEPT_COPIES, LockedVersion};
-use catalog::query;
 use catalog::rows::{BucketRow, Holding};
+use catalog::{history, query};
 use tokio::time::{Instant, sleep};
 use types::groups::{Bookmark, GroupOp, GroupRefusal, MoveStep, Span};
-use types::{GroupId, Outcome, Refusal, Timestamp};
+use types::{GroupId, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::error::WriteError;
 use crate::group::cluster::{CALL_TIMEOUT, error_of};
@@ -81,6 +81,50 @@ pub(crate) async fn cede(
 ) -> Result<Outcome, Failure> {
     let step = if all { MoveStep::Yield(span, to) } else { MoveStep::Cede(span, to) };
     group.writes.execute("", GroupOp::Move { bucket, step }.into()).await.map_err(Failure::declined)
+}
+
+/// Why the kept copy must not be purged, apart from Object Lock.
+pub(crate) async fn purge_obstacle(group: &Group, bucket: &str) -> Result<Option<String>, WriteError> {
+    group.cluster.catch_up().await?;
+    let (_, held) = rows_of(group, bucket)?;
+    if held.spare_since().is_some() {
+        for (owner, _) in held.kept_for_others() {
+            let called = group.cluster.call::<GroupMoves>(owner, &Call::Moves(false), CALL_TIMEOUT).await;
+            if called.map_err(|failure| error_of(owner, failure))?.missing.iter().any(|name| name == bucket) {
+                return Ok(Some(format!(
+                    "The bucket lacks objects, and this may be their only copy. Serve it with `entangle group adopt`, or \
+                     first give them up with `entangle group purge {owner} {bucket}`."
+                )));
+            }
+        }
+    }
+    let now_ms = group.host.cluster_clock.now().unix_ms();
+    let mut retained = history::snapshots(&group.state.view(), bucket).map_err(WriteError::unreadable)?;
+    retained.retain(|(_, row)| held.kept.is_some() && row.retain_until_ms > Some(now_ms));
+    if !retained.is_empty() && learn_owners(group, bucket).await? {
+        let (_, held) = rows_of(group, bucket)?;
+        for (owner, _) in held.kept_for_others() {
+            let called = group.cluster.call(owner, &Call::Snapshots(bucket.to_owned()), CALL_TIMEOUT).await;
+            let served: Vec<(OrderKey, Option<u64>)> = called.map_err(|failure| error_of(owner, failure))?;
+            retained.retain(|(_, row)| {
+                !served.iter().any(|(at, until)| *at == row.position && *until >= row.retain_until_ms)
+            });
+        }
+    }
+    Ok(retained.first().map(|(name, _)| {
+        format!("Only this copy retains the snapshot {name}. Adopt an orphan with --replace, or wait until the retention ends.")
+    }))
+}
+
+/// Serves [`Call::Snapshots`].
+pub(crate) async fn served_snapshots(group: &Group, bucket: &str) -> Result<Vec<(OrderKey, Option<u64>)>, Failure> {
+    group.cluster.catch_up().await.map_err(Failure::declined)?;
+    let view = group.state.view();
+    if query::bucket(&view, bucket).map_err(Failure::declined)?.is_none_or(|row| row.admits_history().is_err()) {
+        return Ok(Vec::new());
+    }
+    let snapshots = history::snapshots(&view, bucket).map_err(Failure::declined)?;
+    Ok(snapshots.into_iter().map(|(_, row)| (row.position, row.retain_until_ms)).collect())
 }
 
 /// The command that purges a bucket here, or the key of a locked version of which this may be the only copy.

@@ -48,6 +48,7 @@ async fn a_spare_copy_stands_in_for_the_backup_until_there_is_a_new_one() {
     let client = cluster.client("root-1");
     check(&client, "placed", "placed").await;
     assert_eq!(back_up(&cluster, "").code, 3, "a backup that lacks the bucket must not end the copy");
+    assert!(format!("{:?}", cluster.run("root-1", &words("group purge root plain"))).contains("their only copy"));
     cluster.json("root-1", &words("group adopt root plain"));
     check(&client, "plain", "plain").await;
     check(&client, "plain--v1-s3alias", "plain").await;
@@ -137,10 +138,11 @@ async fn a_locked_orphan_beside_an_older_root_resists_a_purge_and_replaces_the_b
     let admin = cluster.client("root-1");
     admin.send_ok(put("/locked", "x-amz-bucket-object-lock-enabled", "true")).await.unwrap();
     admin.send_ok(held("/locked/earlier")).await.unwrap();
+    cluster.json("root-1", &words("snapshot create s3://locked shared --retain 1d"));
     let before = done(&back_up(&cluster, ""));
     cluster.json("root-1", &words("bucket move locked --location europe"));
     admin.send_ok(held("/locked/moved")).await.unwrap();
-    // The new group has the spare copy's only locked version.
+    // The new group has the spare copy's locked version and its retained snapshot.
     cluster.json("root-1", &words("group purge root locked"));
     done(&back_up(&cluster, ""));
     cluster.kill("root-1");
@@ -204,4 +206,18 @@ async fn a_bucket_with_a_large_spare_copy_in_the_root_is_deleted_by_one_request(
     }
     at_root.send_ok(Request::new(Method::DELETE, "/plain")).await.unwrap();
     assert!(!at_root.has_bucket("plain").await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_copy_of_a_retained_snapshot_is_not_purged() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    cluster.json("root-1", &words("snapshot create s3://plain audit --retain 1d"));
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move plain --location europe"));
+    cluster.kill("eu-1");
+    save_token(&cluster, "root-1");
+    let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
+    eventually(async || cluster.run("root-1", &words("group purge eu plain")).succeeded()).await;
+    let ended = cluster.run("root-1", &words("group purge root plain --bypass-locks"));
+    assert!(ended.code != 0 && format!("{ended:?}").contains("the snapshot audit"), "{ended:?}");
 }
