@@ -119,6 +119,21 @@ pub fn inheritances(state: &dyn StateRead) -> Result<Vec<Inheritance>, ReadError
 
 /// The groups whose state or ledger may name objects of a bucket with this name: its owners, and those of deleted buckets.
 pub fn erasure_groups(state: &dyn StateRead, bucket: &str) -> Result<Vec<GroupId>, ReadError> {
+    let present = owners_and_heirs(state, bucket)?.into_iter().filter(|row| row.state != GroupState::Removed);
+    let mut found: Vec<GroupId> = present.map(|row| row.profile.group).collect();
+    found.sort_unstable();
+    Ok(if found.is_empty() { vec![GroupId::ROOT] } else { found })
+}
+
+/// The removed owners of a bucket with this name whose heirs a restore of the root may have forgotten.
+pub fn owners_with_unknown_heirs(state: &dyn StateRead, bucket: &str) -> Result<Vec<GroupId>, ReadError> {
+    let is_restored = directory(state)?.is_some_and(|directory| directory.generation.is_some());
+    let mut owners = owners_and_heirs(state, bucket)?;
+    owners.retain(|row| is_restored && row.state == GroupState::Removed && row.heir.is_none());
+    Ok(owners.iter().map(|row| row.profile.group).collect())
+}
+
+fn owners_and_heirs(state: &dyn StateRead, bucket: &str) -> Result<Vec<GroupRow>, ReadError> {
     let mut owners = directory(state)?.unwrap_or_default().former_of_any;
     if let Some(row) = query::bucket(state, bucket)? {
         owners.extend(row.route().map_or_else(|| vec![GroupId::ROOT], Route::groups));
@@ -126,15 +141,14 @@ pub fn erasure_groups(state: &dyn StateRead, bucket: &str) -> Result<Vec<GroupId
     if check::is_bucket_name(bucket) {
         owners.extend(row::<FormerOwnersRow>(state, &place::former_owners(bucket))?.unwrap_or_default().0);
     }
-    let (mut removed, present): (Vec<_>, Vec<_>) =
-        groups(state)?.into_iter().partition(|row| row.state == GroupState::Removed);
+    let (mut rest, mut found) = (groups(state)?, Vec::new());
     // An heir stands in for a removed group, and may have passed on a part of the ledger before it was removed itself.
-    while let Some(at) = removed.iter().position(|row| owners.contains(&row.profile.group)) {
-        owners.extend(removed.swap_remove(at).heir);
+    while let Some(at) = rest.iter().position(|row| owners.contains(&row.profile.group)) {
+        let row = rest.remove(at);
+        owners.extend(row.heir.filter(|_| row.state == GroupState::Removed));
+        found.push(row);
     }
-    let found: Vec<GroupId> =
-        present.iter().map(|row| row.profile.group).filter(|group| owners.contains(group)).collect();
-    Ok(if found.is_empty() { vec![GroupId::ROOT] } else { found })
+    Ok(found)
 }
 
 /// When the oldest entry that a group has not confirmed was appended. After an overflow, the oldest that is left.

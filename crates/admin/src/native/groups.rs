@@ -105,6 +105,12 @@ impl NativeRoutes {
     ) -> S3Result<S3Response<Body>> {
         let (name, action) = path.split_once('/').unwrap_or((path, ""));
         let map = self.current_map().await?;
+        let retired = map.find_retired(&decode(name)?).map(|ledger| ledger.group);
+        let discards = method == Method::DELETE && action.is_empty() && has_parameter(uri, "discard-ledger");
+        if let (Some(group), true) = (retired, discards) {
+            self.change_groups(context, GroupOp::Remove { group, force: false }).await?;
+            return Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT));
+        }
         let group = find_group(&map, &decode(name)?)?;
         let op = match (method, action) {
             (Method::DELETE, "") => Box::pin(self.prepare_removal(context, &map, group, uri)).await?,

@@ -31,7 +31,8 @@ impl NativeRoutes {
 
     pub(super) async fn read_inherited(&self, group: GroupId, uri: Uri) -> S3Result<S3Response<Body>> {
         let ledger = self.node.inherited_ledger(group).await.map_err(|error| proof(&error))?.ok_or_else(|| {
-            let message = format!("The heir of group {group} lacks its ledger: it is behind, or was restored from a backup before the handover.");
+            let message = format!("The heir of group {group} lacks its ledger: it is behind, or was restored from a backup before the \
+                 handover. Restore a later one, or give the ledger up with `entangle group remove {group} --discard-ledger`.");
             error::custom("NotInLedger", StatusCode::NOT_FOUND, message)
         })?;
         let node = self.node.clone();

@@ -55,14 +55,14 @@ impl NativeRoutes {
         if has_parameter(uri, "discard-ledger") || (named.is_none() && routes.is_empty() && ledgers.len() == 1) {
             return Ok(plain);
         }
-        let heir = named.or_else(|| choose_heir(&routes)).ok_or_else(|| {
+        let heir = named.or_else(|| choose_heir(&routes).filter(|heir| shares_strict_locations(map, group, *heir))).ok_or_else(|| {
             s3_error!(
                 InvalidArgument,
                 "Name the group that keeps this group's ledger with --heir, or give it up with --discard-ledger. No heir is \
-                 chosen if the ledger's buckets are deleted, or are in strict locations and share no group."
+                 chosen if the ledger's buckets are deleted, or if their keys could leave a strict location."
             )
         })?;
-        self.check_heir(heir, force).await?;
+        self.check_heir(map, group, heir, force).await?;
         self.change_groups(context, GroupOp::Retire { group, force, heir, copied: None }).await?;
         let rows = self.node.group_rows().map_err(|error| error::read(&error))?;
         let mut copied = Vec::new();
@@ -82,12 +82,20 @@ impl NativeRoutes {
         Ok(GroupOp::Retire { group, force, heir, copied: Some(copied) })
     }
 
-    async fn check_heir(&self, heir: GroupId, force: bool) -> S3Result<()> {
+    async fn check_heir(&self, map: &Map, group: GroupId, heir: GroupId, force: bool) -> S3Result<()> {
         if self.node.cluster_version() < catalog::LOGIC_WITH_HEIRS {
             return Err(s3_error!(
                 InvalidArgument,
                 "The group can hand over its ledger only after `entangle cluster upgrade`. Run that first, or give up its \
                  receipts, its audit log and its trust file with --discard-ledger."
+            ));
+        }
+        let tolerated = |id: GroupId| map.group(id).map_or(0, |known| known.members.len().saturating_sub(1) / 2);
+        if tolerated(heir) < tolerated(group) && !force {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The ledger would survive the loss of fewer members in the group {}. Name another --heir, or accept that with --force.",
+                name_of(map, heir).name
             ));
         }
         let health = self.node.survey(heir, Vec::new()).await.map_err(|error| error::write(&error))?.health;
@@ -102,6 +110,12 @@ impl NativeRoutes {
         }
         Ok(())
     }
+}
+
+/// The ledger also has the keys of buckets that were deleted from those locations.
+fn shares_strict_locations(map: &Map, group: GroupId, heir: GroupId) -> bool {
+    let mut strict = map.locations.iter().filter(|location| location.strict && location.groups.contains(&group));
+    strict.all(|location| location.groups.contains(&heir))
 }
 
 /// The group with most of the buckets that a ledger names. The ledger has their keys, so it must not leave a strict location.

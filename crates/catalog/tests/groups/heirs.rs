@@ -85,3 +85,16 @@ fn the_recorded_heir_takes_the_place_of_its_group_in_erasures() {
     cluster.done(ROOT, retire(US, ROOT, Some(vec![EU, US])));
     assert_eq!(groups::map(cluster.state(ROOT), &[]).unwrap().ledger_keeper(EU), Some(ROOT));
 }
+
+#[test]
+fn only_a_restored_root_doubts_that_a_removed_owner_has_no_heir() {
+    let mut cluster = Cluster::with_bucket("eu");
+    cluster.finish(ops::delete_bucket(BUCKET));
+    for name in ["both", "eu"] {
+        cluster.done(ROOT, GroupOp::RemoveLocation(name.to_owned()));
+    }
+    cluster.done(ROOT, GroupOp::Remove { group: EU, force: false });
+    assert!(groups::owners_with_unknown_heirs(cluster.state(ROOT), BUCKET).unwrap().is_empty());
+    cluster.done(ROOT, GroupOp::Restored { founder: ReplicaId(100) });
+    assert_eq!(groups::owners_with_unknown_heirs(cluster.state(ROOT), BUCKET).unwrap(), [EU]);
+}

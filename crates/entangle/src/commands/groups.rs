@@ -65,7 +65,11 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
 
 async fn remove(args: &GroupRemoveArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open_for(&args.remote, environment, PURGE_TIMEOUT)?;
-    let (id, name) = (remote.group_named(&args.name).await?.id, escaped(&args.name));
+    // The name may also be that of a removed group, whose ledger is to be given up.
+    let (id, name) = (remote.group_named(&args.name).await.ok().map(|group| group.id), escaped(&args.name));
+    if args.discard_ledger {
+        warn_of_inherited(&remote, &args.name, console).await;
+    }
     let mut removal = Box::pin(remote.request(|api| async move {
         match &args.heir {
             Some(heir) => api.retire_group(&args.name, heir, args.force).await,
@@ -82,7 +86,9 @@ async fn remove(args: &GroupRemoveArgs, console: Console, environment: &Environm
     let mut json = json!({ "removed": args.name });
     let mut next = "Stop its nodes and".to_owned();
     // The node that responds may belong to the removed group, so this is only for the message.
-    if let Some(retired) = remote.retired().await.unwrap_or_default().iter().find(|retired| retired.group.id == id) {
+    if let Some(retired) =
+        remote.retired().await.unwrap_or_default().iter().find(|retired| Some(retired.group.id) == id)
+    {
         json["heir"] = json!(retired.heir);
         next = format!(
             "The group {} has verified its ledger, and serves its receipts, audit log and trust file.\nStop the nodes of {name}, \
@@ -94,6 +100,15 @@ async fn remove(args: &GroupRemoveArgs, console: Console, environment: &Environm
         json,
         format!("The group {name} is removed. {next} delete their directories, which hold the cluster's keys."),
     ))
+}
+
+async fn warn_of_inherited(remote: &Remote, heir: &str, console: Console) {
+    for retired in remote.retired().await.unwrap_or_default() {
+        if retired.heir.name == heir || retired.heir.id.to_string() == heir {
+            let name = escaped(&retired.group.name);
+            console.remark(&format!("warning: this also gives up the ledger of the removed group {name}"));
+        }
+    }
 }
 
 /// The lines of `entangle status`; empty in a cluster of one group.
@@ -176,6 +191,7 @@ async fn purge(args: &GroupPurgeArgs, console: Console, environment: &Environmen
 
 async fn remove_lost(args: &GroupRemoveArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (remote, name) = (Remote::open(&args.remote, environment)?, escaped(&args.name));
+    warn_of_inherited(&remote, &args.name, console).await;
     let request = RemoveLost { dry_run: false, drop_shards: args.drop_shards, silent_for_s: args.silent_for };
     if !args.yes {
         let preview = RemoveLost { dry_run: true, ..request };

@@ -137,6 +137,9 @@ pub(crate) enum Call {
     /// Tiles of this group's ledger, from one entry up to at most another: for each its root, and its bytes unless it is lost.
     #[n(52)]
     Tiles(#[n(0)] GroupId, #[n(1)] u64, #[n(2)] u64),
+    /// The groups of whose ledgers the recipient's group has a whole or partial copy.
+    #[n(53)]
+    Inherited,
 }
 
 /// A ledger that an heir is to copy.

@@ -48,6 +48,10 @@ type Page = Vec<(ByteArray<32>, ByteVec)>;
 pub(crate) enum InheritError {
     #[error("group {0} runs without a ledger")]
     NoLedger(GroupId),
+    #[error(
+        "it lacks the ledger of group {0}; give up only that one with `entangle group remove {0} --discard-ledger`"
+    )]
+    Absent(GroupId),
     #[error("its members or its witnesses have not signed its last checkpoint; see `entangle status`")]
     Unsigned,
     #[error("an erasure is still searching the ledger of group {0}")]
@@ -70,7 +74,7 @@ pub(crate) async fn step(group: &Group, bequest: Bequest) -> Result<Copied, Inhe
     catch_up(group).await?;
     let closing: Option<Closing> = group.cluster.call(source, &Call::Closing(ledger), SOURCE_TIMEOUT).await?;
     // The source was restored from a backup that is older than its inheritance.
-    let Some(closing) = closing else { return Ok(Copied::All) };
+    let closing = closing.ok_or(InheritError::Absent(ledger))?;
     let row = group.state.read(|rows| query::inherited_ledger(rows, ledger))?;
     let Some(copied) = row.filter(|row| row.lineage == lineage).map(|row| row.entries) else {
         let begin = ConfigureStorage::InheritLedger { group: ledger, lineage, closing: None };

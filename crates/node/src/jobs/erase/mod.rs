@@ -24,7 +24,9 @@ use types::{GroupId, OrderKey, ReplicaId, Timestamp};
 
 use crate::blobs::vaults::Vaults;
 use crate::error::WriteError;
+use crate::group::cluster::{CALL_TIMEOUT, error_of};
 use crate::group::handle::Group;
+use crate::net::groups::Call;
 use crate::net::requests::{Request, ask_peer};
 use error::Unfinished;
 
@@ -120,6 +122,19 @@ pub(crate) async fn groups_of(group: &Group, bucket: &str) -> Result<Vec<GroupId
         && group.ledger.has_early_bucket(bucket, added.timestamp).await?
     {
         owners.insert(0, GroupId::ROOT);
+    }
+    let removed = group.state.read_shared(|rows| groups::owners_with_unknown_heirs(rows, bucket));
+    let removed = removed.map_err(WriteError::unreadable)?;
+    // Only the groups themselves know what they have inherited since the backup of a restored root.
+    if !removed.is_empty() && group.cluster.logic() >= catalog::LOGIC_WITH_HEIRS {
+        for row in &rows {
+            let id = row.profile.group;
+            if row.is_following() && !owners.contains(&id) {
+                let called = Box::pin(group.cluster.call::<Vec<GroupId>>(id, &Call::Inherited, CALL_TIMEOUT)).await;
+                let inherited = called.map_err(|failure| error_of(id, failure))?;
+                owners.extend(removed.iter().any(|owner| inherited.contains(owner)).then_some(id));
+            }
+        }
     }
     Ok(owners)
 }

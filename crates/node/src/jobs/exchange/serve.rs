@@ -51,6 +51,10 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
         Call::Inherit(bequest) if from == GroupId::ROOT => {
             ok(Box::pin(inherit::step(group, bequest)).await.map_err(Failure::declined)?)
         }
+        Call::Inherited => {
+            group.cluster.catch_up().await.map_err(Failure::declined)?;
+            ok(group.state.read(|rows| catalog::query::inherited_ledgers(rows)).map_err(Failure::declined)?)
+        }
         Call::Closing(ledger) => {
             ok(Box::pin(inherit::serve_closing(group, ledger)).await.map_err(Failure::declined)?)
         }

@@ -92,5 +92,7 @@ async fn a_silent_group_is_not_removed_and_a_scrub_covers_what_it_hands_over() {
     run(&cluster, "scrub --accept-loss");
     assert_eq!(run(&cluster, "ledger log --group eu")["gaps"][0]["first"], 0);
     run(&cluster, "ledger verify --group root");
+    run(&cluster, "group remove eu --discard-ledger");
+    run(&cluster, "ledger verify");
     done(&back_up(&cluster, ""));
 }
