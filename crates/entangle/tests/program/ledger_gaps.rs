@@ -52,7 +52,9 @@ async fn a_witness_whose_checkpoint_is_in_a_gap_cosigns_again() {
 
     let node = place.serve(&arguments);
     archive(&place, &node, &node, 256).await;
+    node.stop();
     lose_archive(&place, &["data"]);
+    let node = place.serve(&arguments);
     accept_first_tile(&place, &node);
     let _witness = place.witness("witness", &address);
     until(&node, "cosigned again", |witness| witness["size"].as_u64() > Some(256)).await;

@@ -46,7 +46,7 @@ pub(crate) enum LookError {
     Entry { index: u64, reason: String },
 }
 
-/// Looks through a range; ends early when it has found as much as a piece may hold.
+/// Looks through a range; ends early when it has found as much as a piece may hold, or before the first lost change.
 pub(crate) fn look_through(log: &LogFiles, range: Range<u64>, filter: Option<&Filter>) -> Result<Found, LookError> {
     let (mut changes, mut len, mut lost) = (Vec::new(), 0, 0);
     for tile in tiles(range.clone()) {
@@ -58,7 +58,12 @@ pub(crate) fn look_through(log: &LogFiles, range: Range<u64>, filter: Option<&Fi
             rows => rows?,
         };
         for (index, row) in tile.zip(&rows) {
-            lost += u64::from(is_lost_change(row));
+            if is_lost_change(row) {
+                if lost == 0 && index > range.start {
+                    return Ok(Found { changes, end: position(log, index)?, lost });
+                }
+                lost += 1;
+            }
             let Some(change) = change_of(index, row, filter)? else { continue };
             len += change.memory_len();
             changes.push(Arc::new(change));

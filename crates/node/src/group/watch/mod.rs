@@ -213,6 +213,12 @@ impl Watchers {
             WatchFrom::Cursor(_) => look::position(&self.ledger.log, expired)?,
             WatchFrom::Beginning => look::position(&self.ledger.log, expired.max(gaps_end))?,
         };
+        // A stream cannot say why it ends, so its client learns of a lost change when it reconnects in front of it.
+        if (skips_until..self.ledger.head().size).contains(&next.index)
+            && look::look_through(&self.ledger.log, next.index..next.index + 1, None).is_ok_and(|found| found.lost > 0)
+        {
+            return Err(WatchError::Lost);
+        }
         if !self.tail.begin(&self.ledger.log, self.ledger.subscribe()) {
             return Err(self.host.stop_error().into());
         }
@@ -254,7 +260,7 @@ impl Watch {
     /// The changes that come next, in order; none if there was none for so long. It may be dropped at any time and called again.
     #[boxed]
     pub async fn next(&mut self, patience: Duration) -> Result<Vec<Arc<Change>>, WatchError> {
-        let due = Instant::now() + patience;
+        let (due, start) = (Instant::now() + patience, self.next.index);
         loop {
             let found = match self.listener.clone() {
                 Some(listener) => {
@@ -262,7 +268,11 @@ impl Watch {
                     let _ = tokio::time::timeout_at(due, listener.heard()).await;
                     self.take(&listener)?
                 }
-                None => self.catch_up().await?,
+                None => match self.catch_up().await {
+                    // The client first gets the position in front of the loss.
+                    Err(WatchError::Lost) if self.next.index > start => return Ok(Vec::new()),
+                    found => found?,
+                },
             };
             let changes = match found {
                 Some(found) => {
