@@ -265,6 +265,6 @@ async fn a_loss_of_more_entries_than_a_scrub_names_is_accepted_at_once() {
     let mut entries = std::fs::File::options().write(true).open(place.path("data/ledger/entries")).unwrap();
     std::io::Write::write_all(&mut entries, &vec![0; 10_240 * 128]).unwrap();
     let accepted = run(&place, &node, "--json scrub --accept-loss");
-    assert_eq!(accepted.json()["gaps"], json!([{ "first": 0, "last": 10_239 }]), "{}", accepted.err);
+    assert_eq!(accepted.json()["gaps"], json!([{ "first": 0, "last": 10_239 }]), "{:.500}", accepted.out);
     blocking(|| run(&place, &node, "scrub").succeeded());
 }

@@ -111,7 +111,7 @@ pub(crate) struct MetadataReport {
     /// Why the check or a repair failed.
     #[n(4)]
     pub(crate) problems: Vec<String>,
-    /// The ledger entries in the member's files that are damaged, and of which it found no good copy.
+    /// The ledger entries in the member's files that are damaged, and of which it found no good copy; rising.
     #[n(5)]
     pub(crate) lost_entries: Option<Vec<u64>>,
     /// The first entry in the member's files, and the index after the last.

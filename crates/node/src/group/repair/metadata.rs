@@ -42,6 +42,8 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
     });
     findings.lost_entries = lost.reduce(|all, one| Some(&all? & &one?)).flatten();
     findings.member_reports = reports.iter().flatten().cloned().collect();
+    let identify = |object: &Affected| (object.bucket.clone(), object.key.clone(), object.version.clone());
+    let mut named: BTreeSet<_> = findings.objects.iter().map(identify).collect();
     for (member, report) in members.iter().zip(reports) {
         let report = match report {
             Ok(report) => report,
@@ -64,7 +66,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
             let object = Affected { bucket, key, version, upload, condition };
             let is_outside =
                 scope.is_some_and(|(bucket, prefix)| object.bucket != *bucket || !object.key.starts_with(prefix));
-            if (is_outside && !object.bucket.is_empty()) || findings.objects.contains(&object) {
+            if (is_outside && !object.bucket.is_empty()) || !named.insert(identify(&object)) {
                 continue;
             }
             *if is_lost { &mut findings.report.lost } else { &mut findings.report.unavailable } += 1;

@@ -181,7 +181,7 @@ impl Evidence {
     fn no_member_holds(&self, index: u64) -> bool {
         self.members.iter().all(|report| {
             report.held_entries.is_some_and(|(first, end)| !(first..end).contains(&index))
-                || report.lost_entries.as_ref().is_some_and(|lost| lost.contains(&index))
+                || report.lost_entries.as_ref().is_some_and(|lost| lost.binary_search(&index).is_ok())
         })
     }
 
