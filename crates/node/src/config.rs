@@ -95,6 +95,8 @@ pub struct StorageConfig {
     pub disk_timeout: Duration,
     /// Entries in a segment of the ledger's archive, a multiple of 256.
     pub segment_entries: u64,
+    /// For tests: divides the pauses between the steps of background jobs. No timeout or safety delay changes.
+    pub job_speed: NonZeroU32,
 }
 
 impl Default for StorageConfig {
@@ -108,6 +110,7 @@ impl Default for StorageConfig {
             cache_len: 1 << 30,
             disk_timeout: store::vault::DISK_TIMEOUT,
             segment_entries: 32_768,
+            job_speed: NonZeroU32::MIN,
         }
     }
 }
@@ -149,8 +152,6 @@ pub struct NodeConfig {
     pub unsealed_max: usize,
     /// How often the node looks whether the lifecycle of a bucket has something to do.
     pub lifecycle_every: Duration,
-    /// For tests: divides the pauses between the steps of background jobs. No timeout or safety delay changes.
-    pub job_speed: NonZeroU32,
     /// Whether this node may hold read leases. A virtual machine that can be frozen must not.
     pub hold_leases: bool,
     /// A model file of earlier releases. It is not read; a node that has one logs a warning.
@@ -194,7 +195,6 @@ impl NodeConfig {
             first_checkpoint_after: Duration::from_secs(5),
             unsealed_max: types::limits::UNSEALED_MAX,
             lifecycle_every: Duration::from_secs(60),
-            job_speed: NonZeroU32::MIN,
             hold_leases: true,
             autopilot_model: None,
             vault_credentials: None,
@@ -209,7 +209,7 @@ impl NodeConfig {
 
     /// A pause of a job at `job_speed`. Its lower limit keeps the jobs that poll from using up the CPU.
     pub(crate) fn job_interval(&self, pause: Duration) -> Duration {
-        (pause / self.job_speed.get()).max(pause.min(Duration::from_millis(100)))
+        (pause / self.storage.job_speed.get()).max(pause.min(Duration::from_millis(100)))
     }
 
     /// The directory of the vaults' credentials files.

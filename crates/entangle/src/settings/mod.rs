@@ -294,6 +294,7 @@ impl Settings {
                 rate: parse::size(&layers.find("repair.rate"))?,
                 cache_len: parse::size(&layers.find("disk.cache"))?,
                 segment_entries: parse::segment_entries(&layers.find("ledger.segment"))?,
+                ..node::StorageConfig::default()
             },
             log_filter: layers.find("log.filter"),
             log_format: parse::log_format(&layers.find("log.format"))?,

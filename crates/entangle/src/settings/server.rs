@@ -51,10 +51,10 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.cosigning.quorum = settings.witness_quorum;
     config.region.clone_from(&settings.region);
     config.flush_delay = settings.bench.flush_delay;
-    config.job_speed = settings.bench.job_speed.unwrap_or(config.job_speed);
     config.ledger = !settings.bench.without_ledger;
     config.engine = settings.engine;
     config.storage = settings.storage;
+    config.storage.job_speed = settings.bench.job_speed.unwrap_or(config.storage.job_speed);
     // One setting shortens the pauses of both jobs, so that a test need not wait a minute for an expiry.
     config.lifecycle_every =
         config.lifecycle_every.min(settings.storage.repair_every.max(std::time::Duration::from_secs(1)));

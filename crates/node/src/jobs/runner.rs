@@ -80,7 +80,7 @@ pub(crate) async fn catch_panic<T>(work: BoxFuture<'_, T>) -> Option<T> {
 /// Starts the job that measures for how long the others have failed or made no progress.
 pub(super) fn start_watchdog(group: &Arc<Group>) {
     repeat(group, "watchdog", Schedule::every(Duration::from_secs(1)).unscaled(), |group| async move {
-        group.host.jobs.tick(group.readiness.check().is_ok(), group.host.config.job_speed.get());
+        group.host.jobs.tick(group.readiness.check().is_ok(), group.host.config.storage.job_speed.get());
         Ok(Next::Done)
     });
 }
