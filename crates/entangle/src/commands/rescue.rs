@@ -51,7 +51,9 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         ("keys", keys.display().to_string()),
     ];
     let head = style.good("The new node has all data that remained in");
-    let ledger = if made.missing_segments > 0 {
+    let ledger = if made.has_damaged_entries {
+        "but ledger entries are damaged: run `entangle scrub` once the node serves"
+    } else if made.missing_segments > 0 {
         "but a part of the ledger's archive is missing"
     } else {
         "and the ledger verifies"

@@ -268,3 +268,27 @@ async fn a_loss_of_more_entries_than_a_scrub_names_is_accepted_at_once() {
     assert_eq!(accepted.json()["gaps"], json!([{ "first": 0, "last": 10_239 }]), "{:.500}", accepted.out);
     blocking(|| run(&place, &node, "scrub").succeeded());
 }
+
+#[tokio::test]
+async fn the_last_survivor_is_rescued_with_damaged_details() {
+    let place = Place::new();
+    let first = place.serve(&["--bootstrap", "--mesh", &free_address()]);
+    first.client().create_bucket("photos").await.unwrap();
+    first.client().put_object("photos", "Zq-damaged-Wx", "x").await.unwrap();
+    let second = join(&place, "second", "data");
+    change(&place, &first, &["add", "second"]);
+    read_at(&place, &second, "Zq-damaged-Wx").await;
+    second.stop();
+    first.kill();
+    flip_text(&place.path("second/ledger"), "Zq-damaged-Wx");
+
+    let mesh = free_address();
+    let rescue = ["cluster", "rescue", "--from", "second", "--data", "new", "--name", "new", "--mesh", &mesh];
+    let refused = place.run(&rescue);
+    assert!(refused.code != 0 && refused.err.contains("--without-bodies"), "{refused:?}");
+    place.run(&[&rescue[..], &["--without-bodies"]].concat()).succeeded().unwrap();
+    let new = place.serve(&["--data", "new"]);
+    assert_eq!(read_at(&place, &new, "Zq-damaged-Wx").await, b"x");
+    succeeds(&place, &new, "scrub --accept-loss");
+    succeeds(&place, &new, "ledger verify");
+}

@@ -53,7 +53,7 @@ pub(crate) const MARKED: &str = "marked";
 /// The file with the bodies that have lost their last reference, and are not removed yet. Without it they stay longer.
 pub(crate) const RELEASED: &str = "released";
 /// Marks a member that has failed, so that its next start checks the files of its state and ledger.
-pub(crate) const SUSPECT: &str = "suspect";
+pub const SUSPECT: &str = "suspect";
 /// The folder of the chunk cache.
 pub(crate) const CACHE: &str = "cache";
 

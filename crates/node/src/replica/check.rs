@@ -112,11 +112,7 @@ pub(crate) fn inline_body(view: &dyn StateRead, body: InlineBody) -> Result<Opti
 
 /// Compares the entries from the floor to `size`, their side records and all stored hashes with each other. Returns the
 /// root, or `None` if `progress` has ended the check.
-pub(crate) fn check_ledger(
-    log: &LogFiles,
-    size: u64,
-    progress: &mut Progress<'_>,
-) -> Result<Option<[u8; 32]>, LogError> {
+pub fn check_ledger(log: &LogFiles, size: u64, progress: &mut Progress<'_>) -> Result<Option<[u8; 32]>, LogError> {
     let verified = log.verify_range(log.floor().min(size)..size, &mut |index, entry, side| {
         check_row(index, entry, side)?;
         if progress((entry.len() + side.len()) as u64) { Ok(()) } else { Err(LogError::NotReady) }

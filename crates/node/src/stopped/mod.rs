@@ -9,7 +9,8 @@ pub use crate::host::disks::prepare as prepare_disks;
 pub use crate::host::epochs::{EpochFolders, FIRST};
 pub use crate::host::first_start::{CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RESCUED};
 pub use crate::host::folder::{
-    ALLOW_ADMIN, DataFolder, EVIDENCE, HANDOVERS, MAP, RESTORED, RESTORING, RESTORING_NEW, is_own_entry, write_durably,
+    ALLOW_ADMIN, DataFolder, EVIDENCE, HANDOVERS, MAP, RESTORED, RESTORING, RESTORING_NEW, SUSPECT, is_own_entry,
+    write_durably,
 };
 
 // The identity and the members of its group.
@@ -31,6 +32,7 @@ pub use crate::replica::executor::Executor;
 pub use crate::blobs::fetch::Whereabouts;
 pub use crate::blobs::shards::layout::stored_len;
 pub use crate::replica::archive::{ArchiveReader, CurrentState, ReadChunk, tile_roots};
+pub use crate::replica::check::check_ledger;
 pub use crate::replica::log::Files;
 pub use crate::replica::rows::decode as decode_ledger_row;
 pub use crate::replica::usage::stored::decode as decode_usage_row;

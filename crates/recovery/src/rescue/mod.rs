@@ -26,10 +26,12 @@ use node::config::GroupConfig;
 use node::error::StartError;
 use node::keys::Keys;
 use node::replica::Step;
-use node::stopped::{DataFolder, MAP, Recovered, cluster_id, kept_command, recover, write_durably};
+use node::stopped::{
+    DataFolder, MAP, Recovered, SUSPECT, check_ledger, cluster_id, kept_command, recover, write_durably,
+};
 use serde::Serialize;
 use store::journal::{KeptKind, Replayed};
-use store::log::LogFiles;
+use store::log::{LogError, LogFiles};
 use types::command::{Member, PutNode};
 use types::groups::GroupOp;
 use types::journal::RecordKind;
@@ -110,6 +112,8 @@ pub struct Rescued {
     pub missing: Vec<Missing>,
     /// How many of those are segments of the ledger's archive.
     pub missing_segments: u64,
+    /// Whether entries in the ledger's files are damaged. A scrub of the new node names them.
+    pub has_damaged_entries: bool,
     /// Bodies that are placed in external vaults, which a rescue does not read.
     pub unchecked_in_vaults: u64,
 }
@@ -162,6 +166,12 @@ pub enum RescueError {
         /// The first.
         first: String,
     },
+    /// Entries in the member's ledger files are damaged.
+    #[error(
+        "entries of this member's ledger are damaged; use the data directory of another surviving member, or continue \
+         with --without-bodies, and then run `entangle scrub`"
+    )]
+    DamagedEntries,
     /// What came out does not verify.
     #[error(
         "the new data directory does not verify ({0}) and was removed; use the data directory of another surviving \
@@ -228,6 +238,11 @@ fn fill(
         let root = (size <= head.size).then(|| root_at(&recovered, size)).flatten();
         root == Some(signed_root)
     });
+    let has_damaged_entries =
+        matches!(check_ledger(&recovered.log, head.size, &mut |_| true), Err(LogError::Damaged { .. }));
+    if has_damaged_entries && !rescue.without_bodies {
+        return Err(RescueError::DamagedEntries);
+    }
     let gathered = bodies::gather(&recovered.state, source, &rescue.also, target, report)?;
     drop(recovered);
     if let Some(first) = gathered.missing.first().filter(|_| !rescue.without_bodies) {
@@ -243,8 +258,15 @@ fn fill(
     node::stopped::EpochFolders::new(target.root()).set_over(Epoch(epoch.0 - 1))?;
     let may_lack_bodies = !gathered.missing.is_empty() || gathered.in_vaults > 0;
     let verified = verify_but_bodies((target, rescue.group.group()), new_keys, may_lack_bodies, report)?;
-    if let Some(finding) = verified.findings.first() {
+    // Recovery has compared the ledger's root with the state, and damaged entries end the rest of its verification.
+    if let Some(finding) =
+        verified.findings.iter().find(|finding| !(has_damaged_entries && finding.place.starts_with("ledger")))
+    {
         return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
+    }
+    if has_damaged_entries {
+        let path = target.root().join(SUSPECT);
+        write_durably(&path, b"").map_err(io_at(&path))?;
     }
     Ok(Rescued {
         cluster,
@@ -263,6 +285,7 @@ fn fill(
         body_bytes: verified.body_bytes,
         missing: gathered.missing,
         missing_segments: gathered.missing_segments,
+        has_damaged_entries,
         unchecked_in_vaults: gathered.in_vaults,
     })
 }

@@ -35,7 +35,13 @@ pub struct Expected {
 pub fn salvage(disk: &dyn Disk, expected: &Expected) -> Result<bool, LogError> {
     rewrite::recover(disk)?;
     let (open, len) = (|name: &str| Named::create_or_open(disk, name), expected.sealed.size());
-    let mut remains = Remains { files: RowFiles::open(0, open)?, roots: open(&level_name(1))?, side_end: 0, expected };
+    let mut remains = Remains {
+        files: RowFiles::open(0, open)?,
+        roots: open(&level_name(1))?,
+        side_end: 0,
+        prefers_spares: false,
+        expected,
+    };
     let floor = match MarkFile::open(disk, false) {
         // Entries that the state lacks may be evidence of a rollback.
         Ok(mark) if mark.current.len > len => return Ok(false),
@@ -45,7 +51,12 @@ pub fn salvage(disk: &dyn Disk, expected: &Expected) -> Result<bool, LogError> {
     };
     remains.files.floor = floor;
     let new = RowFiles::open(floor, |name| Named::create(disk, &rewrite::new_name(name)))?;
-    let Some((mut hashes, side_len)) = remains.copy_to(&new)? else {
+    let mut copied = remains.copy_to(&new)?;
+    if copied.is_none() {
+        (remains.side_end, remains.prefers_spares) = (0, true);
+        copied = remains.copy_to(&new)?;
+    }
+    let Some((mut hashes, side_len)) = copied else {
         return rewrite::remove_new(disk).map(|()| false);
     };
     let mut level = 1;
@@ -68,6 +79,8 @@ struct Remains<'a> {
     roots: Named,
     /// Where the last side record that was found ends, without its padding.
     side_end: u64,
+    /// Whether spare hashes replace stored ones, and not only absent ones.
+    prefers_spares: bool,
     expected: &'a Expected,
 }
 
@@ -128,14 +141,16 @@ impl Remains<'_> {
             .expected
             .spare_hashes
             .get(&(level, index))
-            .filter(|_| stored == [0; HASH_LEN])
+            .filter(|_| self.prefers_spares || stored == [0; HASH_LEN])
             .map_or(stored, |spare| *spare))
     }
 
     /// A row without its side record. An intact row is never replaced: if it contradicts the state, it is evidence.
     fn row(&self, index: u64) -> Result<LogRow, LogError> {
         let entry: [u8; ENTRY_LEN] = item(self.files.all()[0], index - self.files.floor)?;
-        let (computed, stored) = (leaf_hash(&entry), self.hash(0, index)?);
+        let computed = leaf_hash(&entry);
+        let in_file: Hash = item(self.files.all()[1], index - self.files.floor)?;
+        let stored = if in_file == computed { in_file } else { self.hash(0, index)? };
         if let Some(row) = self.expected.recent.get(&index).filter(|_| computed != stored) {
             return Ok(row.clone());
         }
