@@ -37,7 +37,10 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(
 pub(crate) enum ArchiveError {
     #[error("the segment was refused, because another was written meanwhile; run the command again")]
     Refused,
-    #[error("a member has not checked its ledger, and may hold a good copy; start or replace that member first")]
+    #[error(
+        "a member has not checked its ledger, and may hold a good copy; start or replace that member first; if the \
+         damage prevents both, run `entangle cluster remove NAME --force`"
+    )]
     Unchecked,
     #[error("the segment of {0} differs from this member's entries, which stay here")]
     Differs(String),
