@@ -182,7 +182,11 @@ pub(super) fn purge_spare_copies(run: &mut Run) -> Result<()> {
         let listed = live.document("moves")?;
         for copy in items(&listed["copies"]) {
             let (group, bucket) = (&copy["group"]["id"], copy["bucket"].as_str().unwrap_or_default());
-            live.cli(live.serving_in(ROOT)?, &format!("group purge {group} {bucket}"))?;
+            let (root, line) = (live.serving_in(ROOT)?, format!("group purge {group} {bucket}"));
+            // A step may have removed a lock or a locked version from the bucket since the handover.
+            if live.cli(root, &line)?.json.to_string().contains("--bypass-locks") {
+                live.cli(root, &format!("{line} --bypass-locks"))?;
+            }
         }
         let is_gone = items(&listed["copies"]).is_empty()
             && items(&listed["moves"]).iter().all(|found| found["state"] == "failed");
