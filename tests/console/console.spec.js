@@ -407,12 +407,12 @@ test("shows the version, free space and clock offset of every member", async () 
   }
 });
 
-test("shows the jobs of each member", async () => {
+test("shows the jobs of this member", async () => {
   await visit(page, "jobs");
   const repair = page.getByRole("row").filter({ has: page.getByText("repair", { exact: true }) });
   await expect(repair).toContainText(/Idle|Running/);
-  await page.getByRole("link", { name: "node-3" }).click();
-  await expect(repair).toContainText("Off duty");
+  await expect(page.getByText("On duty: node-1")).toBeVisible();
+  await expectAccessible(page);
 });
 
 test("shows a killed node within 5 s", async () => {

@@ -1,44 +1,30 @@
 // The background jobs of one member.
 
-import { request } from "../api.js";
+import { get } from "../api.js";
 import { membersOf, status } from "../cluster.js";
 import { h } from "../dom.js";
 import { ago, count, duration, words } from "../format.js";
-import { href } from "../router.js";
-import { badge, card, failure, heading, live, name, table, tabs } from "../ui.js";
+import { badge, card, heading, live, name, table } from "../ui.js";
 
 /** @type {Record<string, Tone>} */
 const TONES = { running: "good", waiting: "info", retrying: "warn" };
 
 /** @param {View} view */
-export function jobsPage({ query, signal }) {
-  const draw = async () => {
-    const now = await status();
-    const members = membersOf(now);
-    const shown = members.find(({ replica }) => String(replica) === query.get("node"))?.replica ?? now.replica;
-    const headers = { "x-entangle-group": String(now.group), "x-entangle-member": String(shown) };
-    const listed = request("GET", "/_entangle/v1/jobs", { headers, signal }).then((response) => response.json());
-    return [
-      members.length > 1 &&
-        tabs(
-          "Member",
-          members.map((member) => [
-            member.name,
-            href("jobs", { node: String(member.replica) }),
-            member.replica === shown,
-          ]),
-        ),
-      await listed.then(jobsCard, failure),
-    ];
-  };
+export function jobsPage({ signal }) {
+  const draw = async () => jobsCard(await get("jobs", signal), await status());
   return [heading("Jobs", ""), live(signal, 2000, draw)];
 }
 
-/** @param {Jobs} listed */
-function jobsCard({ replica, on_duty, jobs }) {
-  const duty = on_duty === replica ? "This member is on duty, and" : "The member on duty";
+/**
+ * @param {Jobs} listed
+ * @param {Status} now
+ */
+function jobsCard({ replica, on_duty, jobs }, now) {
+  const members = membersOf(now);
+  const nameOf = (/** @type {number | null} */ wanted) => members.find((member) => member.replica === wanted)?.name;
+  const note = `On duty: ${nameOf(on_duty) ?? "unknown"}. Open the console of another member to see its jobs`;
   return card(
-    { title: "Background jobs", note: `${duty} runs the jobs that the group needs only once` },
+    { title: `Background jobs of ${nameOf(replica) ?? "this node"}`, note: members.length > 1 && note },
     table(
       [["Job", "wide"], ["State", "key"], ["Progress", "number"], ["Last success"], ["Failures", "number"]],
       jobs.sort((one, other) => Number(other.faulty) - Number(one.faulty)).map(row),
