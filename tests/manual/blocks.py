@@ -11,6 +11,7 @@ OMISSION = "..."
 VARIABLE = [
     (re.compile(r"(?=\S*[A-Z])[A-Za-z0-9+/=_-]{20,}"), "#"),  # Access keys, secrets and hashes.
     (re.compile(r"[+-]?\w*\d\w*|\b[a-f]{8,}\b"), "#"),
+    (re.compile(r"(?<= )-(?= |$)"), "#"),  # A figure that is not known yet.
     (re.compile(r"#([.,:-]?#)+"), "#"),
     (re.compile(r"# ([KMGT]i?B|B|bytes?|[µm]?s|min|h)\b"), "#"),
     (re.compile(r"#( #)+"), "#"),

@@ -6,7 +6,7 @@ import subprocess
 import threading
 from pathlib import Path
 
-from contents import PHOTOS, add_key, back_up, body, check_photos, store_photos
+from contents import PHOTOS, add_key, back_up, body, check_photos, fill_a_segment, store_photos
 from harness import peers, processes
 from harness.polling import until
 from harness.ports import free_port
@@ -42,6 +42,12 @@ def access_keys(reader: Reader, machines: Machines) -> None:
     reader.run("s3:DeleteObject", code=1)
 
 
+def archive(reader: Reader, machines: Machines) -> None:
+    machines.node_variables["ENTANGLE_LEDGER_SEGMENT"] = "256"
+    with_photos(reader, machines)
+    fill_a_segment(machines, "node-1")
+
+
 def autopilot(reader: Reader, machines: Machines) -> None:
     with_three_members(reader, machines)
 
@@ -73,6 +79,14 @@ def disks(reader: Reader, machines: Machines) -> None:
     check_photos(machines)
 
 
+def erasure(reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    machines.run("bucket", "create", "people")
+    for name in ("ada", "bob"):
+        machines.s3("PUT", f"/people/{name}", b"an address")
+    assert "people/ada" not in reader.run("ledger log", shows="people/bob")
+
+
 def erasure_coding(reader: Reader, machines: Machines) -> None:
     with_three_members(reader, machines)
     reader.run("scrub", shows="can lose 1 member")
@@ -83,6 +97,12 @@ def erasure_coding(reader: Reader, machines: Machines) -> None:
 def gateways(reader: Reader, machines: Machines) -> None:
     with_photos(reader, machines)
     reader.launch("--join", shows=":9000")
+
+
+def health(reader: Reader, machines: Machines) -> None:
+    machines.form()
+    machines.kill("node-3")
+    reader.run("status", shows="can lose 0 members", wait=True)
 
 
 def leases(reader: Reader, machines: Machines) -> None:
@@ -120,6 +140,20 @@ def migrate(reader: Reader, machines: Machines) -> None:
     machines.s3("GET", "/photos/index.txt", keys=("photo-app", "photo-secret"))
 
 
+def moves(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    machines.run("bucket", "create", "logs")
+    machines.s3("PUT", "/logs/app.log", body("log"))
+    machines.add_group("eu", "node-2", "europe")
+    machines.run("location", "add", "america", "--groups", "root")
+    machines.run("location", "add", "large", "--groups", "root,eu", "--shards", "2")
+    reader.run("bucket list", wait=True)
+    reader.finish()
+    machines.destroy("node-2")
+    check_photos(machines)
+    assert machines.s3("GET", "/logs/app.log") == body("log")
+
+
 def notifications(reader: Reader, machines: Machines) -> None:
     events = queue.Queue()
 
@@ -145,6 +179,12 @@ def receipts(reader: Reader, machines: Machines) -> None:
 def restore_drill(reader: Reader, machines: Machines) -> None:
     with_photos(reader, machines)
     back_up(machines)
+
+
+def sharding(_reader: Reader, machines: Machines) -> None:
+    machines.form(1)
+    machines.add_group("a", "node-2", "france")
+    machines.add_group("b", "node-3", "germany")
 
 
 def snapshots(reader: Reader, machines: Machines) -> None:
@@ -177,27 +217,46 @@ def usage(reader: Reader, machines: Machines) -> None:
     reader.run("ledger log", shows="owl.jpg", wait=True)
 
 
+def witnesses(reader: Reader, machines: Machines) -> None:
+    with_photos(reader, machines)
+    machines.run("receipt", "get", "s3://photos/index.txt", "--out", "hello.receipt")
+    reader.launch("--listen", shows="--witness")
+    reader.run("ledger policy")
+    machines.stop("node-1")
+    machines.start("node-1", "--witness", "http://127.0.0.1:9800=@witness/witness.vkey")
+    machines.s3("PUT", "/photos/new", b"new")
+    reader.run("status", shows="  cosigned by", wait=True)
+    reader.run("--witnessed", wait=True)
+
+
 SCENARIOS = {
     "access-keys.md": access_keys,
+    "archive.md": archive,
     "autopilot.md": autopilot,
     "backup.md": backup,
     "cluster.md": in_one_shell,
     "disks.md": disks,
     "erasure-coding.md": erasure_coding,
+    "erasure.md": erasure,
     "gateways.md": gateways,
+    "groups.md": in_one_shell,
+    "health.md": health,
     "leases.md": leases,
     "load-testing.md": with_photos,
     "mesh.md": mesh,
     "migrate.md": migrate,
     "monitoring.md": with_three_members,
+    "moves.md": moves,
     "notifications.md": notifications,
     "receipts.md": receipts,
     "restore-drill.md": restore_drill,
     "roles.md": with_photos,
+    "sharding.md": sharding,
     "single-node.md": with_its_own_node,
     "snapshot-access.md": snapshot_access,
     "snapshots.md": snapshots,
     "storage.md": storage,
     "usage.md": usage,
     "websites.md": with_its_own_node,
+    "witnesses.md": witnesses,
 }

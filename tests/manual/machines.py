@@ -44,7 +44,8 @@ class Machines(Cluster):
         for name in REGIONS:
             table[f"https://{name}.example.org:9000"] = self.url(name)
             table[f"https://{name}.example.org:9600"] = f"http://{address(name)}:9600"
-        return table | {REPOSITORY: str(self.directory / "repository"), "https://app.example.org": "http://127.0.0.1:8000"}
+        table |= {"https://app.example.org": "http://127.0.0.1:8000", "https://witness.example.org": "http://127.0.0.1:9800"}
+        return table | {REPOSITORY: str(self.directory / "repository")}
 
     def prepare(self, name: str) -> None:
         """Installs a host as the production guide does, and starts nothing."""

@@ -1,7 +1,6 @@
 """Causes the fault of each runbook, follows the page, and checks the data afterwards."""
 
 import os
-import re
 import shutil
 from pathlib import Path
 
@@ -11,10 +10,10 @@ from contents import (
     back_up,
     body,
     check_photos,
+    fill_a_segment,
     schedule_backups,
     store_photos,
 )
-from harness.polling import until
 from machines import MEMBERS, Machines, mount, system
 from reader import Reader
 
@@ -103,11 +102,9 @@ def lost_quorum(reader: Reader, machines: Machines) -> None:
     machines.form()
     store_photos(machines)
     back_up(machines)
-    # One large object and one segment of the archive are newer than the backup.
+    # One large object and the archive's segments are newer than the backup.
     machines.s3("PUT", "/photos/2026/owl.jpg", body("owl"))
-    for number in range(530):
-        machines.s3("PUT", "/photos/counter", str(number).encode())
-    until("the survivor has archived a segment", lambda: archived(machines, "node-3"), pause_s=2)
+    fill_a_segment(machines, "node-3")
     machines.destroy("node-1", "node-2")
     reader.run("status", code=5, shows="too few members", wait=True)
     reader.run("systemctl stop")
@@ -301,10 +298,6 @@ def resize(volume: Path, free_mib: int) -> None:
 
 def bodies(machines: Machines, name: str) -> list[Path]:
     return [file for file in (machines.path(name) / "data/vault").rglob("*") if file.is_file() and file.stat().st_size > 2000]
-
-
-def archived(machines: Machines, name: str) -> bool:
-    return bool(re.search(r"[1-9]\d* ledger entries", machines.run("ledger", "retention", "--endpoint", machines.url(name))))
 
 
 PAGES = (slow_disk, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_group, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, failed_upgrade)
