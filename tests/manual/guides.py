@@ -6,7 +6,15 @@ import subprocess
 import threading
 from pathlib import Path
 
-from contents import PHOTOS, add_key, back_up, body, check_photos, fill_a_segment, store_photos
+from contents import (
+    PHOTOS,
+    add_key,
+    back_up,
+    body,
+    check_photos,
+    fill_a_segment,
+    store_photos,
+)
 from harness import peers, processes
 from harness.polling import until
 from harness.ports import free_port
