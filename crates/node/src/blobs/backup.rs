@@ -85,8 +85,8 @@ impl Backup {
     pub(crate) async fn set_lock(&self, is_held: bool) -> Result<(), ExternalError> {
         let name = self.source.lock_name();
         let request = |client: store::external::External| async move {
+            expect_backups(&client).await?;
             if is_held {
-                expect_backups(&client).await?;
                 client.put_object(&name, Bytes::from_static(b"\n")).await
             } else {
                 client.delete_objects(&[name]).await

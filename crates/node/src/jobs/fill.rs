@@ -20,11 +20,13 @@ use crate::group::repair::{self, Findings, Purpose};
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Well within the 10 minutes for which release 0.3.0 respects a lock.
 const LOCK_EVERY: Duration = Duration::from_secs(60);
+/// How long the removal of the lock is tried. A lock that stays behind expires, and `backup --keep` names its file.
+const UNLOCK_FOR: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn spawn(group: &Arc<Group>) {
     let schedule = Schedule::every(CHECK_EVERY).cancellable();
     runner::repeat(group, "restore-fetch", schedule, fetch);
-    runner::start(group, "restore-finish", schedule.on_duty(), || Finish { locked_at: None });
+    runner::start(group, "restore-finish", schedule.on_duty(), || Finish { locked_at: None, ended: None });
 }
 
 fn backup_of(group: &Group) -> Option<Arc<Backup>> {
@@ -61,17 +63,26 @@ fn share(group: &Group, backup: &Backup) -> Option<(u8, u8)> {
 /// Keeps the repository locked against `--keep`, and forgets it once every object has its redundancy.
 struct Finish {
     locked_at: Option<Instant>,
+    /// The repository that is still locked, and when its restore ended. Bodies in vaults can end a restore without it.
+    ended: Option<(Arc<Backup>, Instant)>,
 }
 
 impl Job for Finish {
     async fn step(&mut self, group: &AtWork) -> Step {
+        if let Some((backup, ended_at)) = self.ended.clone() {
+            if backup.set_lock(false).await.is_err() && ended_at.elapsed() < UNLOCK_FOR {
+                return Ok(Next::After((ended_at.elapsed() / 10).clamp(CHECK_EVERY, LOCK_EVERY)));
+            }
+            self.ended = None;
+        }
         let Some(backup) = backup_of(group) else { return Ok(Next::Done) };
         if is_complete(group) {
             let forget = Op::ConfigureStorage(ConfigureStorage::SetBackupSource(None));
             if group.writes.execute("", forget).await? == Outcome::Done {
                 tracing::info!("the restore is complete, and the backup repository is no longer needed");
-                // A lock that stays behind expires.
-                let _ = backup.set_lock(false).await;
+                if backup.set_lock(false).await.is_err() {
+                    self.ended = Some((backup, Instant::now()));
+                }
             }
         } else if self.locked_at.is_none_or(|at| at.elapsed() >= LOCK_EVERY) {
             let is_first = self.locked_at.replace(Instant::now()).is_none();

@@ -133,7 +133,14 @@ pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
     let scratch = (step.get("mounted") == "no").then(|| Scratch::create(run, &group)).transpose()?;
     let backup = fresh(run)?;
     replace_group(run, step, &backup, &group)?;
-    scratch.map_or(Ok(()), |scratch| scratch.finish(run, "a restore loses an object"))
+    let Some(scratch) = scratch else { return Ok(()) };
+    let repository = run.directory.join("repository");
+    run.live.wait(|_| {
+        let mut locks = testkit::disk::files(&repository);
+        locks.retain(|file| file.to_string_lossy().contains("locks/backup-restore-"));
+        Ok(Check::Backup.that(locks.is_empty(), "a finished restore keeps its repository locked", locks))
+    })??;
+    scratch.finish(run, "a restore loses an object")
 }
 
 /// Restores a group in place of its members. With `alive`, the old members run until the restored node serves.
