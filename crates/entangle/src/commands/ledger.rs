@@ -185,8 +185,14 @@ pub(super) async fn verify(
     let mut tiles = Tiles::default();
     for path in TilePath::all_of(TileKind::Entries, size) {
         let bundle = match client.tile(&path.to_string()).await {
-            // The record of a loss follows the gap, so the last tile is never lost.
-            Err(client::Error::Refused(refused)) if refused.code == "LedgerGap" && path.range().end < size => {
+            Err(client::Error::Refused(refused)) if refused.code == "LedgerGap" => {
+                // In a running group, the record of a loss follows the gap.
+                if path.range().end >= size {
+                    return Err(wrong(
+                        "its last entries are lost, so its checkpoint cannot be checked; if it is the ledger of a removed \
+                         group, `entangle group remove NAME --discard-ledger` gives it up",
+                    ));
+                }
                 let root = tile_root(client, path.range().start / 256, size).await?;
                 tiles.levels.remove(&0);
                 walker.skip_tile(root, |stored| tiles.push(stored)).map_err(|error| wrong(error.to_string()))?;

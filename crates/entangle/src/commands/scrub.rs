@@ -18,6 +18,8 @@ use crate::remote::Remote;
 use crate::settings::Environment;
 
 const POLL_EVERY: Duration = Duration::from_millis(300);
+/// The losses that one scrub names. The backups are searched only for those.
+const NAMED_MAX: usize = 10_000;
 
 pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let scope = args.objects.as_deref().map(bucket_path::split).transpose()?.filter(|scope| *scope != ("", ""));
@@ -54,6 +56,13 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
                     (report, losses) = scrub(&remote, args, scope.as_ref(), false, console).await?;
                 }
                 sent += more;
+            }
+            if args.accept_loss && losses.len() >= NAMED_MAX {
+                return Err(Failure::new(
+                    Exit::Unverified,
+                    "no loss was accepted: 10,000 or more remain, and the backups were searched only for the first 10,000. \
+                     Repair or delete the lost objects and try again, or run `entangle scrub --accept-loss` without --from",
+                ));
             }
             if args.accept_loss {
                 (report, _) = scrub(&remote, args, scope.as_ref(), true, console).await?;
@@ -109,7 +118,7 @@ async fn scrub(
     scope: Option<&ScrubScope>,
     accepts_loss: bool,
     console: Console,
-) -> Result<(Report, BTreeSet<String>), Failure> {
+) -> Result<(Report, Vec<String>), Failure> {
     let mut scrub = if accepts_loss {
         remote.request(|api| api.accept_ledger_loss()).await?
     } else {
@@ -129,7 +138,8 @@ async fn scrub(
     if let Some(error) = &scrub.error {
         return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
     }
-    let losses = scrub.objects.iter().map(|object| object.key.clone()).collect();
+    let mut losses: Vec<_> = scrub.objects.iter().map(|object| object.key.clone()).collect();
+    losses.sort();
     let report = &scrub.report;
     let exit = match (report.lost, report.unavailable + report.under_replicated + report.restoring.unwrap_or(0)) {
         (0, 0) if scrub.problems.is_empty() => Exit::Done,
