@@ -232,7 +232,6 @@ impl Remote {
             (_, "RequestTimeTooSkewed") => {
                 Failure::failed(format!("{message}; correct the clock of this machine or of the node"))
             }
-            (403, code @ "ObjectLocked") => Failure::failed(format!("{message} ({code})")),
             (401 | 403, _) if self.is_anonymous() => {
                 Failure::failed(format!("the node requires an access key; {}", self.connection.missing_key_advice()))
             }

@@ -206,7 +206,7 @@ impl NativeRoutes {
                  the version to the bucket with the same lock (docs/groups.md). --bypass-locks overrides legal holds and \
                  governance mode, but not compliance mode."
             );
-            error::custom("ObjectLocked", StatusCode::FORBIDDEN, message)
+            error::custom("AccessDenied", StatusCode::FORBIDDEN, message)
         })?;
         let steps = if all { usize::MAX } else { PURGE_STEPS_MAX };
         for _ in 0..steps {
