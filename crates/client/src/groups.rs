@@ -99,6 +99,11 @@ impl Api<'_> {
     pub async fn bucket_groups(self, bucket: &str) -> Result<Parsed<BucketGroups>, Error> {
         self.get(&format!("bucket-groups/{bucket}")).await
     }
+
+    /// The group that serves one key of a bucket. A node before 0.5.0 returns all groups of the bucket.
+    pub async fn group_of_key(self, bucket: &str, key: &str) -> Result<Parsed<BucketGroups>, Error> {
+        self.call(native(Method::GET, &format!("bucket-groups/{bucket}")).query("key", key)).await
+    }
 }
 
 impl Client {

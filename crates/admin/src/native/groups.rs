@@ -61,7 +61,7 @@ impl NativeRoutes {
         json(StatusCode::OK, &with_retired(&map, names))
     }
 
-    pub(super) async fn bucket_groups(&self, bucket: &str) -> S3Result<S3Response<Body>> {
+    pub(super) async fn bucket_groups(&self, bucket: &str, uri: &Uri) -> S3Result<S3Response<Body>> {
         if !is_bucket_name(bucket) {
             return Err(s3_error!(InvalidBucketName));
         }
@@ -70,9 +70,13 @@ impl NativeRoutes {
         };
         let (map, ledgers) = futures::join!(self.current_map(), ledgers);
         let map = map?;
+        let groups = match Query::of(uri).get("key") {
+            Some(key) => vec![map.owner(bucket, key)],
+            None => holders(&map, bucket),
+        };
         let found = BucketGroups {
             location: map.route(bucket).and_then(Route::location).map(str::to_owned),
-            groups: holders(&map, bucket).into_iter().map(|group| name_of(&map, group)).collect(),
+            groups: groups.into_iter().map(|group| name_of(&map, group)).collect(),
             ledgers: ledgers.map(|groups| groups.iter().map(|group| group.0).collect()),
         };
         json(StatusCode::OK, &found)

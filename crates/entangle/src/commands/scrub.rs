@@ -174,8 +174,8 @@ fn advice(scrub: &Scrub, has_tried_backups: bool) -> String {
     steps.into_iter().filter_map(|(applies, step)| applies.then_some(step)).collect()
 }
 
-/// For each bucket of which the scrubbed group has only a copy that no client sees, the command that deletes that copy.
-type HiddenCopies = BTreeMap<String, String>;
+/// For each lost key that the scrubbed group has only in a copy that no client sees, the command that deletes that copy.
+type HiddenCopies = BTreeMap<(String, String), String>;
 
 /// Deleting an object that is lost only in a spare copy or an orphan would delete the intact one in another group.
 async fn hidden_copies(remote: &Remote, scrub: &Scrub) -> Result<HiddenCopies, Failure> {
@@ -186,11 +186,24 @@ async fn hidden_copies(remote: &Remote, scrub: &Scrub) -> Result<HiddenCopies, F
     }
     let own = remote.request(|api| api.status()).await?.group;
     for bucket in buckets {
-        if remote.request(|api| api.bucket_groups(bucket)).await?.groups.iter().all(|group| group.id != own) {
-            hidden.insert(bucket.clone(), format!("entangle group purge {own} {}", escaped(bucket)));
+        let holders = remote.request(|api| api.bucket_groups(bucket)).await?.into_inner().groups;
+        for object in lost_objects(scrub).filter(|object| object.bucket == *bucket) {
+            let mut is_served = holders.iter().any(|group| group.id == own);
+            if is_served && holders.len() > 1 {
+                // After a split, a group serves some keys and keeps a spare copy of the others.
+                let owner = remote.request(|api| api.group_of_key(bucket, &object.key)).await?;
+                is_served = owner.groups.iter().any(|group| group.id == own);
+            }
+            if !is_served {
+                hidden.insert(path_of(object), format!("entangle group purge {own} {}", escaped(bucket)));
+            }
         }
     }
     Ok(hidden)
+}
+
+fn path_of(object: &AffectedObject) -> (String, String) {
+    (object.bucket.clone(), object.key.clone())
 }
 
 fn lost_objects(scrub: &Scrub) -> impl Iterator<Item = &AffectedObject> {
@@ -198,9 +211,9 @@ fn lost_objects(scrub: &Scrub) -> impl Iterator<Item = &AffectedObject> {
 }
 
 fn advice_for_lost_objects(scrub: &Scrub, hidden: &HiddenCopies) -> String {
-    let served = || lost_objects(scrub).filter(|object| !hidden.contains_key(&object.bucket));
+    let served = || lost_objects(scrub).filter(|object| !hidden.contains_key(&path_of(object)));
     let mut text = String::new();
-    for command in hidden.values() {
+    for command in hidden.values().collect::<BTreeSet<_>>() {
         text += &format!("\nDo not delete the objects of a hidden copy through S3. To give up the copy: `{command}`.");
     }
     if served().any(|object| object.upload) {
@@ -236,7 +249,7 @@ fn describe_scrub(scrub: &Scrub, hidden: Option<&HiddenCopies>, style: Style) ->
         let kind = if object.upload { "upload" } else { "version" };
         let name = match object.bucket.as_str() {
             "" => object.key.clone(),
-            bucket if hidden.is_some_and(|hidden| hidden.contains_key(bucket)) => {
+            bucket if hidden.is_some_and(|hidden| hidden.contains_key(&path_of(object))) => {
                 format!("{} in a hidden copy of {bucket}", object.key)
             }
             bucket => format!("s3://{bucket}/{} ({kind} {})", object.key, object.version),

@@ -221,3 +221,27 @@ async fn the_only_copy_of_a_retained_snapshot_is_not_purged() {
     let ended = cluster.run("root-1", &words("group purge root plain --bypass-locks"));
     assert!(ended.code != 0 && format!("{ended:?}").contains("the snapshot audit"), "{ended:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_tells_a_lost_object_from_a_loss_in_the_spare_copy_of_a_split() {
+    let cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    cluster.location("both", &["root", "eu"], 2);
+    let (client, keys) = (cluster.client("root-1"), (0..8).map(|number| format!("large-{number}")));
+    for key in keys.clone() {
+        client.put_object("plain", &key, key.repeat(30_000)).await.unwrap();
+    }
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket split plain --location both --yes"));
+    keys.clone().for_each(|key| crate::scrub::flip_text(&cluster.place.path("root-1/vault"), &key));
+
+    let scrub = cluster.run("root-1", &words("scrub --group root"));
+    let (hidden, lost): (Vec<_>, Vec<_>) = keys.partition(|key| scrub.out.contains(&format!("{key} in a hidden copy")));
+    assert!(!hidden.is_empty() && !lost.is_empty(), "{scrub:?}");
+    for key in hidden {
+        assert_eq!(eventually(async || client.read_object("plain", &key, 1 << 20).await).await, key.repeat(30_000));
+    }
+    for key in lost {
+        assert!(scrub.out.contains(&format!("lost s3://plain/{key}")), "{scrub:?}");
+        assert_eq!(client.api().group_of_key("plain", &key).await.unwrap().groups[0].name, "root");
+    }
+}
