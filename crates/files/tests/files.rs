@@ -1,4 +1,5 @@
 //! Locks and atomic replacement on a real file system.
+#![allow(clippy::unwrap_used)]
 
 use std::fs::{self, File};
 use std::io::ErrorKind;

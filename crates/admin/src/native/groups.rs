@@ -13,6 +13,7 @@ use http::{Method, StatusCode, Uri};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::names::is_bucket_name;
+use s3wire::request::Query;
 use types::command::PutNode;
 use types::groups::{GroupInfo, GroupOp, GroupState, Map, MoveStep, ROOT_NAME, Route};
 use types::{GroupId, Outcome};
