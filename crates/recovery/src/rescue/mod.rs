@@ -259,9 +259,9 @@ fn fill(
     let may_lack_bodies = !gathered.missing.is_empty() || gathered.in_vaults > 0;
     let verified = verify_but_bodies((target, rescue.group.group()), new_keys, may_lack_bodies, report)?;
     // Recovery has compared the ledger's root with the state, and damaged entries end the rest of its verification.
-    if let Some(finding) =
-        verified.findings.iter().find(|finding| !(has_damaged_entries && finding.place.starts_with("ledger")))
-    {
+    // The state's copies of recent entries then differ from the files too.
+    let is_known = |place: &str| has_damaged_entries && (place.starts_with("ledger") || place.starts_with("state, table ledger, row"));
+    if let Some(finding) = verified.findings.iter().find(|finding| !is_known(&finding.place)) {
         return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
     }
     if has_damaged_entries {
