@@ -398,7 +398,9 @@ impl NativeRoutes {
                 Box::pin(self.change_group(&context, others, (method, &request.uri, path))).await
             }
             (Method::GET, Route::GroupNames) => Box::pin(self.group_names()).await,
-            (Method::GET, Route::BucketGroups(bucket)) => Box::pin(self.bucket_groups(&decode(bucket)?, &request.uri)).await,
+            (Method::GET, Route::BucketGroups(bucket)) => {
+                Box::pin(self.bucket_groups(&decode(bucket)?, &request.uri)).await
+            }
             (Method::GET, Route::Moves) => Box::pin(self.list_moves(others.is_some())).await,
             (Method::POST, Route::Move(bucket)) => {
                 Box::pin(self.start_move(&context, &decode(bucket)?, has_parameter(&request.uri, "force"))).await

@@ -41,7 +41,13 @@ impl Node {
     /// One document for each member that responds in time (`docs/native.md`). Needs no quorum.
     #[boxed]
     pub async fn activity(&self) -> Vec<Value> {
-        self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect()
+        let mut reports: Vec<Value> =
+            self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect();
+        // The released type of this response cannot gain a field. Clients find the faults in health and in the route `jobs`.
+        for report in reports.iter_mut().filter_map(Value::as_object_mut) {
+            report.remove("job_faults");
+        }
+        reports
     }
 
     /// The health of every member, including those that do not respond. Needs no quorum.

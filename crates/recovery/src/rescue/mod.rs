@@ -260,7 +260,9 @@ fn fill(
     let verified = verify_but_bodies((target, rescue.group.group()), new_keys, may_lack_bodies, report)?;
     // Recovery has compared the ledger's root with the state, and damaged entries end the rest of its verification.
     // The state's copies of recent entries then differ from the files too.
-    let is_known = |place: &str| has_damaged_entries && (place.starts_with("ledger") || place.starts_with("state, table ledger, row"));
+    let is_known = |place: &str| {
+        has_damaged_entries && (place.starts_with("ledger") || place.starts_with("state, table ledger, row"))
+    };
     if let Some(finding) = verified.findings.iter().find(|finding| !is_known(&finding.place)) {
         return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
     }

@@ -81,7 +81,9 @@ pub(super) fn found(run: &mut Run<'_>, founding: &Founding) -> Result<(), Stop> 
 
 pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(), Stop> {
     // Removing a retired group gives up its ledger. The heir may still have some of it, and stays for erasures.
-    if let Some(row) = groups::group(&run.draft, group)?.filter(|row| row.is_retired && row.state == GroupState::Removed) {
+    if let Some(row) =
+        groups::group(&run.draft, group)?.filter(|row| row.is_retired && row.state == GroupState::Removed)
+    {
         run.draft.put_row(place::group(group), &GroupRow { is_retired: false, ..row });
         return Ok(touch_map(run)?);
     }
