@@ -26,9 +26,7 @@ use node::config::GroupConfig;
 use node::error::StartError;
 use node::keys::Keys;
 use node::replica::Step;
-use node::stopped::{
-    DataFolder, MAP, Recovered, SUSPECT, check_ledger, cluster_id, kept_command, recover, write_durably,
-};
+use node::stopped::{DataFolder, MAP, Recovered, check_ledger, cluster_id, kept_command, recover, write_durably};
 use serde::Serialize;
 use store::journal::{KeptKind, Replayed};
 use store::log::{LogError, LogFiles};
@@ -265,10 +263,6 @@ fn fill(
     };
     if let Some(finding) = verified.findings.iter().find(|finding| !is_known(&finding.place)) {
         return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
-    }
-    if has_damaged_entries {
-        let path = target.root().join(SUSPECT);
-        write_durably(&path, b"").map_err(io_at(&path))?;
     }
     Ok(Rescued {
         cluster,
