@@ -69,7 +69,7 @@ impl NativeRoutes {
         for ledger in ledgers {
             let Some(author) = rows.iter().find(|row| row.profile.group == ledger) else { continue };
             self.node.copy_ledger(author, group, heir).await.map_err(|error| match error {
-                // An interrupted request goes on beside its repetition. The advice below would discard the ledger that it has saved.
+                // An interrupted request keeps running during its retry. The advice below would discard the ledger that it saved.
                 _ if self.node.map().retired().any(|retired| retired.group == group) => s3_error!(
                     InvalidArgument,
                     "Another request has removed the group meanwhile, and has handed over its ledger; see `entangle group list`."
