@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Counts the instructions and allocations of a write at three replicas, step by step (crates/sim/src/bin/cost.rs), and fails where a step
+# Counts the instructions and allocations of a write at three replicas, step by step (crates/dev/sim/src/bin/cost.rs), and fails where a step
 # takes 5 % more than bench/results/cost.txt says. Needs valgrind, and an idle machine for the counts of requests; instructions are
 # compared only on the architecture and with the compiler that the file names. Also fails if the autopilot's request
 # counters (the step `observe`) take 2 % of a write's instructions.

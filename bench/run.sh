@@ -99,7 +99,7 @@ measure() {
         exec bash "$bench/cost.sh" "${options[@]}"
         ;;
     leased)
-        if wants_help; then exec echo "Runs crates/node/benches/leased.rs. It has no options."; fi
+        if wants_help; then exec echo "Runs crates/replica/node/benches/leased.rs. It has no options."; fi
         cargo_here bench -p node --bench leased
         exit
         ;;

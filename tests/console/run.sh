@@ -22,7 +22,7 @@ fi
 # Node.js looks for packages above each file, so the tests run in a copy beside the packages.
 work=$(mktemp -d "$tools/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
-cp -r "$REPOSITORY"/tests/console/* "$REPOSITORY/crates/admin/console" "$work"
+cp -r "$REPOSITORY"/tests/console/* "$REPOSITORY/crates/requests/admin/console" "$work"
 cd "$work"
 
 case ${1:-} in
@@ -33,7 +33,7 @@ lint)
     exit
     ;;
 format)
-    prettier --config package.json --write --log-level warn "$REPOSITORY"/{tests,crates/admin}/console
+    prettier --config package.json --write --log-level warn "$REPOSITORY"/{tests,crates/requests/admin}/console
     exit
     ;;
 esac

@@ -1,0 +1,310 @@
+//! Computes which member holds which shard of a body, and how many failures some copies and shards survive.
+
+use std::collections::BTreeSet;
+
+use bodies::survival;
+use catalog::query;
+use dace::Membership;
+use store::external::Shape;
+use types::object::PlacementId;
+use types::state::{ReadError, StateRead};
+use types::storage::{PIECES_MAX, Rule};
+use types::{ReplicaId, Timestamp};
+
+use super::Shard;
+use crate::blobs::topology::copies;
+
+/// Everything besides the rule that decides where shards belong.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Roster {
+    /// The members with their regions.
+    members: Vec<(ReplicaId, String)>,
+    /// The member failures that full copies survive.
+    tolerated: usize,
+    /// The disks of this node. They matter only if it is the one member.
+    disks: usize,
+    /// When the members or their regions last changed.
+    pub(crate) since: Timestamp,
+}
+
+/// A code, applied to a roster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Layout {
+    members: Vec<(ReplicaId, String)>,
+    /// Data and parity shards.
+    pub(crate) code: (u8, u8),
+    /// The failures that a chunk must survive before a write is acknowledged or a member leaves.
+    pub(crate) required: usize,
+    /// The failures that a chunk survives with all its shards.
+    pub(crate) promised: usize,
+}
+
+/// Why a code gives less than it should.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Shortfall {
+    #[error(
+        "the code {}+{} survives the loss of {survived} of {members} members, and full copies survive {tolerated}",
+        code.0, code.1
+    )]
+    Members { code: (u8, u8), members: usize, survived: usize, tolerated: usize },
+    #[error("the code {}+{} needs a disk for each shard on a single node, and this node has {disks}", code.0, code.1)]
+    Disks { code: (u8, u8), disks: usize },
+}
+
+impl Roster {
+    pub(crate) fn read(rows: &dyn StateRead, membership: &Membership, disks: usize) -> Result<Self, ReadError> {
+        let nodes = query::nodes(rows)?;
+        let row_of = |member: ReplicaId| nodes.iter().find(|row| row.node.member.replica == member);
+        let region = |member| row_of(member).map(|row| row.node.region.clone()).unwrap_or_default();
+        let changes = membership.members.iter().filter_map(|member| Some(row_of(*member)?.order.timestamp));
+        Ok(Self {
+            members: membership.members.iter().map(|member| (*member, region(*member))).collect(),
+            tolerated: copies(membership.f, membership.members.len()).saturating_sub(1),
+            disks,
+            since: changes.chain(membership.entry.map(|entry| entry.at)).max().unwrap_or(Timestamp::ZERO),
+        })
+    }
+
+    /// `None` if the rule has no code, or if full copies are stored instead because they survive more.
+    pub(crate) fn layout(&self, rule: &Rule) -> Option<Layout> {
+        let (code, members) = (rule.member_code()?, self.members.clone());
+        if members.len() == 1 {
+            return (self.disks > 1).then_some(Layout { members, code, required: 1, promised: code.1.into() });
+        }
+        let required = rule.accepted.map_or(self.tolerated, |accepted| self.tolerated.min(accepted.into()));
+        let promised = survived(code, members.len());
+        (promised >= required).then_some(Layout { members, code, required, promised })
+    }
+
+    pub(crate) fn shortfall(&self, code: (u8, u8)) -> Option<Shortfall> {
+        let (members, tolerated, disks) = (self.members.len(), self.tolerated, self.disks);
+        if members == 1 {
+            return (disks < width(code)).then_some(Shortfall::Disks { code, disks });
+        }
+        let survived = survived(code, members);
+        (survived < tolerated).then_some(Shortfall::Members { code, members, survived, tolerated })
+    }
+}
+
+impl Layout {
+    pub(crate) fn is_single_node(&self) -> bool {
+        self.members.len() == 1
+    }
+
+    /// A change of members asks only that the last member can read the chunk, as it does of full copies.
+    pub(crate) fn for_change(self) -> Self {
+        Self { required: if self.is_single_node() { 0 } else { self.required }, ..self }
+    }
+
+    pub(crate) fn width(&self) -> usize {
+        width(self.code)
+    }
+
+    /// The shards that each chunk of a body should have, in their order.
+    pub(crate) fn assign(&self, body: PlacementId) -> Vec<Shard> {
+        self.plan(body, |_| true)
+    }
+
+    /// The assigned shards of the usable members. Members without a shard stand in for the others.
+    pub(crate) fn plan(&self, body: PlacementId, is_usable: impl Fn(ReplicaId) -> bool) -> Vec<Shard> {
+        let scores: Vec<Scores> = self.members.iter().map(|(member, _)| scores(body, *member)).collect();
+        let mut loads = vec![0; self.members.len()];
+        for _ in 0..self.width() {
+            let Some(next) = self.least_loaded(&loads, &scores, 0..loads.len()) else { return Vec::new() };
+            loads[next] += 1;
+        }
+        let holders = match_shards(self.width(), loads.clone(), &scores);
+        let (data, parity) = self.code;
+        let mut shards = Vec::new();
+        for (shard, mut at) in (0..).zip(holders) {
+            if !is_usable(self.members[at].0) {
+                let spares = (0..loads.len()).filter(|spare| loads[*spare] == 0 && is_usable(self.members[*spare].0));
+                let Some(spare) = self.least_loaded(&loads, &scores, spares) else { continue };
+                (loads[spare], at) = (1, spare);
+            }
+            shards.push((self.members[at].0, Shape { data, parity, shard }));
+        }
+        shards
+    }
+
+    /// Whether these copies and shards survive as many failures as a write must.
+    pub(crate) fn is_safe(&self, copies: &[ReplicaId], shards: &[Shard]) -> bool {
+        let members: Vec<ReplicaId> = self.members.iter().map(|(member, _)| *member).collect();
+        tolerance(&members, copies, shards) >= Some(self.required)
+    }
+
+    /// The member with the fewest shards; among those, one in the region with the fewest.
+    fn least_loaded(&self, loads: &[usize], scores: &[Scores], among: impl Iterator<Item = usize>) -> Option<usize> {
+        let in_region = |at: usize| -> usize {
+            let same = self.members.iter().zip(loads).filter(|((_, region), _)| *region == self.members[at].1);
+            same.map(|(_, load)| load).sum()
+        };
+        among.min_by_key(|at| (loads[*at], in_region(*at), scores[*at][PIECES_MAX]))
+    }
+}
+
+/// How many of `members` may fail before these copies and shards no longer give the chunk; `None` if they do not give it
+/// now. For a single node, how many disks may fail.
+pub(crate) fn tolerance(members: &[ReplicaId], copies: &[ReplicaId], shards: &[Shard]) -> Option<usize> {
+    let copies = copies.iter().map(|member| (*member, Shape::COPY));
+    let held = copies.chain(shards.iter().copied()).filter(|(member, _)| members.contains(member));
+    if members.len() > 1 {
+        return survival::survived(held);
+    }
+    // A single node writes each shard to a disk of its own, and a full copy may share a disk with any of them.
+    let (copies, shards): (Vec<Shard>, Vec<Shard>) = held.partition(|(_, shape)| *shape == Shape::COPY);
+    survival::survived(shards.into_iter().map(|(_, shape)| (shape.shard, shape))).max(survival::survived(copies))
+}
+
+/// Whether these shards give the chunk.
+pub(crate) fn are_enough(shards: &[Shard]) -> bool {
+    let shapes: BTreeSet<Shape> = shards.iter().map(|(_, shape)| *shape).collect();
+    shapes.iter().any(|one| shapes.iter().filter(|other| other.code() == one.code()).count() >= one.data.into())
+}
+
+fn width((data, parity): (u8, u8)) -> usize {
+    usize::from(data) + usize::from(parity)
+}
+
+/// The member failures that a code survives when its shards are spread evenly.
+fn survived(code: (u8, u8), members: usize) -> usize {
+    let in_fullest = |lost: usize| lost * (width(code) / members) + lost.min(width(code) % members);
+    (1..=members).take_while(|lost| in_fullest(*lost) <= code.1.into()).count()
+}
+
+/// The bytes that a body takes on the disks of all members together, in a group that tolerates `faults` failures.
+#[must_use]
+pub fn stored_len(len: u64, rule: &Rule, members: usize, faults: u32) -> u64 {
+    let copies = copies(faults, members);
+    let required = copies.saturating_sub(1).min(rule.accepted.map_or(usize::MAX, usize::from));
+    match rule.member_code() {
+        _ if !rule.vaults.is_empty() => 0,
+        Some(code) if members > 1 && survived(code, members) >= required => {
+            len.div_ceil(code.0.into()) * width(code) as u64
+        }
+        _ => len * copies as u64,
+    }
+}
+
+/// A member's score for each shard of a body, and then its score for holding any. The lowest wins.
+type Scores = [u32; PIECES_MAX + 1];
+
+fn scores(body: PlacementId, member: ReplicaId) -> Scores {
+    let mut bytes = [[0; 4]; PIECES_MAX + 1];
+    blake3::Hasher::new().update(&body.0).update(&member.0.to_be_bytes()).finalize_xof().fill(bytes.as_flattened_mut());
+    bytes.map(u32::from_be_bytes)
+}
+
+/// The holder of each shard. Pairs are matched by their scores, so that a change of members leaves most shards in place.
+fn match_shards(width: usize, mut free: Vec<usize>, scores: &[Scores]) -> Vec<usize> {
+    let pairs = |at: usize| (0..width).map(move |shard| (scores[at][shard], at, shard));
+    let mut pairs: Vec<_> = (0..free.len()).filter(|at| free[*at] > 0).flat_map(pairs).collect();
+    pairs.sort_unstable();
+    let mut holders = vec![None; width];
+    for (_, at, shard) in pairs {
+        if free[at] > 0 && holders[shard].is_none() {
+            free[at] -= 1;
+            holders[shard] = Some(at);
+        }
+    }
+    holders.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// One member for each letter, which is its region.
+    fn roster(regions: &str, tolerated: usize) -> Roster {
+        let members = (1..).map(ReplicaId).zip(regions.chars().map(String::from)).collect();
+        Roster { members, tolerated, disks: 1, since: Timestamp::ZERO }
+    }
+
+    fn rule(data: u8, parity: u8) -> Rule {
+        Rule { data, parity, ..Rule::MEMBERS }
+    }
+
+    fn bodies() -> impl Iterator<Item = PlacementId> {
+        (0..100).map(|byte| PlacementId([byte; 16]))
+    }
+
+    fn ids(count: u32) -> Vec<ReplicaId> {
+        (1..=count).map(ReplicaId).collect()
+    }
+
+    /// Tries every set of lost members.
+    fn by_trial(members: u32, copies: &[ReplicaId], shards: &[Shard]) -> Option<usize> {
+        let is_fatal = |lost: &u32| {
+            let is_left = |member: &ReplicaId| lost >> (member.0 - 1) & 1 == 0;
+            let left: Vec<Shard> = shards.iter().filter(|(member, _)| is_left(member)).copied().collect();
+            !copies.iter().any(is_left) && !are_enough(&left)
+        };
+        (0..1 << members).filter(is_fatal).map(|lost| lost.count_ones() as usize).min().unwrap().checked_sub(1)
+    }
+
+    #[test]
+    fn an_assignment_survives_what_its_layout_promises() {
+        for (members, data, parity, promised) in
+            [(5, 3, 2, 2), (4, 3, 2, 1), (3, 3, 2, 1), (3, 4, 2, 1), (3, 3, 1, 0), (7, 3, 2, 2), (4, 12, 4, 1)]
+        {
+            let layout = roster(&"a".repeat(members), 0).layout(&rule(data, parity)).unwrap();
+            assert_eq!(layout.promised, promised);
+            for shards in bodies().take(10).map(|body| layout.assign(body)) {
+                assert_eq!(shards.len(), layout.width());
+                assert_eq!(by_trial(members as u32, &[], &shards), Some(promised), "{shards:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn tolerance_is_exact_for_mixed_copies_and_duplicate_shards() {
+        for seed in 0..2000_u32 {
+            let random = *blake3::hash(&seed.to_be_bytes()).as_bytes();
+            let member = |byte: &u8| ReplicaId(u32::from(byte % 5) + 1);
+            let shard = |pair: &[u8]| (member(&pair[0]), Shape { data: 3, parity: 2, shard: pair[1] % 5 });
+            let copies: Vec<ReplicaId> = random[2..].iter().take(usize::from(random[0] % 3)).map(member).collect();
+            let shards: Vec<Shard> = random[8..].chunks(2).take(usize::from(random[1] % 12)).map(shard).collect();
+            assert_eq!(tolerance(&ids(5), &copies, &shards), by_trial(5, &copies, &shards), "{copies:?} {shards:?}");
+        }
+    }
+
+    #[test]
+    fn shards_are_spread_over_regions() {
+        for (regions, data, parity, most) in [("aaabc", 2, 1, 1), ("aaaabbcc", 4, 2, 2), ("aabc", 4, 2, 2)] {
+            let layout = roster(regions, 1).layout(&rule(data, parity)).unwrap();
+            for shards in bodies().map(|body| layout.assign(body)) {
+                let region = |(member, _): &Shard| regions.as_bytes()[member.0 as usize - 1];
+                let count = |name: u8| shards.iter().filter(|shard| region(shard) == name).count();
+                assert_eq!(regions.bytes().map(count).max(), Some(most), "{regions}: {shards:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_spare_member_stands_in_and_without_one_a_write_is_not_safe() {
+        let is_safe = |regions: &str, body| {
+            let layout = roster(regions, 2).layout(&rule(3, 2)).unwrap();
+            layout.is_safe(&[], &layout.plan(body, |member| member != ReplicaId(2)))
+        };
+        assert!(bodies().all(|body| is_safe("aaaaaa", body) && !is_safe("aaaaa", body)));
+    }
+
+    #[test]
+    fn a_forced_code_applies_only_while_it_survives_what_was_accepted() {
+        assert_eq!(roster("aaaaa", 2).layout(&rule(4, 1)), None);
+        let forced = Rule { accepted: Some(1), ..rule(4, 1) };
+        assert!(roster("aaaaa", 2).layout(&forced).is_some());
+        assert_eq!(roster("aaaa", 1).layout(&forced), None);
+    }
+
+    /// The vector of `docs/formats/vault.md`. Members that disagree on it would remove each other's shards.
+    #[test]
+    fn the_assignment_is_the_documented_one() {
+        let layout = roster("aabbcc", 2).layout(&rule(3, 2)).unwrap();
+        let shards = layout.assign(PlacementId(std::array::from_fn(|at| at as u8)));
+        let holders: Vec<String> = shards.iter().map(|(member, _)| member.0.to_string()).collect();
+        let sentence = format!("go to the replicas {}.", holders.join(", "));
+        assert!(include_str!("../../../../../../docs/formats/vault.md").contains(&sentence), "{sentence}");
+    }
+}

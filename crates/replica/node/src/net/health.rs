@@ -1,0 +1,233 @@
+//! What members and groups tell each other of their health (`docs/formats/health.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minicbor::{Decode, Encode};
+use serde::Serialize;
+use types::ReplicaId;
+
+/// What a pass has found: the failures that the worst chunk survives, and the holders that were counted for that.
+///
+/// Each chunk counts either on the members or in the vaults, so that failures of the two kinds can be combined.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Census {
+    /// The members when the pass began.
+    #[n(0)]
+    pub(crate) members: Vec<ReplicaId>,
+    /// The members whose files were counted, with the state of their disks before they were listed.
+    #[n(1)]
+    pub(crate) counted_members: BTreeMap<ReplicaId, DiskMark>,
+    /// The vaults whose pieces were counted.
+    #[n(2)]
+    pub(crate) counted_vaults: BTreeSet<String>,
+    #[n(3)]
+    pub(crate) margins: Margins,
+    /// The members without which some chunk cannot be read.
+    #[n(4)]
+    pub(crate) indispensable: BTreeSet<ReplicaId>,
+}
+
+/// Changes whenever a member may have lost or regained files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct DiskMark {
+    /// When its process started.
+    #[n(0)]
+    pub(crate) started_ms: u64,
+    /// How often a disk has gone out of service since then.
+    #[n(1)]
+    pub(crate) losses: u32,
+    /// The disks that are out of service.
+    #[n(2)]
+    pub(crate) offline: u32,
+}
+
+/// The failures that some chunks survive. `None`: no chunk depends on that kind of holder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct Margins {
+    /// Members or, on a single node, disks.
+    #[n(0)]
+    pub(crate) holders: Option<u32>,
+    #[n(1)]
+    pub(crate) vaults: Option<u32>,
+    #[n(2)]
+    pub(crate) vault_regions: Option<u32>,
+}
+
+impl Margins {
+    pub(crate) fn least(self, other: Self) -> Self {
+        Self {
+            holders: least(self.holders, other.holders),
+            vaults: least(self.vaults, other.vaults),
+            vault_regions: least(self.vault_regions, other.vault_regions),
+        }
+    }
+
+    /// What is left at worst after these failures.
+    pub(crate) fn after(self, holders: u32, vaults: u32) -> Self {
+        Self {
+            holders: self.holders.map(|margin| margin.saturating_sub(holders)),
+            vaults: self.vaults.map(|margin| margin.saturating_sub(vaults)),
+            vault_regions: self.vault_regions.map(|margin| margin.saturating_sub(vaults)),
+        }
+    }
+
+    pub(crate) fn is_below(self, other: Self) -> bool {
+        [(self.holders, other.holders), (self.vaults, other.vaults), (self.vault_regions, other.vault_regions)]
+            .into_iter()
+            .any(|(own, other)| own.is_some() && own < other)
+    }
+}
+
+/// The state of a group or of the cluster, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize)]
+#[cbor(index_only)]
+#[serde(rename_all = "snake_case")]
+pub enum HealthState {
+    /// Nothing has failed, and all objects have the redundancy of their placement.
+    #[n(0)]
+    Healthy,
+    /// No fault is known, but the stored objects have not been checked.
+    #[n(1)]
+    Unknown,
+    /// Something has failed, or objects lack redundancy.
+    #[n(2)]
+    Degraded,
+    /// Some objects cannot be read.
+    #[n(3)]
+    Unavailable,
+}
+
+impl HealthState {
+    /// Every state.
+    pub const ALL: [Self; 4] = [Self::Healthy, Self::Unknown, Self::Degraded, Self::Unavailable];
+
+    /// The name in JSON and in metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Unknown => "unknown",
+            Self::Degraded => "degraded",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// How many more failures of each kind leave every object readable, whichever they are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode, Serialize)]
+pub struct Tolerance {
+    /// Members.
+    #[n(0)]
+    pub members: u32,
+    /// Regions, each with its members and vaults.
+    #[n(1)]
+    pub regions: u32,
+    /// Disks for large bodies; `None` if no object depends on one.
+    #[n(2)]
+    pub disks: Option<u32>,
+    /// Vaults; `None` if no object depends on one.
+    #[n(3)]
+    pub vaults: Option<u32>,
+}
+
+impl Tolerance {
+    pub(crate) const NOTHING: Self = Self { members: 0, regions: 0, disks: Some(0), vaults: Some(0) };
+
+    pub(crate) fn least(self, other: Self) -> Self {
+        Self {
+            members: self.members.min(other.members),
+            regions: self.regions.min(other.regions),
+            disks: least(self.disks, other.disks),
+            vaults: least(self.vaults, other.vaults),
+        }
+    }
+}
+
+/// The health of one group.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, Serialize)]
+pub struct GroupVerdict {
+    /// Its number.
+    #[n(0)]
+    pub id: u32,
+    /// Its name.
+    #[n(1)]
+    pub name: String,
+    /// Its state.
+    #[n(2)]
+    pub state: HealthState,
+    /// Its figures, unless they are unknown.
+    #[n(3)]
+    pub tolerates: Option<Tolerance>,
+    /// Why it is not healthy.
+    #[n(4)]
+    pub problems: Vec<String>,
+}
+
+/// The health of the whole cluster, as one node sees it.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, Serialize)]
+pub struct ClusterHealth {
+    /// The worst state of any group.
+    #[n(0)]
+    pub state: HealthState,
+    /// The lowest figures of all groups, unless they are unknown.
+    #[n(1)]
+    pub tolerates: Option<Tolerance>,
+    /// Every group that has a node, by number.
+    #[n(2)]
+    pub groups: Vec<GroupVerdict>,
+    /// When the newest complete online backup was taken, in Unix milliseconds.
+    #[n(3)]
+    pub last_backup_ms: Option<u64>,
+}
+
+impl ClusterHealth {
+    pub(crate) fn new(groups: Vec<GroupVerdict>, last_backup_ms: Option<u64>) -> Self {
+        let state = groups.iter().map(|group| group.state).max().unwrap_or(HealthState::Unknown);
+        let tolerates = match state {
+            HealthState::Unavailable => Some(Tolerance::NOTHING),
+            _ => groups.iter().map(|group| group.tolerates).reduce(|all, one| Some(all?.least(one?))).flatten(),
+        };
+        Self { state, tolerates, groups, last_backup_ms }
+    }
+
+    /// The figures of the group with this number, unless they are unknown.
+    #[must_use]
+    pub fn tolerance_of(&self, group: u32) -> Option<Tolerance> {
+        self.groups.iter().find(|verdict| verdict.id == group)?.tolerates
+    }
+}
+
+fn least(one: Option<u32>, other: Option<u32>) -> Option<u32> {
+    one.into_iter().chain(other).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::requests::encode;
+    use super::*;
+
+    fn verdict(state: HealthState, tolerates: Option<Tolerance>) -> GroupVerdict {
+        GroupVerdict { id: 2, name: "eu".to_owned(), state, tolerates, problems: Vec::new() }
+    }
+
+    #[test]
+    fn the_cluster_is_as_weak_as_its_weakest_group_and_unknown_if_one_is() {
+        let figures = |members, disks, vaults| Some(Tolerance { members, regions: 0, disks, vaults });
+        let with = |state, tolerates| {
+            let groups = vec![verdict(HealthState::Healthy, figures(2, Some(2), None)), verdict(state, tolerates)];
+            let health = ClusterHealth::new(groups, None);
+            assert_eq!(health.state, state);
+            health.tolerates
+        };
+        assert_eq!(with(HealthState::Degraded, figures(1, None, Some(1))), figures(1, Some(2), Some(1)));
+        assert_eq!(with(HealthState::Unknown, None), None);
+        assert_eq!(with(HealthState::Unavailable, None), Some(Tolerance::NOTHING));
+    }
+
+    #[test]
+    fn a_verdict_has_the_documented_bytes() {
+        let tolerates = Some(Tolerance { members: 1, regions: 0, disks: None, vaults: Some(2) });
+        let bytes = hex::encode(&encode(&verdict(HealthState::Healthy, tolerates))[1..]);
+        assert!(include_str!("../../../../../docs/formats/health.md").contains(&bytes), "{bytes}");
+    }
+}
