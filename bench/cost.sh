@@ -22,9 +22,7 @@ if [[ ${1:-} == --requests ]]; then
         END { exit failed }'
     exit
 fi
-# Two builds, so that the server is counted without the simulator's mutants.
-cargo build --release -p entangle -p sim --bin cost >&2
-cargo build --release >&2
+cargo build --release -p entangle -p sim --bin cost --bin entangle >&2
 program=${CARGO_TARGET_DIR:-target}/release/cost
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -23,9 +23,9 @@ DEFECTS = [
     ("client/src/error.rs", "pub enum Error {", 'pub enum Error { #[error("")] New,', "client::Error: members"),
     ("client/src/request.rs", "pub struct Options {", "pub struct Options { pub new: u8,", "client::Options: members"),
     ("client/src/sign.rs", "pub struct Signer {", "pub struct Signer { new: *const u8,", "Send for client::Signer"),
-    ("api/src/status.rs", "pub ready: bool", "pub ready: Box<bool>", "Status::ready: struct_field"),
-    ("api/src/disks.rs", "pub struct Disks {", "pub struct Disks { pub new: u8,", "disks::Disks: members"),
-    ("api/src/identity.rs", "pub struct NewKey {", "pub struct NewKey { pub new: u8,", "identity::NewKey: members"),
+    ("requests/api/src/status.rs", "pub ready: bool", "pub ready: Box<bool>", "Status::ready: struct_field"),
+    ("requests/api/src/disks.rs", "pub struct Disks {", "pub struct Disks { pub new: u8,", "disks::Disks: members"),
+    ("requests/api/src/identity.rs", "pub struct NewKey {", "pub struct NewKey { pub new: u8,", "identity::NewKey: members"),
     ("verify/src/lib.rs", "pub use tree::Hash;", "use tree::Hash;", "verify::Hash: type_alias"),
 ]
 
@@ -92,7 +92,7 @@ def document(source):
     # Without their profiles, all releases share one unoptimised build of the dependencies.
     manifest = source / "Cargo.toml"
     manifest.write_text(manifest.read_text().partition("\n[profile.")[0])
-    names = [name for name in (*PUBLIC, "api") if (source / "crates" / name).exists()]
+    names = [name for name in (*PUBLIC, "api") if any(source.glob(f"crates/**/{name}/Cargo.toml"))]
     packages = [f"-p{name}" for name in names]
     cargo(source, "doc", "--no-deps", "--lib", *packages)
     crates = {name: json.loads((TARGET / "doc" / f"{name}.json").read_text()) for name in names}

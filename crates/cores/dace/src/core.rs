@@ -113,7 +113,6 @@ pub struct Core {
     pub(crate) early: Vec<(ReplicaId, Message)>,
     pub(crate) outputs: VecDeque<Output>,
     pub(crate) counters: Counters,
-    #[cfg(feature = "mutants")]
     pub(crate) mutant: Option<crate::Mutant>,
 }
 
@@ -216,7 +215,6 @@ impl Core {
             outputs: VecDeque::new(),
             counters: Counters::default(),
             config,
-            #[cfg(feature = "mutants")]
             mutant: None,
         };
         core.journals[me].stream = Stream::Open;
@@ -402,21 +400,20 @@ impl Core {
         self.ahead_ns = ns.min(AHEAD_NS_MAX);
     }
 
-    /// Takes a rule out.
-    #[cfg(feature = "mutants")]
+    /// Whether this build can remove rules. An optimised build needs the feature `mutants` for that.
+    pub const HAS_MUTANTS: bool = cfg!(any(debug_assertions, feature = "mutants"));
+
+    /// Removes a rule, for a test.
+    ///
+    /// # Panics
+    /// Unless [`Self::HAS_MUTANTS`].
     pub fn set_mutant(&mut self, mutant: crate::Mutant) {
         self.mutant = Some(mutant);
+        assert!(self.mutates(mutant), "an optimised build needs `--features mutants`");
     }
 
-    #[cfg(feature = "mutants")]
     pub(crate) fn mutates(&self, mutant: crate::Mutant) -> bool {
-        self.mutant == Some(mutant)
-    }
-
-    #[cfg(not(feature = "mutants"))]
-    #[allow(clippy::unused_self, reason = "the same call with and without mutants")]
-    pub(crate) fn mutates(&self, _: crate::Mutant) -> bool {
-        false
+        Self::HAS_MUTANTS && self.mutant == Some(mutant)
     }
 
     /// How many members the epoch has.

@@ -68,7 +68,6 @@ impl Core {
     }
 
     /// Makes timeouts fire whether or not streams advance, to show what that causes.
-    #[cfg(feature = "mutants")]
     pub fn ignore_progress(&mut self) {
         self.heeds_progress = false;
     }

@@ -376,7 +376,7 @@ fn honours_a_longer_renewal(prepare: impl FnOnce(&mut Group)) -> bool {
 #[test]
 fn a_renewal_for_a_longer_term_binds_that_long_after_a_restart() {
     assert!(honours_a_longer_renewal(|_| {}));
-    #[cfg(feature = "mutants")]
+    #[cfg(any(debug_assertions, feature = "mutants"))]
     assert!(!honours_a_longer_renewal(|group| group.core(1).set_mutant(dace::Mutant::RenewalHidesLongerTerm)));
 }
 
@@ -420,6 +420,6 @@ impl dace::Zones for OnlySets {
 #[test]
 fn a_renewal_that_comes_after_the_end_of_its_grant_is_not_granted() {
     assert!(!is_deceived_by_a_late_renewal(|_| {}));
-    #[cfg(feature = "mutants")]
+    #[cfg(any(debug_assertions, feature = "mutants"))]
     assert!(is_deceived_by_a_late_renewal(|group| group.core(1).set_mutant(dace::Mutant::RenewsUnknownSet)));
 }

@@ -243,7 +243,7 @@ fn set_up(group: &mut Group, r: u32) {
     let core = group.core(r);
     core.set_lease_timing(LeaseTiming { term_ns: 1000 * MS, rate_error_ppm: RATE_ERROR_PPM });
     core.publish_pending();
-    #[cfg(feature = "mutants")]
+    #[cfg(any(debug_assertions, feature = "mutants"))]
     if let Ok(name) = std::env::var("MUTANT") {
         core.set_mutant(name.parse().unwrap());
     }

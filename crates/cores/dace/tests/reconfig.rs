@@ -15,7 +15,7 @@ fn cluster(n: u32, f: u32, all: u32) -> Cluster {
     let mut cluster = Cluster::new(n, f, all, |core| {
         core.set_lease_timing(LeaseTiming { term_ns: 1_000_000_000, rate_error_ppm: 1000 });
         core.publish_pending();
-        #[cfg(feature = "mutants")]
+        #[cfg(any(debug_assertions, feature = "mutants"))]
         if let Ok(name) = std::env::var("MUTANT") {
             core.set_mutant(name.parse().unwrap());
         }

@@ -380,13 +380,13 @@ fn a_reconfig_makes_a_command_void() {
 }
 
 /// A rule that is taken out is noticed in a scene.
-#[cfg(feature = "mutants")]
+#[cfg(any(debug_assertions, feature = "mutants"))]
 fn shows(mutant: dace::Mutant, scene: &Scene) {
     let found = explore(mutant.name(), scene, move |core| core.set_mutant(mutant));
     assert!(found.is_err(), "nothing is noticed without {mutant}");
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(any(debug_assertions, feature = "mutants"))]
 #[test]
 fn scenes_of_reconfigurations_have_teeth() {
     use dace::Mutant;
@@ -396,7 +396,7 @@ fn scenes_of_reconfigurations_have_teeth() {
     shows(Mutant::VoidBlocks, &crossing(vec![2], vec![1], vec![]));
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(any(debug_assertions, feature = "mutants"))]
 #[test]
 #[ignore = "minutes: see docs/simulation.md"]
 fn two_reconfigs_have_teeth() {

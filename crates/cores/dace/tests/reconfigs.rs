@@ -186,7 +186,7 @@ impl World {
         let cluster = Cluster::new(n, f, all, |core| {
             core.set_lease_timing(LeaseTiming { term_ns: 1000 * MS, rate_error_ppm: RATE_ERROR_PPM });
             core.publish_pending();
-            #[cfg(feature = "mutants")]
+            #[cfg(any(debug_assertions, feature = "mutants"))]
             if let Ok(name) = std::env::var("MUTANT") {
                 core.set_mutant(name.parse().unwrap());
             }

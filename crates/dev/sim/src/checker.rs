@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use node::replica::Head;
+use replica::Head;
 use types::command::Command;
 use types::{CommandId, Outcome, Timestamp};
 

@@ -10,7 +10,7 @@ use catalog::rows::ObjectRow;
 use ledger::entry::Entry;
 use ledger::side::{SideRecord, opens};
 use ledger::tree::{Frontier, leaf_hash};
-use node::replica::Head;
+use replica::Head;
 use store::log::LogFiles;
 use types::object::Body;
 use types::state::{ReadError, StateRead, Table};

@@ -1,7 +1,7 @@
 //! The deterministic world: a node with its disks, clocks and clients, in which anything may break at any
 //! moment, and everything that happens is a function of one seed.
 //!
-//! The node is the real one: `dace`, `catalog`, `ledger` and `store`, joined by `node::replica`. Simulated are the
+//! The node is the real one: `dace`, `catalog`, `ledger` and `store`, joined by `replica`. Simulated are the
 //! machine under it ([`store::disk::MemDisk`], [`store::state::MemState`], clocks), the turns of its threads, and
 //! its clients. [`checker::Checker`] judges from outside: what was acknowledged is there with its bytes, what
 //! was not is whole or absent, outcomes are those of a plain [`model`] in an order that respects real time, and

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dace::{EpochJournal, Membership, Remains, Stored};
-use node::replica::overlay::{Layered, Overlay};
-use node::replica::{Block, Executed, Head, Replica, Sealer, Step};
+use replica::overlay::{Layered, Overlay};
+use replica::{Block, Executed, Head, Replica, Sealer, Step};
 use store::disk::Disk;
 use store::journal::{AppendError, Base, Batch, Journal, JournalOptions, Kept, KeptKind, Record, StoredBody};
 use store::log::LogFiles;

@@ -6,7 +6,6 @@ pub mod cluster;
 pub mod disk;
 #[cfg(feature = "issuer")]
 pub mod issuer;
-pub mod linearizability;
 pub mod ports;
 #[cfg(feature = "nodes")]
 pub mod requests;

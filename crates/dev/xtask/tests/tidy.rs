@@ -14,7 +14,7 @@ fn the_workspace_is_tidy() {
 
 /// A tree in which nothing is wrong.
 fn tidy_tree() -> Tree {
-    let commands = "cargo run --release -- demo\n    cargo test --workspace\n";
+    let commands = "cargo run -- demo\n    cargo test\n";
     let manifest = "[package]\nname = \"dace\"\n[lints]\nworkspace = true\n[dependencies]\nbytes = \"1\"\n";
     let files = [
         (".ci/run", commands),
@@ -53,7 +53,8 @@ fn a_tidy_tree_passes() {
 
 #[test]
 fn a_background_task_outside_the_job_runner_is_refused() {
-    let (job, source) = ("crates/replica/node/src/jobs/a.rs", |code: &str| format!("//! A job.\nfn spawn() {{ {code}; }}\n"));
+    let (job, source) =
+        ("crates/replica/node/src/jobs/a.rs", |code: &str| format!("//! A job.\nfn spawn() {{ {code}; }}\n"));
     for code in ["tokio::spawn(f)", "runtime.spawn(f)", "std::thread::spawn(f)", "use tokio::{select, spawn}"] {
         assert_refused(job, &source(code), "jobs::runner");
         assert_refused("crates/replica/node/src/api/a.rs", &source(code), "jobs::runner");
@@ -176,13 +177,9 @@ fn tests_that_are_named_must_be_there() {
 
 #[test]
 fn the_readme_and_the_pipeline_give_the_same_commands() {
-    assert_refused(
-        "README.md",
-        "cargo run --release -- demo\ncargo test --workspace --quiet\n",
-        "`cargo test --workspace`",
-    );
-    assert_refused(".ci/run", "cargo run --release -- demo\n", "`cargo test --workspace`");
-    assert_refused(".ci/long", "cargo test --workspace\n", "`cargo run --release -- demo`");
+    assert_refused("README.md", "cargo run -- demo\ncargo test --quiet\n", "`cargo test`");
+    assert_refused(".ci/run", "cargo run -- demo\n", "`cargo test`");
+    assert_refused(".ci/long", "cargo test\n", "`cargo run -- demo`");
 }
 
 #[test]
@@ -208,7 +205,11 @@ fn imports_in_node_may_not_point_up() {
         "fn f<'a>(_: &'a str) -> char { '\"' }\nuse crate::group::runtime::Loop;",
     ] {
         let text = format!("//! A.\n{code}\n");
-        assert_refused("crates/replica/node/src/group/write/a.rs", &text, "`group::write` may not use `group::runtime`");
+        assert_refused(
+            "crates/replica/node/src/group/write/a.rs",
+            &text,
+            "`group::write` may not use `group::runtime`",
+        );
     }
     assert_refused(
         "crates/replica/node/src/net/mod.rs",
@@ -254,9 +255,11 @@ fn imports_in_catalog_point_down() {
 
 #[test]
 fn import_cycles_are_refused() {
-    for (directory, root) in
-        [("s3/src", "crate"), ("mesh/src/links", "crate::links"), ("catalog/src/ops/new", "crate::ops::new")]
-    {
+    for (directory, root) in [
+        ("requests/s3/src", "crate"),
+        ("replica/mesh/src/links", "crate::links"),
+        ("cores/catalog/src/ops/new", "crate::ops::new"),
+    ] {
         let errors = |last: &str| {
             let mut tree = tidy_tree();
             for (file, code) in [
@@ -319,5 +322,8 @@ fn tests_that_would_never_run_are_refused() {
         tree.files.push((format!("crates/cores/dace/{path}"), text.to_owned()));
     }
     let refused: Vec<String> = check(&tree).into_iter().map(|finding| finding.path).collect();
-    assert_eq!(refused, ["crates/cores/dace/tests/unlisted.rs", "crates/cores/dace/src/example.rs", "crates/cores/dace/src/unit.rs"]);
+    assert_eq!(
+        refused,
+        ["crates/cores/dace/tests/unlisted.rs", "crates/cores/dace/src/example.rs", "crates/cores/dace/src/unit.rs"]
+    );
 }

@@ -83,6 +83,12 @@ async fn prepare_cluster(settings: &mut Settings) -> anyhow::Result<bool> {
 }
 
 fn warn_of_measurements(settings: &Settings) {
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            "this build is unoptimised, and not for production or benchmarks; install an optimised one with `cargo \
+             install --locked --path crates/entangle`"
+        );
+    }
     if settings.bench.without_ledger {
         tracing::warn!(
             "ENTANGLE_BENCH_LEDGER=off: THE LEDGER IS OFF. Use this only for benchmarks: writes get no ledger entries \

@@ -101,6 +101,7 @@ pub fn follow(path: PathBuf) -> Result<(), String> {
     let mut known = read(&path)?;
     tracing::warn!(?known, "FAULTS are asked for in {}: this is a test", path.display());
     known.apply();
+    replica::faults::AT_POINT.get_or_init(|| pass);
     let look = move || {
         loop {
             std::thread::sleep(LOOK_EVERY);

@@ -1,5 +1,4 @@
-//! One replica of Entangle. This crate is the only place where the consensus core, the catalog, the ledger and the
-//! store meet.
+//! One running replica of Entangle, with its threads, disks and links.
 //!
 //! [`Node`] is the handle of a running node. [`replica::Replica`] and [`replica::Sealer`] are its core without
 //! threads, which the simulator also runs.
@@ -15,7 +14,7 @@
 //! | `group` | one consensus group: state, ledger, reads, writes and the engines; it has layers of its own |
 //! | `blobs` | large bodies: chunking, storage and replication |
 //! | `net` | links to peers, and the format of frames and requests |
-//! | `replica` | the consensus core joined with the catalog, and the sealer; no threads |
+//! | `replica` | the crate `replica`, and the encoding of commands for it |
 //! | `host` | per-process state: data directory, keys, clock, free space, shutdown |
 //! | `metrics`, `config`, `error`, `faults` | definitions that all layers use |
 
@@ -69,6 +68,7 @@ pub mod grant {
     pub use bodies::grant::{ChunkGrant, KeyBytes};
 }
 
+pub use ::replica::usage::Usage;
 pub use api::InheritedLedger;
 pub use api::KeyUses;
 pub use api::MemberHealth;
@@ -111,5 +111,4 @@ pub use net::groups::{BucketMove, GroupMoves};
 pub use net::health::{Census, ClusterHealth, GroupVerdict, HealthState, Tolerance};
 pub use net::repair::{Report as RepairReport, VaultLoad};
 pub use net::survey::{BucketSurvey, Redundancy, Survey};
-pub use replica::usage::Usage;
 pub use store::vault::DiskError;

@@ -1,7 +1,7 @@
-//! Linearizability per key: translates the calls of a run for [`testkit::linearizability`].
+//! Linearizability per key: translates the calls of a run for [`linearizability`].
 
-pub(super) use testkit::linearizability::Verdict;
-use testkit::linearizability::{self, Effect, Event};
+pub(super) use linearizability::Verdict;
+use linearizability::{Effect, Event};
 
 use super::history::{Action, Call, Condition, Outcome, Value};
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use autopilot::{Access, Observer, Plan};
 use bytes::Bytes;
 use dace::{Membership, Record, Remains, Stored, Submission, Vouch};
-use node::replica::overlay::Overlay;
-use node::replica::{Block, Replica, Sealer, Step};
+use replica::overlay::Overlay;
+use replica::{Block, Replica, Sealer, Step};
 use store::disk::MemDisk;
 use store::log::LogFiles;
 use store::state::MemState;
@@ -31,7 +31,7 @@ fn main() {
     group.submit(0, Op::CreateBucket(CreateBucket { bucket: BUCKET.to_owned(), ..CreateBucket::default() }));
     group.settle();
     for number in 0..WRITES {
-        let node::PlacedBody { body, len, digest, .. } = node::inline(Bytes::from(vec![7; 1024]));
+        let bodies::chunk::PlacedBody { body, len, digest, .. } = bodies::chunk::inline(Bytes::from(vec![7; 1024]));
         let (bucket, key) = (BUCKET.to_owned(), format!("cats/{number}"));
         group.submit(
             number % MEMBERS.len(),

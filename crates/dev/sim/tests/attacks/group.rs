@@ -18,8 +18,8 @@ use ledger::receipt::{
 use ledger::side::SideRecord;
 use ledger::tree::{SmallTree, inclusion_proof, leaf_hash, root_of};
 use ledger::{Entry, PlaceFile, Policy, SignedCheckpoint};
-use node::replica::overlay::Overlay;
-use node::replica::{Executed, Head, Replica, Sealer, Step};
+use replica::overlay::Overlay;
+use replica::{Executed, Head, Replica, Sealer, Step};
 use store::disk::MemDisk;
 use store::log::LogFiles;
 use store::state::MemState;

@@ -3,8 +3,7 @@
 use super::{Finding, Tree};
 
 /// The README's two commands, and the script that runs each. Both files must have the command on a line of its own.
-const COMMANDS: [(&str, &str); 2] =
-    [("cargo run --release -- demo", ".ci/long"), ("cargo test --workspace", ".ci/run")];
+const COMMANDS: [(&str, &str); 2] = [("cargo run -- demo", ".ci/long"), ("cargo test", ".ci/run")];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -51,7 +51,7 @@ const CONFINED: [(&str, &[&str]); 4] = [
 ];
 
 /// Crates that nothing but development uses.
-const DEVELOPMENT: [&str; 5] = ["sim", "bench", "chaos", "testkit", "xtask"];
+const DEVELOPMENT: [&str; 6] = ["sim", "bench", "chaos", "linearizability", "testkit", "xtask"];
 /// Of these, the one that the binary may use, for `entangle bench`.
 const OFFERED: (&str, &str) = ("bench", "entangle");
 

@@ -4,7 +4,7 @@
 //! Comput. 1997, section 4): the write of a mark and the reads that saw it lie together in any order. Between the first end and the last
 //! beginning of them the object had that mark and no other.
 //!
-//! This checker is independent of `testkit::linearizability` on purpose: a test in `chaos` compares their verdicts.
+//! This checker is independent of `linearizability` on purpose: a test in `chaos` compares their verdicts.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -7,9 +7,11 @@ mod storage;
 use std::path::PathBuf;
 
 use dace::SubmitError;
+use replica::SealError;
 use types::GroupId;
 
 pub use change::ChangeError;
+pub use replica::error::ProofError;
 pub use stop::StopReason;
 pub use types::error::{BodyError, HistoryError, WriteError};
 
@@ -154,32 +156,13 @@ pub enum StartError {
     Core(String),
 }
 
-/// Why something of the ledger could not be given.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum ProofError {
-    /// Not a path of a tile or an entry bundle.
-    #[error("not a tile path: {0}")]
-    Path(String),
-    /// No such tile, entry or object at the newest signed head.
-    #[error("the ledger does not contain this yet")]
-    NotFound,
-    /// The log could not be read.
-    #[error("the ledger could not be read: {0}")]
-    Read(String),
-    /// The entry is in a gap.
-    #[error("this part of the ledger is lost, and an operator has accepted the loss")]
-    Lost,
-}
-
-impl From<store::log::LogError> for ProofError {
-    fn from(error: store::log::LogError) -> Self {
-        if matches!(error, store::log::LogError::Lost(_)) { Self::Lost } else { Self::Read(error.to_string()) }
-    }
-}
-
-impl ProofError {
-    pub(crate) fn damaged(what: &str) -> Self {
-        Self::Read(format!("{what}: its files were changed or are damaged; try again, or run `entangle scrub`"))
+impl From<SealError> for StartError {
+    fn from(error: SealError) -> Self {
+        match error {
+            SealError::State(error) => error.into(),
+            SealError::Log(error) => error.into(),
+            other => Self::Ledger(other.to_string()),
+        }
     }
 }
 

@@ -1,11 +1,11 @@
-//! Linearizability per key, from what clients saw alone: translates a history for [`testkit::linearizability`].
+//! Linearizability per key, from what clients saw alone: translates a history for [`linearizability`].
 //! It is independent of the other checkers on purpose: it knows nothing of timestamps, so it checks them too.
 
 mod transaction;
 
 use std::collections::BTreeMap;
 
-use testkit::linearizability::{self, Verdict};
+use linearizability::Verdict;
 use types::command::{Command, Condition, EtagMatch, Op, PutObject};
 use types::transaction::Operation as Change;
 use types::{Outcome, Refusal};

@@ -39,7 +39,7 @@ use crate::host::folder::DataFolder;
 use crate::host::keys::Keys;
 use crate::replica::Sealer;
 use crate::replica::overlay::Layered;
-use crate::replica::stagger::Stagger;
+use crate::replica::stagger_of;
 
 /// How long a lone node has to take work.
 const LONE_PATIENCE: Duration = Duration::from_secs(30);
@@ -64,7 +64,7 @@ pub(crate) fn start(config: NodeConfig, preferred: Option<ReplicaId>) -> Result<
     let io = |source| StartError::Io { path: config.data.clone(), source };
     folder.state_folder().remove_others().map_err(io)?;
     let ledger_disk = open_disk(folder.ledger())?;
-    let state_options = Stagger::of_node(&config).state_options(config.state_cache_len);
+    let state_options = stagger_of(&config).state_options(config.state_cache_len);
     let stored = open_stored(types::GroupId::ROOT, ledger_disk, &folder.state(), state_options, config.ledger)?;
     let Stored { state, log, overlay, sealer } = stored;
     if unused && sealer.cut() > types::Timestamp::ZERO {

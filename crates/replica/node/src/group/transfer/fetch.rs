@@ -25,7 +25,7 @@ use crate::net::Link;
 use crate::net::requests::Request;
 use crate::replica::log::Files;
 use crate::replica::seal::SealMarker;
-use crate::replica::stagger::Stagger;
+use crate::replica::stagger_of;
 
 /// Fetches snapshots, and keeps a partly fetched one between attempts.
 pub(crate) struct Fetcher {
@@ -218,7 +218,7 @@ impl Fetcher {
     async fn begin(&self, entries_from: u64) -> Result<Staged, FetchError> {
         let folder = free_folder(&self.state.folder(), self.handed.lock().upgrade().as_deref());
         folder.clear().map_err(not_stored)?;
-        let options = Stagger::of_node(&self.host.config).state_options(self.host.config.state_cache_len);
+        let options = stagger_of(&self.host.config).state_options(self.host.config.state_cache_len);
         let path = folder.path();
         let opened = blocking(move || FjallState::open(path, options)).await;
         let state = opened.map_err(not_stored)?.map_err(not_stored)?;

@@ -1,0 +1,532 @@
+//! Seals complete blocks: appends their ledger entries and advances the stored state to the last cut, in one atomic batch.
+//! Sealing happens after the response. Whatever a crash loses here is rebuilt from the journal.
+
+mod changes;
+mod error;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod fixture;
+mod history;
+mod refill;
+mod retries;
+
+use core::ops::Range;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use catalog::digest::StateDigest;
+use ledger::block::{self, Cut};
+use ledger::encoder::leaf_hash_with;
+use ledger::tree::{Frontier, Hash, StoredHash};
+use minicbor::{Decode, Encode};
+use store::log::{LogFiles, LogRow};
+use store::state::{Snapshot, State, StateBatch};
+use types::state::{ReadError, Table, Write};
+use types::{GroupId, Timestamp};
+
+use super::overlay::Overlay;
+use super::sha256::sha256;
+use super::{Block, rows};
+use changes::{Change, Changes};
+pub use error::SealError;
+use retries::RetrySweep;
+
+/// Version byte of the seal marker.
+const VERSION: u8 = 1;
+
+/// The marker that rides in every state batch: where the stored state stands, and what sealing goes on from
+/// (`docs/formats/state.md`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct SealMarker {
+    /// The cut at which the state stands.
+    #[n(0)]
+    pub cut: Timestamp,
+    /// The edge of the tree ([`Frontier::to_bytes`]).
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub frontier: Vec<u8>,
+    /// The lanes of the state digest.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub digest: Vec<u8>,
+    /// Entries below this index are durable in the log's files; later ones are rows until they are durable too.
+    #[n(3)]
+    pub rows_from: u64,
+    /// Commands sealed since the genesis.
+    #[n(4)]
+    pub commands: u64,
+    /// Whether the state has valid rows of bucket usage.
+    #[n(5)]
+    pub has_usage: Option<bool>,
+}
+
+impl SealMarker {
+    /// The bytes that are stored.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = vec![VERSION];
+        minicbor::encode(self, &mut out).expect("encoding into a vector cannot fail");
+        out
+    }
+
+    /// The inverse of [`SealMarker::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, SealError> {
+        match bytes.split_first() {
+            Some((&VERSION, rest)) => {
+                minicbor::decode(rest).map_err(|error| SealError::Marker(format!("malformed: {error}")))
+            }
+            Some((version, _)) => Err(SealError::Marker(format!("version {version} is not known to this build"))),
+            None => Err(SealError::Marker("it is empty".to_owned())),
+        }
+    }
+}
+
+/// A head of the log: what a node signs, once it is durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Head {
+    /// The cut.
+    pub cut: Timestamp,
+    /// Number of entries.
+    pub size: u64,
+    /// RFC 6962 root over them.
+    pub root: Hash,
+}
+
+impl Head {
+    /// Encoded size in bytes.
+    pub const LEN: usize = 48;
+
+    /// Whether the two cannot be heads of one log that was cut deterministically: one size with two roots, or
+    /// one cut with two sizes.
+    #[must_use]
+    pub fn contradicts(&self, other: &Self) -> bool {
+        (self.size == other.size && self.root != other.root) || (self.cut == other.cut && self.size != other.size)
+    }
+
+    /// Cut, size, root; big endian. The body of a kept record before the head is signed.
+    #[must_use]
+    pub fn to_bytes(&self) -> [u8; Self::LEN] {
+        let mut out = [0; Self::LEN];
+        out[..8].copy_from_slice(&self.cut.0.to_be_bytes());
+        out[8..16].copy_from_slice(&self.size.to_be_bytes());
+        out[16..].copy_from_slice(&self.root);
+        out
+    }
+
+    /// The inverse of [`Head::to_bytes`]; `None` for another length.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let bytes: &[u8; Self::LEN] = bytes.try_into().ok()?;
+        let (cut, rest) = bytes.split_first_chunk::<8>()?;
+        let (size, root) = rest.split_first_chunk::<8>()?;
+        Some(Self {
+            cut: Timestamp(u64::from_be_bytes(*cut)),
+            size: u64::from_be_bytes(*size),
+            root: root.try_into().ok()?,
+        })
+    }
+}
+
+/// Seals blocks, one after the other. No threads, no clock: the simulator drives it too.
+pub struct Sealer<S: ?Sized> {
+    group: GroupId,
+    state: Arc<S>,
+    log: Arc<LogFiles>,
+    overlay: Arc<Overlay>,
+    ledger: bool,
+    frontier: Frontier,
+    digest: StateDigest,
+    cut: Timestamp,
+    rows_from: u64,
+    commands: u64,
+    packs_rows: bool,
+    stores_usage: bool,
+    /// The ledger rows that were written since the last checkpoint.
+    rows: Vec<rows::Key>,
+    /// Rows whose entries are durable in the files; removed with the next batch.
+    stale_rows: Vec<rows::Key>,
+    /// The entries whose rows were too many to note at the start, and are not removed yet (`refill.rs`).
+    old_rows: Range<u64>,
+    retries: RetrySweep,
+    /// While the state is copied: rows that have changed since it was looked at last.
+    changed: Option<BTreeSet<(Table, Bytes)>>,
+}
+
+/// What a copy of the stored state is made of.
+pub struct CopyView {
+    /// The state.
+    pub view: Snapshot,
+    /// Where it stands.
+    pub marker: SealMarker,
+    /// The rows that have changed since the view before; `None`: there was none, or too much has changed.
+    pub changed: Option<BTreeSet<(Table, Bytes)>>,
+}
+
+/// Rows of which it is noted that they have changed.
+const COPY_CHANGES_MAX: usize = 1 << 20;
+
+/// What the blocks of one batch add to the ledger.
+#[derive(Default)]
+struct Appended {
+    items: Vec<LogRow>,
+    /// The roots of the tiles that the entries complete.
+    roots: Vec<StoredHash>,
+}
+
+impl<S: State + ?Sized> Sealer<S> {
+    /// Resumes from the marker of the stored state: cuts the log's files to what the state knows, or fills
+    /// them up from its rows.
+    pub fn resume(
+        group: GroupId,
+        state: Arc<S>,
+        log: Arc<LogFiles>,
+        overlay: Arc<Overlay>,
+        ledger: bool,
+    ) -> Result<Self, SealError> {
+        overlay.usage().reset();
+        let mut sealer = Self {
+            group,
+            state,
+            log,
+            overlay,
+            ledger,
+            frontier: Frontier::new(),
+            digest: StateDigest::new(),
+            cut: Timestamp::ZERO,
+            rows_from: 0,
+            commands: 0,
+            packs_rows: false,
+            stores_usage: false,
+            rows: Vec::new(),
+            stale_rows: Vec::new(),
+            old_rows: 0..0,
+            retries: RetrySweep::default(),
+            changed: None,
+        };
+        if let Some(bytes) = sealer.state.applied()? {
+            let marker = SealMarker::from_bytes(&bytes)?;
+            let unusable = |error: &dyn core::fmt::Display| SealError::Marker(error.to_string());
+            sealer.frontier = Frontier::from_bytes(&marker.frontier).map_err(|error| unusable(&error))?;
+            sealer.digest = marker
+                .digest
+                .as_slice()
+                .try_into()
+                .map(StateDigest::from_bytes)
+                .map_err(|_| unusable(&"bad digest lanes"))?;
+            sealer.cut = marker.cut;
+            sealer.rows_from = marker.rows_from;
+            sealer.commands = marker.commands;
+            if marker.has_usage == Some(true)
+                && let Err(error) = sealer.overlay.usage().load(sealer.state.as_ref())
+            {
+                tracing::warn!(%error, "the stored usage of buckets cannot be read; counting all objects instead");
+            }
+        }
+        match (sealer.ledger, sealer.commands > 0, sealer.frontier.size() > 0) {
+            (true, true, false) => return Err(SealError::Mixed("has none and so holds no evidence")),
+            (false, _, true) => return Err(SealError::Mixed("has one")),
+            _ => {}
+        }
+        sealer.refill()?;
+        Ok(sealer)
+    }
+
+    /// The cut at which the stored state stands.
+    #[must_use]
+    pub fn cut(&self) -> Timestamp {
+        self.cut
+    }
+
+    /// The head of the log.
+    #[must_use]
+    pub fn head(&self) -> Head {
+        Head { cut: self.cut, size: self.frontier.size(), root: self.frontier.root() }
+    }
+
+    /// The digest of the stored state.
+    #[must_use]
+    pub fn digest(&self) -> &StateDigest {
+        &self.digest
+    }
+
+    /// Whether ledger rows may hold several entries from now on. Builds before cluster version 5 cannot read such rows.
+    pub fn set_packs_rows(&mut self, packs_rows: bool) {
+        self.packs_rows = packs_rows;
+    }
+
+    /// Whether the usage of buckets may be stored from now on. Builds before cluster version 6 do not know its rows.
+    pub fn set_stores_usage(&mut self, stores_usage: bool) {
+        self.stores_usage = stores_usage;
+    }
+
+    /// Seals a block: state, rows of the new entries and marker in one batch, then the log's files, then the
+    /// overlay lets go.
+    pub fn seal(&mut self, block: &Block) -> Result<Head, SealError> {
+        self.seal_all(core::slice::from_ref(block))
+    }
+
+    /// Seals consecutive blocks in one batch. The state and the ledger become what [`Sealer::seal`] of each would make them.
+    pub fn seal_all(&mut self, blocks: &[Block]) -> Result<Head, SealError> {
+        let overlay = self.overlay.clone();
+        let sealing = overlay.usage().sealing();
+        let first = self.frontier.size();
+        let changes = Changes::of(blocks, self.state.as_ref())?;
+        let mut appended = Appended::default();
+        for (block, changed) in blocks.iter().zip(&changes.by_block) {
+            assert!(block.cut > self.cut, "cuts rise");
+            self.fold(changed);
+            if self.ledger {
+                self.form_entries(block, &mut appended)?;
+            }
+            self.commands += block.executed.len() as u64;
+            self.cut = block.cut;
+        }
+        let Appended { items, roots } = appended;
+        let mut writes: Vec<Write> = changes.newest.iter().copied().cloned().collect();
+        let retry_rows = writes.iter().filter(|write| write.table == Table::Retry).count();
+        writes.extend(self.ledger_rows(first, &items));
+        writes.extend(self.stale_rows.drain(..).map(rows::Key::removal));
+        let expired = self.retries.take_expired().into_iter().filter(|key| !changes.writes(Table::Retry, key));
+        writes.extend(expired.map(|key| Write { table: Table::Retry, key, value: None }));
+        writes.extend(overlay.usage().take_rows(self.state.as_ref(), self.stores_usage)?);
+        self.note_changes(&writes);
+        self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
+        drop(sealing);
+        crate::faults::pass("state_sealed");
+        if !items.is_empty() {
+            self.log.append_with_roots(first, &items, &roots)?;
+        }
+        crate::faults::pass("log_sealed");
+        self.overlay.sealed(self.cut, changes.newest);
+        self.retries.after_batch(self.state.as_ref(), self.cut, retry_rows)?;
+        Ok(self.head())
+    }
+
+    /// The rows that hold entries until the log's files are synced.
+    fn ledger_rows(&mut self, first: u64, items: &[LogRow]) -> Vec<Write> {
+        let written: Vec<Write> = if self.packs_rows {
+            rows::packed(first, items)
+        } else {
+            (first..).zip(items).map(|(index, item)| rows::single(index, item)).collect()
+        };
+        self.rows.extend(written.iter().filter_map(|row| rows::Key::from_bytes(&row.key)));
+        written
+    }
+
+    /// Makes state and log durable; the journal may then be trimmed up to the cut that is returned.
+    pub fn checkpoint(&mut self) -> Result<Timestamp, SealError> {
+        self.log.sync()?;
+        crate::faults::pass("log_synced");
+        let size = self.frontier.size();
+        if self.ledger && size > self.rows_from {
+            self.stale_rows.append(&mut self.rows);
+            self.rows_from = size;
+        }
+        self.state.sync()?;
+        crate::faults::pass("stored");
+        self.retries.after_checkpoint(self.state.as_ref(), self.cut)?;
+        Ok(self.cut)
+    }
+
+    /// A view of the stored state, to be copied. What changes from now on is noted for the next one, and for [`Sealer::complete_copy`].
+    pub fn look_to_copy(&mut self) -> CopyView {
+        let changed = self.changed.replace(BTreeSet::new());
+        // The copy must leave out the old rows too, because they may name erased objects.
+        let marker = SealMarker { rows_from: self.rows_from, ..self.marker() };
+        CopyView { view: self.state.snapshot(), marker, changed }
+    }
+
+    fn note_changes(&mut self, writes: &[Write]) {
+        let Some(changed) = &mut self.changed else { return };
+        changed.extend(writes.iter().map(|write| (write.table, write.key.clone())));
+        if changed.len() > COPY_CHANGES_MAX {
+            self.changed = None;
+        }
+    }
+
+    /// Brings a copy of the last view to where the state stands, durably. False if too much has changed, or another state was installed.
+    pub fn complete_copy(&mut self, copy: &S) -> Result<bool, SealError> {
+        let Some(changed) = self.changed.take() else { return Ok(false) };
+        let read = |(table, key): (Table, Bytes)| {
+            let value = self.state.get(table, &key)?;
+            Ok::<_, ReadError>(Write { table, key, value })
+        };
+        let writes = changed.into_iter().map(read).collect::<Result<_, _>>()?;
+        copy.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
+        copy.sync()?;
+        Ok(true)
+    }
+
+    /// Seals on into a state that has the same rows.
+    pub fn go_on_in(&mut self, state: Arc<S>) {
+        self.state = state;
+    }
+
+    fn marker(&self) -> SealMarker {
+        SealMarker {
+            cut: self.cut,
+            frontier: self.frontier.to_bytes(),
+            digest: self.digest.to_bytes().to_vec(),
+            // The next start resumes the removal of old rows from here.
+            rows_from: if self.old_rows.is_empty() { self.rows_from } else { self.old_rows.start },
+            commands: self.commands,
+            has_usage: self.overlay.usage().is_stored().then_some(true),
+        }
+    }
+
+    /// Folds what a block changes in the catalog into the state digest and the usage of buckets.
+    fn fold(&mut self, changes: &[Change<'_>]) {
+        for change in changes {
+            self.overlay.usage().record(change.key, change.old.as_deref(), change.new);
+            if let Some(old) = &change.old {
+                self.digest.remove(change.key, old);
+            }
+            if let Some(new) = change.new {
+                self.digest.add(change.key, new);
+            }
+        }
+    }
+
+    /// Forms the entries of the block and appends them to the tree and to `appended`.
+    fn form_entries(&mut self, block: &Block, appended: &mut Appended) -> Result<(), SealError> {
+        let group = self.group;
+        let state_digest = sha256(&self.digest.to_bytes());
+        let cut = Cut { previous: self.cut, at: block.cut, epoch: block.epoch, group, state_digest };
+        let entries = block.executed.iter().flat_map(|executed| executed.entries(group)).cloned();
+        let formed = block::each_entry(&cut, entries, |entry, side| {
+            let entry = entry.to_bytes();
+            let leaf = leaf_hash_with(sha256, &entry);
+            self.frontier.append_with(leaf, |hash| {
+                if hash.level > 0 {
+                    appended.roots.push(hash);
+                }
+            });
+            appended.items.push(LogRow { entry, leaf, side });
+        });
+        formed.map_err(|error| SealError::Block(block.cut, error))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use core::ops::ControlFlow;
+
+    use store::disk::MemDisk;
+    use types::command::{CreateBucket, DeleteBucket};
+    use types::state::StateRead as _;
+    use types::{Epoch, Op};
+
+    use super::fixture::Node;
+    use super::*;
+
+    fn head(cut: u64, size: u64, root: u8) -> Head {
+        Head { cut: Timestamp(cut), size, root: [root; 32] }
+    }
+
+    /// The vectors of `docs/formats/state.md`.
+    #[test]
+    fn head_and_marker_have_the_documented_bytes() {
+        let bytes = head(10_000_000, 3, 7).to_bytes();
+        assert_eq!(bytes[..16], [0, 0, 0, 0, 0, 0x98, 0x96, 0x80, 0, 0, 0, 0, 0, 0, 0, 3]);
+        assert_eq!(bytes[16..], [7; 32]);
+        assert_eq!(Head::from_bytes(&bytes), Some(head(10_000_000, 3, 7)));
+        assert_eq!(Head::from_bytes(&bytes[1..]), None);
+
+        let marker = SealMarker {
+            cut: Timestamp(10_000_000),
+            frontier: vec![1, 2],
+            digest: vec![3],
+            rows_from: 4,
+            commands: 5,
+            has_usage: None,
+        };
+        let bytes = marker.to_bytes();
+        assert_eq!(bytes, [1, 0x85, 0x1a, 0x00, 0x98, 0x96, 0x80, 0x42, 1, 2, 0x41, 3, 4, 5]);
+        assert_eq!(SealMarker::from_bytes(&bytes).unwrap(), marker);
+        assert!(SealMarker::from_bytes(&[2]).is_err());
+        assert!(SealMarker::from_bytes(&[]).is_err());
+    }
+
+    /// Seals three commands, which make four entries.
+    fn seal_three(node: &mut Node, first: u64, packs_rows: bool) -> Head {
+        node.sealer.set_packs_rows(packs_rows);
+        let executed = [0, 1, 2].map(|offset| node.execute(first + offset, 7));
+        node.seal(&executed)
+    }
+
+    /// The first index and the number of entries of each ledger row.
+    fn ledger_rows(node: &Node) -> Vec<(u64, usize)> {
+        let mut found = Vec::new();
+        let mut note = |key: &[u8], value: &[u8]| {
+            found.extend(rows::decode(key, value).map(|(first, items)| (first, items.len())));
+            ControlFlow::Continue(())
+        };
+        node.state.scan(Table::Ledger, b"", b"", &mut note).unwrap();
+        found
+    }
+
+    #[test]
+    fn a_start_fills_the_files_from_rows_of_both_kinds_and_a_checkpoint_removes_them() {
+        for kept in 0..=12 {
+            let mut before = Node::new();
+            seal_three(&mut before, 1, true);
+            seal_three(&mut before, 4, false);
+            let head = seal_three(&mut before, 7, true);
+            assert_eq!(ledger_rows(&before), [(0, 4), (4, 1), (5, 1), (6, 1), (7, 1), (8, 4)]);
+
+            let all = before.sealer.log.clone();
+            let row = |index: u64| LogRow {
+                entry: all.entries(index..index + 1).unwrap().try_into().unwrap(),
+                leaf: all.hashes(0, index..index + 1).unwrap().try_into().unwrap(),
+                side: all.side(index).unwrap(),
+            };
+            let torn = Arc::new(LogFiles::open(Arc::new(MemDisk::new())).unwrap());
+            torn.append(0, &(0..kept).map(row).collect::<Vec<_>>()).unwrap();
+            let mut after = Node::resume(before.state.clone(), torn.clone());
+            assert_eq!(after.sealer.head(), head);
+            assert!((0..12).all(|index| torn.side(index).unwrap() == row(index).side), "{kept} entries were kept");
+
+            after.sealer.checkpoint().unwrap();
+            seal_three(&mut after, 10, true);
+            assert_eq!(ledger_rows(&after), [(12, 4)]);
+        }
+    }
+
+    #[test]
+    fn blocks_that_are_sealed_together_give_the_same_state_and_ledger() {
+        let create = |name: &str| Op::CreateBucket(CreateBucket { bucket: name.to_owned(), ..CreateBucket::default() });
+        let delete = |name: &str| Op::DeleteBucket(DeleteBucket { bucket: name.to_owned() });
+        let sealed_in_groups_of = |len: usize| {
+            let mut node = Node::new();
+            let genesis = node.execute(1, 7);
+            node.seal(&[genesis]);
+            let ops = [create("one"), create("two"), delete("one"), create("one"), delete("two"), create("three")];
+            let block = |(at, op)| {
+                let executed = node.execute_op(at, 7, op);
+                assert!(!executed.writes.is_empty(), "{:?}", executed.outcome);
+                Block { epoch: Epoch(1), cut: Timestamp(at), executed: vec![executed] }
+            };
+            let blocks: Vec<Block> = (2..).zip(ops).map(block).collect();
+            blocks.chunks(len).for_each(|group| _ = node.sealer.seal_all(group).unwrap());
+            assert!(node.sealer.overlay.is_empty());
+            let mut catalog = Vec::new();
+            let mut note = |key: &[u8], value: &[u8]| {
+                catalog.push((key.to_vec(), value.to_vec()));
+                ControlFlow::Continue(())
+            };
+            node.state.scan(Table::Catalog, b"", b"", &mut note).unwrap();
+            (catalog, node.state.applied().unwrap(), node.sealer.log.entries(0..14).unwrap())
+        };
+        for len in 2..=6 {
+            assert_eq!(sealed_in_groups_of(len), sealed_in_groups_of(1), "groups of {len}");
+        }
+    }
+
+    #[test]
+    fn one_size_has_one_root_and_one_cut_one_size() {
+        assert!(!head(1, 2, 3).contradicts(&head(1, 2, 3)));
+        assert!(!head(1, 2, 3).contradicts(&head(2, 4, 5)));
+        assert!(head(1, 2, 3).contradicts(&head(1, 2, 4)));
+        assert!(head(1, 2, 3).contradicts(&head(1, 3, 3)));
+    }
+}
