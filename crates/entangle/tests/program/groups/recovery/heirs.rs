@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use testkit::disk::files;
-use testkit::wait::{blocking, eventually};
+use testkit::wait::{blocking, ensure, eventually};
 
 use super::{KEYS, back_up, done, filled, restore, save_token, words};
 use crate::groups::Groups;
@@ -48,10 +48,18 @@ async fn proofs_and_erasures_outlive_a_group_a_restore_and_the_first_heir() {
     cluster.location("home", &["root"], 1);
     run(&cluster, "receipt get s3://placed/key-0 --out saved");
     run(&cluster, "group drain eu --location home");
-    run(&cluster, "erase --no-wait s3://placed/key-1");
+    let begun = run(&cluster, "erase --no-wait s3://placed/key-1");
     // This heir never held the bucket, so only its inheritance brings erasures to it.
     assert_eq!(run(&cluster, "group remove eu --heir us")["heir"]["name"], "us");
     cluster.kill("eu-1");
+    assert!(!logged_keys(&cluster, "--group eu").iter().any(|key| key == "key-1"));
+    // The root's own entry for the erasure names the key until the erasure is final there.
+    let (root, erasure) = (cluster.client("root-1"), begun["erasure"].as_str().unwrap());
+    eventually(async || {
+        let progress = root.erasure(erasure).await.unwrap();
+        ensure(progress["final"] == true, progress)
+    })
+    .await;
     check_proofs(&cluster, "first", &["key-1"]);
     assert_eq!(cluster.run("root-1", &words("scrub --group eu")).code, 4, "only the ledger is served");
     assert_eq!(run(&cluster, "erase s3://placed/key-2")["final"], true);
