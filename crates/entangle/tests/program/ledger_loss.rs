@@ -100,6 +100,8 @@ async fn a_recent_entry_costs_its_tile_and_a_side_record_only_itself() {
         for key in ["Zq-damaged-Wx", "intact"] {
             node.client().put_object("photos", key, "x").await.unwrap();
         }
+        // Only a receipt waits until the ledger has the write.
+        succeeds(&place, &node, "receipt get s3://photos/intact --out receipt");
         succeeds(&place, &node, "ledger verify");
         if loses_entry {
             flip(&place.path("data/ledger/entries"), 100);

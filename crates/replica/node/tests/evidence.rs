@@ -117,7 +117,7 @@ async fn a_new_epoch_wakes_the_writer_of_the_trust_file() {
         assert!(node.next_policy_epoch(first).await > first);
         node.policy()
     };
-    let upgrade = within(PATIENCE, async || node.change(Change::Upgrade).await.ok());
+    let upgrade = crate::storage::change(&group, Change::Upgrade);
     let (policy, _) = tokio::join!(tokio::time::timeout(2 * PATIENCE, woken), upgrade);
     assert!(policy.unwrap().contains("quorum epoch-2"));
     group.stop().await;
