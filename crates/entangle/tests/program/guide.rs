@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::support::{Place, ended_in_time};
+use crate::support::{Place, script_ended};
 
 /// Starts the line that reports a failed command or block.
 const FAILURE: &str = "guide test:";
@@ -63,7 +63,7 @@ fn follow(page: &str, obstacle: Option<&str>) -> String {
     shell.env_clear().env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()));
     let mut shell = shell.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap();
     let _cleanup = Cleanup { group: Pid::from_child(&shell), place: &place };
-    assert!(ended_in_time(&mut shell).success());
+    assert!(script_ended(&mut shell, guide.matches("```sh\n").count()).success());
     std::fs::read_to_string(place.path("output")).unwrap()
 }
 

@@ -1,10 +1,11 @@
 //! Runs the binary: to its end, or as a node that is killed when the test is over.
 
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::mpsc;
+use std::sync::{Once, mpsc};
 use std::time::{Duration, Instant};
 
 use client::{Client, Credentials, Options};
@@ -14,13 +15,22 @@ use serde_json::Value;
 /// Nothing here takes this long unless it hangs.
 const PATIENCE: Duration = Duration::from_secs(240);
 
-/// The directory of one test. The logs in it are printed if the test fails.
+/// Characters of a panic that are repeated after the logs.
+const PANIC_LEN_MAX: usize = 2000;
+
+thread_local! {
+    /// The location and the message of this thread's last panic, on one line.
+    static LAST_PANIC: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+/// The directory of one test. If the test fails, its logs are printed, and then the panic, so that the output ends with the cause.
 pub(crate) struct Place {
     folder: tempfile::TempDir,
 }
 
 impl Place {
     pub(crate) fn new() -> Self {
+        record_panics();
         Self { folder: tempfile::tempdir().unwrap() }
     }
 
@@ -65,7 +75,19 @@ impl Drop for Place {
                 eprintln!("--- {}\n{}", path.display(), std::fs::read_to_string(&path).unwrap_or_default());
             }
         }
+        LAST_PANIC.with_borrow(|panic| eprintln!("--- the test {panic:.PANIC_LEN_MAX$}"));
     }
+}
+
+fn record_panics() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        let report = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            LAST_PANIC.set(panic.to_string().replace('\n', " "));
+            report(panic);
+        }));
+    });
 }
 
 /// A command that came to its end.
@@ -83,7 +105,7 @@ impl Ended {
         let (stdout, stderr) = (child.stdout.take().unwrap(), child.stderr.take().unwrap());
         let out = std::thread::spawn(move || std::io::read_to_string(stdout).unwrap());
         let err = std::thread::spawn(move || std::io::read_to_string(stderr).unwrap());
-        let status = wait(&mut child).unwrap_or_else(|| panic!("process {id} did not end: {command:?}"));
+        let status = wait(&mut child, PATIENCE).unwrap_or_else(|| panic!("process {id} did not end: {command:?}"));
         let output = Output { status, stdout: Vec::new(), stderr: Vec::new() };
         Self { code: output.status.code().unwrap_or(-1), out: out.join().unwrap(), err: err.join().unwrap() }
     }
@@ -193,7 +215,7 @@ impl Serving {
 
     /// Waits for the end.
     pub(crate) fn wait(mut self) -> ExitStatus {
-        wait(&mut self.child).unwrap_or_else(|| panic!("the node did not end:\n{}", self.log()))
+        wait(&mut self.child, PATIENCE).unwrap_or_else(|| panic!("the node did not end:\n{}", self.log()))
     }
 
     /// SIGTERM, and the exit code 0 that has to follow.
@@ -237,12 +259,17 @@ pub(crate) fn client(endpoint: &str, credentials: Option<Credentials>) -> Client
 
 /// The exit status of a process that has to end by itself.
 pub(crate) fn ended_in_time(child: &mut Child) -> ExitStatus {
-    wait(child).expect("it ends in time")
+    script_ended(child, 1)
+}
+
+/// The same for a script, each of whose steps may take as long as a command.
+pub(crate) fn script_ended(child: &mut Child, steps: usize) -> ExitStatus {
+    wait(child, PATIENCE * u32::try_from(steps).unwrap()).expect("it ends in time")
 }
 
 /// The exit status, if the process ends in time; else it is killed.
-fn wait(child: &mut Child) -> Option<ExitStatus> {
-    let deadline = Instant::now() + PATIENCE;
+fn wait(child: &mut Child, limit: Duration) -> Option<ExitStatus> {
+    let deadline = Instant::now() + limit;
     loop {
         if let Some(status) = child.try_wait().unwrap() {
             return Some(status);

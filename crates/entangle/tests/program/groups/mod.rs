@@ -25,9 +25,6 @@ use testkit::wait::eventually;
 use crate::gateways::raw;
 use crate::support::{Ended, Place, Serving, client};
 
-/// Lines of each log that a failure shows.
-const LOG_LINES_MAX: usize = 60;
-
 /// The error response of a request that must fail.
 #[track_caller]
 fn refusal<T>(result: Result<T, client::Error>) -> Refused {
@@ -220,30 +217,6 @@ impl Groups {
         let mut command = self.place.command(&["--json", "gateway", "--join", "@gateway-token"]);
         command.args(["--s3", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);
         Serving::spawn(command, self.place.path("gateway.log"))
-    }
-
-    /// The end of every log in the directory.
-    fn logs(&self) -> String {
-        let paths = fs::read_dir(self.place.path("")).into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut paths: Vec<_> = paths.filter(|path| path.to_string_lossy().ends_with("log")).collect();
-        paths.sort();
-        let mut logs = Vec::new();
-        for path in paths {
-            let log = fs::read_to_string(&path).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            let last = lines[lines.len().saturating_sub(LOG_LINES_MAX)..].join("\n");
-            logs.push(format!("--- {}\n{last}", path.display()));
-        }
-        logs.join("\n")
-    }
-}
-
-impl Drop for Groups {
-    #[allow(clippy::print_stderr, reason = "the test runner shows it with the failure")]
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("{}", self.logs());
-        }
     }
 }
 
