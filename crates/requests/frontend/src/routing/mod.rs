@@ -207,7 +207,14 @@ impl Router {
 
     async fn plan(&self, head: &Parts, body: &mut RequestBody, arrival: &Arrival) -> S3Result<Plan> {
         let pipeline = &self.pipeline.0;
-        let plan = need::of(pipeline, head, matches!(arrival.sender, Sender::Node | Sender::Own))?;
+        let mut plan = need::of(pipeline, head, matches!(arrival.sender, Sender::Node | Sender::Own))?;
+        // The sender may already know that the named group is removed, and that this one has inherited its ledger.
+        if arrival.sender == Sender::Node
+            && matches!(plan.need, Need::Named { group, .. } if group != pipeline.node.group_id())
+        {
+            pipeline.node.refresh_map().await.map_err(|error| error::write(&error))?;
+            plan = need::of(pipeline, head, true)?;
+        }
         if plan.peek.is_none() {
             return Ok(plan);
         }
