@@ -60,6 +60,8 @@ impl Backup {
             let read = client.get_object(path, len).await;
             if matches!(read, Err(ExternalError::Missing)) {
                 expect_backups(&client).await?;
+                // The repository may have been mounted between those two requests.
+                return client.get_object(path, len).await;
             }
             read
         };
