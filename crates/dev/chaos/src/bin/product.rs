@@ -32,6 +32,9 @@ struct Arguments {
     /// Seeds that run at once
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
+    /// Let the nodes run their background jobs this many times as often; needs release 0.5.0
+    #[arg(long, value_name = "FACTOR", value_parser = clap::value_parser!(u32).range(1..))]
+    job_speed: Option<u32>,
     /// Override choices of the seeds, such as `members=3,snapshots,no-import`
     #[arg(long, value_delimiter = ',', value_name = "CHOICES")]
     with: Vec<String>,
@@ -72,7 +75,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let binary = start::node_binary(arguments.binary.as_deref())?;
     if let Some(directory) = &arguments.worker {
-        work(directory, &binary, Duration::from_secs(arguments.timeout), arguments.shrink.as_deref())?;
+        work(directory, &binary, Duration::from_secs(arguments.timeout), arguments.job_speed, arguments.shrink.as_deref())?;
         return Ok(ExitCode::SUCCESS);
     }
     let campaign = Campaign::new(&arguments.folder.clone().unwrap_or_else(std::env::temp_dir))?;

@@ -61,11 +61,12 @@ impl Campaign {
 }
 
 /// Runs the plan in `directory`, and leaves the results there. `until` names a kind of violation that ends the run.
-pub fn work(directory: &Path, binary: &Path, timeout: Duration, until: Option<&str>) -> anyhow::Result<()> {
+pub fn work(directory: &Path, binary: &Path, timeout: Duration, job_speed: Option<u32>, until: Option<&str>) -> anyhow::Result<()> {
     let plan: Plan = fs::read_to_string(directory.join("steps"))?.parse()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let trace = File::create(directory.join("trace"))?;
-    let live = Deployment::new(binary, &directory.join("live"), runtime.handle().clone(), timeout, trace)?;
+    let mut live = Deployment::new(binary, &directory.join("live"), runtime.handle().clone(), timeout, trace)?;
+    live.make.environment.extend(job_speed.map(|factor| ("ENTANGLE_TEST_JOB_SPEED", factor.to_string())));
     let mut run = Run::new(plan, live, directory)?;
     steps::run_all(&mut run, until);
     run.coverage.add_to(&directory.join("pairs"))?;

@@ -8,7 +8,8 @@ use rustix::process::Signal;
 use super::scratch::{SMALL, Scratch};
 use super::{advice, backups, members, moves, storage};
 use crate::product::audit;
-use crate::product::deployment::ROOT;
+use crate::product::deployment::cli::{items, texts};
+use crate::product::deployment::{Deployment, ROOT};
 use crate::product::deployment::s3::{content, put};
 use crate::product::memory::Backup;
 use crate::product::model::access::ADMIN;
@@ -16,8 +17,8 @@ use crate::product::model::verdict::Check;
 use crate::product::plan::Step;
 use crate::product::run::Run;
 
-/// Long enough for a restored group to report to the root, and for the root to act on that.
-const REPORTED_WITHIN: Duration = Duration::from_secs(8);
+/// How long a write is repeated that the cluster may rightly refuse for good.
+const WRITE_TRIED_FOR: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Backs up, moves a bucket, and then restores groups from a backup that disagrees with the cluster about that move.
@@ -39,8 +40,8 @@ pub(super) fn restore_after_move(run: &mut Run, step: &Step) -> Result<()> {
             backups::replace_group(run, step, &before, &source)?;
         }
     }
-    // Health is judged once the restored group has learnt of the move.
-    std::thread::sleep(REPORTED_WITHIN);
+    await_reports(&mut run.live)?;
+    await_current_health(&mut run.live)?;
     advice::follow(run, ROOT, "a restore from before a move", &["healthy"])?;
     run.operated.insert(step.kind.name);
     scratch.finish(run, "a restore from before a move loses an object")
@@ -86,7 +87,7 @@ fn repeat_undone_move(run: &mut Run, step: &Step, before: &Backup, mut scratch: 
     copy.members.retain(|member| member.group != target);
     backups::add_to_copy(run, step, &after, target, &mut copy)?;
     copy.await_ready()?;
-    std::thread::sleep(REPORTED_WITHIN);
+    await_reports(&mut copy)?;
     let checked = scratch.check(&mut copy, "a restored group repeats a move that was undone")?;
     run.note("", checked);
     Ok(())
@@ -101,7 +102,7 @@ fn restore_without(run: &mut Run, step: &Step, before: &Backup, mut scratch: Scr
         backups::add_to_copy(run, step, before, group, &mut copy)?;
     }
     let (request, began) = (put(&scratch.path("later"), content(SMALL)), Instant::now());
-    while began.elapsed() < REPORTED_WITHIN {
+    while began.elapsed() < WRITE_TRIED_FOR {
         let endpoint = copy.next_endpoint();
         if copy.attempt(&endpoint, ADMIN, &request, 4 * PAUSE).is_ok_and(|reply| reply.is_ok()) {
             scratch.objects.insert("later".to_owned(), SMALL);
@@ -111,8 +112,38 @@ fn restore_without(run: &mut Run, step: &Step, before: &Backup, mut scratch: Scr
     }
     backups::add_to_copy(run, step, &after, target, &mut copy)?;
     copy.await_ready()?;
-    std::thread::sleep(REPORTED_WITHIN);
+    await_reports(&mut copy)?;
     let checked = scratch.check(&mut copy, "a restored group acknowledges writes to a bucket that has left it")?;
     run.note("", checked);
+    Ok(())
+}
+
+/// Waits until the root knows the present members, and each group has confirmed what the root has made of its report.
+fn await_reports(live: &mut Deployment) -> Result<()> {
+    Ok(live.wait(|live| {
+        let listed = live.document_at(live.serving_in(ROOT)?, "groups")?;
+        let have_reported = live.members.iter().filter(|member| member.group != ROOT).all(|member| {
+            let mut confirmed = items(&listed["groups"]).iter().filter(|group| group["pending_changes"] == 0);
+            confirmed.any(|group| texts(&group["members"], "name").contains(&member.node.name()))
+        });
+        Ok(Check::Recovery.that(have_reported, "a group does not report after a restore", listed.to_string()))
+    })??)
+}
+
+/// The root polls the health of the other groups, and may still show that from before they have learnt of a move.
+fn await_current_health(live: &mut Deployment) -> Result<()> {
+    for group in live.groups() {
+        // This route waits until the member has executed all that its group has confirmed.
+        live.document_at(live.serving_in(&group)?, "maintenance")?;
+        live.wait(|live| {
+            let mut states = Vec::new();
+            for asked in [group.as_str(), ROOT] {
+                let health = live.document_at(live.serving_in(asked)?, "status")?["health"]["cluster"].take();
+                let verdict = items(&health["groups"]).iter().find(|verdict| verdict["name"] == group.as_str());
+                states.push(verdict.map(|verdict| verdict["state"].to_string()));
+            }
+            Ok(Check::Recovery.that(states[0] == states[1], "the root does not learn a group's health", &states))
+        })??;
+    }
     Ok(())
 }
