@@ -98,7 +98,7 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
     if made.doubtful > 0 {
         let commands = counted(made.doubtful, "delayed command", "delayed commands");
         text.push_str(&format!(
-            "\nPossibly lost: {commands} of the journal. Only the missing ledger segments could say whether the state \
+            "\nPossibly lost: {commands} of the journal. Only missing or damaged ledger entries could say whether the state \
              includes them. If another member's directory survives, rescue again with --also before you serve.\n"
         ));
         for object in made.doubtful_objects.iter().take(NAMED_MAX) {

@@ -19,7 +19,7 @@ pub use crate::group::ledger::handovers::{files as handover_files, holds as hand
 pub use crate::group::state::stored_membership;
 
 // Opening the journals, the state and the ledger, with the code that a starting node runs.
-pub use crate::group::runtime::damage::rebuild_ledger;
+pub use crate::group::runtime::damage::{rebuild_ledger, rebuild_ledger_in};
 pub use crate::group::runtime::recover::{Places, Recovered, Stored, kept_command, open_stored, recover};
 pub use crate::group::runtime::start::open_disk;
 pub use crate::replica::stagger::Stagger;

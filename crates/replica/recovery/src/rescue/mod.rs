@@ -26,7 +26,7 @@ use node::config::GroupConfig;
 use node::error::StartError;
 use node::keys::Keys;
 use node::replica::Step;
-use node::stopped::{DataFolder, MAP, Recovered, check_ledger, cluster_id, kept_command, recover, write_durably};
+use node::stopped::{DataFolder, MAP, Recovered, SUSPECT, check_ledger, cluster_id, kept_command, recover, write_durably};
 use serde::Serialize;
 use store::journal::{KeptKind, Replayed};
 use store::log::{LogError, LogFiles};
@@ -89,7 +89,7 @@ pub struct Rescued {
     pub members_before: Vec<u32>,
     /// Commands that stood in its journals above its stored state, and are in the new one.
     pub taken_up: u64,
-    /// Delayed commands that were not executed, because only missing ledger segments could say whether the state has them.
+    /// Delayed commands that were not executed, because only missing or damaged ledger entries could say whether the state has them.
     pub doubtful: u64,
     /// The objects that those commands write, as `s3://BUCKET/KEY`.
     pub doubtful_objects: BTreeSet<String>,
@@ -264,6 +264,10 @@ fn fill(
     if let Some(finding) = verified.findings.iter().find(|finding| !is_known(&finding.place)) {
         return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
     }
+    if has_damaged_entries {
+        let path = target.root().join(SUSPECT);
+        write_durably(&path, b"").map_err(io_at(&path))?;
+    }
     Ok(Rescued {
         cluster,
         group: rescue.group.group().0,
@@ -316,10 +320,21 @@ pub(super) fn replay(
     copy(&source.state(), &target.state())?;
     copy(&source.ledger(), &target.ledger())?;
     let unusable = |reason: &dyn core::fmt::Display| RescueError::Unusable(from.to_owned(), reason.to_string());
-    let mut places = places_of(source)?;
-    let old_log = LogFiles::open(places.ledger).map_err(|error| unusable(&error))?;
-    (places.state, places.ledger) = (target.state(), node::stopped::open_disk(target.ledger())?);
-    let recovered = recover(places, CACHE_LEN, true, keys, group.clone())?;
+    let old_log = LogFiles::open(places_of(source)?.ledger).map_err(|error| unusable(&error))?;
+    let recover_copy = || {
+        let mut places = places_of(source)?;
+        (places.state, places.ledger) = (target.state(), node::stopped::open_disk(target.ledger())?);
+        Ok::<_, RescueError>(recover(places, CACHE_LEN, true, keys, group.clone())?)
+    };
+    let recovered = match recover_copy() {
+        // The state has copies of the newest entries, and recovery refuses files that differ from those.
+        Err(RescueError::Start(StartError::Ledger(_)))
+            if check_ledger(&old_log, old_log.len(), &mut |_| true).is_err() && node::stopped::rebuild_ledger_in(target).is_ok() =>
+        {
+            recover_copy()?
+        }
+        recovered => recovered?,
+    };
     if recovered.has_started {
         return Err(RescueError::Alone(from.to_owned()));
     }
@@ -468,7 +483,7 @@ impl Left {
     /// down each decision that it hears of, and one that attached a command late attached it above its place. Taking that
     /// attach for the decision would execute a command of the stored state again, over later writes.
     ///
-    /// Also returns the proposals that only archived entries could decide, if those cannot be read.
+    /// Also returns the proposals that only unreadable entries could decide.
     fn decisions(&self) -> Result<(Decisions, Decisions), Stuck> {
         let (mut decisions, mut proposed) = (Decisions::new(), Decisions::new());
         for (_, journal) in self.recovered.journals.values() {
@@ -490,7 +505,7 @@ impl Left {
         // No command is ordered below its proposal.
         let (log, oldest) = (&self.recovered.log, proposed.values().min().copied().unwrap_or(Timestamp(u64::MAX)));
         let sealed = sealed_from(log, 0, oldest, |id| proposed.contains_key(id))?;
-        proposed.retain(|_, at| sealed.may_hide(*at));
+        proposed.retain(|_, at| *at <= self.recovered.sealer.cut() && sealed.may_hide(*at));
         decisions.extend(sealed.decisions);
         Ok((decisions, proposed))
     }
@@ -533,7 +548,7 @@ impl Left {
                 // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
                 // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
                 let is_doubtful =
-                    sealed.as_ref().is_some_and(|(_, sealed)| sealed.may_hide(at) && !sealed.may_hide(attached));
+                    sealed.as_ref().is_some_and(|(_, sealed)| sealed.leaves_in_doubt(id, at, attached));
                 self.doubtful.extend((is_doubtful && !decisions.contains_key(&id)).then_some(id));
                 let executed = sealed
                     .as_ref()

@@ -18,12 +18,19 @@ pub(super) struct Sealed {
     pub(super) decisions: Decisions,
     /// Entries up to this time are in a part of the archive that the survivor does not hold.
     unread_until: Option<Timestamp>,
+    /// No damaged entry is later than this.
+    damaged_until: Option<Timestamp>,
 }
 
 impl Sealed {
     /// Whether a command of this time may be among the entries that could not be read.
     pub(super) fn may_hide(&self, at: Timestamp) -> bool {
-        self.unread_until.is_some_and(|until| at <= until)
+        Some(at) <= self.unread_until.max(self.damaged_until)
+    }
+
+    /// Whether such a command may just as well have been ordered after the stored state.
+    pub(super) fn leaves_in_doubt(&self, id: CommandId, at: Timestamp, attached: Timestamp) -> bool {
+        self.may_hide(at) && !self.decisions.contains_key(&id) && Some(attached) > self.unread_until
     }
 }
 
@@ -38,8 +45,12 @@ pub(super) fn sealed_from(
     let refused = |error: &dyn core::fmt::Display| StartError::Ledger(error.to_string());
     for index in (first..log.len()).rev() {
         let bytes = match log.entries(index..index + 1) {
-            Err(LogError::Archive(_) | LogError::Lost(_)) if oldest.is_some() => {
+            Err(LogError::Archive(_) | LogError::Lost(_)) if oldest.or(sealed.damaged_until).is_some() => {
                 return Ok(Sealed { unread_until: oldest, ..sealed });
+            }
+            Err(LogError::Damaged { .. }) => {
+                sealed.damaged_until.get_or_insert(oldest.unwrap_or(Timestamp(u64::MAX)));
+                continue;
             }
             bytes => bytes.map_err(|error| refused(&error))?,
         };

@@ -14,7 +14,7 @@ use catalog::query;
 use ledger::tree::Frontier;
 use store::log::{Expected, LogError, LogFiles};
 use store::state::{FjallOptions, FjallState, State as _, StateError};
-use types::GroupId;
+use types::{GroupId, ReplicaId};
 use types::archive::TILE_ENTRIES;
 use types::state::{StateRead as _, Table};
 
@@ -22,7 +22,8 @@ use super::spare_hashes;
 use super::start::open_disk;
 use crate::config::{GroupConfig, NodeConfig};
 use crate::error::StartError;
-use crate::host::epochs::EpochFolders;
+use crate::group::state::stored_membership;
+use crate::host::epochs::{EpochFolders, FIRST};
 use crate::host::folder::{DataFolder, SUSPECT, write_durably};
 use crate::replica::archive::{tile_roots, unreadable};
 use crate::replica::check::{check_ledger, check_state};
@@ -51,19 +52,19 @@ pub(super) fn check_if_suspect(config: &NodeConfig) -> Result<bool, StartError> 
 /// What is damaged, if this node has other members to fetch from. `has_failed`: recovery has refused the files.
 pub(super) fn find(config: &NodeConfig, has_failed: bool) -> Option<String> {
     let group = config.group.as_ref()?;
-    let folder = DataFolder::open_for(&config.data, group.group()).ok().filter(|_| has_peers(config, group))?;
+    let folder = DataFolder::open_for(&config.data, group.group()).ok().filter(|folder| has_peers(folder, group))?;
     let found = catch_unwind(AssertUnwindSafe(|| in_files(&folder, has_failed)));
     found.unwrap_or_else(|_| Some("the files of the state cannot be parsed".to_owned()))
 }
 
 /// Writes the damaged ledger files of a node without peers again. Returns whether another start may succeed.
 pub(super) fn salvage_ledger(config: &NodeConfig) -> bool {
-    if config.group.as_ref().is_some_and(|group| has_peers(config, group)) {
-        return false;
-    }
     let salvage = || {
         let group = config.group.as_ref().map_or(GroupId::ROOT, GroupConfig::group);
         let folder = DataFolder::open_for(&config.data, group).ok()?;
+        if config.group.as_ref().is_some_and(|group| has_peers(&folder, group)) {
+            return None;
+        }
         let state = open_state(&folder).ok()?;
         in_ledger(&folder, &state, true)?;
         rebuild_in(&folder, &state)
@@ -75,9 +76,12 @@ pub(super) fn salvage_ledger(config: &NodeConfig) -> bool {
 
 /// Like the salvage at a start, but also for an empty ledger directory. Only an operator knows that it is not an unmounted volume.
 pub fn rebuild_ledger(data: &Path) -> Result<(), StartError> {
-    let (folder, _) = DataFolder::open(data, false)?;
-    let state = open_state(&folder)?;
-    rebuild_in(&folder, &state)
+    rebuild_ledger_in(&DataFolder::open(data, false)?.0)
+}
+
+/// The same for a data directory that the caller has opened.
+pub fn rebuild_ledger_in(folder: &DataFolder) -> Result<(), StartError> {
+    rebuild_in(folder, &open_state(folder)?)
 }
 
 fn rebuild_in(folder: &DataFolder, state: &FjallState) -> Result<(), StartError> {
@@ -117,10 +121,21 @@ fn expected_ledger(folder: &DataFolder, state: &FjallState) -> Option<Expected> 
     Some(Expected { sealed, archived, recent, spare_hashes, is_side_of: |entry, side| check_side(entry, side).is_ok() })
 }
 
-fn has_peers(config: &NodeConfig, group: &GroupConfig) -> bool {
-    let founders = || group.members.iter().map(|member| member.replica).collect();
-    let epochs = EpochFolders::new(&config.data).list();
-    epochs.is_ok_and(|mut epochs| epochs.pop().map_or_else(founders, |newest| newest.members) != [group.replica])
+fn has_peers(folder: &DataFolder, group: &GroupConfig) -> bool {
+    members(folder, group).is_some_and(|members| members != [group.replica])
+}
+
+fn members(folder: &DataFolder, group: &GroupConfig) -> Option<Vec<ReplicaId>> {
+    let epochs = EpochFolders::new(folder.root());
+    if let Some(newest) = epochs.list().ok()?.pop() {
+        return Some(newest.members);
+    }
+    if epochs.over().ok()? < FIRST {
+        return Some(group.members.iter().map(|member| member.replica).collect());
+    }
+    // Until its first start, a rescued or restored node has its epoch only in the state.
+    let stored = || Some(stored_membership(&open_state(folder).ok()?).ok()??.members);
+    catch_unwind(AssertUnwindSafe(stored)).ok()?
 }
 
 fn open_state(folder: &DataFolder) -> Result<FjallState, StateError> {
