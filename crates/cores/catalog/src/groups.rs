@@ -1,5 +1,6 @@
 //! Queries about the groups of a cluster (`docs/formats/groups.md`). Unless a function says otherwise, it reads the root's state.
 
+pub mod backups;
 pub mod exchange;
 mod lookup;
 pub mod moves;

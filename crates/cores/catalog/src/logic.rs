@@ -70,7 +70,13 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::Group(op) if uses_kept_copy(op) => return LOGIC_WITH_KEPT_COPIES,
         Op::Group(op) if matches!(**op, GroupOp::Move { .. } | GroupOp::Drain { .. }) => return LOGIC_WITH_MOVES,
-        Op::Group(op) if matches!(**op, GroupOp::Retire { .. }) => return LOGIC_WITH_HEIRS,
+        Op::Group(op) if matches!(**op, GroupOp::Retire { .. } | GroupOp::Disinherit { .. }) => {
+            return LOGIC_WITH_HEIRS;
+        }
+        Op::Group(op) if matches!(**op, GroupOp::BeginBackup(_) | GroupOp::CompleteBackup(..)) => {
+            return LOGIC_WITH_BACKUP_RECORDS;
+        }
+        Op::ConfigureStorage(ConfigureStorage::SetLostChunks(_)) => return LOGIC_WITH_LOST_CHUNKS,
         Op::ConfigureStorage(ConfigureStorage::InheritLedger { .. } | ConfigureStorage::InheritSegment { .. }) => {
             return LOGIC_WITH_HEIRS;
         }

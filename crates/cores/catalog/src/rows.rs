@@ -27,8 +27,8 @@ mod storage;
 pub use bucket::{BucketRow, DocumentRow, LifecycleRow, RetainedQuotaRow, SettingsRow};
 pub use codec::ROW_VERSION;
 pub(crate) use codec::{Row, hex};
-pub(crate) use groups::{DirectoryRow, FormerOwnersRow, OutboxRow, RetainedRouteRow, TaskRow};
-pub use groups::{GroupRow, Hosting, Outbox, ShardState, StandingRow, Task, TaskKind};
+pub(crate) use groups::{BackupsRow, DirectoryRow, FormerOwnersRow, OutboxRow, RetainedRouteRow, TaskRow};
+pub use groups::{CompleteBackup, GroupRow, Hosting, Outbox, ShardState, StandingRow, Task, TaskKind};
 pub use history::{Base, FormerWindow, History, Proof, Rollback, Seal, SnapshotRow, Window};
 pub(crate) use history::{HoldRow, MarkRow};
 pub use identity::{AccessKeyRow, RoleRow, RotationRow};
@@ -37,6 +37,7 @@ pub use moves::{Gate, Holding, Incoming, KeptCopy, Outgoing};
 pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
 pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
+pub(crate) use storage::LostChunksRow;
 pub use storage::{AcceptedLoss, ArchiveRow, FormerRetention, InheritedRow, RuleRow, SegmentRow, StorageRow, VaultRow};
 
 use minicbor::{Decode, Encode};

@@ -245,6 +245,23 @@ pub enum GroupOp {
         #[n(3)]
         copied: Option<Vec<GroupId>>,
     },
+    /// Gives up an unfinished handover of a group's ledger. From cluster version 8 on.
+    #[n(13)]
+    Disinherit {
+        /// The group.
+        #[n(0)]
+        group: GroupId,
+        /// `None` keeps the handover from completing. A second command names the first, once the heir has deleted its copy.
+        #[n(1)]
+        deleted: Option<OrderKey>,
+    },
+    /// Precedes the root's snapshot for the backup with this creation time, which serves only as a name. From cluster version 8 on.
+    #[n(14)]
+    BeginBackup(#[n(0)] u64),
+    /// Records that the backup with this creation time is complete for all groups, and the sealed secret of its access key,
+    /// which may be empty. From cluster version 8 on.
+    #[n(15)]
+    CompleteBackup(#[n(0)] u64, #[cbor(n(1), with = "crate::object::cbor_bytes")] bytes::Bytes),
 }
 
 impl From<GroupOp> for Op {

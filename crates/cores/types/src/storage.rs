@@ -194,7 +194,13 @@ pub enum ConfigureStorage {
         #[n(2)]
         entries: u64,
     },
+    /// Replaces the list of lost chunks of locked versions that an operator has accepted. From cluster version 8 on.
+    #[n(11)]
+    SetLostChunks(#[n(0)] Vec<(PlacementId, u32)>),
 }
+
+/// Chunks in [`ConfigureStorage::SetLostChunks`].
+pub const LOST_CHUNKS_MAX: usize = 10_000;
 
 /// The repository of a backup whose large bodies a restored cluster still has to fetch.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

@@ -140,6 +140,10 @@ pub const LOGIC_WITH_LEDGER_GAPS: u32 = 8;
 pub const LOGIC_WITH_KEPT_COPIES: u32 = 8;
 /// The version in which a group hands over its ledger when it is removed.
 pub const LOGIC_WITH_HEIRS: u32 = 8;
+/// The version in which the root records the beginning and the completion of each backup.
+pub const LOGIC_WITH_BACKUP_RECORDS: u32 = 8;
+/// The version in which an operator can accept the loss of a locked version's bytes.
+pub const LOGIC_WITH_LOST_CHUNKS: u32 = 8;
 /// The version in which execution checks the tags that an access decision has read ([`crate::command::SeenTags`]).
 pub const LOGIC_WITH_SEEN_TAGS: u32 = 8;
 /// Below this cluster version, a member may run a release that serves a request for another member itself.

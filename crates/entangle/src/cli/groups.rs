@@ -75,7 +75,7 @@ pub(crate) struct TokenArgs {
 pub(crate) struct GroupRemoveArgs {
     /// Name or number of the group
     pub(crate) name: String,
-    /// Continue even if the group holds orphaned buckets or spare copies, or its heir is degraded or smaller
+    /// Continue even if the group holds orphaned buckets or spare copies, or its heir is degraded, smaller or short of space
     #[arg(long)]
     pub(crate) force: bool,
     /// Group that keeps its ledger [default: the one with most of its former buckets]

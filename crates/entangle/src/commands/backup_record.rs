@@ -1,4 +1,4 @@
-//! Tells the cluster that a backup is complete, so that its status and metrics show the backup's age.
+//! Tells the cluster that a backup is complete, which releases spare copies, and resets the backup's age in status and metrics.
 
 use api::health::CompletedBackup;
 use recovery::repository::Summary;

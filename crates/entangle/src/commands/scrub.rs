@@ -44,10 +44,10 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
         // A loss is accepted only after the backups were searched.
         let (mut report, mut losses) =
             scrub(&remote, args, scope.as_ref(), args.accept_loss && root.is_none(), console).await?;
-        if let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done) {
+        if let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done || !losses.is_empty()) {
             // A scrub names a limited number of losses, so a large one takes several rounds.
             let (mut sent, mut before) = (0, None);
-            while report.exit != Exit::Done && before.as_ref() != Some(&losses) {
+            while (report.exit != Exit::Done || !losses.is_empty()) && before.as_ref() != Some(&losses) {
                 before = Some(losses.clone());
                 let more = supply(&remote, args, root, console)
                     .await
@@ -212,6 +212,9 @@ fn lost_objects(scrub: &Scrub) -> impl Iterator<Item = &AffectedObject> {
 
 fn advice_for_lost_objects(scrub: &Scrub, hidden: &HiddenCopies) -> String {
     let served = || lost_objects(scrub).filter(|object| !hidden.contains_key(&path_of(object)));
+    if scrub.report.lost == 0 && served().next().is_some() {
+        return "\nThe loss of these locked versions was accepted, so they are not counted. Delete them once their locks end.".to_owned();
+    }
     let mut text = String::new();
     for command in hidden.values().collect::<BTreeSet<_>>() {
         text += &format!("\nDo not delete the objects of a hidden copy through S3. To give up the copy: `{command}`.");
@@ -223,7 +226,8 @@ fn advice_for_lost_objects(scrub: &Scrub, hidden: &HiddenCopies) -> String {
         text += "\nTo give up a lost object: `aws s3api delete-object --bucket BUCKET --key KEY --version-id VERSION`. \
                  Object Lock still applies.\nIf the version stays in this list, the bucket's history holds it. Delete the \
                  snapshots that have it with `entangle snapshot delete s3://BUCKET NAME`, and discard a window with \
-                 `entangle snapshot window s3://BUCKET --off --now`.";
+                 `entangle snapshot window s3://BUCKET --off --now`.\nIf a legal hold or a retention in compliance mode \
+                 keeps a large object, record its loss with `entangle scrub --accept-loss`.";
     }
     text
 }
@@ -259,7 +263,9 @@ fn describe_scrub(scrub: &Scrub, hidden: Option<&HiddenCopies>, style: Style) ->
     if report.restoring > Some(0) {
         lines.push("What is still only in the repository of the restore was not checked.".to_owned());
     }
-    lines.push(format!("Objects: {}.", objects(report, style)));
+    let has_others = scrub.objects.iter().any(|object| object.bucket.is_empty());
+    let subject = if has_others { "Objects and metadata" } else { "Objects" };
+    lines.push(format!("{subject}: {}.", objects(report, style)));
     lines
         .extend(scrub.health.iter().map(|health| format!("\n{}", columns(style, &super::health::rows(health, style)))));
     lines.join("\n")

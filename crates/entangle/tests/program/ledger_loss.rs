@@ -1,6 +1,6 @@
 //! Ledger entries without any good copy: what fails, and how `scrub --accept-loss` ends that.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use testkit::disk::{files, find};
@@ -69,6 +69,7 @@ async fn a_lost_segment_becomes_a_gap_and_a_waiting_erasure_ends() {
     succeeds(&place, &node, "erase --no-wait s3://photos/Zq-private-Wx");
     let scrub = run(&place, &node, "scrub");
     assert!(scrub.code == 3 && scrub.out.contains("--accept-loss"), "{scrub:?}");
+    blocking(|| run(&place, &node, "status").provided(|ended| ended.out.contains("1 ledger segment is lost")));
 
     let gaps = json!([{ "first": 0, "last": 255 }]);
     assert_eq!(succeeds(&place, &node, "--json scrub --accept-loss").json()["gaps"], gaps);
@@ -273,6 +274,23 @@ async fn a_loss_of_more_entries_than_a_scrub_names_is_accepted_at_once() {
 
 #[tokio::test]
 async fn the_last_survivor_is_rescued_with_damaged_details() {
+    assert!(rescue_after("ledger verify", |ledger| flip_text(ledger, "Zq-damaged-Wx")).await);
+}
+
+#[tokio::test]
+async fn the_last_survivor_is_rescued_with_damaged_entries_of_its_journal() {
+    rescue_after("ledger verify --allow-gap=1:0-255", |ledger| {
+        let path =
+            files(ledger).into_iter().find(|path| path.file_name().unwrap().to_string_lossy().starts_with("entries"));
+        let (path, entry_len) = (path.unwrap(), ledger::Entry::LEN as u64);
+        let len = path.metadata().unwrap().len();
+        (1..len / entry_len).step_by(2).for_each(|back| flip(&path, len - back * entry_len + 20));
+    })
+    .await;
+}
+
+/// Returns whether the damage remained. The rescue repairs entries of which the state still has a copy.
+async fn rescue_after(verify: &str, damage: fn(&Path)) -> bool {
     let place = Place::new();
     let first = place.serve(&["--bootstrap", "--mesh", &free_address()]);
     first.client().create_bucket("photos").await.unwrap();
@@ -280,17 +298,27 @@ async fn the_last_survivor_is_rescued_with_damaged_details() {
     let second = join(&place, "second", "data");
     change(&place, &first, &["add", "second"]);
     read_at(&place, &second, "Zq-damaged-Wx").await;
+    for body in ["older", "newer"] {
+        eventually(async || second.client_with(&place, "data-keys").put_object("photos", "recent", body).await).await;
+    }
     second.stop();
     first.kill();
-    flip_text(&place.path("second/ledger"), "Zq-damaged-Wx");
+    damage(&place.path("second/ledger"));
 
     let mesh = free_address();
     let rescue = ["cluster", "rescue", "--from", "second", "--data", "new", "--name", "new", "--mesh", &mesh];
     let refused = place.run(&rescue);
-    assert!(refused.code != 0 && refused.err.contains("--without-bodies"), "{refused:?}");
-    place.run(&[&rescue[..], &["--without-bodies"]].concat()).succeeded().unwrap();
+    let remains = refused.code != 0;
+    if remains {
+        assert!(refused.err.contains("--without-bodies"), "{refused:?}");
+        place.run(&[&rescue[..], &["--without-bodies"]].concat()).succeeded().unwrap();
+    }
     let new = place.serve(&["--data", "new"]);
     assert_eq!(read_at(&place, &new, "Zq-damaged-Wx").await, b"x");
+    assert_eq!(read_at(&place, &new, "recent").await, b"newer");
+    blocking(|| run(&place, &new, "status").provided(|ended| ended.out.contains("has found damaged") == remains));
     succeeds(&place, &new, "scrub --accept-loss");
-    succeeds(&place, &new, "ledger verify");
+    succeeds(&place, &new, "scrub");
+    succeeds(&place, &new, verify);
+    remains
 }

@@ -37,6 +37,7 @@ mod ledger_gaps;
 mod ledger_loss;
 mod limits;
 mod links;
+mod locked_loss;
 mod refusals;
 mod replace;
 mod rescue;

@@ -90,6 +90,7 @@ async fn beside_a_full_member_no_other_may_be_stopped() {
     group.start_node(3);
     let node = group.node(1);
     has_problem(node, "is full").await;
+    assert_eq!(within(TIMEOUT, async || node.health().cluster.tolerates).await.members, 0);
     within(TIMEOUT, async || {
         let refusal = node.begin_maintenance("", ReplicaId(2), false).await.unwrap_err();
         matches!(refusal, OperateError::Degraded(StopRefusal::Unwritable(_))).then_some(())

@@ -231,6 +231,7 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         running_percent,
         vault_loads: _,
         census: _,
+        segments: _,
         shard_bytes,
         restoring,
         restoring_bytes,

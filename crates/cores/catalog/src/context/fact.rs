@@ -299,6 +299,10 @@ fn describe(fact: &mut Fact, command: &Command) {
                     *key = format!("ledger/loss/{}-{}", segment.first, segment.entries().end);
                     segment.tiles.clear();
                 }
+                Op::ConfigureStorage(ConfigureStorage::SetLostChunks(chunks)) => {
+                    *key = format!("lost-chunks/{}", chunks.len());
+                    chunks.clear();
+                }
                 Op::ConfigureStorage(ConfigureStorage::InheritLedger { group, closing, .. }) => {
                     *key = format!("ledger/inherit/{group}");
                     // The signed texts may not fit into a side record.
@@ -336,7 +340,11 @@ fn group_key(op: &GroupOp) -> String {
         GroupOp::Remove { group, .. } | GroupOp::RemoveLost { group, .. } | GroupOp::Resync(group) => {
             format!("group/{group}")
         }
-        GroupOp::Drain { group, .. } | GroupOp::Retire { group, .. } => format!("group/{group}"),
+        GroupOp::Drain { group, .. } | GroupOp::Retire { group, .. } | GroupOp::Disinherit { group, .. } => {
+            format!("group/{group}")
+        }
+        GroupOp::BeginBackup(_) => "backup/begin".to_owned(),
+        GroupOp::CompleteBackup(..) => "backup/complete".to_owned(),
         GroupOp::Move { bucket, .. } => format!("move/{}", clip(bucket, BUCKET_NAME_LEN_MAX)),
         GroupOp::Confirm(report) => format!("group/{}", report.group),
         GroupOp::Adopt(adoption) => format!("group/{}", adoption.report.group),
@@ -420,6 +428,7 @@ fn without_secrets(command: &Command) -> Command {
     }
     if let Op::Group(op) = &mut command.op {
         match &mut **op {
+            GroupOp::CompleteBackup(_, secret) => secret.clear(),
             GroupOp::Deliver { delivery, .. } => delivery.items.iter_mut().for_each(|item| item.rows.clear()),
             // An erasure would not find the keys in a page.
             GroupOp::Move { step: MoveStep::Store(page), .. } => {

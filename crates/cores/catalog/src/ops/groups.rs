@@ -1,9 +1,10 @@
 //! `*` The commands for several groups.
 //!
-//! The root executes `adopt`, `directory`, `lost`, `outbox` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
+//! The root executes `adopt`, `backups`, `directory`, `lost`, `outbox` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
 //! All of them execute `holding`, `kept` and `moves`.
 
 mod adopt;
+mod backups;
 mod deliver;
 mod directory;
 mod holding;
@@ -41,6 +42,9 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
         (None, GroupOp::Retire { group, force, heir, copied }) => {
             directory::retire(run, (*group, *force), *heir, copied.as_deref())?;
         }
+        (None, GroupOp::Disinherit { group, deleted }) => directory::disinherit(run, *group, *deleted)?,
+        (None, GroupOp::BeginBackup(created_ms)) => backups::begin(run, *created_ms)?,
+        (None, GroupOp::CompleteBackup(created_ms, secret)) => backups::complete(run, *created_ms, secret.clone())?,
         (None, &GroupOp::RemoveLost { group, silent_s, drops_shards }) => {
             return lost::remove(run, group, silent_s, drops_shards, fact);
         }

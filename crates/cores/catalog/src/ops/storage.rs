@@ -4,7 +4,8 @@ use types::archive::RETENTION_SECONDS_MIN;
 use types::limits::{SEALED_LEN_MAX, TEXT_LEN_MAX};
 use types::state::Table;
 use types::storage::{
-    ConfigureStorage, PIECES_MAX, Rule, VAULT_URL_LEN_MAX, VAULTS_MAX, VaultSpec, VaultState, is_vault_name,
+    ConfigureStorage, LOST_CHUNKS_MAX, PIECES_MAX, Rule, VAULT_URL_LEN_MAX, VAULTS_MAX, VaultSpec, VaultState,
+    is_vault_name,
 };
 use types::{Outcome, Refusal};
 
@@ -12,7 +13,7 @@ use super::{archive, inherit, standing};
 use crate::check::{ensure, is_bucket_name};
 use crate::context::{Run, Stop, bucket_row};
 use crate::logic::LOGIC_WITH_MEMBER_CODES;
-use crate::rows::{RuleRow, StorageRow, VaultRow, key};
+use crate::rows::{LostChunksRow, RuleRow, StorageRow, VaultRow, key};
 use crate::{groups, query};
 
 /// Checks what needs no state.
@@ -50,6 +51,9 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
         | ConfigureStorage::AcceptLoss { segment, .. }
         | ConfigureStorage::InheritSegment { segment, .. } => archive::check(segment),
         ConfigureStorage::InheritLedger { group, .. } => inherit::check_group(*group),
+        ConfigureStorage::SetLostChunks(chunks) => {
+            ensure(chunks.len() <= LOST_CHUNKS_MAX, "the loss of at most 10,000 chunks can be accepted")
+        }
         ConfigureStorage::SetRetention(Some(seconds)) => {
             ensure(*seconds >= RETENTION_SECONDS_MIN, "the ledger keeps details for at least an hour")
         }
@@ -131,6 +135,7 @@ fn apply(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
         }
         // The new generation begins a repair pass, whose report no longer counts the lost body.
         ConfigureStorage::AcceptLoss { segment, replaces } => _ = archive::put(run, segment, *replaces, true)?,
+        ConfigureStorage::SetLostChunks(chunks) => run.draft.put_row(key::LOST_CHUNKS, &LostChunksRow(chunks.clone())),
         ConfigureStorage::SetRetention(seconds) => archive::set_retention(run, &mut storage, *seconds),
         ConfigureStorage::SetBackupSource(source) => storage.backup = source.as_deref().cloned(),
     }

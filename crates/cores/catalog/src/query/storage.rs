@@ -1,6 +1,7 @@
 //! Vaults, placement rules, and the large bodies that the rules apply to.
 
 use core::ops::ControlFlow;
+use std::collections::BTreeSet;
 
 use types::OrderKey;
 use types::object::{Placement, PlacementId};
@@ -9,11 +10,16 @@ use types::storage::Rule;
 
 use super::walk::{self, ObjectPlace};
 use super::{archive, scan};
-use crate::rows::{BODY_KEY_LEN, BodyAt, PartRow, Row, RuleRow, SegmentRow, StorageRow, body_key, key};
+use crate::rows::{BODY_KEY_LEN, BodyAt, LostChunksRow, PartRow, Row, RuleRow, SegmentRow, StorageRow, body_key, key};
 
 /// The external vaults and the default rule; empty if none was ever configured.
 pub fn storage(state: &dyn StateRead) -> Result<StorageRow, ReadError> {
     Ok(scan::row(state, &key::storage())?.unwrap_or_default())
+}
+
+/// The lost chunks of locked versions that an operator has accepted.
+pub fn accepted_losses(state: &dyn StateRead) -> Result<BTreeSet<(PlacementId, u32)>, ReadError> {
+    Ok(scan::row::<LostChunksRow>(state, key::LOST_CHUNKS)?.into_iter().flat_map(|row| row.0).collect())
 }
 
 /// The rule of a bucket, unless it follows the default.

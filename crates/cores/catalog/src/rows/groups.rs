@@ -70,9 +70,22 @@ pub struct GroupRow {
     /// Whether it was removed after the heir had copied its whole ledger.
     #[cbor(n(17), skip_if = "is_default")]
     pub is_retired: bool,
+    /// The last command that gave up a handover of its ledger.
+    #[n(18)]
+    pub abandoned: Option<OrderKey>,
+    /// Whether the heir may be deleting its copy, so that the handover must not complete.
+    #[cbor(n(19), skip_if = "is_default")]
+    pub is_abandoning: bool,
 }
 
 impl GroupRow {
+    /// Names the present attempt to hand over its ledger. An heir deletes the copy of an earlier one.
+    #[must_use]
+    pub fn lineage(&self) -> OrderKey {
+        let founded = self.founded.as_ref().map_or(self.profile.added, |(order, _)| *order);
+        founded.max(self.abandoned.unwrap_or_default())
+    }
+
     /// Whether the group copies rows from the root.
     #[must_use]
     pub fn is_following(&self) -> bool {
@@ -182,7 +195,7 @@ pub struct Hosting {
     /// The route before the present move. It outlives a cancellation, because a source may report a handover afterwards.
     #[n(10)]
     pub origin: Option<Route>,
-    /// When keys last changed groups, by the root's clock, which also dates the backups.
+    /// The position in the root's order at which keys last changed groups.
     #[n(11)]
     pub handed_over: Option<Timestamp>,
 }
@@ -293,6 +306,36 @@ pub(crate) struct DirectoryRow {
     /// The last command that gave keys to another group.
     #[n(6)]
     pub(crate) handed_over: Option<OrderKey>,
+    /// Whether the root has recorded every backup for as long as this row exists.
+    #[cbor(n(7), skip_if = "is_default")]
+    pub(crate) records_backups: bool,
+}
+
+/// Exists in the root once a backup has begun (`Xb`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct BackupsRow {
+    /// The creation time and the position of the backups that began after the newest complete one, oldest first.
+    #[n(0)]
+    pub(crate) begun: Vec<(u64, Timestamp)>,
+    /// The position at which the newest complete backup began.
+    #[n(1)]
+    pub(crate) complete: Option<Timestamp>,
+    #[n(2)]
+    pub(crate) last: Option<CompleteBackup>,
+}
+
+/// The backup that was last reported as complete.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct CompleteBackup {
+    /// When it was taken, by the clock of one member, in Unix milliseconds.
+    #[n(0)]
+    pub created_ms: u64,
+    /// The ID of the access key that took it.
+    #[n(1)]
+    pub access_key: String,
+    /// The secret with which that key signed, sealed under the cluster key; empty if it is unknown.
+    #[cbor(n(2), with = "types::object::cbor_bytes")]
+    pub sealed_secret: bytes::Bytes,
 }
 
 /// An entry of an outbox (`Xo`).
@@ -330,6 +373,7 @@ pub(crate) struct RetainedRouteRow {
 }
 
 row!(RetainedRouteRow, "retained route");
+row!(BackupsRow, "backups");
 row!(GroupRow, "group");
 row!(StandingRow, "standing");
 row!(DirectoryRow, "group directory");

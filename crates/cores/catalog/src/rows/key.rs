@@ -99,6 +99,8 @@ pub(crate) fn storage() -> Vec<u8> {
 
 /// The totals of the ledger's archive.
 pub(crate) const ARCHIVE: &[u8] = b"Le";
+/// Sorts before the objects, so that a backup reads it first.
+pub(crate) const LOST_CHUNKS: &[u8] = b"Lc";
 pub(crate) const ALL_SEGMENTS: &[u8] = b"Ls";
 pub(crate) const ALL_INHERITED: &[u8] = b"Li";
 

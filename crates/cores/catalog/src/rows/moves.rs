@@ -1,7 +1,7 @@
 //! The rows of a group that takes part in moves (`docs/formats/moves.md`).
 
 use minicbor::{Decode, Encode};
-use types::groups::{Bookmark, FrozenBucket, GroupRefusal, Plan, Route, Span, Tenure, Transfer, Value};
+use types::groups::{Bookmark, FrozenBucket, GroupRefusal, Plan, Route, Shard, Span, Tenure, Transfer, Value};
 use types::object::PlacementId;
 use types::{GroupId, OrderKey, Refusal, ReplicaId, Timestamp};
 
@@ -220,6 +220,14 @@ impl Holding {
             found.extend(Span::matching(is_owned).into_iter().map(|span| (owner, span)));
         }
         found
+    }
+
+    /// Whether the root's route has exactly the handovers that the kept copy follows. A restored root may not know them yet.
+    #[must_use]
+    pub fn is_copy_known_to(&self, created: OrderKey, route: &Route) -> bool {
+        let owner = |route: &Route, hash| route.at(hash).map(Shard::owner);
+        created == self.created
+            && Span::ALL.hashes().all(|hash| !self.keeps(hash) || owner(route, hash) == owner(&self.route, hash))
     }
 
     /// Whether the kept copy prevents the transfer of a span into this group.

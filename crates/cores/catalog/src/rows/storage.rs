@@ -156,3 +156,9 @@ pub struct InheritedRow {
     #[n(3)]
     pub closing: Option<Closing>,
 }
+
+/// The lost chunks of locked versions that an operator has accepted (`Lc`).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct LostChunksRow(#[n(0)] pub(crate) Vec<(types::object::PlacementId, u32)>);
+
+row!(LostChunksRow, "lost chunks");

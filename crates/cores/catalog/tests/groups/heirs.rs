@@ -75,6 +75,14 @@ fn the_recorded_heir_takes_the_place_of_its_group_in_erasures() {
     }
     cluster.invalid(ROOT, retire(EU, EU, None), "another group");
     cluster.invalid(ROOT, retire(EU, US, Some(vec![EU])), "not recorded");
+    cluster.done(ROOT, retire(EU, ROOT, None));
+    let lineage = cluster.row(EU).lineage();
+    cluster.done(ROOT, GroupOp::Disinherit { group: EU, deleted: None });
+    assert!(cluster.row(EU).lineage() > lineage);
+    cluster.invalid(ROOT, retire(EU, ROOT, Some(vec![EU])), "cancelled");
+    cluster.invalid(ROOT, retire(EU, US, None), "must be its heir");
+    cluster.invalid(ROOT, GroupOp::Disinherit { group: EU, deleted: Some(lineage) }, "meanwhile");
+    cluster.done(ROOT, GroupOp::Disinherit { group: EU, deleted: cluster.row(EU).abandoned });
     cluster.done(ROOT, retire(EU, US, None));
     cluster.invalid(ROOT, retire(EU, ROOT, None), "must be its heir");
     cluster.done(ROOT, retire(EU, US, Some(vec![EU])));

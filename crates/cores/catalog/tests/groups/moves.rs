@@ -1,5 +1,6 @@
 //! Moves that meet restores, lost groups, cancellations and other commands.
 
+use catalog::groups::backups::{self, Coverage};
 use catalog::groups::moves::{self, PageLimits, Work};
 use catalog::rows::Holding;
 use types::groups::{Bookmark, Destination, MoveStep, Pulled, Span};
@@ -9,6 +10,10 @@ use super::*;
 
 fn step(step: MoveStep) -> GroupOp {
     GroupOp::Move { bucket: BUCKET.to_owned(), step }
+}
+
+fn complete_backup(created_ms: u64) -> GroupOp {
+    GroupOp::CompleteBackup(created_ms, bytes::Bytes::new())
 }
 
 fn to(location: &str) -> Destination {
@@ -64,6 +69,13 @@ impl Cluster {
             self.sync_all();
             [ROOT, EU, US].into_iter().for_each(|group| self.work(group));
         }
+    }
+
+    /// Whether the root lets `eu` delete its spare copy.
+    fn is_released(&self) -> bool {
+        let row = self.bucket(ROOT, BUCKET).unwrap();
+        backups::coverage(self.state(ROOT)).unwrap().releases(&row)
+            && self.holding(EU).is_copy_known_to(row.created, row.route().unwrap())
     }
 
     fn move_to(&mut self, location: &str) {
@@ -155,6 +167,53 @@ fn a_backup_from_a_handover_does_not_pass_for_the_keys_that_came_back() {
     assert_eq!(cluster.refused(EU, ops::put("new", "body")), because(GroupRefusal::Missing));
     cluster.done(EU, step(MoveStep::Adopt));
     assert_eq!(cluster.at(EU).read("key").as_deref(), Some("body"));
+}
+
+#[test]
+fn only_a_complete_backup_that_began_after_the_handover_releases_a_spare_copy() {
+    let mut cluster = Cluster::with_object();
+    assert_eq!(backups::coverage(cluster.state(ROOT)).unwrap(), Coverage::Unused);
+    cluster.done(ROOT, GroupOp::BeginBackup(u64::MAX));
+    cluster.move_to("us");
+    assert!(!cluster.is_released(), "the first backup is running");
+    for op in [GroupOp::BeginBackup(1), complete_backup(u64::MAX), complete_backup(2)] {
+        cluster.done(ROOT, op);
+        assert!(!cluster.is_released());
+    }
+    cluster.done(ROOT, complete_backup(1));
+    assert!(cluster.is_released());
+    assert_eq!(backups::last(cluster.state(ROOT)).unwrap().unwrap().created_ms, 1);
+}
+
+#[test]
+fn groups_from_before_the_records_may_have_backups() {
+    let mut cluster = Cluster::single();
+    cluster.at(ROOT).logic = 7;
+    cluster.start("eu");
+    assert_eq!(backups::coverage(cluster.state(ROOT)).unwrap(), Coverage::Nothing);
+}
+
+#[test]
+fn a_restored_root_releases_no_spare_copy_before_a_new_backup() {
+    for has_record in [false, true] {
+        let mut cluster = Cluster::with_object();
+        if has_record {
+            cluster.done(ROOT, GroupOp::BeginBackup(1));
+            cluster.done(ROOT, complete_backup(1));
+        }
+        let before = cluster.state(ROOT).clone();
+        cluster.move_to("us");
+        cluster.done(ROOT, GroupOp::BeginBackup(2));
+        cluster.restore(ROOT, before);
+        assert!(!cluster.is_released(), "the root has not heard of the move");
+        cluster.settle();
+        assert!(!cluster.is_released());
+        cluster.done(ROOT, complete_backup(2));
+        assert!(!cluster.is_released(), "the backup is that of the replaced root");
+        cluster.done(ROOT, GroupOp::BeginBackup(3));
+        cluster.done(ROOT, complete_backup(3));
+        assert!(cluster.is_released());
+    }
 }
 
 #[test]

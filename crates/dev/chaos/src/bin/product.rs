@@ -75,7 +75,13 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let binary = start::node_binary(arguments.binary.as_deref())?;
     if let Some(directory) = &arguments.worker {
-        work(directory, &binary, Duration::from_secs(arguments.timeout), arguments.job_speed, arguments.shrink.as_deref())?;
+        work(
+            directory,
+            &binary,
+            Duration::from_secs(arguments.timeout),
+            arguments.job_speed,
+            arguments.shrink.as_deref(),
+        )?;
         return Ok(ExitCode::SUCCESS);
     }
     let campaign = Campaign::new(&arguments.folder.clone().unwrap_or_else(std::env::temp_dir))?;

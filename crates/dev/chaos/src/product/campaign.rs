@@ -61,7 +61,13 @@ impl Campaign {
 }
 
 /// Runs the plan in `directory`, and leaves the results there. `until` names a kind of violation that ends the run.
-pub fn work(directory: &Path, binary: &Path, timeout: Duration, job_speed: Option<u32>, until: Option<&str>) -> anyhow::Result<()> {
+pub fn work(
+    directory: &Path,
+    binary: &Path,
+    timeout: Duration,
+    job_speed: Option<u32>,
+    until: Option<&str>,
+) -> anyhow::Result<()> {
     let plan: Plan = fs::read_to_string(directory.join("steps"))?.parse()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let trace = File::create(directory.join("trace"))?;

@@ -191,7 +191,9 @@ impl<'a> Run<'a> {
             && main.taken.backup.scope == Some(Scope::Cluster)
             && let Err(failure) = backup_record::record(self.remote, &main.taken.backup).await
         {
-            self.console.remark(&format!("warning: the cluster has not recorded the time of this backup: {failure}"));
+            self.console.remark(&format!(
+                "warning: the cluster has not recorded this backup, so spare copies stay until the next one: {failure}"
+            ));
         }
         let Some(retention) = retention.filter(|_| self.args.keep.is_some()) else { return main };
         let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();

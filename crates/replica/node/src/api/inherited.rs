@@ -46,8 +46,30 @@ impl Node {
     /// In the root: has `heir` copy and verify the ledger that `author` wrote and `source` has. Continues an earlier attempt.
     #[boxed]
     pub async fn copy_ledger(&self, author: &GroupRow, source: GroupId, heir: GroupId) -> Result<(), WriteError> {
-        let lineage = author.founded.as_ref().map_or(author.profile.added, |(order, _)| *order);
-        let (bequest, mut refusals) = (Bequest { ledger: author.profile.group, lineage, source }, 0);
+        self.bequeath(
+            Bequest { ledger: author.profile.group, lineage: author.lineage(), source, is_abandoned: false },
+            heir,
+        )
+        .await
+    }
+
+    /// In the root: has `heir` delete what it has copied before the handover was given up.
+    #[boxed]
+    pub async fn delete_ledger_copy(
+        &self,
+        author: &GroupRow,
+        source: GroupId,
+        heir: GroupId,
+    ) -> Result<(), WriteError> {
+        self.bequeath(
+            Bequest { ledger: author.profile.group, lineage: author.lineage(), source, is_abandoned: true },
+            heir,
+        )
+        .await
+    }
+
+    async fn bequeath(&self, bequest: Bequest, heir: GroupId) -> Result<(), WriteError> {
+        let mut refusals = 0;
         let failed = |reason| WriteError::GroupUnreachable { group: heir, reason };
         loop {
             let copied = if heir == self.group_id() {

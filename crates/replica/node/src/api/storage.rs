@@ -29,6 +29,7 @@ use crate::host::lifetime::blocking;
 use crate::host::{clock, progress};
 use crate::jobs::archive::loss;
 use crate::jobs::health::{groups, guards};
+use crate::jobs::locked_losses;
 use crate::jobs::runner;
 use crate::net::health::ClusterHealth;
 use crate::net::repair::Report;
@@ -125,6 +126,14 @@ pub(super) struct Scrub {
 impl Scrub {
     async fn run(&self, group: &Arc<Group>) -> Result<(), String> {
         Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
+        if self.scope.is_none() {
+            let findings = self.findings.lock().clone();
+            let updated = Box::pin(locked_losses::update(group, self.accepted_by.as_deref(), &findings)).await;
+            if updated.map_err(|error| format!("the losses of locked versions were not recorded: {error}"))? {
+                *self.findings.lock() = Findings::default();
+                Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
+            }
+        }
         let Some(principal) = &self.accepted_by else { return Ok(()) };
         // A check names a limited number of entries, so a large loss takes several rounds.
         loop {
@@ -259,7 +268,12 @@ impl Node {
         }
     }
 
-    /// Records a backup that is complete for all groups, durably on this node. The other nodes learn of it within seconds.
+    /// In the root: which moves need no spare copy, by the local state.
+    pub fn backup_coverage(&self) -> Result<catalog::groups::backups::Coverage, types::state::ReadError> {
+        crate::jobs::moves::spares::coverage(self.group())
+    }
+
+    /// Records the time of a complete backup for health and metrics, durably on this node. The other nodes learn of it within seconds.
     #[boxed]
     pub async fn record_backup(&self, created_ms: u64) -> std::io::Result<()> {
         let host = self.group().host.clone();

@@ -11,8 +11,9 @@ use ledger::tree::Frontier;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use types::Op;
+use types::groups::GroupOp;
 use types::state::ReadError;
-use types::versions::{LOGIC_WITH_BACKUPS, LOGIC_WITH_DELAYS, LOGIC_WITH_PINNED_SNAPSHOTS};
+use types::versions::{LOGIC_WITH_BACKUP_RECORDS, LOGIC_WITH_BACKUPS, LOGIC_WITH_DELAYS, LOGIC_WITH_PINNED_SNAPSHOTS};
 
 use super::protocol::{Begun, RESPONSE_LEN_MAX, Recipient, Request, SessionId, Step, decode, encode};
 use super::segments::Sections;
@@ -159,6 +160,11 @@ impl Exports {
     }
 
     async fn freeze(&self, group: &Group, principal: &str, id: SessionId, public: &[u8]) -> Result<Bytes, ExportError> {
+        let created_ms = clock::now().wall_ns / 1_000_000;
+        // Before the snapshot, so that a root which is restored from it knows that backups are in use.
+        if group.cluster.is_root() && group.cluster.logic() >= LOGIC_WITH_BACKUP_RECORDS {
+            Box::pin(group.writes.execute(principal, GroupOp::BeginBackup(created_ms).into())).await?;
+        }
         // The barrier follows every acknowledged write, and records in the ledger who took the backup.
         let (principal, wait) = (principal.to_owned(), Wait::Included);
         group
@@ -168,7 +174,7 @@ impl Exports {
         let (state, marker) = group.state.stored().frozen().map_err(damaged)?;
         group.blobs.pins.pin_snapshot(&state);
         let marker = SealMarker::from_bytes(&marker.unwrap_or_default()).map_err(damaged)?;
-        let snapshot = prove(group, &marker).await?;
+        let snapshot = prove(group, &marker, created_ms).await?;
         // After the snapshot, so that they include every key that has sealed one of its rows.
         let directory = &group.host.config.keys;
         let (first, rotated) =
@@ -261,7 +267,7 @@ async fn delay_handovers(group: &Group) {
 }
 
 /// Waits until a quorum has signed the sealed state, and collects what proves that.
-async fn prove(group: &Group, marker: &SealMarker) -> Result<Snapshot, ExportError> {
+async fn prove(group: &Group, marker: &SealMarker, created_ms: u64) -> Result<Snapshot, ExportError> {
     let frontier = Frontier::from_bytes(&marker.frontier).map_err(damaged)?;
     let digest = marker.digest.as_slice().try_into().map(StateDigest::from_bytes).map_err(damaged)?;
     let included = group.ledger.wait_included(types::OrderKey { timestamp: marker.cut, ..Default::default() });
@@ -273,7 +279,7 @@ async fn prove(group: &Group, marker: &SealMarker) -> Result<Snapshot, ExportErr
     let snapshot = Snapshot {
         cluster: group.identity.genesis.cluster,
         logic: catalog::LOGIC_VERSION,
-        created_ms: clock::now().wall_ns / 1_000_000,
+        created_ms,
         cut: marker.cut,
         size: frontier.size(),
         root: frontier.root(),

@@ -1,4 +1,5 @@
 //! When the newest complete online backup was taken. Nodes copy the time from each other, and each keeps it in a file.
+//! The time is for health and metrics. No deletion relies on it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ const AHEAD_MS_MAX: u64 = 15 * 60 * 1000;
 
 pub(crate) struct LastBackup {
     path: PathBuf,
+    had_file: bool,
     unix_ms: AtomicU64,
     saved_ms: Mutex<u64>,
 }
@@ -25,11 +27,21 @@ impl LastBackup {
         let path = data.join(LAST_BACKUP);
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         let unix_ms = text.strip_prefix(HEADER).and_then(|time| time.trim().parse().ok()).unwrap_or(0);
-        Self { path, unix_ms: AtomicU64::new(unix_ms), saved_ms: Mutex::new(unix_ms) }
+        Self {
+            had_file: path.try_exists().unwrap_or(true),
+            path,
+            unix_ms: AtomicU64::new(unix_ms),
+            saved_ms: Mutex::new(unix_ms),
+        }
     }
 
     pub(crate) fn unix_ms(&self) -> Option<u64> {
         Some(self.unix_ms.load(Ordering::SeqCst)).filter(|time| is_plausible(*time))
+    }
+
+    /// Whether anything points to a backup, even an implausible time or a file that cannot be read.
+    pub(crate) fn may_exist(&self) -> bool {
+        self.had_file || self.unix_ms.load(Ordering::SeqCst) > 0
     }
 
     /// Keeps the later of the known and the given time.
@@ -64,6 +76,7 @@ mod tests {
         std::fs::write(data.path().join(LAST_BACKUP), format!("{HEADER}\n{}\n", u64::MAX)).unwrap();
         let last = LastBackup::load(data.path());
         assert_eq!(last.unix_ms(), None);
+        assert!(last.may_exist());
         [Some(20), Some(10), None, Some(u64::MAX)].into_iter().for_each(|time| last.merge(time));
         last.save().unwrap();
         assert_eq!(LastBackup::load(data.path()).unix_ms(), Some(20));

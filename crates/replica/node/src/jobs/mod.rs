@@ -20,6 +20,7 @@ pub(crate) mod job;
 mod journals;
 pub(crate) mod key_usage;
 mod lifecycle;
+pub(crate) mod locked_losses;
 mod markers;
 pub(crate) mod moves;
 mod reclaim;

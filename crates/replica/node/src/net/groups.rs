@@ -140,6 +140,9 @@ pub(crate) enum Call {
     /// The groups of whose ledgers the recipient's group has a whole or partial copy.
     #[n(53)]
     Inherited,
+    /// To the root: those of these buckets that need no spare copy, as a map to their creations and routes.
+    #[n(54)]
+    Released(#[n(0)] Vec<String>),
 }
 
 /// A ledger that an heir is to copy.
@@ -148,12 +151,15 @@ pub(crate) struct Bequest {
     /// The group that wrote it.
     #[n(0)]
     pub(crate) ledger: GroupId,
-    /// The root's command that started or last restored that group.
+    /// See [`GroupRow::lineage`](catalog::rows::GroupRow::lineage).
     #[n(1)]
     pub(crate) lineage: OrderKey,
     /// The group that has it.
     #[n(2)]
     pub(crate) source: GroupId,
+    /// Whether the heir only deletes the copy of an earlier lineage.
+    #[n(3)]
+    pub(crate) is_abandoned: bool,
 }
 
 /// The result of [`Call::Inherit`].

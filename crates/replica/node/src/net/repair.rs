@@ -92,6 +92,23 @@ pub struct Report {
     /// The part of `bytes` that is theirs.
     #[n(18)]
     pub restoring_bytes: Option<u64>,
+    /// The segments of the ledger's archive among the counted objects; absent in the reports of earlier releases.
+    #[n(19)]
+    #[serde(skip)]
+    pub segments: Option<SegmentCounts>,
+}
+
+/// See [`Report::segments`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct SegmentCounts {
+    #[n(0)]
+    pub(crate) lost: u64,
+    #[n(1)]
+    pub(crate) unavailable: u64,
+    #[n(2)]
+    pub(crate) under_replicated: u64,
+    #[n(3)]
+    pub(crate) restoring: u64,
 }
 
 /// The result of a member's check of its state, inline bodies and ledger.

@@ -20,6 +20,9 @@ pub struct Survey {
     /// One entry for each bucket in the call.
     #[n(3)]
     pub buckets: Vec<BucketSurvey>,
+    /// An estimate of the bytes of its ledger, with those that it has inherited.
+    #[n(4)]
+    pub ledger_len: u64,
 }
 
 /// How a group stores a bucket, or would store it.

@@ -13,6 +13,7 @@ use node::export::snapshot::{Kind, Reference, Snapshot};
 use parking_lot::Mutex;
 use serde::Serialize;
 use store::external::ExternalError;
+use types::object::PlacementId;
 use types::{ClusterId, GroupId};
 
 use super::blobs::Repository;
@@ -201,6 +202,8 @@ struct Index {
     losses: u64,
     /// In the root: the other groups that have a node, with their names.
     followers: Vec<(GroupId, String)>,
+    /// The chunks whose loss an operator has accepted.
+    accepted: BTreeSet<(PlacementId, u32)>,
 }
 
 struct Copier<'a> {
@@ -235,6 +238,7 @@ impl Copier<'_> {
                         rows.0.iter().for_each(|(key, value)| digest.add(key, value));
                         let followers = catalog::groups::groups(&rows)?.into_iter().filter(|row| row.is_following());
                         index.followers.extend(followers.map(|row| (row.profile.group, row.profile.name)));
+                        index.accepted.extend(catalog::query::accepted_losses(&rows)?);
                         self.bodies(&finder.find(&rows)?, &mut index, &mut phase).await?;
                     }
                 }
@@ -278,10 +282,14 @@ impl Copier<'_> {
 
     async fn bodies(&self, bodies: &[Body], index: &mut Index, phase: &mut Phase<'_>) -> Result<(), RepositoryError> {
         let chunks = || bodies.iter().flat_map(|body| body.chunks().map(move |(chunk, blob)| (body, chunk, blob)));
+        let (accepted, omitted) = (&index.accepted, &Mutex::new(BTreeSet::new()));
         let copies = stream::iter(chunks()).map(|(body, chunk, blob)| async move {
             if !self.has(blob).await? {
                 match self.call(Step::Chunk(chunk, body.owner.bucket.clone())).await {
                     Ok(bytes) => self.put(blob, bytes).await?,
+                    Err(_) if accepted.contains(&(chunk.placement, chunk.index)) => {
+                        omitted.lock().insert((chunk.placement, chunk.index));
+                    }
                     // The reference stays, so a restore finds the blob missing and names the object.
                     Err(_) if self.options.without_bodies => {
                         self.stored.lock().missing.insert(body.owner.to_string());
@@ -295,8 +303,12 @@ impl Copier<'_> {
         while let Some(len) = copies.try_next().await? {
             phase.add(len.into());
         }
-        for (_, _, blob) in chunks() {
-            self.record(index, blob).await?;
+        drop(copies);
+        let omitted = std::mem::take(&mut *omitted.lock());
+        for (_, chunk, blob) in chunks() {
+            if !omitted.contains(&(chunk.placement, chunk.index)) {
+                self.record(index, blob).await?;
+            }
         }
         Ok(())
     }

@@ -26,7 +26,9 @@ use node::config::GroupConfig;
 use node::error::StartError;
 use node::keys::Keys;
 use node::replica::Step;
-use node::stopped::{DataFolder, MAP, Recovered, SUSPECT, check_ledger, cluster_id, kept_command, recover, write_durably};
+use node::stopped::{
+    DataFolder, MAP, Recovered, SUSPECT, check_ledger, cluster_id, kept_command, recover, write_durably,
+};
 use serde::Serialize;
 use store::journal::{KeptKind, Replayed};
 use store::log::{LogError, LogFiles};
@@ -329,7 +331,8 @@ pub(super) fn replay(
     let recovered = match recover_copy() {
         // The state has copies of the newest entries, and recovery refuses files that differ from those.
         Err(RescueError::Start(StartError::Ledger(_)))
-            if check_ledger(&old_log, old_log.len(), &mut |_| true).is_err() && node::stopped::rebuild_ledger_in(target).is_ok() =>
+            if check_ledger(&old_log, old_log.len(), &mut |_| true).is_err()
+                && node::stopped::rebuild_ledger_in(target).is_ok() =>
         {
             recover_copy()?
         }
@@ -547,8 +550,7 @@ impl Left {
                 }
                 // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
                 // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
-                let is_doubtful =
-                    sealed.as_ref().is_some_and(|(_, sealed)| sealed.leaves_in_doubt(id, at, attached));
+                let is_doubtful = sealed.as_ref().is_some_and(|(_, sealed)| sealed.leaves_in_doubt(id, at, attached));
                 self.doubtful.extend((is_doubtful && !decisions.contains_key(&id)).then_some(id));
                 let executed = sealed
                     .as_ref()

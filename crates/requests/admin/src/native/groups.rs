@@ -128,7 +128,11 @@ impl NativeRoutes {
                     &Box::pin(self.adopt_copy(context, others, group, has_parameter(uri, "replace"))).await?,
                 );
             }
-            (Method::DELETE, "drain") => GroupOp::Drain { group, fallback: None },
+            (Method::DELETE, "drain") => {
+                self.change_groups(context, GroupOp::Drain { group, fallback: None }).await?;
+                Box::pin(self.abandon_handover(context, &map, group)).await?;
+                return Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT));
+            }
             (Method::POST, "resync") => GroupOp::Resync(group),
             (Method::POST, "purge") => {
                 return json(StatusCode::OK, &self.purge(context, others, group, uri).await?);

@@ -9,6 +9,7 @@ use api::moves::{
     Checked, Drain, Draining, GroupLoad, Move, MoveState, MoveTerms, Moves, MovesOverview, NewMove, PlannedMove,
     SpareCopy,
 };
+use catalog::groups::backups::Coverage;
 use catalog::groups::moves;
 use catalog::query;
 use catalog::rows::BucketRow;
@@ -58,8 +59,9 @@ impl NativeRoutes {
                 trouble: report.as_ref().err().cloned(),
             }
         };
+        let coverage = self.coverage()?;
         let listed = Moves {
-            moves: buckets.iter().filter_map(|(bucket, row)| describe(&map, bucket, row, &reports)).collect(),
+            moves: buckets.iter().filter_map(|(bucket, row)| describe(&map, bucket, row, &reports, coverage)).collect(),
             groups: reports.iter().map(load).collect(),
             last_handover: handover.map(OrderKey::to_hex),
         };
@@ -68,8 +70,7 @@ impl NativeRoutes {
             let spares = report.iter().flat_map(|report| &report.spares);
             copies.extend(spares.map(|bucket| SpareCopy::new(name_of(&map, *id), bucket.clone())));
         }
-        let backup_ms = self.last_backup_ms();
-        let moved = buckets.into_iter().filter(|(_, row)| has_moved_since(row, backup_ms)).map(|(bucket, _)| bucket);
+        let moved = buckets.into_iter().filter(|(_, row)| coverage.lacks_move(row)).map(|(bucket, _)| bucket);
         json(StatusCode::OK, &MovesOverview::new(listed, copies, moved.collect()))
     }
 
@@ -218,13 +219,13 @@ impl NativeRoutes {
         let others = map.groups.iter().filter(|group| group.id != lost && group.state != GroupState::Waiting);
         let asked: Vec<_> = others.map(|group| self.report(group.id)).collect();
         let reports: Reports = join_all(asked).await.into_iter().collect();
-        let backup_ms = self.last_backup_ms();
-        for (bucket, row) in self.root_buckets().await? {
+        let (buckets, coverage) = (self.root_buckets().await?, self.coverage()?);
+        for (bucket, row) in buckets {
             let Some(hosting) = row.hosting.as_ref().filter(|hosting| hosting.route.has(lost)) else { continue };
             let mut keepers = Vec::new();
             for (group, report) in &reports {
                 let is_target = row.plan().is_some_and(|plan| plan.transfer.to == *group);
-                let is_former = hosting.visited.contains(group) && has_moved_since(&row, backup_ms);
+                let is_former = hosting.visited.contains(group) && coverage.lacks_move(&row);
                 match report {
                     Ok(report) if report.copies.iter().any(|(name, owner)| *name == bucket && *owner == lost) => {
                         keepers.push((is_target, report.spares.contains(&bucket), *group));
@@ -250,11 +251,10 @@ impl NativeRoutes {
 
     /// Refuses to remove a group with a spare copy that stands in for a backup.
     pub(super) async fn refuse_spares(&self, group: GroupId) -> S3Result<()> {
-        let (backup_ms, buckets) = (self.last_backup_ms(), query::buckets(&self.node.read()));
+        let (coverage, buckets) = (self.coverage()?, query::buckets(&self.node.read()));
         let mut buckets = buckets.map_err(|error| error::read(&error))?;
         buckets.retain(|(_, row)| {
-            has_moved_since(row, backup_ms)
-                && row.hosting.as_ref().is_some_and(|hosting| hosting.visited.contains(&group))
+            coverage.lacks_move(row) && row.hosting.as_ref().is_some_and(|hosting| hosting.visited.contains(&group))
         });
         if !buckets.is_empty()
             && let (_, Ok(report)) = self.report(group).await
@@ -282,12 +282,12 @@ impl NativeRoutes {
         let neighbours =
             all.iter().filter(|(_, row)| route_of(row).groups().iter().any(|group| sources.contains(group)));
         warnings.extend((neighbours.count() > 1).then(|| TRANSACTIONS.to_owned()));
-        warnings.extend(self.last_backup_ms().map(|_| NEEDS_BACKUP.to_owned()));
+        warnings.extend((self.coverage()? != Coverage::Unused).then(|| NEEDS_BACKUP.to_owned()));
         Ok(warnings)
     }
 
-    fn last_backup_ms(&self) -> Option<u64> {
-        self.node.health().cluster.last_backup_ms
+    fn coverage(&self) -> S3Result<Coverage> {
+        self.node.backup_coverage().map_err(|error| error::read(&error))
     }
 
     /// Returns once `former` has sent the events of the buckets that `heir` has taken over.
@@ -352,11 +352,6 @@ fn repeated_terms(bucket: &str, plan: &Plan, wanted: &Destination) -> S3Result<T
     Err(s3_error!(InvalidArgument, "The bucket {bucket} is moving {difference}; cancel that first."))
 }
 
-fn has_moved_since(row: &BucketRow, backup_ms: Option<u64>) -> bool {
-    let handed_over = row.hosting.as_ref().and_then(|hosting| hosting.handed_over);
-    handed_over.zip(backup_ms).is_some_and(|(moved, backup_ms)| moved.unix_ms() >= backup_ms)
-}
-
 fn describe_plan(map: &Map, Journey { bucket, route, goal }: &Journey) -> PlannedMove {
     let (from, to, share) = (names(map, route), names(map, goal), share_to_move(route, goal));
     PlannedMove { bucket: bucket.clone(), location: goal.location.clone(), from, to, share }
@@ -381,16 +376,18 @@ fn share_to_move(route: &Route, goal: &Route) -> f64 {
 }
 
 /// `None` if nothing is planned, left to do, or to be told.
-fn describe(map: &Map, bucket: &str, row: &BucketRow, reports: &Reports) -> Option<Move> {
+fn describe(map: &Map, bucket: &str, row: &BucketRow, reports: &Reports, coverage: Coverage) -> Option<Move> {
     let hosting = row.hosting.as_ref()?;
     let busy_in = |group: &GroupId| reports.get(group)?.as_ref().ok()?.busy.iter().find(|busy| busy.bucket == bucket);
     let target = row.plan().and_then(|plan| busy_in(&plan.transfer.to)).filter(|target| target.copied.is_some());
+    let has_spare = || reports.values().flatten().any(|report| report.spares.iter().any(|name| name == bucket));
     let state = match (row.plan(), target) {
         (Some(_), Some(target)) if target.is_following => MoveState::CatchingUp,
         (Some(_), Some(_)) => MoveState::Copying,
         (Some(_), None) => MoveState::Waiting,
         _ if hosting.failure.is_some() => MoveState::Failed,
         _ if hosting.visited.iter().any(|group| busy_in(group).is_some()) => MoveState::Finishing,
+        _ if coverage.releases(row) && has_spare() => MoveState::Finishing,
         _ => return None,
     };
     let goal = row.plan().map_or(&hosting.route, |plan| &plan.goal);

@@ -7,6 +7,7 @@ use http::StatusCode;
 use node::OperateError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
+use types::groups::GroupOp;
 
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
@@ -42,6 +43,9 @@ impl NativeRoutes {
 
     pub(super) async fn record_backup(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
         let CompletedBackup { created_ms } = document(context, ("completed backup", SMALL_DOCUMENT_LEN_MAX))?;
+        if self.node.cluster_version() >= catalog::LOGIC_WITH_BACKUP_RECORDS {
+            self.change_groups(context, GroupOp::CompleteBackup(created_ms, bytes::Bytes::new())).await?;
+        }
         self.node.record_backup(created_ms).await.map_err(S3Error::internal_error)?;
         json(StatusCode::OK, &crate::documents::cluster_health(self.node.health().cluster))
     }

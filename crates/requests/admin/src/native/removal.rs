@@ -51,7 +51,7 @@ impl NativeRoutes {
             Box::pin(self.refuse_spares(group)).await?;
         }
         let named = Query::of(uri).get("heir").map(|name| find_group(map, name)).transpose()?;
-        let named = named.or_else(|| Some(map.inheritances.iter().find(|ledger| ledger.group == group)?.heir));
+        let named = named.or_else(|| recorded_heir(map, group));
         if has_parameter(uri, "discard-ledger") || (named.is_none() && routes.is_empty() && ledgers.len() == 1) {
             return Ok(plain);
         }
@@ -63,6 +63,9 @@ impl NativeRoutes {
             )
         })?;
         self.check_heir(map, group, heir, force).await?;
+        if heir != group && recorded_heir(map, group) != Some(heir) {
+            Box::pin(self.abandon_handover(context, map, group)).await?;
+        }
         self.change_groups(context, GroupOp::Retire { group, force, heir, copied: None }).await?;
         let rows = self.node.group_rows().map_err(|error| error::read(&error))?;
         let mut copied = Vec::new();
@@ -87,6 +90,31 @@ impl NativeRoutes {
         Ok(GroupOp::Retire { group, force, heir, copied: Some(copied) })
     }
 
+    /// Has the heir of an unfinished handover delete its copy, and then forgets that heir.
+    pub(super) async fn abandon_handover(&self, context: &RequestContext, map: &Map, group: GroupId) -> S3Result<()> {
+        if recorded_heir(map, group).is_none() {
+            return Ok(());
+        }
+        self.change_groups(context, GroupOp::Disinherit { group, deleted: None }).await?;
+        self.node.catch_up_shared().await.map_err(|error| error::write(&error))?;
+        let rows = self.node.group_rows().map_err(|error| error::read(&error))?;
+        let own = rows.iter().find(|row| row.profile.group == group);
+        let Some((heir, deleted)) = own.and_then(|row| Some((row.heir?, row.abandoned))) else { return Ok(()) };
+        for author in &rows {
+            if author.abandoned == deleted {
+                self.node.delete_ledger_copy(author, group, heir).await.map_err(|error| {
+                    s3_error!(
+                        ServiceUnavailable,
+                        "The group {} stays the heir, because it has not deleted its copy of the ledger: {error}. Repeat \
+                         the command once both groups respond.",
+                        name_of(map, heir).name
+                    )
+                })?;
+            }
+        }
+        self.change_groups(context, GroupOp::Disinherit { group, deleted }).await.map(drop)
+    }
+
     async fn check_heir(&self, map: &Map, group: GroupId, heir: GroupId, force: bool) -> S3Result<()> {
         if self.node.cluster_version() < catalog::LOGIC_WITH_HEIRS {
             return Err(s3_error!(
@@ -103,7 +131,9 @@ impl NativeRoutes {
                 name_of(map, heir).name
             ));
         }
-        let health = self.node.survey(heir, Vec::new()).await.map_err(|error| error::write(&error))?.health;
+        // Like a bucket without a placement of its own, the archive follows the default.
+        let survey = self.node.survey(heir, vec![(String::new(), None)]).await.map_err(|error| error::write(&error))?;
+        let health = &survey.health;
         if health.state >= HealthState::Degraded && !force {
             return Err(s3_error!(
                 InvalidArgument,
@@ -113,8 +143,25 @@ impl NativeRoutes {
                 health.problems.first().map_or("", String::as_str)
             ));
         }
+        // The copy itself reports a group that does not respond, with the ways out.
+        let len = self.node.survey(group, Vec::new()).await.map_or(0, |source| source.ledger_len);
+        let needed = (len as f64 * survey.buckets.first().map_or(1.0, |archive| archive.overhead)) as u64;
+        if needed >= survey.free_len && !force {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The group {} has {} MiB of free space for the ledger, which needs about {} MiB. Add space, name another \
+                 --heir, or accept that with --force.",
+                health.name,
+                survey.free_len >> 20,
+                needed.div_ceil(1 << 20)
+            ));
+        }
         Ok(())
     }
+}
+
+fn recorded_heir(map: &Map, group: GroupId) -> Option<GroupId> {
+    Some(map.inheritances.iter().find(|ledger| ledger.group == group)?.heir)
 }
 
 /// The ledger also has the keys of buckets that were deleted from those locations.

@@ -114,6 +114,7 @@ fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
     let need = match (name, method.is_safe()) {
         ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "leading-slashes" | "founding" | "moves", _)
         | ("groups" | "locations" | "targets", false) => Need::Root,
+        ("last-backup", _) => Need::Root,
         ("tokens", _) if method == Method::DELETE => Need::Root,
         ("txn", false) => return Need::Here.peeking(Peek::Transaction),
         ("access-check", false) => return Need::Root.peeking(Peek::AccessCheck),

@@ -9,6 +9,7 @@ use super::shard::store;
 use super::{directory, outbox};
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange, subject};
+use crate::logic::LOGIC_WITH_BACKUP_RECORDS;
 use crate::ops::notify::copy_rules;
 use crate::ops::standing::touch_map;
 use crate::ops::{retained, routes};
@@ -89,7 +90,9 @@ fn adopt_bucket(run: &mut Run<'_>, group: GroupId, item: &Item) -> Result<bool, 
     if !visited.is_empty() {
         routes::remember_owners(run, name, &visited)?;
     }
-    let hosting = Some(Box::new(Hosting { route, visited, here: GroupId::ROOT, ..Hosting::default() }));
+    // No backup that this root knows has the bucket's moves.
+    let handed_over = (run.command.logic >= LOGIC_WITH_BACKUP_RECORDS && route.has_moved()).then_some(run.timestamp);
+    let hosting = Some(Box::new(Hosting { route, visited, handed_over, here: GroupId::ROOT, ..Hosting::default() }));
     run.draft.put_row(key::bucket(name), &BucketRow { hosting, history: None, ..row });
     for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(settings) {
         store(&mut run.draft, place, value)?;

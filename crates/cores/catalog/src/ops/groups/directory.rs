@@ -7,14 +7,14 @@ use types::groups::{
     Route, Term,
 };
 use types::state::{ReadError, Table};
-use types::{GroupId, Refusal, ReplicaId};
+use types::{GroupId, OrderKey, Refusal, ReplicaId};
 
 use super::moves::{clear, order};
 use super::{outbox, tasks};
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
-use crate::logic::{LOGIC_WITH_GENERATIONS, LOGIC_WITH_KEPT_COPIES};
+use crate::logic::{LOGIC_WITH_BACKUP_RECORDS, LOGIC_WITH_GENERATIONS, LOGIC_WITH_KEPT_COPIES};
 use crate::ops::routes;
 use crate::ops::standing::{ensure_in_profile, load_group, touch_map};
 use crate::query;
@@ -118,10 +118,11 @@ pub(super) fn retire(
         return Err(invalid(format!("the group {name} has begun to copy this ledger, and must be its heir")));
     }
     let Some(copied) = copied else {
-        run.draft.put_row(place::group(group), &GroupRow { heir: Some(heir), ..row });
+        run.draft.put_row(place::group(group), &GroupRow { heir: Some(heir), is_abandoning: false, ..row });
         return Ok(touch_map(run)?);
     };
     ensure(row.heir == Some(heir), "the heir was not recorded before the copy")?;
+    ensure(!row.is_abandoning, "the handover was cancelled meanwhile")?;
     for held in groups::groups(&run.draft)? {
         let id = held.profile.group;
         if id == group || (held.is_retired && held.heir == Some(group)) {
@@ -130,6 +131,22 @@ pub(super) fn retire(
         }
     }
     remove(run, group, force)
+}
+
+/// The heir stays recorded, and takes part in erasures, until it has `deleted` its copy.
+pub(super) fn disinherit(run: &mut Run<'_>, group: GroupId, deleted: Option<OrderKey>) -> Result<(), Stop> {
+    let row = load_group(run, group)?;
+    if deleted.is_some() {
+        ensure(row.is_abandoning && row.abandoned == deleted, "another command has changed the handover meanwhile")?;
+        run.draft.put_row(place::group(group), &GroupRow { heir: None, is_abandoning: false, ..row });
+        return Ok(touch_map(run)?);
+    }
+    let abandoned = Some(run.order(0));
+    for held in groups::groups(&run.draft)?.into_iter().filter(|held| held.is_retired && held.heir == Some(group)) {
+        run.draft.put_row(place::group(held.profile.group), &GroupRow { abandoned, ..held });
+    }
+    run.draft.put_row(place::group(group), &GroupRow { abandoned, is_abandoning: true, ..row });
+    Ok(())
 }
 
 fn load_removable(run: &Run<'_>, group: GroupId, force: bool) -> Result<GroupRow, Stop> {
@@ -294,7 +311,8 @@ pub(super) fn enable(run: &mut Run<'_>) -> Result<DirectoryRow, Stop> {
     }
     let are_own = query::nodes(&run.draft)?.iter().all(|row| GroupId::of(row.node.member.replica) == GroupId::ROOT);
     ensure(are_own, "a node has a number of 200,000 or more, and those numbers belong to other groups")?;
-    let directory = DirectoryRow { changed: run.order(0), ..DirectoryRow::default() };
+    let records_backups = run.command.logic >= LOGIC_WITH_BACKUP_RECORDS;
+    let directory = DirectoryRow { changed: run.order(0), records_backups, ..DirectoryRow::default() };
     run.draft.put_row(place::DIRECTORY, &directory);
     run.draft.put_row(place::group(GroupId::ROOT), &groups::root_row());
     Ok(directory)

@@ -5,7 +5,7 @@ use types::groups::{
     GroupRefusal, Location, ORPHANS_MAX, Phase, REGIONS_MAX, Report, TASKS_MAX, is_name,
 };
 use types::history::is_snapshot_name;
-use types::limits::{MEMBERS_MAX, TEXT_LEN_MAX};
+use types::limits::{MEMBERS_MAX, SEALED_LEN_MAX, TEXT_LEN_MAX};
 use types::{GroupId, Outcome, Refusal};
 
 use crate::check::{self, ensure, is_bucket_name};
@@ -36,6 +36,7 @@ pub(crate) fn check(op: &GroupOp) -> Result<(), Refusal> {
         }
         GroupOp::RemoveLocation(name) if !is_name(name) => Err(GroupRefusal::NoSuchLocation.into()),
         GroupOp::RemoveLost { silent_s, .. } => ensure(*silent_s > 0, "a lost group must be silent for at least 1 s"),
+        GroupOp::CompleteBackup(_, secret) => ensure(secret.len() <= SEALED_LEN_MAX, "the sealed secret is too long"),
         GroupOp::Confirm(report) => check_report(report),
         GroupOp::Rejoin { groups, .. } => check_running(groups),
         GroupOp::Adopt(adoption) => check_page(adoption),

@@ -3,6 +3,7 @@
 use types::groups::OUTBOX_MAX;
 use types::{GroupId, OrderKey};
 
+pub(crate) const BACKUPS: &[u8] = b"Xb";
 pub(crate) const DIRECTORY: &[u8] = b"Xd";
 pub(crate) const STANDING: &[u8] = b"Xs";
 pub(crate) const ALL_GROUPS: &[u8] = b"Xg";

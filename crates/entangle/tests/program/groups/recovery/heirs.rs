@@ -104,3 +104,26 @@ async fn a_silent_group_is_not_removed_and_a_scrub_covers_what_it_hands_over() {
     run(&cluster, "ledger verify");
     done(&back_up(&cluster, ""));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_handover_gives_up_its_heir() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1), ("us", 1)]).await;
+    cluster.location("home", &["root"], 1);
+    run(&cluster, "receipt get s3://placed/key-0 --out saved");
+    run(&cluster, "group drain eu --location home");
+    // The group is drained, but may still have to report that it has sent its events.
+    blocking(|| {
+        let ended = cluster.run("root-1", &words("group remove eu --heir eu --force"));
+        ended.provided(|ended| ended.err.contains("must be another group"))
+    });
+    cluster.stop("eu-1");
+    blocking(|| {
+        let ended = cluster.run("root-1", &words("group remove eu --heir us --force"));
+        ended.provided(|ended| ended.err.contains("has not copied its ledger"))
+    });
+    cluster.restart("eu-1", &[]).await;
+    run(&cluster, "group drain eu --cancel");
+    run(&cluster, "group drain eu --location home");
+    assert_eq!(run(&cluster, "group remove eu")["heir"]["name"], "root");
+    check_proofs(&cluster, "trust", &[]);
+}

@@ -71,7 +71,16 @@ async fn a_spare_copy_stands_in_for_the_backup_until_there_is_a_new_one() {
 async fn a_lost_group_leaves_its_bucket_to_the_group_with_a_spare_copy() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     done(&back_up(&cluster, ""));
-    cluster.json("root-1", &words("bucket move plain --location europe"));
+    // The copy must not depend on what the nodes have heard of the backup.
+    for node in ["eu-1", "root-1"] {
+        cluster.stop(node);
+        let _ = std::fs::remove_file(cluster.place.path(node).join("last-backup"));
+    }
+    for node in ["root-1", "eu-1"] {
+        cluster.restart(node, &[]).await;
+    }
+    let line = words("bucket move plain --location europe");
+    eventually(async || cluster.run("root-1", &line).provided(|ended| ended.code == 0)).await;
     cluster.kill("eu-1");
     let removed = eventually(async || {
         let ended = cluster.run("root-1", &words("--json group remove eu --lost --silent-for 1 --yes"));

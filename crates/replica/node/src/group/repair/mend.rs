@@ -495,6 +495,9 @@ impl<'a> Mender<'a> {
     }
 
     fn keep_suspect(&self, chunk: WireChunk) {
+        if self.findings.lock().accepted_before.contains(&(chunk.placement, chunk.index)) {
+            return;
+        }
         self.still_suspect.lock().insert((chunk.placement, chunk.index));
         self.group.blobs.health.suspect(chunk);
     }

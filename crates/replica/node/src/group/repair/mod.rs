@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bodies::chunk::WireChunk;
-use catalog::query::BodyOwner;
+use catalog::query::{self, BodyOwner};
 use dace::Membership;
 use futures::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
@@ -119,6 +119,11 @@ pub struct Findings {
     /// The chunks without a good copy, which a backup may have; at most 10,000.
     #[serde(skip)]
     pub(crate) lost_chunks: Vec<WireChunk>,
+    /// The chunks whose loss was accepted before the pass, and those of them that still have no good copy.
+    #[serde(skip)]
+    pub(crate) accepted_before: BTreeSet<(PlacementId, u32)>,
+    #[serde(skip)]
+    pub(crate) accepted_chunks: BTreeSet<(PlacementId, u32)>,
     /// The ledger entries that are damaged at every member; `None` unless every member has checked its files.
     #[serde(skip)]
     pub(crate) lost_entries: Option<BTreeSet<u64>>,
@@ -127,6 +132,8 @@ pub struct Findings {
     pub(crate) member_reports: Vec<MetadataReport>,
     #[serde(skip)]
     counted: HashSet<(OrderKey, Condition)>,
+    #[serde(skip)]
+    named: HashSet<(OrderKey, Condition)>,
 }
 
 impl Findings {
@@ -172,7 +179,23 @@ impl Findings {
             Condition::Unavailable => &mut self.report.unavailable,
             Condition::Lost => &mut self.report.lost,
         } += 1;
-        if (names_all || condition >= Condition::Unavailable) && self.objects.len() < NAMED_MAX {
+        if owner.bucket.is_empty() {
+            let segments = self.report.segments.get_or_insert_default();
+            match condition {
+                Condition::Lost => segments.lost += 1,
+                Condition::Unavailable => segments.unavailable += 1,
+                Condition::UnderReplicated => segments.under_replicated += 1,
+                Condition::Restoring => segments.restoring += 1,
+                Condition::Healthy | Condition::Moving => {}
+            }
+        }
+        if names_all || condition >= Condition::Unavailable {
+            self.name(owner, condition);
+        }
+    }
+
+    fn name(&mut self, owner: &BodyOwner, condition: Condition) {
+        if self.objects.len() < NAMED_MAX && self.named.insert((owner.order, condition)) {
             let (bucket, key, version) = (owner.bucket.clone(), owner.key.clone(), owner.version());
             self.objects.push(Affected { bucket, key, version, upload: owner.is_upload, condition });
         }
@@ -249,7 +272,11 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
     };
     let mut scan = None;
     loop {
+        let is_first = scan.is_none();
         let inventory = Inventory::take(group, purpose, first..=last, &mut scan, findings).await?;
+        if is_first {
+            findings.lock().accepted_before = group.state.read(|rows| query::accepted_losses(rows))?;
+        }
         tally.iter_mut().for_each(|tally| tally.note_listings(&inventory));
         let mender = Mender::new(group, purpose, &inventory, &reports, pacer.as_ref(), findings);
         let mut bodies = inventory.bodies.values();
@@ -314,6 +341,13 @@ fn record(
         if let Some(chunk) = body.chunk(*index) {
             if *condition == Condition::Lost && findings.lost_chunks.len() < NAMED_MAX {
                 findings.lost_chunks.push(chunk);
+            }
+            if *condition >= Condition::Unavailable && findings.accepted_before.contains(&(chunk.placement, *index)) {
+                findings.accepted_chunks.insert((chunk.placement, *index));
+                if matches!(purpose, Purpose::Scrub(_)) {
+                    body.owners.iter().for_each(|owner| findings.name(owner, Condition::Lost));
+                }
+                continue;
             }
             // What the repository of a restore lacks has not been fetched either.
             if *condition == Condition::Restoring || (is_restoring && *condition == Condition::Lost) {

@@ -14,9 +14,9 @@ use catalog::query;
 use ledger::tree::Frontier;
 use store::log::{Expected, LogError, LogFiles};
 use store::state::{FjallOptions, FjallState, State as _, StateError};
-use types::{GroupId, ReplicaId};
 use types::archive::TILE_ENTRIES;
 use types::state::{StateRead as _, Table};
+use types::{GroupId, ReplicaId};
 
 use super::spare_hashes;
 use super::start::open_disk;

@@ -70,8 +70,11 @@ pub(crate) enum InheritError {
 
 /// In the heir: copies one segment, and completes the copy if that was the last.
 pub(crate) async fn step(group: &Group, bequest: Bequest) -> Result<Copied, InheritError> {
-    let Bequest { ledger, lineage, source } = bequest;
+    let Bequest { ledger, lineage, source, is_abandoned } = bequest;
     catch_up(group).await?;
+    if is_abandoned {
+        return Box::pin(delete_copy(group, bequest)).await;
+    }
     let closing: Option<Closing> = group.cluster.call(source, &Call::Closing(ledger), SOURCE_TIMEOUT).await?;
     // The source was restored from a backup that is older than its inheritance.
     let closing = closing.ok_or(InheritError::Absent(ledger))?;
@@ -163,6 +166,24 @@ pub(crate) async fn receipt_file(
         Some(ledger) => ledger.receipt_file(order, names).await,
         None => Ok(None),
     }
+}
+
+/// Deletes some segments of an abandoned copy. The new lineage makes the catalog refuse late steps of its handover.
+async fn delete_copy(group: &Group, Bequest { ledger, lineage, source, .. }: Bequest) -> Result<Copied, InheritError> {
+    let row = group.state.read(|rows| query::inherited_ledger(rows, ledger))?;
+    if row.as_ref().is_some_and(|row| row.lineage == lineage) {
+        return Ok(Copied::All);
+    }
+    // A restored root may have forgotten that the handover was completed. This copy is then the only one.
+    if row.is_some_and(|row| row.entries > 0) {
+        if ledger == source {
+            group.cluster.call::<Vec<GroupId>>(source, &Call::Inherited, SOURCE_TIMEOUT).await?;
+        } else {
+            let closing: Option<Closing> = group.cluster.call(source, &Call::Closing(ledger), SOURCE_TIMEOUT).await?;
+            closing.ok_or(InheritError::Absent(ledger))?;
+        }
+    }
+    execute(group, ConfigureStorage::InheritLedger { group: ledger, lineage, closing: None }, Copied::Part).await
 }
 
 /// Stores entries of the source as the body of a segment, and reads that back.

@@ -10,7 +10,7 @@ use super::{adopt, outbox, rescued, usage};
 use crate::group::cluster::failure_of;
 use crate::group::handle::Group;
 use crate::jobs::archive::inherit;
-use crate::jobs::moves::{kept, report, source};
+use crate::jobs::moves::{kept, report, source, spares};
 use crate::jobs::rotation;
 use crate::net::groups::{Call, Failure, Heard};
 use crate::net::requests::{decode, encode};
@@ -38,6 +38,7 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
             ok(Box::pin(crate::jobs::health::survey::of(group, &buckets)).await.map_err(Failure::declined)?)
         }
         Call::Cede(bucket, span, all) => ok(Box::pin(kept::cede(group, bucket, (span, all), from)).await?),
+        Call::Released(buckets) if at_root => ok(Box::pin(spares::released(group, &buckets)).await?),
         Call::Snapshots(bucket) => ok(Box::pin(kept::served_snapshots(group, &bucket)).await?),
         Call::Unmatched(bucket, versions) => ok(Box::pin(kept::first_unmatched(group, bucket, versions)).await?),
         Call::Moves(of_duty) if !of_duty || group.duty.is_mine() => {

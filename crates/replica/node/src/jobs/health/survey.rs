@@ -13,13 +13,18 @@ use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, Pulses};
 use crate::net::survey::{BucketSurvey, Redundancy, Survey};
 
+/// Bytes that are assumed for a ledger entry that is not archived, with its details.
+const ENTRY_LEN_ESTIMATE: u64 = 512;
+
 /// Serves [`Call::Survey`](crate::net::groups::Call::Survey).
 pub(crate) async fn of(group: &Group, buckets: &[(String, Option<Rule>)]) -> Result<Survey, WriteError> {
     group.cluster.catch_up().await?;
     let facts = Facts::read(group, pulse::refresh(group).await, None).map_err(WriteError::unreadable)?;
     let name = group.cluster.map().group(group.identity.group).map(|own| own.name.clone()).unwrap_or_default();
     let buckets = buckets.iter().map(|(bucket, rule)| of_bucket(group, &facts, bucket, rule.as_ref()));
+    let archive = group.state.read(|rows| query::archive(rows)).map_err(WriteError::unreadable)?;
     Ok(Survey {
+        ledger_len: archive.bytes + group.ledger.head().size.saturating_sub(archive.end) * ENTRY_LEN_ESTIMATE,
         health: verdict::of_own_group(group, name),
         free_len: free_len(group, &facts.pulses).saturating_mul(facts.membership.members.len() as u64),
         has_witnesses: !group.host.config.cosigning.witnesses.is_empty(),

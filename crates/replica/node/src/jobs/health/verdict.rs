@@ -114,7 +114,10 @@ impl Facts {
 
     fn tolerance(&self) -> Option<Tolerance> {
         let (margins, down) = (self.margins().filter(|_| !self.has_suspects())?, self.down());
-        let members = self.membership.f.saturating_sub(down.len() as u32).min(margins.holders.unwrap_or(u32::MAX));
+        // Writes need as many members with free space as they need running ones.
+        let full = self.pulses.values().filter(|pulse| pulse.reason.is_none() && !pulse.takes_writes()).count();
+        let members =
+            self.membership.f.saturating_sub((down.len() + full) as u32).min(margins.holders.unwrap_or(u32::MAX));
         // A member that is not ready still serves its files, so the loss of its region counts.
         let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
         Some(Tolerance {
@@ -152,30 +155,33 @@ impl Facts {
         for vault in self.vaults.handles.iter().filter(|vault| vault.trouble().is_some()) {
             problems.push((Degraded, format!("the vault {0} is failing (`entangle vault list{scope}` shows why; if it is gone, run `entangle vault remove {0}{scope}`)", vault.name())));
         }
-        for (state, count, condition) in [
+        let segments = self.report.segments.unwrap_or_default();
+        for (state, (all, segments), condition) in [
             (
                 Unavailable,
-                self.report.lost,
+                (self.report.lost, segments.lost),
                 "lost (`entangle scrub` lists the losses, and the commands that repair or accept them)",
             ),
             (
                 Unavailable,
-                self.report.unavailable,
+                (self.report.unavailable, segments.unavailable),
                 "unavailable (`entangle scrub` names the members and vaults that are needed)",
             ),
             (
                 Degraded,
-                self.report.under_replicated,
+                (self.report.under_replicated, segments.under_replicated),
                 "under-replicated (`entangle scrub` repairs now, or says why it cannot)",
             ),
             (
                 Degraded,
-                self.report.restoring.unwrap_or(0),
+                (self.report.restoring.unwrap_or(0), segments.restoring),
                 "not restored from the backup repository yet (the line `restore` of `entangle status` says what the restore waits for)",
             ),
         ] {
-            let objects = if count == 1 { "object is" } else { "objects are" };
-            problems.extend((count > 0).then(|| (state, format!("{count} {objects} {condition}"))));
+            for (count, noun) in [(all.saturating_sub(segments), "object"), (segments, "ledger segment")] {
+                let verb = if count == 1 { " is" } else { "s are" };
+                problems.extend((count > 0).then(|| (state, format!("{count} {noun}{verb} {condition}"))));
+            }
         }
         problems.extend(self.move_problems.iter().cloned());
         let Promise { intact, present, unapplied, .. } = self.promise;

@@ -1,4 +1,4 @@
-//! The copy that a group keeps of keys that it does not serve: when a spare one may go, and both sides of an adoption and of
+//! The copy that a group keeps of keys that it does not serve: both sides of an adoption and of
 //! the check before a purge.
 
 use std::collections::BTreeMap;
@@ -9,38 +9,17 @@ use catalog::rows::{BucketRow, Holding};
 use catalog::{history, query};
 use tokio::time::{Instant, sleep};
 use types::groups::{Bookmark, GroupOp, GroupRefusal, MoveStep, Span};
-use types::{GroupId, OrderKey, Outcome, Refusal, Timestamp};
+use types::{GroupId, OrderKey, Outcome, Refusal};
 
 use crate::error::WriteError;
 use crate::group::cluster::{CALL_TIMEOUT, error_of};
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
 use crate::net::groups::{Call, Failure, GroupMoves};
-use crate::net::health::ClusterHealth;
 
 /// How long an adoption waits for the root to deliver the keys that an owner has ceded.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(20);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The handover of a spare copy that waits for no backup, by what this node has heard.
-pub(super) fn expired_spare(group: &Group, holding: &Holding) -> Option<Timestamp> {
-    holding.spare_since().filter(|since| group.host.last_backup.unix_ms().is_none_or(|taken| taken > since.unix_ms()))
-}
-
-/// Whether the root confirms that, and every owner responds and has its keys. This node may not have heard of any backup yet.
-pub(super) async fn may_discard(group: &Group, bucket: &str, holding: &Holding) -> Result<bool, Failure> {
-    if !group.cluster.is_root() {
-        let health: ClusterHealth = group.cluster.call(GroupId::ROOT, &Call::Health, CALL_TIMEOUT).await?;
-        group.host.last_backup.merge(health.last_backup_ms);
-    }
-    for (owner, _) in holding.kept_for_others() {
-        let report: GroupMoves = group.cluster.call(owner, &Call::Moves(false), CALL_TIMEOUT).await?;
-        if report.missing.iter().any(|name| name == bucket) {
-            return Ok(false);
-        }
-    }
-    Ok(expired_spare(group, holding).is_some())
-}
 
 /// Takes over the keys of the kept copy that their owners lack, or with `replaces` all keys of an orphan. Returns the outcome of the
 /// first refusal, if there is one.

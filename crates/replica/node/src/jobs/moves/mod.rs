@@ -5,12 +5,14 @@
 //! | `mod.rs` | starts a task for each bucket that has work |
 //! | `target.rs` | pulls pages and bodies, and chooses the moment of the freeze |
 //! | `source.rs` | serves those calls |
-//! | `kept.rs` | gives up spare copies, and adopts copies |
+//! | `kept.rs` | adopts and purges copies |
+//! | `spares.rs` | deletes the spare copies that the root has released |
 //! | `report.rs` | describes the group's moves |
 
 pub(crate) mod kept;
 pub(crate) mod report;
 pub(crate) mod source;
+pub(crate) mod spares;
 mod target;
 
 use std::collections::BTreeMap;
@@ -62,18 +64,19 @@ enum MoveError {
 
 pub(super) fn spawn(group: &Arc<Group>) {
     let copies = Arc::new(Semaphore::new(COPIES_MAX));
-    let new = move || Supervisor { copies: copies.clone(), tasks: BTreeMap::new() };
+    let new = move || Supervisor { copies: copies.clone(), tasks: BTreeMap::new(), discarding: None };
     runner::start(group, "move-watch", Schedule::every(IDLE_INTERVAL).at_start().cancellable(), new);
 }
 
 struct Supervisor {
     copies: Arc<Semaphore>,
     tasks: BTreeMap<String, JoinHandle<Option<()>>>,
+    discarding: Option<JoinHandle<Option<()>>>,
 }
 
 impl Job for Supervisor {
     async fn step(&mut self, group: &AtWork) -> Step {
-        let (overlay, Self { copies, tasks }) = (&group.state.overlay, self);
+        let (overlay, Self { copies, tasks, discarding }) = (&group.state.overlay, self);
         let (seen, began) = (overlay.shared_generation(), Instant::now());
         if !group.cluster.has_groups() {
             progress::waiting("the cluster has one group", overlay.shared_changed(seen)).await;
@@ -82,17 +85,26 @@ impl Job for Supervisor {
         group.cluster.moves.note_ledger_size(group.ledger.head().size);
         tasks.retain(|_, task| !task.is_finished());
         let holdings = group.state.read_shared(moves::holdings)?;
-        let mut interval = IDLE_INTERVAL;
+        let (mut interval, mut idle_spares) = (IDLE_INTERVAL, Vec::new());
         for (bucket, holding) in holdings {
             if holding.outgoing.as_ref().is_some_and(|outgoing| outgoing.frozen.is_some()) {
                 interval = FROZEN_INTERVAL;
             }
             if moves::next(&bucket, &holding, group.host.cluster_clock.now()).is_some_and(|work| is_mine(group, &work))
-                || (kept::expired_spare(group, &holding).is_some() && group.duty.is_mine())
             {
                 let start = || runner::once(group, "move", |group| drive(group, bucket.clone(), copies.clone()));
                 tasks.entry(bucket.clone()).or_insert_with(start);
             }
+            if holding.spare_since().is_some() && !holding.is_busy() {
+                idle_spares.push((bucket, holding));
+            }
+        }
+        if !idle_spares.is_empty() && group.duty.is_mine() && discarding.as_ref().is_none_or(JoinHandle::is_finished) {
+            *discarding = Some(runner::once(group, "move-spares", |group| async move {
+                if let Err(failure) = Box::pin(spares::discard_released(&group, idle_spares)).await {
+                    tracing::debug!(%failure, "the spare copies stay until the root responds");
+                }
+            }));
         }
         let pause = LOOK_PAUSE.max(began.elapsed() * 10);
         let _ = tokio::join!(sleep(pause), timeout(interval, overlay.shared_changed(seen)));
@@ -149,12 +161,6 @@ impl Job for Mover<'_> {
 /// Does the next piece of work. Returns whether there was one.
 async fn step(group: &Arc<Group>, bucket: &str, target: &mut Target<'_>) -> Result<bool, MoveError> {
     let Some(holding) = group.state.read_shared(|rows| moves::holding(rows, bucket))? else { return Ok(false) };
-    // The copy stays if a group does not respond, and the next look asks again.
-    if let Some(since) = kept::expired_spare(group, &holding).filter(|_| !holding.is_busy() && group.duty.is_mine())
-        && Box::pin(kept::may_discard(group, bucket, &holding)).await == Ok(true)
-    {
-        return execute(group, bucket, MoveStep::Discard(since)).await.map(|()| true);
-    }
     let now = group.host.cluster_clock.now();
     let Some(work) = moves::next(bucket, &holding, now).filter(|work| is_mine(group, work)) else { return Ok(false) };
     if !matches!(work, Work::Pull(_)) {

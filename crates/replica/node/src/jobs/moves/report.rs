@@ -4,7 +4,6 @@ use catalog::groups::moves::{self, is_following};
 use catalog::query;
 use types::state::{ReadError, StateRead};
 
-use super::kept;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::net::groups::{BucketMove, GroupMoves};
@@ -43,10 +42,7 @@ pub(crate) fn local(group: &Group) -> Result<GroupMoves, ReadError> {
         let kept = holding.kept.iter().flat_map(|_| holding.kept_for_others()).map(|(owner, _)| owner);
         let owners = kept.chain(complete.map(|incoming| incoming.transfer.from));
         report.copies.extend(owners.map(|owner| (bucket.clone(), owner)));
-        if holding.is_busy()
-            || kept::expired_spare(group, &holding).is_some()
-            || (trouble.is_some() && holding.plan.is_some())
-        {
+        if holding.is_busy() || (trouble.is_some() && holding.plan.is_some()) {
             let copied = holding.incoming.as_ref().map(|incoming| incoming.copied);
             let is_following = holding.incoming.is_some_and(|incoming| is_following(&incoming.bookmark));
             report.busy.push(BucketMove { bucket, copied, is_following, trouble });

@@ -1,0 +1,49 @@
+//! A lost version that Object Lock keeps from being deleted.
+
+use client::Request;
+use http::{HeaderName, HeaderValue, Method};
+use testkit::wait::blocking;
+
+use crate::ledger_loss::segments as chunk_files;
+use crate::scrub::{flip, run, succeeds};
+use crate::support::Place;
+
+fn put(path: &str, headers: &[(&'static str, &'static str)]) -> Request {
+    headers.iter().fold(Request::new(Method::PUT, path), |request, (name, value)| {
+        request.header(HeaderName::from_static(name), HeaderValue::from_static(value))
+    })
+}
+
+#[tokio::test]
+async fn an_accepted_loss_restores_health_and_backups_until_a_copy_returns() {
+    let place = Place::new();
+    let node = place.serve(&["--disk-cache", "0"]);
+    let (client, body) = (node.client(), vec![7_u8; 200_000]);
+    client.send_ok(put("/locked", &[("x-amz-bucket-object-lock-enabled", "true")])).await.unwrap();
+    let lock =
+        [("x-amz-object-lock-mode", "COMPLIANCE"), ("x-amz-object-lock-retain-until-date", "2099-01-01T00:00:00Z")];
+    client.send_ok(put("/locked/record", &lock).body(body.clone())).await.unwrap();
+    let record = chunk_files(&place, "data").remove(0);
+    std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
+    succeeds(&place, &node, "backup --to early --key-file key");
+    client.create_bucket("plain").await.unwrap();
+    client.put_object("plain", "other", vec![8_u8; 200_000]).await.unwrap();
+    chunk_files(&place, "data").iter().for_each(|path| flip(path, 100));
+
+    assert_eq!(run(&place, &node, "--json scrub").json()["lost"], 2);
+    assert_eq!(run(&place, &node, "--json scrub --accept-loss").json()["lost"], 1, "the other object can be deleted");
+    client.send_ok(Request::new(Method::DELETE, "/plain/other")).await.unwrap();
+    assert!(succeeds(&place, &node, "scrub").out.contains("s3://locked/record"));
+    blocking(|| {
+        run(&place, &node, "--json status")
+            .provided(|ended| ended.json()["status"]["health"]["cluster"]["state"] == "healthy")
+    });
+    succeeds(&place, &node, "backup --to late --key-file key --keep 1 --verify");
+    let restored = place.run(&["restore", "--from", "late", "--key-file", "key", "--data", "new", "--without-bodies"]);
+    assert!(restored.out.contains("locked/record"), "{restored:?}");
+
+    succeeds(&place, &node, "scrub --from early --key-file key");
+    assert!(client.read_object("locked", "record", 1 << 20).await.unwrap() == body);
+    flip(&record, 100);
+    assert_eq!(run(&place, &node, "scrub").code, 3, "a second loss is not accepted");
+}

@@ -1,0 +1,70 @@
+//! `entangle scrub --accept-loss` for versions that Object Lock keeps from being deleted.
+//!
+//! The version, its lock and its remaining chunks stay. Only the listed chunks stop counting as lost.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use catalog::query::{self, BodyOwner};
+use types::attributes::RetentionMode;
+use types::object::PlacementId;
+use types::state::{ReadError, StateRead};
+use types::storage::{ConfigureStorage, LOST_CHUNKS_MAX};
+use types::{Op, Outcome};
+
+use crate::error::WriteError;
+use crate::group::handle::Group;
+use crate::group::repair::Findings;
+use crate::host::lifetime::blocking_here;
+use crate::host::progress;
+
+/// After a scrub of everything: forgets the accepted chunks that were repaired or deleted, and with `accepted_by` adds the new
+/// ones. Returns whether the list has changed.
+pub(crate) async fn update(group: &Group, accepted_by: Option<&str>, findings: &Findings) -> Result<bool, WriteError> {
+    let mut chunks = findings.accepted_chunks.clone();
+    if accepted_by.is_some() && !findings.lost_chunks.is_empty() {
+        let lost = findings.lost_chunks.iter().map(|chunk| (chunk.placement, chunk.index));
+        let bodies = lost.clone().map(|(body, _)| body).collect();
+        let locked = blocking_here(|| only_locked(group, bodies)).map_err(WriteError::unreadable)?;
+        chunks.extend(lost.filter(|(body, _)| locked.contains(body)));
+    }
+    if chunks == findings.accepted_before {
+        return Ok(false);
+    }
+    let op = ConfigureStorage::SetLostChunks(chunks.into_iter().take(LOST_CHUNKS_MAX).collect());
+    match group.writes.execute(accepted_by.unwrap_or_default(), Op::ConfigureStorage(op)).await? {
+        Outcome::Done => Ok(true),
+        other => Err(WriteError::Failed(format!("a command was refused: {other:?}"))),
+    }
+}
+
+/// Leaves out the bodies with an owner that the operator can delete.
+fn only_locked(group: &Group, mut bodies: BTreeSet<PlacementId>) -> Result<BTreeSet<PlacementId>, ReadError> {
+    let (view, now_ms, mut result) = (group.state.view(), group.host.cluster_clock.now().unix_ms(), Ok(()));
+    query::each_body(&view, |owner, placement| {
+        progress::advance();
+        if bodies.contains(&placement.id) {
+            match is_locked(&view, owner, now_ms) {
+                Ok(true) => {}
+                Ok(false) => _ = bodies.remove(&placement.id),
+                Err(error) => result = Err(error),
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    result.map(|()| bodies)
+}
+
+fn is_locked(state: &dyn StateRead, owner: &BodyOwner, now_ms: u64) -> Result<bool, ReadError> {
+    let mut is_locked = false;
+    query::visit_versions(state, &owner.bucket, &owner.key, |row| {
+        if row.order != owner.order {
+            return ControlFlow::Continue(());
+        }
+        let retention = row.attributes.retention.filter(|retention| retention.until_ms > now_ms);
+        is_locked = row.attributes.legal_hold == Some(true)
+            || retention.is_some_and(|retention| retention.mode == RetentionMode::Compliance);
+        ControlFlow::Break(())
+    })?;
+    Ok(is_locked)
+}
