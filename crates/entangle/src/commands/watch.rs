@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use api::objects::{Change, ChangeKind};
 use client::{Error, Heard, Parsed};
 use ledger::receipt::{Printable, Utc};
+use node::pacing::Backoff;
 use serde_json::{Value, json};
 use types::Timestamp;
 
@@ -20,8 +21,7 @@ use crate::signals::Shutdown;
 /// A node says something every 15 s; one that says nothing for so long is gone.
 const PATIENCE: Duration = Duration::from_secs(40);
 /// Between two attempts to go on, once every node was asked: at first, and at most. A watch that lasted longer was a good one.
-const PAUSE: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
 
 pub(super) async fn run(args: &WatchArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, prefix) = bucket_and_prefix(&args.objects)?;
@@ -66,7 +66,7 @@ enum Over {
 impl Watcher<'_> {
     /// Prints changes until nobody reads them.
     async fn follow(&mut self, remotes: &[Remote]) -> Result<(), Failure> {
-        let (mut pause, mut unanswered, mut has_begun) = (PAUSE, 0, false);
+        let (mut unanswered, mut has_begun) = (0, false);
         for remote in remotes.iter().cycle() {
             let began = Instant::now();
             self.has_heard = false;
@@ -86,14 +86,13 @@ impl Watcher<'_> {
                 has_begun = true;
                 self.console.remark(&format!("{}: {reason}; reconnecting", remote.client.endpoint()));
             }
-            if self.has_heard && began.elapsed() > PAUSE_MAX {
-                (pause, unanswered) = (PAUSE, 0);
+            if self.has_heard && began.elapsed() > BACKOFF.max {
+                unanswered = 0;
                 continue;
             }
             unanswered += 1;
             if unanswered >= remotes.len() {
-                tokio::time::sleep(pause).await;
-                pause = (2 * pause).min(PAUSE_MAX);
+                tokio::time::sleep(BACKOFF.pause((unanswered + 1 - remotes.len()) as u32)).await;
             }
         }
         Ok(())

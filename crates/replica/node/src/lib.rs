@@ -103,7 +103,7 @@ pub use host::first_start::{FirstStart, is_isolated};
 pub use host::job_board::{JobState, JobStatus};
 pub use host::key_usage::LastUse;
 pub use host::keys::Secret;
-pub use host::{clock, keys, memory};
+pub use host::{clock, keys, memory, pacing};
 pub use jobs::erase::{Erasure, Standing};
 pub use jobs::health::permit::StopRefusal;
 pub use jobs::rotation::RotationError;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::notify::{self, RulesRow};
+use node::pacing::Backoff;
 use node::watch::{Change, WatchError, WatchFrom};
 use node::{BucketCache, Kept, Node};
 use parking_lot::Mutex;
@@ -27,9 +28,8 @@ use crate::targets::{self, TargetError};
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 /// Ledger entries without an event after which the cursor is recorded anyway, so that a successor does not read them again.
 const UNRECORDED_ENTRIES_MAX: u64 = 100_000;
-/// The pause after the second failure in a row. It doubles up to the maximum.
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// The pauses from the second failure in a row on.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// A sender whose position in the ledger is older than this counts as behind, even between two events.
 const BEHIND_NS: u64 = 1_000_000_000;
 /// How long an event waits for those of the group from which its bucket has moved.
@@ -90,7 +90,7 @@ pub(crate) async fn run(shared: Arc<Shared>, target: Target) {
             sender.set_trouble(Some(error.to_string()));
             // It is unknown whether events wait. Assuming so raises the alert.
             sender.progress.lock().waiting_since.get_or_insert(sender.shared.node.now());
-            sleep(RETRY_DELAY_MAX).await;
+            sleep(BACKOFF.max).await;
         }
     };
     tokio::select! {
@@ -174,14 +174,14 @@ impl Sender {
                 released.retain(|bucket, _| node.bucket(bucket).is_ok_and(|row| row.is_some()));
                 released.insert(bucket.clone(), freeze);
             }
-            sleep(RETRY_DELAY_MIN).await;
+            sleep(BACKOFF.pause(1)).await;
         }
         self.send_all(sink, held).await;
     }
 
     /// Returns once the target has confirmed every event. Each round sends the oldest event of every key.
     async fn send_all(&self, sink: &mut Sink, mut pending: Vec<Pending>) {
-        let mut delay = Duration::ZERO;
+        let mut retries = 0;
         while let Some(oldest) = pending.first() {
             self.progress.lock().waiting_since = Some(oldest.change.order.timestamp);
             let mut keys = HashSet::new();
@@ -195,16 +195,16 @@ impl Sender {
                 self.progress.lock().delivered += 1;
             }
             let Err(error) = result else {
-                delay = Duration::ZERO;
+                retries = 0;
                 self.set_trouble(None);
                 continue;
             };
             // A first failure is retried at once and not reported: the target may just have closed an idle connection.
-            if !delay.is_zero() {
+            if retries > 0 {
                 self.set_trouble(Some(error.to_string()));
-                sleep(delay).await;
+                sleep(BACKOFF.pause(retries)).await;
             }
-            delay = (2 * delay).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+            retries += 1;
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client::{Error, List, MultipartUpload, Page, Refused, Request};
 use http::{HeaderName, HeaderValue, Method};
+use node::pacing::Backoff;
 use serde::de::DeserializeOwned;
 
 use crate::console::Console;
@@ -14,8 +15,7 @@ use crate::remote::Remote;
 
 /// How long a request is repeated. The cluster remembers its outcome for 15 minutes.
 const RETRY_FOR: Duration = Duration::from_secs(300);
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// Requests that keep failing are reported at most so often.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(30);
 /// A page of 1,000 keys of 1 KiB, percent-encoded.
@@ -76,25 +76,25 @@ impl<'a> Target<'a> {
 /// The retries of one request.
 #[derive(Default)]
 pub(super) struct Retries {
-    /// The first failure, and the next pause.
-    state: Option<(Instant, Duration)>,
+    first_failure: Option<Instant>,
+    failures: u32,
 }
 
 impl Retries {
     /// Waits before the next attempt, or returns the error if there is to be none.
     pub(super) async fn pause(&mut self, target: &Target<'_>, error: Error) -> Result<(), Error> {
-        let (since, backoff) = self.state.unwrap_or_else(|| (Instant::now(), BACKOFF_MIN));
+        self.failures += 1;
+        let (since, backoff) = (*self.first_failure.get_or_insert_with(Instant::now), BACKOFF.pause(self.failures));
         // The node abandons an upload while the repository keeps its next chunk back.
         let is_abandoned = matches!(&error, Error::Refused(refused) if refused.code == "RequestTimeout");
         if !(error.is_retryable() || is_abandoned) || since.elapsed() >= RETRY_FOR {
             return Err(error);
         }
-        if backoff == BACKOFF_MAX && target.noticed.get().is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
+        if backoff == BACKOFF.max && target.noticed.get().is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
             target.noticed.set(Some(Instant::now()));
             target.console.remark(&format!("retrying a request to the cluster: {error}"));
         }
         tokio::time::sleep(backoff).await;
-        self.state = Some((since, BACKOFF_MAX.min(backoff * 2)));
         Ok(())
     }
 }

@@ -14,6 +14,7 @@ use http::{HeaderValue, Method};
 use ledger::ReceiptFile;
 use ledger::snapshot::{ContentCheck, Leaf, MANIFEST_HEADER, Manifest, PROOF_DIRECTORY, Placed, Seal};
 use md5::{Digest as _, Md5};
+use node::pacing::Backoff;
 use serde_json::json;
 
 use super::proof::{
@@ -32,7 +33,7 @@ use crate::settings::Environment;
 const DOWNLOADS_MAX: usize = 16;
 /// How often a request is sent while the node is busy or the connection breaks.
 const ATTEMPTS_MAX: u32 = 4;
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_millis(1500));
 
 /// A sealed snapshot, and where it goes.
 pub(crate) struct Export<'a> {
@@ -212,14 +213,8 @@ fn with_customer_key(mut request: Request, key: &[u8; 32]) -> anyhow::Result<Req
 }
 
 async fn retry<T, F: Future<Output = anyhow::Result<T>>>(attempt: impl Fn() -> F) -> anyhow::Result<T> {
-    for number in 1..ATTEMPTS_MAX {
-        match attempt().await {
-            Err(error) if error.downcast_ref::<Error>().is_some_and(Error::is_retryable) => {}
-            result => return result,
-        }
-        tokio::time::sleep(RETRY_PAUSE * number).await;
-    }
-    attempt().await
+    let is_transient = |error: &anyhow::Error| error.downcast_ref::<Error>().is_some_and(Error::is_retryable);
+    BACKOFF.retry(ATTEMPTS_MAX, is_transient, attempt).await
 }
 
 fn unwritable(path: &Path) -> String {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use api::snapshots::{Changed, History, HistoryChange, Point};
 use client::Parsed;
+use node::pacing::Backoff;
 use serde_json::json;
 use types::GroupId;
 use types::history::is_snapshot_name;
@@ -21,8 +22,8 @@ use crate::remote::Remote;
 use crate::settings::Environment;
 use crate::when;
 
-/// The longest pause between two requests while a command waits for background work.
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// The pauses between requests while a command waits for background work.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
 pub(super) async fn run(
     command: &SnapshotCommand,
@@ -88,13 +89,13 @@ impl<'a> Bucket<'a> {
 
     /// Reads the history until `is_done` returns something.
     async fn wait_for<T>(&self, mut is_done: impl FnMut(History) -> Result<Option<T>, Failure>) -> Result<T, Failure> {
-        let mut pause = Duration::from_millis(20);
+        let mut polls = 0;
         loop {
             if let Some(done) = is_done(self.history().await?)? {
                 return Ok(done);
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(POLL_INTERVAL_MAX);
+            polls += 1;
+            tokio::time::sleep(BACKOFF.pause(polls)).await;
         }
     }
 }

@@ -14,7 +14,7 @@ pub mod keys;
 mod last_backup;
 pub(crate) mod lifetime;
 pub mod memory;
-pub(crate) mod pacing;
+pub mod pacing;
 pub(crate) mod progress;
 mod space;
 mod state_folder;

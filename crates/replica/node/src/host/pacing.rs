@@ -1,4 +1,4 @@
-//! The rate limit and the retry policy of background work.
+//! The rate limit and the retry policy of background jobs, and of the commands that copy objects.
 
 use std::time::{Duration, Instant};
 
@@ -8,13 +8,15 @@ use super::progress;
 
 /// Pauses between attempts, which double up to a limit.
 #[derive(Clone, Copy)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     first: Duration,
-    max: Duration,
+    /// The longest pause.
+    pub max: Duration,
 }
 
 impl Backoff {
-    pub(crate) const fn new(first: Duration, max: Duration) -> Self {
+    /// `first` follows the first unsuccessful attempt.
+    pub const fn new(first: Duration, max: Duration) -> Self {
         Self { first, max }
     }
 
@@ -23,13 +25,30 @@ impl Backoff {
     }
 
     /// The pause after so many unsuccessful attempts in a row.
-    pub(crate) fn pause(self, attempts: u32) -> Duration {
+    pub fn pause(self, attempts: u32) -> Duration {
         self.first.saturating_mul(2_u32.saturating_pow(attempts.saturating_sub(1))).min(self.max)
+    }
+
+    /// Repeats `attempt` while it fails for a transient reason.
+    pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+        self,
+        attempts_max: u32,
+        is_transient: fn(&E) -> bool,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, E> {
+        for attempts in 1..attempts_max {
+            match attempt().await {
+                Err(error) if is_transient(&error) => {}
+                result => return result,
+            }
+            tokio::time::sleep(self.pause(attempts)).await;
+        }
+        attempt().await
     }
 }
 
 /// Limits work to so many units per second. Work within a limit counts as progress of its job.
-pub(crate) struct RateLimit {
+pub struct RateLimit {
     per_second: Option<u64>,
     /// The earliest time at which the work so far may be complete.
     due: Mutex<Instant>,
@@ -37,19 +56,19 @@ pub(crate) struct RateLimit {
 
 impl RateLimit {
     /// `None` means no limit.
-    pub(crate) fn new(per_second: Option<u64>) -> Self {
+    pub fn new(per_second: Option<u64>) -> Self {
         Self { per_second, due: Mutex::new(Instant::now()) }
     }
 
     /// Waits until work may begin. Unused time is lost, so no burst follows a quiet phase.
     pub(crate) async fn admit(&self, units: u64) {
-        let start = {
-            let mut due = self.due.lock();
-            let start = Instant::now().max(*due);
-            *due = start + self.cost(units);
-            start
-        };
-        wait_until(start).await;
+        wait_until(self.reserve(units, Duration::ZERO)).await;
+    }
+
+    /// Waits for earlier work, and for the time that this work costs. No burst follows a quiet phase.
+    pub async fn prepay(&self, units: u64) {
+        // Timers fire late. Without some credit, the rate of small pieces would stay below the limit.
+        wait_until(self.reserve(units, Duration::from_millis(20)) + self.cost(units)).await;
     }
 
     /// Counts work, and waits until the average since the creation of this limit is within the rate.
@@ -62,6 +81,14 @@ impl RateLimit {
         let mut due = self.due.lock();
         *due += self.cost(units);
         *due
+    }
+
+    /// Counts work, and returns its start, which is at most `credit` in the past.
+    fn reserve(&self, units: u64, credit: Duration) -> Instant {
+        let (now, mut due) = (Instant::now(), self.due.lock());
+        let start = now.checked_sub(credit).unwrap_or(now).max(*due);
+        *due = start + self.cost(units);
+        start
     }
 
     fn cost(&self, units: u64) -> Duration {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use bodies::keys::random;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use node::pacing::Backoff;
 use parking_lot::Mutex;
 use store::external::{External, ExternalError, Listed, Progress};
 
@@ -28,8 +29,7 @@ const DRAIN_BYTES_PER_S: u64 = 128 << 10;
 const SOCKET_BUFFER_LEN_MAX: u64 = 4 << 20;
 /// One stalled attempt can use up `FIRST_RETRY_FOR` by itself.
 const ATTEMPTS_MIN: u32 = 3;
-const BACKOFF_MIN: Duration = Duration::from_millis(200);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// A request that has failed for this long is reported, at most once per `NOTICE_INTERVAL`.
 const NOTICE_AFTER: Duration = Duration::from_secs(5);
 const NOTICE_INTERVAL: Duration = Duration::from_secs(30);
@@ -118,7 +118,7 @@ impl Retries {
     where
         F: Future<Output = Result<T, ExternalError>>,
     {
-        let (mut first_failure, mut backoff, mut attempts, mut stalls) = (None, BACKOFF_MIN, 0, 0);
+        let (mut first_failure, mut attempts, mut stalls) = (None, 0, 0);
         loop {
             let error = match self.watch(stalls, Box::pin(attempt())).await {
                 Err(error @ ExternalError::Failed(_)) => error,
@@ -141,9 +141,9 @@ impl Retries {
             if failing_for >= NOTICE_AFTER || stalls > 0 {
                 self.report(&error);
             }
+            let backoff = BACKOFF.pause(attempts);
             // Jitter keeps the parallel requests from returning together.
             tokio::time::sleep(backoff / 2 + backoff * u32::from(random::<1>()[0]) / 512).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
 
