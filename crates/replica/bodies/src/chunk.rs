@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use store::external::{PieceName, Shape};
 use store::vault::ChunkName;
 use types::Timestamp;
-use types::object::{Body, Chunk, PlacementId, SealedKey};
+use types::object::{Body, Chunk, Placement, PlacementId, SealedKey};
 
 use crate::keys::{BodyKey, ClusterKey};
 
@@ -30,6 +30,11 @@ impl WireChunk {
     /// The chunk at `index` of a body.
     pub fn new(placement: PlacementId, placed_at: Timestamp, index: u32, chunk: Chunk) -> Self {
         Self { placement, placed_at, index, chunk }
+    }
+
+    /// The chunks of a body, in order.
+    pub fn all_of(body: &Placement) -> impl Iterator<Item = Self> {
+        (0..body.chunks.len()).map(|index| Self::new(body.id, body.placed_at, index as u32, body.chunks[index]))
     }
 
     /// The name of one of its copies or shards.

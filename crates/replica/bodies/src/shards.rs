@@ -99,9 +99,14 @@ pub fn shapes((data, parity): (u8, u8)) -> impl Iterator<Item = Shape> {
     (0..data.saturating_add(parity)).map(move |shard| Shape { data, parity, shard })
 }
 
-/// The verified chunk, from the shards in the directories of stopped nodes.
+/// The verified chunk, from a copy or from shards in the directories of stopped nodes.
 #[boxed]
-pub async fn assemble(vaults: &[Vault], chunk: WireChunk, codes: &[(u8, u8)]) -> Option<Bytes> {
+pub async fn read_stopped(vaults: &[Vault], chunk: WireChunk, codes: &[(u8, u8)]) -> Option<Bytes> {
+    for vault in vaults {
+        if let Ok(bytes) = vault.get_named(chunk.name(), chunk.chunk.len).await {
+            return Some(bytes);
+        }
+    }
     for code in codes {
         let mut shards = Vec::new();
         for shape in shapes(*code) {

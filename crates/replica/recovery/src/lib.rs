@@ -9,3 +9,4 @@ pub mod repository;
 pub mod rescue;
 pub mod salvage;
 pub mod verify;
+mod walk;

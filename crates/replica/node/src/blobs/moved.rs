@@ -25,12 +25,7 @@ impl Blobs {
         let mut chunks = Vec::new();
         for (source, body) in bodies {
             self.placed.begin(body.id, self.membership().epoch, stripe.clone());
-            for (index, chunk) in (0..).zip(&body.chunks) {
-                chunks.push((
-                    WireChunk::new(source.id, source.placed_at, index, *chunk),
-                    (body.id, body.placed_at, index),
-                ));
-            }
+            chunks.extend(WireChunk::all_of(source).map(|chunk| (chunk, (body.id, body.placed_at, chunk.index))));
         }
         let (stripe, fetch) = (stripe.as_deref(), &fetch);
         let copies = stream::iter(chunks).map(move |(source, name)| async move {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bodies::chunk::WireChunk;
-use bodies::shards::assemble;
+use bodies::shards::read_stopped;
 use bytes::Bytes;
 use dace::Membership;
 use store::vault::Vault;
@@ -24,7 +24,7 @@ use crate::host::keys::{ClusterKey, Keys};
 /// The read path of a member, without links or jobs.
 pub struct ChunkReader {
     blobs: Blobs,
-    others: Vec<Vault>,
+    disks: Vec<Vault>,
     runtime: Handle,
 }
 
@@ -44,8 +44,9 @@ impl ChunkReader {
         let (_, alone) = watch::channel(Arc::new(Membership { members: vec![own], ..member.membership.clone() }));
         let host = Arc::new(Host::new(config, keys, scratch));
         let blobs = Blobs::new(host, vault_in(data)?, Arc::default(), alone, (own, catalog));
-        let others = others.iter().map(PathBuf::as_path).map(vault_in).collect::<Result<_, _>>()?;
-        Ok(Self { blobs, others, runtime })
+        let disks =
+            others.iter().map(|data| vault_in(data)).chain([Ok(blobs.vault.clone())]).collect::<Result<_, _>>()?;
+        Ok(Self { blobs, disks, runtime })
     }
 
     /// No job checks the vaults' markers here, and each read would wait for that. Every chunk is verified by its digest.
@@ -61,17 +62,10 @@ impl ChunkReader {
     /// The verified bytes of a chunk, or why they cannot be had. Blocks.
     pub fn read(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, String> {
         self.runtime.block_on(async {
-            for vault in &self.others {
-                if let Ok(bytes) = vault.get_named(chunk.name(), chunk.chunk.len).await {
-                    return Ok(bytes);
-                }
+            match read_stopped(&self.disks, chunk, &self.blobs.codes()).await {
+                Some(bytes) => Ok(bytes),
+                None => self.blobs.read_whole(chunk, whereabouts).await.map_err(|error| error.to_string()),
             }
-            let error = match self.blobs.read_whole(chunk, whereabouts).await {
-                Ok(bytes) => return Ok(bytes),
-                Err(error) => error.to_string(),
-            };
-            let all = [std::slice::from_ref(&self.blobs.vault), &self.others].concat();
-            assemble(&all, chunk, &self.blobs.codes()).await.ok_or(error)
         })
     }
 }

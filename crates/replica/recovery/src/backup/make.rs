@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::digest::StateDigest;
@@ -34,6 +33,7 @@ use super::{BackupError, BackupReport, io_at};
 use crate::progress::{Phase, Report, Unit};
 use crate::verify::shadow::ShadowState;
 use crate::verify::{CACHE_LEN, Chunks, copy_state, open_shadow};
+use crate::walk::each_row;
 
 /// A block of rows or entries is closed once it is this long.
 const BLOCK_LEN: usize = 1 << 20;
@@ -272,20 +272,15 @@ impl Out<'_> {
         let mut phase = Phase::new(report, "bodies", 0, Unit::Bytes);
         let mut seen: HashSet<PlacementId> = HashSet::new();
         let mut written = Ok(());
-        let mut visit = |body: &BodyAt| {
-            if let BodyAt::Placed(placement) = body
+        let walked = each_row(source.recovered.state.as_ref(), &mut |body| {
+            if let BodyAt::Placed(placement) = body.at
                 && written.is_ok()
                 && seen.insert(placement.id)
             {
                 written = self.body(&source.chunks, placement, &mut phase);
             }
-            if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        };
-        let state = Arc::clone(&source.recovered.state);
-        query::each_object(state.as_ref(), |_, row| visit(&row.body))
-            .and_then(|()| query::each_part(state.as_ref(), |_, _, row| visit(&row.body)))
-            .and_then(|()| query::each_segment(state.as_ref(), 0, |row| visit(&BodyAt::Placed(row.segment.placement))))
-            .map_err(|error| BackupError::Unsound(error.to_string()))?;
+        });
+        walked.map_err(|error| BackupError::Unsound(error.to_string()))?;
         written
     }
 

@@ -1,11 +1,9 @@
 //! Finds the large bodies that the segments of the catalog refer to.
 
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
-use catalog::query;
 use catalog::rows::{BodyAt, body_key};
 use node::export::segments::fingerprint;
 use node::export::snapshot::{Kind, Reference};
@@ -17,6 +15,7 @@ use types::state::{ReadError, StateRead, Table, Visit};
 use super::{RepositoryError, unverified};
 use crate::backup::items;
 use crate::rescue::Missing;
+use crate::walk::{Owner, each_row};
 
 /// Multipart objects whose names are remembered. The parts of further ones are named by their upload.
 const OWNERS_MAX: usize = 200_000;
@@ -50,11 +49,8 @@ pub(super) struct Body {
 
 impl Body {
     pub(super) fn chunks(&self) -> impl Iterator<Item = (WireChunk, Reference)> {
-        let Placement { id, placed_at, chunks } = &self.placement;
-        (0..).zip(chunks).map(move |(index, chunk)| {
-            let blob = Reference { kind: Kind::Chunk, len: chunk.len, digest: chunk.digest };
-            (WireChunk::new(*id, *placed_at, index, *chunk), blob)
-        })
+        WireChunk::all_of(&self.placement)
+            .map(|at| (at, Reference { kind: Kind::Chunk, len: at.chunk.len, digest: at.chunk.digest }))
     }
 }
 
@@ -69,36 +65,19 @@ pub(super) struct BodyFinder {
 impl BodyFinder {
     pub(super) fn find(&mut self, rows: &Rows) -> Result<Vec<Body>, ReadError> {
         let mut bodies = Vec::new();
-        query::each_object(rows, |place, row| {
-            let owner = Missing { bucket: place.bucket, key: place.key, version: row.version_text(), len: row.len };
-            match row.body {
-                BodyAt::Inline => {
-                    self.inline = self.inline.wrapping_add(fingerprint(&body_key(row.order, 0), &row.digest));
-                }
-                BodyAt::Placed(placement) => bodies.push(Body { owner, placement }),
-                BodyAt::Parts(holder) if self.owners.len() < OWNERS_MAX => drop(self.owners.insert(holder, owner)),
-                _ => {}
+        each_row(rows, &mut |body| match body.at {
+            BodyAt::Inline => {
+                self.inline = self.inline.wrapping_add(fingerprint(&body_key(body.order, body.number), &body.digest));
             }
-            ControlFlow::Continue(())
-        })?;
-        query::each_part(rows, |holder, number, row| {
-            if row.body == BodyAt::Inline {
-                self.inline = self.inline.wrapping_add(fingerprint(&body_key(row.order, number), &row.digest));
+            BodyAt::Placed(placement) => {
+                let object = if let Owner::Part(holder, _) = &body.owner { self.owners.get(holder) } else { None };
+                let owner = object.cloned().unwrap_or_else(|| Missing::of(body));
+                bodies.push(Body { owner, placement: placement.clone() });
             }
-            if let BodyAt::Placed(placement) = row.body {
-                let owner = self.owners.get(&holder).cloned().unwrap_or_else(|| Missing {
-                    bucket: String::new(),
-                    key: format!("part {number} of {}", holder.to_hex()),
-                    version: row.order.to_hex(),
-                    len: row.len,
-                });
-                bodies.push(Body { owner, placement });
+            BodyAt::Parts(holder) if self.owners.len() < OWNERS_MAX => {
+                drop(self.owners.insert(*holder, Missing::of(body)))
             }
-            ControlFlow::Continue(())
-        })?;
-        query::each_segment(rows, 0, |row| {
-            bodies.push(Body { owner: Missing::of_segment(&row), placement: row.segment.placement });
-            ControlFlow::Continue(())
+            _ => {}
         })?;
         Ok(bodies)
     }

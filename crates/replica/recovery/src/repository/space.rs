@@ -1,17 +1,15 @@
 //! Refuses a restore that cannot fit, before it downloads for hours.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::path::Path;
 
 use catalog::query;
-use catalog::rows::BodyAt;
 use node::error::StartError;
 use node::stopped::{faults_of, stored_len};
 use store::disk::usable_len;
 use store::vault::Vault;
 use types::limits::RESERVE_LEN;
-use types::object::Placement;
 use types::state::{ReadError, StateRead};
 use types::storage::Rule;
 
@@ -87,33 +85,13 @@ impl Space {
 /// The bytes that each of so many members stores on average, with the copies or shards that the buckets' placements ask for.
 pub(super) fn share(rows: &dyn StateRead, members: u32) -> Result<u64, ReadError> {
     let (members, default) = (members.max(1) as usize, query::storage(rows)?.default.unwrap_or(Rule::MEMBERS));
-    let mut rules = BTreeMap::new();
-    for (bucket, _) in query::buckets(rows)? {
-        rules.extend(query::rule(rows, &bucket)?.map(|rule| (bucket, rule)));
-    }
-    let (mut total, mut seen, mut of_parts) = (0, HashSet::new(), HashMap::new());
-    // Copies of an object share one body, while equal uploads do not.
-    let mut add = |body: &Placement, rule: Option<&Rule>| {
+    let rules: HashMap<_, _> = query::rules(rows)?.into_iter().collect();
+    let (mut total, mut seen) = (0, HashSet::new());
+    query::each_body(rows, |owner, body| {
+        // Copies of an object share one body, while equal uploads do not.
         if seen.insert(body.id) {
-            total += stored_len(body.len(), rule.unwrap_or(&default), members, faults_of(members));
+            total += stored_len(body.len(), rules.get(&owner.bucket).unwrap_or(&default), members, faults_of(members));
         }
-    };
-    query::each_object(rows, |place, row| {
-        match &row.body {
-            BodyAt::Placed(body) => add(body, rules.get(&place.bucket)),
-            BodyAt::Parts(holder) => of_parts.extend(rules.get(&place.bucket).map(|rule| (*holder, rule))),
-            _ => {}
-        }
-        ControlFlow::Continue(())
-    })?;
-    query::each_part(rows, |holder, _, row| {
-        if let BodyAt::Placed(body) = &row.body {
-            add(body, of_parts.get(&holder).copied());
-        }
-        ControlFlow::Continue(())
-    })?;
-    query::each_segment(rows, 0, |row| {
-        add(&row.segment.placement, None);
         ControlFlow::Continue(())
     })?;
     Ok(total / members as u64)

@@ -7,17 +7,18 @@ use std::path::PathBuf;
 
 use bodies::chunk::WireChunk;
 use catalog::query;
-use catalog::rows::{BodyAt, SegmentRow};
+use catalog::rows::BodyAt;
 use node::stopped::DataFolder;
 use serde::Serialize;
 use store::state::FjallState;
-use store::vault::{ChunkName, Vault};
+use store::vault::Vault;
 use types::object::{Placement, PlacementId};
 use types::state::ReadError;
 
 use super::RescueError;
 use crate::progress::{Phase, Report, Unit};
 use crate::verify::Chunks;
+use crate::walk::{Described, Owner, each_row};
 
 /// An object, or a part of an upload, whose bytes are in none of the vaults.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -33,8 +34,15 @@ pub struct Missing {
 }
 
 impl Missing {
-    pub(crate) fn of_segment(SegmentRow { order, segment }: &SegmentRow) -> Self {
-        Self { bucket: String::new(), key: segment.name(), version: order.to_hex(), len: segment.placement.len() }
+    pub(crate) fn of(body: &Described<'_>) -> Self {
+        let (bucket, key, version) = match body.owner {
+            Owner::Object(place, row) => (place.bucket.clone(), place.key.clone(), row.version_text()),
+            Owner::Part(holder, _) => {
+                (String::new(), format!("part {} of {}", body.number, holder.to_hex()), body.order.to_hex())
+            }
+            Owner::Segment(name) => (String::new(), name.to_owned(), body.order.to_hex()),
+        };
+        Self { bucket, key, version, len: body.len }
     }
 }
 
@@ -58,12 +66,6 @@ pub(super) struct Gathered {
     pub(super) outages: Vec<String>,
 }
 
-/// A body that the state refers to, and what it is called.
-struct Wanted {
-    name: Missing,
-    placement: Placement,
-}
-
 /// Copies every body that the state refers to into the vault of the new folder. Each chunk is compared with its digest.
 /// A chunk without a good copy is decoded from the shards of all the members together.
 pub(super) fn gather(
@@ -74,42 +76,31 @@ pub(super) fn gather(
     report: Report<'_>,
 ) -> Result<Gathered, RescueError> {
     let storage = query::storage(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
-    let mut outages = Vec::new();
-    let mut open = |path: PathBuf| {
+    let (mut vaults, mut outages) = (Vec::new(), Vec::new());
+    for path in core::iter::once(source.vault()).chain(also.iter().map(|data| data.join("vault"))) {
         let vault = Vault::existing(&path).map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
         outages.extend(vault.outage());
-        let chunks = Chunks::new(vault).map_err(super::io_at(&path))?.with_codes(storage.codes());
-        let names = chunks.list().map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
-        Ok::<_, RescueError>((chunks, names))
-    };
-    let mut vaults = Vec::new();
-    let mut places: HashMap<ChunkName, Vec<usize>> = HashMap::new();
-    for path in core::iter::once(source.vault()).chain(also.iter().map(|data| data.join("vault"))) {
-        let (chunks, names) = open(path)?;
-        names.into_iter().for_each(|name| places.entry(name).or_default().push(vaults.len()));
-        vaults.push(chunks);
+        // The bodies in a directory that cannot be read must not be reported as lost.
+        let listed = Chunks::new(vault.clone()).map_err(super::io_at(&path))?.list();
+        listed.map_err(|error| RescueError::Unusable(path, error.to_string()))?;
+        vaults.push(vault);
     }
     let vault = Vault::local(target.vault()).map_err(|error| node::error::StartError::Vault(error.to_string()))?;
-    let new = Chunks::new(vault).map_err(super::io_at(target.root()))?;
+    let new = Chunks::new(vault).map_err(super::io_at(target.root()))?.with_codes(storage.codes());
     let wanted = wanted(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
-    let total = wanted.iter().map(|wanted| wanted.placement.len()).sum();
+    let total = wanted.iter().map(|(_, placement)| placement.len()).sum();
     let mut phase = Phase::new(report, "bodies", total, Unit::Bytes);
     let (external, segments) = classify(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
     let (mut missing, mut missing_segments, mut in_vaults) = (Vec::new(), 0, 0);
-    for Wanted { name, placement } in wanted {
+    for (name, placement) in wanted {
         let mut is_whole = true;
-        for (index, chunk) in (0..).zip(&placement.chunks) {
-            let (id, placed_at) = (placement.id, placement.placed_at);
-            let chunk_name = ChunkName { placement: id, placed_at, index, digest: chunk.digest };
-            let places = places.get(&chunk_name).map(Vec::as_slice).unwrap_or_default();
-            let found = places.iter().find_map(|at| vaults[*at].get(chunk_name, chunk.len).ok());
-            let assemble = || vaults[0].assemble(&vaults[1..], WireChunk::new(id, placed_at, index, *chunk));
-            let Some(bytes) = found.or_else(assemble) else {
+        for chunk in WireChunk::all_of(&placement) {
+            let Some(bytes) = new.read_from(&vaults, chunk) else {
                 is_whole = false;
                 break;
             };
             phase.add(bytes.len() as u64);
-            let put = new.put(id, placed_at, index, bytes);
+            let put = new.put(chunk.placement, chunk.placed_at, chunk.index, bytes);
             put.map_err(|error| super::io_at(target.root())(std::io::Error::other(error.to_string())))?;
         }
         if !is_whole && external.contains(&placement.id) {
@@ -137,36 +128,14 @@ fn classify(state: &FjallState) -> Result<(HashSet<PlacementId>, HashSet<Placeme
 }
 
 /// Every placement once, with the first that refers to it.
-fn wanted(state: &FjallState) -> Result<Vec<Wanted>, ReadError> {
+fn wanted(state: &FjallState) -> Result<Vec<(Missing, Placement)>, ReadError> {
     let (mut seen, mut wanted) = (HashSet::new(), Vec::new());
-    let mut want = |body: &BodyAt, name: &dyn Fn() -> Missing| {
-        if let BodyAt::Placed(placement) = body
+    each_row(state, &mut |body| {
+        if let BodyAt::Placed(placement) = body.at
             && seen.insert(placement.id)
         {
-            wanted.push(Wanted { name: name(), placement: placement.clone() });
+            wanted.push((Missing::of(body), placement.clone()));
         }
-        ControlFlow::Continue(())
-    };
-    query::each_object(state, |place, row| {
-        let name = || Missing {
-            bucket: place.bucket.clone(),
-            key: place.key.clone(),
-            version: row.version_text(),
-            len: row.len,
-        };
-        want(&row.body, &name)
-    })?;
-    query::each_part(state, |holder, number, row| {
-        let name = || Missing {
-            bucket: String::new(),
-            key: format!("part {number} of {}", holder.to_hex()),
-            version: row.order.to_hex(),
-            len: row.len,
-        };
-        want(&row.body, &name)
-    })?;
-    query::each_segment(state, 0, |row| {
-        want(&BodyAt::Placed(row.segment.placement.clone()), &|| Missing::of_segment(&row))
     })?;
     Ok(wanted)
 }

@@ -98,8 +98,7 @@ impl<'a> Saver<'a> {
             }
             SegmentAt::Placed(placement) => {
                 let whereabouts = Whereabouts::default();
-                for (index, chunk) in (0..).zip(&placement.chunks) {
-                    let chunk = WireChunk::new(placement.id, placement.placed_at, index, *chunk);
+                for chunk in WireChunk::all_of(placement) {
                     write(self.sources.read(chunk, &whereabouts).map_err(Unsaved::Missing)?)?;
                 }
             }

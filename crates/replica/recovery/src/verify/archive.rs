@@ -27,11 +27,10 @@ pub(crate) fn connect(
 /// Reads the archive from copies or shards in these vault directories. One that does not open is skipped.
 pub(crate) fn connect_vaults(log: &LogFiles, state: &Arc<FjallState>, paths: impl IntoIterator<Item = PathBuf>) {
     let storage = query::storage(state.as_ref()).unwrap_or_default();
-    let open = |path| Some(Chunks::new(Vault::existing(path).ok()?).ok()?.with_codes(storage.codes()));
-    let vaults: Vec<Chunks> = paths.into_iter().filter_map(open).collect();
+    let vaults: Vec<Vault> = paths.into_iter().filter_map(|path| Vault::existing(path).ok()).collect();
+    let chunks = vaults.first().and_then(|first| Some(Chunks::new(first.clone()).ok()?.with_codes(storage.codes())));
     connect(log, state, move |chunk| {
-        let copy = vaults.iter().find_map(|vault| vault.get(chunk.name(), chunk.chunk.len).ok());
-        let assemble = || vaults.split_first().and_then(|(first, others)| first.assemble(others, chunk));
-        copy.or_else(assemble).ok_or_else(|| "these disks do not hold it".to_owned())
+        let read = chunks.as_ref().and_then(|chunks| chunks.read_from(&vaults, chunk));
+        read.ok_or_else(|| "these disks do not hold it".to_owned())
     });
 }

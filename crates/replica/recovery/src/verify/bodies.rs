@@ -6,18 +6,18 @@ use std::collections::HashSet;
 use bodies::chunk::content_digest;
 use bodies::keys::{BodyKey, BodyKeyError, ClusterKey};
 use bytes::Bytes;
-use catalog::query;
-use catalog::rows::{BodyAt, ObjectRow, PartRow, SegmentRow, body_key};
+use catalog::query::{self, ObjectPlace};
+use catalog::rows::{BodyAt, BucketRow, ObjectRow, body_key};
 use md5::{Digest as _, Md5};
 use store::state::FjallState;
 use store::vault::VaultError;
-use types::OrderKey;
 use types::limits::CHUNK_LEN;
-use types::object::{Placement, PlacementId, SealedKey};
+use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead, Table};
 
 use super::{Chunks, Found, hex};
 use crate::progress::{Phase, Report, Unit};
+use crate::walk::{Described, Owner, each_row};
 
 /// `is_shared`: other members have bodies, too, so that one that is not here is no defect.
 pub(super) fn check(
@@ -43,7 +43,7 @@ pub(super) fn check(
         inline: Tally::default(),
         references: Tally::default(),
     };
-    if let Err(error) = bodies.walk() {
+    if let Err(error) = each_row(state, &mut |body| bodies.row(body)) {
         bodies.found.finding("state, table catalog", error);
         return;
     }
@@ -87,18 +87,6 @@ fn update(md5: &mut Md5, key: Option<&BodyKey>, index: u32, bytes: &[u8]) {
     md5.update(&plain);
 }
 
-/// A body as a row describes it.
-struct Described<'a> {
-    order: OrderKey,
-    number: u16,
-    len: u64,
-    digest: [u8; 32],
-    /// MD5 of the plain bytes.
-    md5: [u8; 16],
-    at: &'a BodyAt,
-    sealed_key: Option<&'a SealedKey>,
-}
-
 struct Bodies<'a> {
     state: &'a FjallState,
     cluster: &'a ClusterKey,
@@ -117,86 +105,53 @@ struct Bodies<'a> {
 }
 
 impl Bodies<'_> {
-    fn walk(&mut self) -> Result<(), ReadError> {
-        let state = self.state;
-        query::each_object(state, |place, row| {
-            self.found.report.objects += 1;
-            let kept = if place.is_history { " in the bucket's history" } else { "" };
-            let name = format!("object {}/{}, version {}{kept}", place.bucket, place.key, row.version_text());
-            // The parts of an object arrive over several commands of a move.
-            let is_arriving =
-                |bucket: catalog::rows::BucketRow| bucket.hides_rows() && bucket.admits(Some(&place.key)).is_err();
-            if !matches!(row.body, BodyAt::Parts(_))
-                || !query::bucket(state, &place.bucket).is_ok_and(|bucket| bucket.is_some_and(is_arriving))
-            {
-                self.object(&name, &row);
+    fn row(&mut self, body: &Described<'_>) {
+        match body.owner {
+            Owner::Object(place, row) => self.object(place, row, body),
+            Owner::Part(holder, row) => {
+                self.body(&format!("part {} of {}", body.number, holder.to_hex()), body, Some(row.md5))
             }
-            ControlFlow::Continue(())
-        })?;
-        query::each_part(state, |holder, number, row| {
-            self.part(holder, number, &row);
-            ControlFlow::Continue(())
-        })?;
-        query::each_segment(state, 0, |SegmentRow { order, segment }| {
-            let (len, digest) = (segment.placement.len(), content_digest(&segment.placement.chunks));
-            let (name, at) = (segment.name(), &BodyAt::Placed(segment.placement));
-            self.body(&name, &Described { order, number: 0, len, digest, md5: [0; 16], at, sealed_key: None }, false);
-            ControlFlow::Continue(())
-        })
+            Owner::Segment(name) => self.body(name, body, None),
+        }
     }
 
-    fn object(&mut self, name: &str, row: &ObjectRow) {
-        if let BodyAt::Parts(_) = row.body {
-            // The bytes are checked with the parts; here, that all of them are there.
-            match query::layout(self.state, row, 0..row.len) {
-                Ok(segments) if segments.iter().map(|segment| segment.len).sum::<u64>() == row.len => {}
-                Ok(_) => self.found.finding(name, "its parts do not add up to its length"),
-                Err(error) => self.found.finding(name, error),
-            }
+    fn object(&mut self, place: &ObjectPlace, row: &ObjectRow, body: &Described<'_>) {
+        self.found.report.objects += 1;
+        let kept = if place.is_history { " in the bucket's history" } else { "" };
+        let name = format!("object {}/{}, version {}{kept}", place.bucket, place.key, row.version_text());
+        if !matches!(row.body, BodyAt::Parts(_)) {
+            // The ETag of a multipart upload is no MD5 of the bytes.
+            return self.body(&name, body, (row.parts == 0 && !row.marker).then_some(row.md5));
+        }
+        // The parts of an object arrive over several commands of a move.
+        let is_arriving = |bucket: BucketRow| bucket.hides_rows() && bucket.admits(Some(&place.key)).is_err();
+        if query::bucket(self.state, &place.bucket).is_ok_and(|bucket| bucket.is_some_and(is_arriving)) {
             return;
         }
-        let body = Described {
-            order: row.order,
-            number: 0,
-            len: row.len,
-            digest: row.digest,
-            md5: row.md5,
-            at: &row.body,
-            sealed_key: row.sealed_key.as_ref(),
-        };
-        // The tag of what was uploaded in parts is no MD5 of the bytes.
-        self.body(name, &body, row.parts == 0 && !row.marker);
+        // The bytes are checked with the parts; here, that all of them are there.
+        match query::layout(self.state, row, 0..row.len) {
+            Ok(segments) if segments.iter().map(|segment| segment.len).sum::<u64>() == row.len => {}
+            Ok(_) => self.found.finding(name, "its parts do not add up to its length"),
+            Err(error) => self.found.finding(name, error),
+        }
     }
 
-    fn part(&mut self, holder: OrderKey, number: u16, row: &PartRow) {
-        let name = format!("part {number} of {}", holder.to_hex());
-        let body = Described {
-            order: row.order,
-            number,
-            len: row.len,
-            digest: row.digest,
-            md5: row.md5,
-            at: &row.body,
-            sealed_key: row.sealed_key.as_ref(),
-        };
-        self.body(&name, &body, true);
-    }
-
-    fn body(&mut self, name: &str, body: &Described<'_>, has_md5: bool) {
+    /// `etag` is the MD5 of the plain bytes, if the row has it.
+    fn body(&mut self, name: &str, body: &Described<'_>, etag: Option<[u8; 16]>) {
         match body.at {
             BodyAt::Nothing if body.len == 0 => {}
             BodyAt::Nothing => self.found.finding(name, "it has a length but no bytes"),
             BodyAt::Parts(_) => self.found.finding(name, "a part has parts"),
-            BodyAt::Inline => self.inline(name, body, has_md5),
+            BodyAt::Inline => self.inline(name, body, etag),
             BodyAt::Placed(placement) => {
                 let key = [&placement.id.0[..], &body_key(body.order, body.number)].concat();
                 self.references.add(&key);
-                self.placed(name, body, placement, has_md5);
+                self.placed(name, body, placement, etag);
             }
         }
     }
 
-    fn inline(&mut self, name: &str, body: &Described<'_>, has_md5: bool) {
+    fn inline(&mut self, name: &str, body: &Described<'_>, etag: Option<[u8; 16]>) {
         let key = body_key(body.order, body.number);
         if self.may_lack && matches!(self.state.get(Table::Bodies, &key), Ok(None)) {
             return;
@@ -211,7 +166,7 @@ impl Bodies<'_> {
                     self.found.finding(name, "its bytes do not match its digest");
                 } else if let Ok(key) = self.key(name, body) {
                     update(&mut md5, key.as_ref(), 0, &bytes);
-                    self.compare(name, body, has_md5, md5);
+                    self.compare(name, etag, md5);
                 }
                 self.count(&bytes);
                 self.found.report.bodies += 1;
@@ -219,7 +174,7 @@ impl Bodies<'_> {
         }
     }
 
-    fn placed(&mut self, name: &str, body: &Described<'_>, placement: &Placement, has_md5: bool) {
+    fn placed(&mut self, name: &str, body: &Described<'_>, placement: &Placement, etag: Option<[u8; 16]>) {
         if content_digest(&placement.chunks) != body.digest || placement.len() != body.len {
             self.found.finding(name, "its chunks do not match its digest");
         }
@@ -247,7 +202,7 @@ impl Bodies<'_> {
             return;
         }
         if whole {
-            self.compare(name, body, has_md5, md5);
+            self.compare(name, etag, md5);
         }
         self.found.report.bodies += 1;
     }
@@ -255,12 +210,16 @@ impl Bodies<'_> {
     /// What the bytes of a body are encrypted with, if they are. A key that does not open is a finding.
     fn key(&mut self, name: &str, body: &Described<'_>) -> Result<Option<BodyKey>, BodyKeyError> {
         let open = |sealed| self.cluster.open_body_key(sealed, &body.digest);
-        let key = body.sealed_key.map(open).transpose();
-        key.inspect_err(|error| self.found.finding(name, error))
+        let sealed = match body.owner {
+            Owner::Object(_, row) => row.sealed_key.as_ref(),
+            Owner::Part(_, row) => row.sealed_key.as_ref(),
+            Owner::Segment(_) => None,
+        };
+        sealed.map(open).transpose().inspect_err(|error| self.found.finding(name, error))
     }
 
-    fn compare(&mut self, name: &str, body: &Described<'_>, has_md5: bool, md5: Md5) {
-        if has_md5 && body.md5 != <[u8; 16]>::from(md5.finalize()) {
+    fn compare(&mut self, name: &str, etag: Option<[u8; 16]>, md5: Md5) {
+        if etag.is_some_and(|etag| etag != <[u8; 16]>::from(md5.finalize())) {
             self.found.finding(name, "its ETag is not the MD5 of its bytes");
         }
     }
@@ -319,15 +278,8 @@ impl Bodies<'_> {
     /// Names rows in the table of bodies that no object or part refers to.
     fn name_strays(&mut self) -> Result<(), ReadError> {
         let mut referred: HashSet<Vec<u8>> = HashSet::new();
-        query::each_object(self.state, |_, row| {
-            referred.extend(row.body_key().map(|key| key.to_vec()));
-            ControlFlow::Continue(())
-        })?;
-        query::each_part(self.state, |_, number, row| {
-            if matches!(row.body, BodyAt::Inline) {
-                referred.insert(body_key(row.order, number).to_vec());
-            }
-            ControlFlow::Continue(())
+        each_row(self.state, &mut |body| {
+            referred.extend((*body.at == BodyAt::Inline).then(|| body_key(body.order, body.number).to_vec()));
         })?;
         self.state.scan(Table::Bodies, b"", b"", &mut |key, _| {
             if !referred.contains(key) {

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::mpsc;
 
 use bodies::chunk::WireChunk;
-use bodies::shards::assemble;
+use bodies::shards::read_stopped;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use store::external::PieceName;
@@ -31,40 +31,42 @@ impl Chunks {
         Ok(Self { vault, codes: Vec::new(), runtime: Some(runtime) })
     }
 
-    /// Makes [`Chunks::each`] and [`Chunks::assemble`] read shards of these codes.
+    /// Makes [`Chunks::each`] and [`Chunks::read_from`] read shards of these codes.
     pub(crate) fn with_codes(mut self, codes: &[(u8, u8)]) -> Self {
         self.codes = codes.to_vec();
         self
     }
 
-    /// A verified chunk, from the shards in this vault and in others.
-    pub(crate) fn assemble(&self, others: &[Self], chunk: WireChunk) -> Option<Bytes> {
-        let vaults: Vec<Vault> = [self].into_iter().chain(others).map(|chunks| chunks.vault.clone()).collect();
-        let codes = self.codes.clone();
-        self.run(async move { assemble(&vaults, chunk, &codes).await }).ok()?
+    /// A verified chunk, from the copies or shards in any of these vaults.
+    pub(crate) fn read_from(&self, vaults: &[Vault], chunk: WireChunk) -> Option<Bytes> {
+        let (vaults, codes) = (vaults.to_vec(), self.codes.clone());
+        self.run(async move { Ok(read_stopped(&vaults, chunk, &codes).await) }).ok()?
     }
 
     /// The names of the shards whose placement ID begins with this byte.
     pub(crate) fn list_shards(&self, prefix: u8) -> Result<Vec<(PieceName, u64)>, VaultError> {
         let vault = self.vault.clone();
-        self.run(async move { vault.list_shards(prefix).await }).unwrap_or_else(|error| Err(failed(&error)))
+        self.run(async move { vault.list_shards(prefix).await })
     }
 
     /// Compares a shard with its checksum.
     pub(crate) fn check_shard(&self, name: PieceName) -> Result<(), VaultError> {
         let vault = self.vault.clone();
-        self.run(async move { vault.get_shard(name).await.map(drop) }).unwrap_or_else(|error| Err(failed(&error)))
+        self.run(async move { vault.get_shard(name).await.map(drop) })
     }
 
     /// Runs a future to its end, wherever the caller is.
-    fn run<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> io::Result<T> {
+    fn run<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = Result<T, VaultError>> + Send + 'static,
+    ) -> Result<T, VaultError> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let runtime = self.runtime.as_ref().expect("it is there until this is dropped");
         runtime.spawn(async move {
             // Nobody waits any more only when the caller panicked.
             let _ = sender.send(future.await);
         });
-        receiver.recv().map_err(|_| io::Error::other("a task of the vault panicked"))
+        receiver.recv().unwrap_or_else(|_| Err(panicked()))
     }
 
     /// Gives each chunk of a body, checked against its digest, in order; goes on after one that fails.
@@ -74,9 +76,7 @@ impl Chunks {
         let (vault, placement, codes) = (self.vault.clone(), placement.clone(), self.codes.clone());
         let runtime = self.runtime.as_ref().expect("it is there until this is dropped");
         runtime.spawn(async move {
-            let chunk =
-                |index| WireChunk::new(placement.id, placement.placed_at, index, placement.chunks[index as usize]);
-            let reads = (0..count).map(|index| read(&vault, chunk(index), &codes));
+            let reads = WireChunk::all_of(&placement).map(|chunk| read(&vault, chunk, &codes));
             let mut reads = futures::stream::iter(reads).buffered(READ_AHEAD);
             while let Some(read) = reads.next().await {
                 // Waiting here holds up this runtime's one task only.
@@ -86,22 +86,14 @@ impl Chunks {
             }
         });
         for index in 0..count {
-            let lost =
-                || VaultError::Io { file: "the vault".to_owned(), reason: "one of its tasks panicked".to_owned() };
-            visit(index, receiver.recv().unwrap_or_else(|_| Err(lost())));
+            visit(index, receiver.recv().unwrap_or_else(|_| Err(panicked())));
         }
-    }
-
-    /// The bytes of one chunk, checked against its digest.
-    pub(crate) fn get(&self, name: ChunkName, len: u32) -> Result<Bytes, VaultError> {
-        let vault = self.vault.clone();
-        self.run(async move { vault.get_named(name, len).await }).unwrap_or_else(|error| Err(failed(&error)))
     }
 
     /// The names of all chunks.
     pub(crate) fn list(&self) -> Result<Vec<ChunkName>, VaultError> {
         let vault = self.vault.clone();
-        self.run(async move { vault.list().await }).unwrap_or_else(|error| Err(failed(&error)))
+        self.run(async move { vault.list().await })
     }
 
     /// Places a chunk, durably.
@@ -114,7 +106,6 @@ impl Chunks {
     ) -> Result<Chunk, VaultError> {
         let vault = self.vault.clone();
         self.run(async move { vault.put_chunk(id, placed_at, index, bytes).await })
-            .unwrap_or_else(|error| Err(failed(&error)))
     }
 }
 
@@ -122,14 +113,14 @@ impl Chunks {
 async fn read(vault: &Vault, chunk: WireChunk, codes: &[(u8, u8)]) -> Result<Bytes, VaultError> {
     match vault.get_named(chunk.name(), chunk.chunk.len).await {
         Err(missing @ VaultError::Missing(_)) => {
-            assemble(std::slice::from_ref(vault), chunk, codes).await.ok_or(missing)
+            read_stopped(std::slice::from_ref(vault), chunk, codes).await.ok_or(missing)
         }
         copy => copy,
     }
 }
 
-fn failed(error: &io::Error) -> VaultError {
-    VaultError::Io { file: "the vault".to_owned(), reason: error.to_string() }
+fn panicked() -> VaultError {
+    VaultError::Io { file: "the vault".to_owned(), reason: "one of its tasks panicked".to_owned() }
 }
 
 impl Drop for Chunks {
