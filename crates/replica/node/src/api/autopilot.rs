@@ -16,11 +16,9 @@ use crate::error::WriteError;
 use crate::group::autopilot::AutopilotStatus;
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{PilotQuestion, Request, ask_peer};
+use crate::net::requests::{PilotQuestion, Request};
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of the pilot's response.
-const ANSWER_LEN_MAX: usize = 4 << 20;
 
 /// Why the autopilot cannot be asked or set.
 #[derive(Debug, thiserror::Error)]
@@ -140,8 +138,7 @@ impl Node {
             answer(group, question).await
         } else {
             let link = group.links.link_to(pilot).ok_or(AutopilotError::NoPilot)?;
-            let request = Request::AskPilot(question);
-            ask_peer(link.as_ref(), &request, ANSWER_LEN_MAX, QUESTION_TIMEOUT).await.ok().flatten()
+            Request::ask_pilot(question).send(link.as_ref(), QUESTION_TIMEOUT).await.ok().flatten()
         };
         text.and_then(|text| serde_json::from_str(&text).ok()).ok_or(AutopilotError::NoPilot)
     }

@@ -8,8 +8,8 @@ use types::{Op, Outcome, Timestamp};
 
 use super::Node;
 use crate::error::WriteError;
-use crate::group::duty::Fitness;
 use crate::group::watch::{Watch, WatchError, WatchFrom};
+use crate::net::responses::Fitness;
 
 impl Node {
     /// The notification targets and their progress, as far as this node knows.

@@ -16,10 +16,7 @@ use crate::error::{ChangeError, WriteError};
 use crate::group::reconfig::{self, Change};
 use crate::jobs::health::guards;
 use crate::jobs::health::permit::{self, StopRefusal};
-use crate::net::requests::{Request, decode};
-
-/// Bytes of the response to [`Request::Promote`].
-const PROMOTED_LEN_MAX: usize = 64;
+use crate::net::requests::{Raw, Request, decode};
 
 /// Why an operator's request was not carried out.
 #[derive(Debug, thiserror::Error)]
@@ -107,9 +104,9 @@ impl Node {
     pub async fn request_membership(&self) -> Result<(), OperateError> {
         let mut reason = "no member is reachable".to_owned();
         for link in self.group().links.nearest_first() {
-            match link.request(Request::Promote.to_bytes(), PROMOTED_LEN_MAX).await {
-                Ok(response) if response.is_empty() => return Ok(()),
-                Ok(response) => match decode(&response) {
+            match Request::promote().send_untimed(link.as_ref()).await {
+                Ok(Raw(response)) if response.is_empty() => return Ok(()),
+                Ok(Raw(response)) => match decode(&response) {
                     Ok(old) => return Err(OperateError::NamesakeRunning(ChangeError::Running(old).to_string())),
                     Err(error) => reason = error.to_string(),
                 },

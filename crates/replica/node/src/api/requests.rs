@@ -17,7 +17,7 @@ use crate::group::repair::peers;
 use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
 use crate::net::LinkClosed;
-use crate::net::requests::{Request, encode};
+use crate::net::requests::{Raw, Request, decode, encode, respond};
 use driver::FrameError;
 
 /// Why a peer's request was not served.
@@ -52,97 +52,85 @@ pub(super) async fn serve(
     bytes: &[u8],
 ) -> Result<Bytes, RequestError> {
     let snapshots = &group.transfer.snapshots;
-    Ok(match Request::from_bytes(bytes)? {
-        Request::Give(chunk) => group.blobs.give_chunk(chunk).await?,
-        Request::Keep(chunk) => {
+    Ok(match decode(bytes)? {
+        Request::Give(chunk, reply) => respond(reply, Raw(group.blobs.give_chunk(chunk).await?)),
+        Request::Keep(chunk, _) => {
             let link = group.links.link_to(peer).ok_or(LinkClosed)?;
             group.blobs.keep_chunk(link.as_ref(), chunk).await?;
             Bytes::new()
         }
-        Request::Push(chunk, bytes) => group.blobs.take_chunk(chunk, bytes).await.map(|()| Bytes::new())?,
+        Request::Push(chunk, bytes, _) => group.blobs.take_chunk(chunk, bytes).await.map(|()| Bytes::new())?,
         Request::Shards(request) => Box::pin(group.blobs.serve_shards(request)).await?,
-        Request::GiveRange(chunk, start, end) => group.blobs.give_range(chunk, start, end).await?,
-        Request::Secure(epoch) => {
-            peers::serve(group, Request::Settle(epoch, 0)).await?;
+        Request::GiveRange(chunk, start, end, reply) => {
+            respond(reply, Raw(group.blobs.give_range(chunk, start, end).await?))
+        }
+        Request::Secure(epoch, reply) => {
+            peers::serve(group, Request::settle(epoch, 0).request).await?;
             let secured = Box::pin(secure::after(group, &group.members.current())).await;
-            encode(&secured.err().map(|error| error.to_string()))
+            respond(reply, secured.err().map(|error| error.to_string()))
         }
-        request @ (Request::ListChunks(..)
-        | Request::Confirm(..)
-        | Request::Fetch(_)
-        | Request::ReleaseChunk(_)
-        | Request::Discard(..)
-        | Request::Fence(_)
-        | Request::Settle(..)
-        | Request::Clear(_)
-        | Request::Publish(_)
-        | Request::Scrubbed(_)
-        | Request::PauseCollection(..)
-        | Request::CheckMetadata(_)
-        | Request::InUse(_)
-        | Request::Vaults(_)
-        | Request::TestVault(..)) => Box::pin(peers::serve(group, request)).await?,
-        Request::Backup(request) => Box::pin(exports.serve_peer(group, &request)).await?,
-        Request::DelayHandovers => {
+        Request::Backup(request, reply) => respond(reply, Raw(Box::pin(exports.serve_peer(group, &request)).await?)),
+        Request::DelayHandovers(reply) => {
             group.cluster.moves.delay_handovers();
-            encode(&true)
+            respond(reply, true)
         }
-        Request::Hold => encode(&hold_all(group).await?),
-        Request::Snapshot => snapshots.offer().await?,
-        Request::Rows(number, table, after, until) => {
-            snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), None).await?
+        Request::Hold(reply) => respond(reply, hold_all(group).await?),
+        Request::Snapshot(reply) => respond(reply, snapshots.offer().await?),
+        Request::Rows(number, table, after, until, reply) => {
+            snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), None, reply).await?
         }
-        Request::RowsPiece(number, table, after, until, index) => {
-            snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), Some(index)).await?
+        Request::RowsPiece(number, table, after, until, index, reply) => {
+            snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), Some(index), reply).await?
         }
-        Request::Compare(number, table, after, spans) => {
-            snapshots.compare(number, table, after.map(Vec::from), spans).await?
+        Request::Compare(number, table, after, spans, reply) => {
+            respond(reply, snapshots.compare(number, table, after.map(Vec::from), spans).await?)
         }
-        Request::Entries(number, from, until) => snapshots.entries(number, from, until).await?,
-        Request::InlineBody(key) => snapshots.inline_body(key.into()).await?,
-        Request::LedgerRows(from, until) => snapshots.ledger_rows(from, until).await?,
-        Request::Release(number) => {
+        Request::Entries(number, from, until, reply) => snapshots.entries(number, from, until, reply).await?,
+        Request::InlineBody(key, reply) => respond(reply, Raw(snapshots.inline_body(key.into()).await?)),
+        Request::LedgerRows(from, until, reply) => respond(reply, snapshots.ledger_rows(from, until).await?),
+        Request::Release(number, _) => {
             snapshots.release(number);
             Bytes::new()
         }
-        Request::Learn => {
+        Request::Learn(reply) => {
             let is_member = group.members.current().has(group.identity.replica);
-            encode(&group.transfer.learner.learn(is_member).await)
+            respond(reply, group.transfer.learner.learn(is_member).await)
         }
-        Request::Handover(epoch) => group.ledger.handover(epoch).unwrap_or_default().into(),
-        Request::Promote => match Box::pin(succession::promote(group, peer)).await {
+        Request::Handover(epoch, reply) => respond(reply, Raw(group.ledger.handover(epoch).unwrap_or_default().into())),
+        Request::Promote(_) => match Box::pin(succession::promote(group, peer)).await {
             Err(ChangeError::Running(old)) => encode(&old),
             promoted => promoted.map(|()| Bytes::new())?,
         },
-        Request::Drain(is_leaving) => {
+        Request::Drain(is_leaving, reply) => {
             // A node that has only joined must not be able to take members out of service.
             let is_from_member = group.members.current().has(peer);
-            encode(&(!is_from_member || drain::serve(group, is_leaving, 0)))
+            respond(reply, !is_from_member || drain::serve(group, is_leaving, 0))
         }
-        Request::Root => encode(&group.cluster.reachable_root()),
-        Request::Nodes => directory::answer(&group.members)?,
-        Request::Observe(plan) => encode(&group.autopilot.report(peer, plan)),
-        Request::Follow(plan) => {
+        Request::Root(reply) => respond(reply, group.cluster.reachable_root()),
+        Request::Nodes(reply) => respond(reply, directory::answer(&group.members)?),
+        Request::Observe(plan, reply) => respond(reply, group.autopilot.report(peer, plan)),
+        Request::Follow(plan, _) => {
             group.autopilot.follow(peer, Some(plan));
             Bytes::new()
         }
-        Request::Remember(lesson) => {
+        Request::Remember(lesson, _) => {
             group.autopilot.remember(peer, *lesson);
             Bytes::new()
         }
-        Request::Recall => encode(&group.autopilot.lessons(peer)),
-        Request::AskPilot(question) => encode(&super::autopilot::answer(group, question).await),
-        Request::Activity => encode(&super::activity::report(group).to_string()),
-        Request::Fitness => encode(&crate::jobs::duty::own_fitness(group)),
-        Request::Erased => encode(&*erasure.lock()),
-        Request::Store => {
+        Request::Recall(reply) => respond(reply, group.autopilot.lessons(peer)),
+        Request::AskPilot(question, reply) => respond(reply, super::autopilot::answer(group, question).await),
+        Request::Activity(reply) => respond(reply, super::activity::report(group).to_string()),
+        Request::Fitness(reply) => respond(reply, crate::jobs::duty::own_fitness(group)),
+        Request::Erased(reply) => respond(reply, erasure.lock().clone()),
+        Request::Store(_) => {
             group.inbox.tell(Event::Store);
             Bytes::new()
         }
-        Request::KeyUsage(only) => encode(&group.host.key_usage.entries(only)),
-        Request::Rotation => encode(&group.host.keys.rotation.applied()),
-        Request::RotationSecret(request) => encode(&crate::jobs::rotation::serve(group, peer, &request)?),
-        Request::Logic => encode(&catalog::LOGIC_VERSION),
-        Request::Propose(command) => group.writes.serve_forwarded(&command).await,
+        Request::KeyUsage(only, reply) => respond(reply, group.host.key_usage.entries(only)),
+        Request::Rotation(reply) => respond(reply, group.host.keys.rotation.applied()),
+        Request::RotationSecret(request, reply) => respond(reply, crate::jobs::rotation::serve(group, peer, &request)?),
+        Request::Logic(reply) => respond(reply, catalog::LOGIC_VERSION),
+        Request::Propose(command, reply) => respond(reply, group.writes.serve_forwarded(&command).await),
+        repair => Box::pin(peers::serve(group, repair)).await?,
     })
 }

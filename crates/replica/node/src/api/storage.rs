@@ -159,7 +159,7 @@ impl Scrub {
             let (report, membership) = (self.findings.lock().report.clone(), group.members.current());
             let vaults = group.blobs.vaults().map_or(0, |vaults| vaults.handles.len());
             if report.member_bytes.len() == membership.members.len() && report.vault_bytes.len() == vaults {
-                repair::tell(group, &membership, &Request::Scrubbed(self.began_ms)).await;
+                repair::tell(group, &membership, &Request::scrubbed(self.began_ms)).await;
             }
             repair::publish(group, report).await;
         }
@@ -416,11 +416,10 @@ impl Node {
         vault.check_endpoint().await.map_err(|error| format!("{}: {error}", self.label(self.replica())))?;
         let written = vault.call(|client| async move { client.put_probe(&token).await }).await;
         written.map_err(|failure| format!("{}: {}", self.label(self.replica()), failure.source))?;
-        let request = Request::TestVault(spec.clone(), PlacementId(token));
+        let request = Request::test_vault(spec.clone(), PlacementId(token));
         let is_up = |member: &ReplicaId| *member == self.replica() || group.links.is_up(*member);
         let members: Vec<ReplicaId> = membership.members.iter().copied().filter(is_up).collect();
-        let tests: Vec<_> =
-            members.iter().map(|member| peers::ask::<Option<String>>(group, *member, &request)).collect();
+        let tests: Vec<_> = members.iter().map(|member| peers::ask(group, *member, &request)).collect();
         let mut problems = Vec::new();
         for (member, tested) in members.iter().zip(join_all(tests).await) {
             let problem = tested.unwrap_or_else(|error| Some(error.to_string()));
@@ -462,9 +461,9 @@ impl Node {
         let (group, membership) = (self.group(), self.membership());
         let in_use = |reason: String| StorageError::InUse(name.to_owned(), reason);
         if !force {
-            let settle = Request::Settle(membership.epoch, group.blobs.vaults()?.row.generation);
+            let settle = Request::settle(membership.epoch, group.blobs.vaults()?.row.generation);
             for member in &membership.members {
-                let settled = peers::ask::<bool>(group, *member, &settle).await;
+                let settled = peers::ask(group, *member, &settle).await;
                 settled
                     .map_err(|error| in_use(format!("{}, which may be writing to it: {error}", self.label(*member))))?;
             }

@@ -4,13 +4,12 @@ use bodies::chunk::WireChunk;
 use bodies::range;
 use bytes::Bytes;
 use store::vault::VaultError;
-use types::limits::CHUNK_LEN;
 use types::state::ReadError;
 
 use super::Blobs;
 use crate::error::WriteError;
 use crate::host::lifetime::{Stopping, blocking};
-use crate::net::requests::Request;
+use crate::net::requests::{AskError, Raw, Request};
 use crate::net::{Link, RequestFailed};
 
 /// Why a chunk could not be read, fetched or stored.
@@ -21,7 +20,7 @@ pub(crate) enum ChunkError {
     #[error(transparent)]
     Vault(#[from] VaultError),
     #[error(transparent)]
-    Request(#[from] RequestFailed),
+    Request(#[from] AskError),
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
@@ -81,13 +80,13 @@ impl Blobs {
 }
 
 /// A chunk as one other member has it, compared with its digest.
-pub(super) async fn fetch(link: &dyn Link, chunk: WireChunk) -> Result<Bytes, RequestFailed> {
-    let bytes = link.request(Request::Give(chunk).to_bytes(), CHUNK_LEN).await?;
+pub(super) async fn fetch(link: &dyn Link, chunk: WireChunk) -> Result<Bytes, AskError> {
+    let Raw(bytes) = Request::give(chunk).send_untimed(link).await?;
     let (len, expected) = (bytes.len(), chunk.chunk);
     let hashed = bytes.clone();
     let digest = tokio::task::spawn_blocking(move || *blake3::hash(&hashed).as_bytes()).await;
     if len != expected.len as usize || digest.ok() != Some(expected.digest) {
-        return Err(RequestFailed("received a different chunk than was requested".to_owned()));
+        return Err(RequestFailed("received a different chunk than was requested".to_owned()).into());
     }
     Ok(bytes)
 }

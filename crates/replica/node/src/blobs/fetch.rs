@@ -289,8 +289,8 @@ impl Blobs {
                     let whole = chunks::fetch(link.as_ref(), chunk).await.ok()?;
                     return Some(whole.slice(blocks.unwrap_or(0..whole.len())));
                 };
-                let request = Request::GiveRange(chunk, blocks.start as u64, blocks.end as u64);
-                range::verify(chunk.chunk, &blocks, &link.request(request.to_bytes(), CHUNK_LEN).await.ok()?)
+                let request = Request::give_range(chunk, blocks.start as u64, blocks.end as u64);
+                range::verify(chunk.chunk, &blocks, &request.send_untimed(link.as_ref()).await.ok()?.0)
             };
             let timed = async move {
                 let read = tokio::time::timeout(PEER_TIMEOUT, read).await;

@@ -19,7 +19,7 @@ use super::topology::{Piece, Stripe, copies, has};
 use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
 use crate::host::lifetime::blocking;
-use crate::net::requests::Request;
+use crate::net::requests::{Request, encode};
 use crate::net::{Link, RequestFailed};
 
 /// After this time a silent member is passed over for the next one.
@@ -88,9 +88,9 @@ impl Blobs {
         if membership.logic < catalog::LOGIC_WITH_VAULTS {
             // An older build cannot take a push, and fetches the chunk from this node's disk.
             local.await?;
-            return replicate(&mut others, &Request::Keep(chunk).to_bytes(), needed - 1).await;
+            return replicate(&mut others, &encode(&Request::keep(chunk).request), needed - 1).await;
         }
-        let request = Request::Push(chunk, bytes.clone()).to_bytes();
+        let request = encode(&Request::push(chunk, bytes.clone()).request);
         let (local, pushed) = tokio::join!(local, replicate(&mut others, &request, needed - 1));
         let Err(error) = local else { return pushed };
         // This member's disks may all be out of service while it serves, so one more member takes its copy.
@@ -98,7 +98,7 @@ impl Blobs {
     }
 }
 
-/// Sends a request to the first `needed` members, and to the next ones where one fails.
+/// Sends a request to the first `needed` members, and to the next ones where one fails. They share one encoded copy of it.
 async fn replicate(
     others: &mut std::vec::IntoIter<Arc<dyn Link>>,
     request: &Bytes,

@@ -15,7 +15,7 @@ use super::topology::{copies, ranked};
 use super::{Blobs, ChunkError};
 use crate::host::clock;
 use crate::net::repair::DiscardOrder;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 
 /// A fence lasts this long unless it is renewed or the epoch ends. A change is proposed well within this time.
 const FENCE_FOR: Duration = Duration::from_secs(180);
@@ -63,13 +63,13 @@ impl Blobs {
             return Ok(false);
         }
         let mut missing = copies(membership.f, membership.members.len());
-        let request = Request::Confirm(chunk, Some(membership.epoch));
+        let request = Request::confirm(chunk, Some(membership.epoch));
         for member in ranked(&membership.members, chunk.placement) {
             if member == self.replica || missing == 0 {
                 break;
             }
             let Some(link) = self.links.link_to(member) else { continue };
-            missing -= usize::from(ask_peer(link.as_ref(), &request, 16, CONFIRM_TIMEOUT).await.unwrap_or(false));
+            missing -= usize::from(request.send(link.as_ref(), CONFIRM_TIMEOUT).await.unwrap_or(false));
         }
         let fence = self.fence.0.lock().await;
         if missing > 0 || self.membership().epoch != membership.epoch || is_fenced(*fence, membership.epoch) {

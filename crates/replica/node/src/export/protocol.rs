@@ -13,7 +13,7 @@ use crate::host::cipher::Cipher;
 
 const VERSION: u8 = 1;
 /// Bytes of the largest response: a chunk, or a segment that ends with the largest row.
-pub const RESPONSE_LEN_MAX: usize = 16 << 20;
+pub const RESPONSE_LEN_MAX: usize = crate::net::requests::BACKUP_RESPONSE_LEN_MAX;
 
 /// What `entangle backup` sends.
 #[derive(Debug, Encode, Decode)]

@@ -15,7 +15,7 @@ use types::groups::GroupOp;
 use types::state::ReadError;
 use types::versions::{LOGIC_WITH_BACKUP_RECORDS, LOGIC_WITH_BACKUPS, LOGIC_WITH_DELAYS, LOGIC_WITH_PINNED_SNAPSHOTS};
 
-use super::protocol::{Begun, RESPONSE_LEN_MAX, Recipient, Request, SessionId, Step, decode, encode};
+use super::protocol::{Begun, Recipient, Request, SessionId, Step, decode, encode};
 use super::segments::Sections;
 use super::snapshot::{ClusterKeys, Snapshot};
 use crate::blobs::fetch::Whereabouts;
@@ -251,7 +251,7 @@ async fn keep(group: AtWork, exports: Weak<Exports>, id: SessionId) -> Result<Ne
 /// A member that misses this may remove a body. The backup then reads another copy, or fails.
 async fn pause_collection(group: &Group, pause: u64, pauses: bool) {
     group.blobs.pauses.set(pause, pauses);
-    let (membership, request) = (group.members.current(), requests::Request::PauseCollection(pause, pauses));
+    let (membership, request) = (group.members.current(), requests::Request::pause_collection(pause, pauses));
     if membership.logic >= LOGIC_WITH_BACKUPS {
         let _ = while_running(&group.host, Box::pin(tell(group, &membership, &request))).await;
     }
@@ -260,7 +260,7 @@ async fn pause_collection(group: &Group, pause: u64, pauses: bool) {
 /// A member that misses this may complete a move. The backup then takes its snapshots again.
 async fn delay_handovers(group: &Group) {
     group.cluster.moves.delay_handovers();
-    let (membership, request) = (group.members.current(), requests::Request::DelayHandovers);
+    let (membership, request) = (group.members.current(), requests::Request::delay_handovers());
     if membership.logic >= LOGIC_WITH_DELAYS {
         let _ = while_running(&group.host, Box::pin(tell(group, &membership, &request))).await;
     }
@@ -317,9 +317,8 @@ async fn forward(group: &Group, id: SessionId, request: &[u8]) -> Result<Bytes, 
         return Err(WriteError::Outdated { has, needed: LOGIC_WITH_BACKUPS }.into());
     }
     let link = group.links.link_to(id.replica).ok_or_else(|| failed(&"it is unreachable"))?;
-    let request = requests::Request::Backup(request.to_vec().into()).to_bytes();
-    let response = tokio::time::timeout(FORWARD_TIMEOUT, link.request(request, RESPONSE_LEN_MAX)).await;
-    response.map_err(|_| failed(&"it does not respond"))?.map_err(|error| failed(&error))
+    let request = requests::Request::backup(request.to_vec().into());
+    Ok(request.send(link.as_ref(), FORWARD_TIMEOUT).await.map_err(|error| failed(&error))?.0)
 }
 
 fn damaged(reason: impl std::fmt::Display) -> ExportError {

@@ -7,30 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use minicbor::{Decode, Encode};
 use types::ReplicaId;
 pub(crate) use types::versions::LOGIC_WITH_FITNESS;
 
 use crate::group::members::Members;
 use crate::group::readiness::PublishedReadiness;
-
-/// How much of the jobs' work a member can do, best first. If no member is ready, the best one still deletes expired objects
-/// or polls the root, which may be what makes the members ready again.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
-#[cbor(index_only)]
-pub(crate) enum Fitness {
-    #[n(0)]
-    Ready,
-    /// It accepts only writes that free space.
-    #[n(1)]
-    DiskFull,
-    /// It refuses clients, because it is being removed or lacks contact with the root.
-    #[n(2)]
-    NotServing,
-    /// It has no quorum, is catching up, has a wrong clock, or does not respond.
-    #[n(3)]
-    CannotWrite,
-}
+use crate::net::responses::Fitness;
 
 /// This node's view of which member is on duty.
 pub(crate) struct Duty {

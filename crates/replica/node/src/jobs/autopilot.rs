@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use autopilot::{Change, LESSONS_MAX, Lesson, Pilot, Plan, ROUND_MS, Report, Round};
+use autopilot::{Change, LESSONS_MAX, Pilot, Plan, ROUND_MS, Report, Round};
 use catalog::query::{ListVersions, list_versions};
 use futures::future::join_all;
 use types::command::{Autopilot as Command, PutZone};
-use types::limits::MESH_REQUEST_LEN_MAX;
 use types::state::ReadError;
 use types::{Op, Outcome, Refusal, ReplicaId};
 
@@ -24,14 +23,12 @@ use crate::group::state::StateStore;
 use crate::host::clock;
 use crate::host::keys::random;
 use crate::host::lifetime::{Stopping, blocking};
-use crate::net::requests::{Request, ask_peer, decode};
+use crate::net::requests::{Ask, Request, Response};
 
 /// How long the pilot waits for a member.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(ROUND_MS * 9 / 10);
 /// How long it waits for its decisions to be recorded.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes of a report: 512 prefixes with their sketches, and a plan.
-const REPORT_LEN_MAX: usize = 512 << 10;
 /// How long a new pilot waits for a member's lessons.
 const RECALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The members that keep the lessons. They are the next in line to be the pilot.
@@ -103,7 +100,7 @@ impl Job for Rounds {
 /// Before cluster version 7, or if none is fitter, the members take this one for the pilot while it catches up. They would drop
 /// their plan if they heard nothing from it.
 async fn keep_plan_alive(group: &Group) {
-    let (membership, poll) = (group.members.current(), Request::Observe(None));
+    let (membership, poll) = (group.members.current(), Request::observe(None));
     let others = membership.members.iter().copied().filter(|member| *member != group.identity.replica);
     let polls: Vec<_> = others.map(|member| ask(group, member, &poll)).collect();
     join_all(polls).await;
@@ -112,10 +109,9 @@ async fn keep_plan_alive(group: &Group) {
 async fn round(group: &Group) -> Result<(), RoundError> {
     let (autopilot, own, membership) = (&group.autopilot, group.identity.replica, group.members.current());
     let plan = with_pilot(autopilot, |pilot, _| pilot.plan()).await?;
-    let poll = Request::Observe(plan.clone());
+    let poll = Request::observe(plan.clone());
     let others = || membership.members.iter().copied().filter(|member| *member != own);
-    let polls =
-        others().map(async |member| Some((member, decode::<Option<Report>>(&ask(group, member, &poll).await?).ok()??)));
+    let polls = others().map(async |member| Some((member, ask(group, member, &poll).await??)));
     let mut reports: Vec<(ReplicaId, Report)> =
         autopilot.report(own, plan).map(|report| (own, report)).into_iter().collect();
     reports.extend(join_all(polls).await.into_iter().flatten());
@@ -145,7 +141,7 @@ async fn round(group: &Group) -> Result<(), RoundError> {
     });
     let plan: Plan = applied.await?.unwrap_or_default();
     autopilot.follow(own, Some(plan.clone()));
-    let follow = Request::Follow(plan);
+    let follow = Request::follow(plan);
     // A member that misses this gets the plan with the next poll.
     join_all(others().map(|member| ask(group, member, &follow))).await;
     Ok(())
@@ -163,14 +159,13 @@ async fn exchange_lessons(group: &Group, recalls: bool) -> Result<(), RoundError
         let Some(lesson) = with_pilot(autopilot, |pilot, _| pilot.lesson()).await? else { return Ok(()) };
         // A pilot that is unready for a moment starts over, and then finds its own copy.
         autopilot.remember(own, lesson.clone());
-        let request = Request::Remember(Box::new(lesson)).to_bytes();
-        let sends = links.iter().map(|link| link.request(request.clone(), REPORT_LEN_MAX));
+        let request = Request::remember(Box::new(lesson));
         // A lost lesson is replaced by the next one.
-        let _ = tokio::time::timeout(REQUEST_TIMEOUT / 2, join_all(sends)).await;
+        join_all(links.iter().map(|link| request.send(link.as_ref(), REQUEST_TIMEOUT / 2))).await;
         return Ok(());
     }
-    let (recall, len_max) = (Request::Recall, LESSONS_MAX * MESH_REQUEST_LEN_MAX);
-    let asked = links.iter().map(|link| ask_peer::<Vec<Lesson>>(link.as_ref(), &recall, len_max, RECALL_TIMEOUT));
+    let recall = Request::recall();
+    let asked = links.iter().map(|link| recall.send(link.as_ref(), RECALL_TIMEOUT));
     let mut lessons = autopilot.lessons(own);
     lessons.extend(join_all(asked).await.into_iter().flatten().flat_map(|kept| kept.into_iter().take(LESSONS_MAX)));
     let state = group.state.clone();
@@ -276,13 +271,12 @@ fn has_objects(state: &StateStore, bucket: &str, prefix: &str) -> Result<bool, R
 }
 
 /// The response of a member, if it comes in time. The request does not queue behind transfers of bodies if it can.
-async fn ask(group: &Group, member: ReplicaId, request: &Request) -> Option<bytes::Bytes> {
+async fn ask<T: Response>(group: &Group, member: ReplicaId, request: &Ask<T>) -> Option<T> {
     let link = group.links.link_to(member).filter(|_| !group.members.is_suspected(member))?;
-    let bytes = request.to_bytes();
     let response = async {
-        match link.request_briefly(bytes.clone(), REPORT_LEN_MAX).await? {
+        match request.send_briefly(link.as_ref()).await? {
             Some(response) => Ok(response),
-            None => link.request(bytes, REPORT_LEN_MAX).await,
+            None => request.send_untimed(link.as_ref()).await,
         }
     };
     tokio::time::timeout(REQUEST_TIMEOUT, response).await.ok()?.ok()

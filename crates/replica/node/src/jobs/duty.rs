@@ -8,16 +8,16 @@ use types::ReplicaId;
 
 use super::job::{Next, Schedule};
 use super::runner;
-use crate::group::duty::{Fitness, LOGIC_WITH_FITNESS};
+use crate::group::duty::LOGIC_WITH_FITNESS;
 use crate::group::handle::Group;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
+use crate::net::responses::Fitness;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// While a member is not ready, so that its stand-in stops soon after it has recovered.
 const UNREADY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A member that takes longer to respond loses its turn.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_LEN_MAX: usize = 64;
 
 /// Serves [`Request::Fitness`].
 pub(crate) fn own_fitness(group: &Group) -> Fitness {
@@ -63,10 +63,9 @@ async fn ask(group: &Group, member: ReplicaId, cluster_version: u32) -> Option<F
         return None;
     }
     let Some(link) = group.links.link_to(member) else { return Some(Fitness::CannotWrite) };
+    let request = Request::fitness();
     tokio::select! {
-        asked = ask_peer::<Fitness>(link.as_ref(), &Request::Fitness, RESPONSE_LEN_MAX, RESPONSE_TIMEOUT) => {
-            Some(asked.unwrap_or(Fitness::CannotWrite))
-        }
+        asked = request.send(link.as_ref(), RESPONSE_TIMEOUT) => Some(asked.unwrap_or(Fitness::CannotWrite)),
         () = group.links.lost(member) => None,
     }
 }

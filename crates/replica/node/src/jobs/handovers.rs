@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ledger::handover::{HANDOVER_LEN_MAX, Handover};
+use ledger::handover::Handover;
 use types::Epoch;
 
 use super::background::AtWork;
@@ -13,7 +13,7 @@ use crate::group::handle::Group;
 use crate::group::ledger::Ledger;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::host::progress;
-use crate::net::requests::Request;
+use crate::net::requests::{Raw, Request};
 
 /// What is missing is looked for this soon after a start or a change, and then ever more rarely.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -70,9 +70,8 @@ impl Job for Handovers {
 async fn fetch(group: &AtWork, epoch: Epoch) -> Result<(), Stopping> {
     let links = group.links.links_to(&group.members.current().members);
     for link in links {
-        let asked = link.request(Request::Handover(epoch).to_bytes(), HANDOVER_LEN_MAX);
         // Older builds do not know the question.
-        let Ok(Ok(text)) = tokio::time::timeout(REQUEST_TIMEOUT, asked).await else { continue };
+        let Ok(Raw(text)) = Request::handover(epoch).send(link.as_ref(), REQUEST_TIMEOUT).await else { continue };
         let keep = move |ledger: &Ledger| ledger.keep_handover(epoch, &Handover::from_bytes(&text).ok()?);
         if with_ledger(group, keep).await?.is_some() {
             break;

@@ -24,7 +24,7 @@ pub(super) async fn ask_to_trim(group: &Arc<Group>) {
     for link in group.links.nearest_first() {
         // Who has an older build refuses, and stores it within a minute.
         runner::once(group, "journal-trim", |_| async move {
-            progress::waiting("a member has not responded", link.request(Request::Store.to_bytes(), 64)).await.is_ok()
+            progress::waiting("a member has not responded", Request::store().send_untimed(link.as_ref())).await.is_ok()
         });
     }
 }

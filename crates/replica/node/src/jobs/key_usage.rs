@@ -11,9 +11,9 @@ use super::runner;
 use crate::group::handle::Group;
 use crate::group::state::StateStore;
 use crate::host::Host;
-use crate::host::key_usage::{ENTRIES_MAX, Entries};
+use crate::host::key_usage::Entries;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 const COLLECT_EVERY: Duration = Duration::from_secs(600);
@@ -21,8 +21,6 @@ const COLLECT_EVERY: Duration = Duration::from_secs(600);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a suspected member, which must not delay a list of keys much.
 const SUSPECT_TIMEOUT: Duration = Duration::from_millis(250);
-/// Bytes of a member's response.
-const RESPONSE_LEN_MAX: usize = 64 * ENTRIES_MAX;
 
 pub(super) fn spawn(group: &Arc<Group>) {
     runner::repeat(group, "key-usage-save", Schedule::every(SAVE_EVERY), |group| async move {
@@ -68,7 +66,7 @@ async fn ask(group: &Group, member: ReplicaId, only: Option<OrderKey>) -> Option
     let link = group.links.link_to(member)?;
     let timeout = if group.links.is_up(member) { REQUEST_TIMEOUT } else { SUSPECT_TIMEOUT };
     let timeout = timeout + 2 * link.round_trip().unwrap_or_default();
-    ask_peer(link.as_ref(), &Request::KeyUsage(only), RESPONSE_LEN_MAX, timeout).await.ok()
+    Request::key_usage(only).send(link.as_ref(), timeout).await.ok()
 }
 
 fn forget_removed(host: &Host, state: &StateStore) -> Step {

@@ -25,7 +25,7 @@ use crate::host::keys::rotation::{ROTATIONS_MAX, commitment};
 use crate::host::keys::{RotatedKeys, random};
 use crate::host::lifetime::blocking;
 use crate::host::pacing::Backoff;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 use groups::Other;
 pub(crate) use handover::serve;
 
@@ -119,7 +119,7 @@ async fn check_members(group: &Group) -> Result<(), RotationError> {
     let others = membership.members.iter().copied().filter(|member| *member != group.identity.replica);
     let ask = |member| async move {
         let link = group.links.link_to(member).ok_or(RotationError::Down(member))?;
-        let asked = ask_peer::<u32>(link.as_ref(), &Request::Logic, 64, REQUEST_TIMEOUT).await;
+        let asked = Request::logic().send(link.as_ref(), REQUEST_TIMEOUT).await;
         asked.map_err(|_| RotationError::Down(member))
     };
     futures::future::try_join_all(others.map(ask)).await.map(drop)
@@ -161,7 +161,7 @@ async fn confirm(group: &Group, rotation: Rotation) -> Result<(), RotationError>
 async fn applied_at(group: &Group, member: ReplicaId) -> Option<Rotation> {
     match group.links.link_to(member) {
         _ if member == group.identity.replica => group.host.keys.rotation.applied(),
-        Some(link) => ask_peer(link.as_ref(), &Request::Rotation, 256, REQUEST_TIMEOUT).await.unwrap_or(None),
+        Some(link) => Request::rotation().send(link.as_ref(), REQUEST_TIMEOUT).await.unwrap_or(None),
         None => None,
     }
 }

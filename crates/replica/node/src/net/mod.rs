@@ -6,7 +6,7 @@
 //! | file | purpose |
 //! | --- | --- |
 //! | `links.rs` | the table of open links |
-//! | `requests.rs` | the format of requests and responses |
+//! | `requests.rs`, `responses.rs` | the types and format of requests and responses |
 //! | `groups.rs` | calls between nodes of different groups |
 //! | `repair.rs` | listings and reports of repair passes |
 //! | `feed.rs` | streams the local journal to one peer |
@@ -19,6 +19,7 @@ pub(crate) mod health;
 mod links;
 pub(crate) mod repair;
 pub(crate) mod requests;
+pub(crate) mod responses;
 pub(crate) mod round_trip;
 pub(crate) mod seals;
 pub(crate) mod spares;

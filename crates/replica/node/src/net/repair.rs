@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bodies::chunk::WireChunk;
-use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use store::external::Shape;
 use types::object::PlacementId;
@@ -170,26 +169,6 @@ pub struct VaultLoad {
     pub is_remote: bool,
 }
 
-/// A request about the shards on a member's disks.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) enum ShardRequest {
-    /// Store this shard durably; with `true`, only if its body was not erased. The response is empty.
-    #[n(0)]
-    Put(#[n(0)] WireChunk, #[n(1)] WireShape, #[cbor(n(2), with = "types::object::cbor_bytes")] Bytes, #[n(3)] bool),
-    /// The shard, or its bytes from one offset to another and its block hashes. Empty if the peer has no good one.
-    #[n(1)]
-    Give(#[n(0)] WireChunk, #[n(1)] WireShape, #[n(2)] Option<(u32, u32)>),
-    /// Which shards of a chunk the peer has, of these codes and those that it knows ([`Located`]).
-    #[n(2)]
-    Locate(#[n(0)] WireChunk, #[n(1)] Vec<(u8, u8)>),
-    /// Whether the shard is good; with an epoch, also whether others may rely on it to remove what they have.
-    #[n(3)]
-    Confirm(#[n(0)] WireChunk, #[n(1)] WireShape, #[n(2)] Option<Epoch>),
-    /// Whether the order was carried out.
-    #[n(4)]
-    Discard(#[n(0)] DiscardOrder),
-}
-
 /// Data shards, parity shards, and the number of the shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct WireShape(#[n(0)] pub(crate) u8, #[n(1)] pub(crate) u8, #[n(2)] pub(crate) u8);
@@ -239,20 +218,6 @@ pub(crate) struct DiscardOrder {
     pub(crate) generation: u64,
     #[n(3)]
     pub(crate) deadline: Timestamp,
-}
-
-/// A request about the external vaults.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) enum VaultRequest {
-    /// Send a [`VaultsReport`]; with `true`, measure the round trips that are not known.
-    #[n(0)]
-    Report(#[n(0)] bool),
-    /// Read the piece of a chunk in a vault that has these data shards, parity shards and number ([`PieceState`]).
-    #[n(1)]
-    Verify(#[n(0)] String, #[n(1)] WireChunk, #[n(2)] (u8, u8, u8)),
-    /// List the bodies whose IDs begin with these bytes in the next repair pass, and probe failing vaults now.
-    #[n(2)]
-    Relist(#[n(0)] Vec<u8>),
 }
 
 /// How a member uses the external vaults.

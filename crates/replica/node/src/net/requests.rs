@@ -1,177 +1,253 @@
 //! The requests that nodes send to each other, and the encoding of requests and responses (`docs/formats/peer.md`).
 
+use std::convert::identity;
+use std::marker::PhantomData;
 use std::time::Duration;
 
+use autopilot::{LESSONS_MAX, Lesson, Plan};
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
+use driver::{FrameError, PROTOCOL_VERSION};
+use ledger::handover::HANDOVER_LEN_MAX;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
-use types::Timestamp;
-use types::object::PlacementId;
+use types::groups::GroupInfo;
+use types::identity::Rotation;
+use types::limits::{CHUNK_LEN, INLINE_BODY_LEN_MAX, MESH_REQUEST_LEN_MAX, SIDE_LEN_MAX, SNAPSHOT_PIECE_LEN_MAX};
+use types::object::{PlacementId, cbor_bytes};
+use types::storage::VaultSpec;
+use types::{Epoch, OrderKey, Timestamp};
 
+use super::repair::{Checking, ChunkPage, DiscardOrder, Located, PieceState, Report, VaultsReport, WireShape};
+use super::responses::{Directory, Entries, Fitness, Forwarded, Learned, Offer, Progress, Rows, Same, WrappedSecret};
 use super::{Link, RequestFailed};
-use driver::{FrameError, PROTOCOL_VERSION};
+use crate::host::key_usage;
 
-/// A request.
-#[derive(Clone, PartialEq, Debug, Encode, Decode)]
-pub(crate) enum Request {
+/// The limit of a response that has no text and no list.
+const SHORT: usize = 256;
+const LIST_LEN_MAX: usize = 64 << 20;
+/// A piece of a snapshot, and the largest row beyond it.
+const PIECE_LEN_MAX: usize = SNAPSHOT_PIECE_LEN_MAX + (1 << 20);
+pub(crate) const BACKUP_RESPONSE_LEN_MAX: usize = 16 << 20;
+
+/// Turns each row `number Variant = constructor(number field: Type) -> Response, limit in bytes;` into a constructor that
+/// gives the sender an [`Ask`], and a variant whose last field gives the recipient a [`Reply`]. `Raw, 0` is an empty response.
+macro_rules! requests {
+    (enum $name:ident in $wrap:path { $($nested:tt)* } $(
+        $(#[$doc:meta])* $number:literal $variant:ident = $new:ident($($at:tt $field:ident: $type:ty $(as $with:tt)?),*)
+            -> $response:ty, $len_max:expr;
+    )*) => {
+        #[derive(Clone, Encode, Decode)]
+        pub(crate) enum $name {
+            $($nested)*
+            $($(#[$doc])* #[n($number)]
+            $variant($(#[cbor(n($at) $(, with = $with)?)] $type,)* #[cbor(skip)] Reply<$response>),)*
+        }
+
+        impl $name {
+            $(pub(crate) fn $new($($field: $type),*) -> Ask<$response> {
+                Ask { request: $wrap(Self::$variant($($field,)* PhantomData)), len_max: $len_max, reply: PhantomData }
+            })*
+        }
+    };
+}
+
+requests! {
+    enum Request in identity {
+        /// A request about the external vaults. From cluster version 6 on.
+        #[n(34)] Vaults(#[n(0)] VaultRequest),
+        /// A request about the shards on the peer's disks. From cluster version 6 on.
+        #[n(35)] Shards(#[n(0)] ShardRequest),
+    }
     /// The bytes of a chunk.
-    #[n(0)]
-    Give(#[n(0)] WireChunk),
-    /// Fetch this chunk from the asker and place it, durably. The answer is empty.
-    #[n(1)]
-    Keep(#[n(0)] WireChunk),
-    /// Hold a snapshot of the stored state ready (`Offer`).
-    #[n(2)]
-    Snapshot,
-    /// Rows of a table of a snapshot, behind this key, up to that one and with it (`Rows`).
-    #[n(3)]
-    Rows(#[n(0)] u64, #[n(1)] u8, #[n(2)] Option<ByteVec>, #[n(3)] Option<ByteVec>),
-    /// Entries of the log of a snapshot, from this one on and below that one (`Entries`). Older builds ignore the end.
-    #[n(4)]
-    Entries(#[n(0)] u64, #[n(1)] u64, #[n(2)] Option<u64>),
+    0 Give = give(0 chunk: WireChunk) -> Raw, CHUNK_LEN;
+    /// Fetch this chunk from the asker and place it, durably.
+    1 Keep = keep(0 chunk: WireChunk) -> Raw, 0;
+    /// Hold a snapshot of the stored state ready.
+    2 Snapshot = snapshot() -> Offer, PIECE_LEN_MAX;
+    /// Rows of a table of a snapshot, behind this key, up to that one and with it.
+    3 Rows = rows(0 snapshot: u64, 1 table: u8, 2 after: Option<ByteVec>, 3 until: Option<ByteVec>)
+        -> Rows, PIECE_LEN_MAX;
+    /// Entries of the log of a snapshot, from this one on and below that one. Older builds ignore the end.
+    4 Entries = entries(0 snapshot: u64, 1 from: u64, 2 until: Option<u64>) -> Entries, PIECE_LEN_MAX;
     /// Like [`Request::Rows`], but the piece of those rows that has this index. Only if the `Offer` allows it.
-    #[n(100)]
-    RowsPiece(#[n(0)] u64, #[n(1)] u8, #[n(2)] Option<ByteVec>, #[n(3)] Option<ByteVec>, #[n(4)] u32),
+    100 RowsPiece = rows_piece(0 snapshot: u64, 1 table: u8, 2 after: Option<ByteVec>, 3 until: Option<ByteVec>, 4 index: u32)
+        -> Rows, PIECE_LEN_MAX;
     /// Have every body that the state refers to in the own vault: how many chunks were fetched for that.
-    #[n(5)]
-    Hold,
+    5 Hold = hold() -> u64, SHORT;
     /// Which version of the catalog's logic this build has.
-    #[n(6)]
-    Logic,
-    /// Propose this command, of a zone that the peer is the home of (`Forwarded`).
-    #[n(7)]
-    Propose(#[n(0)] ByteVec),
-    /// Which spans of rows behind this key are those of a table of a snapshot (`Same`).
-    #[n(8)]
-    Compare(#[n(0)] u64, #[n(1)] u8, #[n(2)] Option<ByteVec>, #[n(3)] Vec<SpanHash>),
-    /// Fetch a state, to become a member with: how far that is (`Learned`).
-    #[n(9)]
-    Learn,
-    /// A snapshot is not needed any more. The answer is empty.
-    #[n(10)]
-    Release(#[n(0)] u64),
-    /// The nodes of the cluster that have not left .
-    #[n(11)]
-    Nodes,
-    /// Follow the pilot's plan, and report the load since the last such request (`Option<autopilot::Report>`).
-    #[n(55)]
-    Observe(#[n(0)] Option<autopilot::Plan>),
-    /// Follow the pilot's plan. The response is empty.
-    #[n(56)]
-    Follow(#[n(0)] autopilot::Plan),
+    6 Logic = logic() -> u32, SHORT;
+    /// Propose this command, of a zone that the peer is the home of.
+    7 Propose = propose(0 command: ByteVec) -> Forwarded, 4 << 20;
+    /// Which spans of rows behind this key are those of a table of a snapshot.
+    8 Compare = compare(0 snapshot: u64, 1 table: u8, 2 after: Option<ByteVec>, 3 spans: Vec<SpanHash>)
+        -> Same, PIECE_LEN_MAX;
+    /// Fetch a state, to become a member with: how far that is.
+    9 Learn = learn() -> Learned, 4096;
+    /// A snapshot is not needed any more.
+    10 Release = release(0 snapshot: u64) -> Raw, 0;
+    /// The nodes of the cluster that have not left.
+    11 Nodes = nodes() -> Directory, 1 << 20;
+    /// Follow the pilot's plan, and report the load since the last such request.
+    55 Observe = observe(0 plan: Option<Plan>) -> Option<autopilot::Report>, 512 << 10;
+    /// Follow the pilot's plan.
+    56 Follow = follow(0 plan: Plan) -> Raw, 0;
     /// A question for the pilot. The response is JSON, as text; `None` if the peer is not the pilot.
-    #[n(57)]
-    AskPilot(#[n(0)] PilotQuestion),
-    /// Keep this lesson for the next pilot. The response is empty. From cluster version 6 on.
-    #[n(58)]
-    Remember(#[n(0)] Box<autopilot::Lesson>),
-    /// The lessons that the peer keeps (`Vec<autopilot::Lesson>`); none unless the sender is the pilot. From cluster
-    /// version 6 on.
-    #[n(59)]
-    Recall,
+    57 AskPilot = ask_pilot(0 question: PilotQuestion) -> Option<String>, 4 << 20;
+    /// Keep this lesson for the next pilot. From cluster version 6 on.
+    58 Remember = remember(0 lesson: Box<Lesson>) -> Raw, 0;
+    /// The lessons that the peer keeps; none unless the sender is the pilot. From cluster version 6 on.
+    59 Recall = recall() -> Vec<Lesson>, LESSONS_MAX * MESH_REQUEST_LEN_MAX;
     /// The peer's readiness and recent traffic. The response is JSON, as text. From cluster version 5 on.
-    #[n(70)]
-    Activity,
-    /// Whether the peer can run the group's jobs (`Fitness`). From cluster version 7 on.
-    #[n(71)]
-    Fitness,
-    /// How far the peer is with what was erased (`Progress`).
-    #[n(12)]
-    Erased,
+    70 Activity = activity() -> String, 64 << 10;
+    /// Whether the peer can run the group's jobs. From cluster version 7 on.
+    71 Fitness = fitness() -> Fitness, SHORT;
+    /// How far the peer is with what was erased.
+    12 Erased = erased() -> Progress, 4096;
     /// Make what is executed durable now, so that journals can be trimmed. The answer is empty, and comes at once.
-    #[n(13)]
-    Store,
+    13 Store = store() -> Raw, 0;
     /// The text of the handover to this epoch; empty if the peer has none.
-    #[n(14)]
-    Handover(#[n(0)] types::Epoch),
-    /// Make the sender a member. The empty response comes when it is one.
-    #[n(60)]
-    Promote,
+    14 Handover = handover(0 epoch: Epoch) -> Raw, HANDOVER_LEN_MAX;
+    /// Make the sender a member. The response is empty once it is one, or names a running member of the same name.
+    60 Promote = promote() -> Raw, SHORT;
     /// Whether the peer is about to be removed. The response is whether it has drained. From cluster version 6 on.
-    #[n(61)]
-    Drain(#[n(0)] bool),
+    61 Drain = drain(0 is_leaving: bool) -> bool, SHORT;
     /// The stage of a key rotation that the peer has applied, if any.
-    #[n(45)]
-    Rotation,
-    /// When all access keys were last used, or the one that this command added (`key_usage::Entries`). From cluster version 6 on.
-    #[n(47)]
-    KeyUsage(#[n(0)] Option<types::OrderKey>),
-    /// The secret of a key rotation (`WrappedSecret`), if the peer has it and the asker is a member.
-    #[n(46)]
-    RotationSecret(#[n(0)] SecretRequest),
-    /// Store this chunk durably. The response is empty. From cluster version 5 on.
-    #[n(20)]
-    Push(#[n(0)] WireChunk, #[cbor(n(1), with = "types::object::cbor_bytes")] Bytes),
+    45 Rotation = rotation() -> Option<Rotation>, SHORT;
+    /// When all access keys were last used, or the one that this command added. From cluster version 6 on.
+    47 KeyUsage = key_usage(0 only: Option<OrderKey>) -> key_usage::Entries, 64 * key_usage::ENTRIES_MAX;
+    /// The secret of a key rotation, if the peer has it and the asker is a member.
+    46 RotationSecret = rotation_secret(0 request: SecretRequest) -> Option<WrappedSecret>, SHORT;
+    /// Store this chunk durably. From cluster version 5 on.
+    20 Push = push(0 chunk: WireChunk, 1 bytes: Bytes as "cbor_bytes") -> Raw, 0;
     /// Whole blocks of a chunk, from this offset to that one, with their proof.
-    #[n(21)]
-    GiveRange(#[n(0)] WireChunk, #[n(1)] u64, #[n(2)] u64),
-    /// The chunks whose placement IDs begin with a byte in this inclusive range (`ChunkPage`).
-    #[n(22)]
-    ListChunks(#[n(0)] u8, #[n(1)] u8),
+    21 GiveRange = give_range(0 chunk: WireChunk, 1 start: u64, 2 end: u64) -> Raw, CHUNK_LEN;
+    /// The chunks whose placement IDs begin with a byte in this inclusive range.
+    22 ListChunks = list_chunks(0 first: u8, 1 last: u8) -> ChunkPage, LIST_LEN_MAX;
     /// Whether the peer's copy is good; with an epoch, also whether others may rely on it to remove theirs.
-    #[n(23)]
-    Confirm(#[n(0)] WireChunk, #[n(1)] Option<types::Epoch>),
+    23 Confirm = confirm(0 chunk: WireChunk, 1 epoch: Option<Epoch>) -> bool, SHORT;
     /// Get a good copy from any source: whether that worked.
-    #[n(24)]
-    Fetch(#[n(0)] WireChunk),
+    24 Fetch = fetch(0 chunk: WireChunk) -> bool, SHORT;
     /// Remove the copy if enough higher-ranked members confirm theirs: whether it was removed.
-    #[n(25)]
-    ReleaseChunk(#[n(0)] WireChunk),
+    25 ReleaseChunk = release_chunk(0 chunk: WireChunk) -> bool, SHORT;
     /// Remove these copies if the rules are of this generation and the deadline has not passed: whether they were removed.
-    #[n(26)]
-    Discard(#[n(0)] Vec<WireChunk>, #[n(1)] u64, #[n(2)] Timestamp),
+    26 Discard = discard(0 chunks: Vec<WireChunk>, 1 generation: u64, 2 deadline: Timestamp) -> bool, SHORT;
     /// Remove no copy while this epoch lasts.
-    #[n(27)]
-    Fence(#[n(0)] types::Epoch),
+    27 Fence = fence(0 epoch: Epoch) -> bool, SHORT;
     /// Respond once this epoch and this generation of the rules are known, and no earlier write is in flight.
-    #[n(28)]
-    Settle(#[n(0)] types::Epoch, #[n(1)] u64),
+    28 Settle = settle(0 epoch: Epoch, 1 generation: u64) -> bool, SHORT;
     /// These chunks are no longer suspect.
-    #[n(29)]
-    Clear(#[n(0)] Vec<(PlacementId, u32)>),
+    29 Clear = clear(0 chunks: Vec<(PlacementId, u32)>) -> bool, SHORT;
     /// The newest repair report.
-    #[n(30)]
-    Publish(#[n(0)] Box<super::repair::Report>),
+    30 Publish = publish(0 report: Box<Report>) -> bool, SHORT;
     /// A scrub that began at this time, in Unix milliseconds, has read every copy.
-    #[n(31)]
-    Scrubbed(#[n(0)] u64),
+    31 Scrubbed = scrubbed(0 began_ms: u64) -> bool, SHORT;
     /// Test a vault, and read the test object with this token: what is wrong, or null.
-    #[n(32)]
-    TestVault(#[n(0)] types::storage::VaultSpec, #[n(1)] PlacementId),
+    32 TestVault = test_vault(0 spec: VaultSpec, 1 token: PlacementId) -> Option<String>, LIST_LEN_MAX;
     /// Give the members of this epoch their copies: what is wrong, or null.
-    #[n(33)]
-    Secure(#[n(0)] types::Epoch),
-    /// A request about the external vaults. From cluster version 6 on.
-    #[n(34)]
-    Vaults(#[n(0)] super::repair::VaultRequest),
-    /// A request about the shards on the peer's disks. From cluster version 6 on.
-    #[n(35)]
-    Shards(#[n(0)] super::repair::ShardRequest),
+    33 Secure = secure(0 epoch: Epoch) -> Option<String>, 1 << 20;
     /// Pause garbage collection for the backup with this number, or no longer. From cluster version 5 on.
-    #[n(75)]
-    PauseCollection(#[n(0)] u64, #[n(1)] bool),
+    75 PauseCollection = pause_collection(0 backup: u64, 1 pauses: bool) -> bool, SHORT;
     /// A request of a backup session that the peer holds. The response is the session's.
-    #[n(76)]
-    Backup(#[n(0)] ByteVec),
+    76 Backup = backup(0 request: ByteVec) -> Raw, BACKUP_RESPONSE_LEN_MAX;
     /// Take over no bucket while a backup takes the snapshots of all groups. From cluster version 8 on.
-    #[n(79)]
-    DelayHandovers,
+    79 DelayHandovers = delay_handovers() -> bool, SHORT;
     /// The members of the root group, if the recipient has been in contact with them lately.
-    #[n(80)]
-    Root,
+    80 Root = root() -> Option<GroupInfo>, 64 << 10;
     /// The inline body under this key; empty if the peer has none. From cluster version 7 on, like the next three.
-    #[n(110)]
-    InlineBody(#[n(0)] ByteVec),
+    110 InlineBody = inline_body(0 key: ByteVec) -> Raw, 2 * INLINE_BODY_LEN_MAX;
     /// Up to a tile of ledger entries, from the first index and below the second, each with its side record.
-    #[n(111)]
-    LedgerRows(#[n(0)] u64, #[n(1)] u64),
-    /// Check and repair the state and the ledger, or report on the check with this ticket (`Checking`).
-    #[n(112)]
-    CheckMetadata(#[n(0)] Option<u64>),
+    111 LedgerRows = ledger_rows(0 from: u64, 1 until: u64) -> Vec<(ByteVec, ByteVec)>, 256 * (SIDE_LEN_MAX + 256);
+    /// Check and repair the state and the ledger, or report on the check with this ticket.
+    112 CheckMetadata = check_metadata(0 ticket: Option<u64>) -> Checking, LIST_LEN_MAX;
     /// Which of these bodies the peer may still read.
-    #[n(113)]
-    InUse(#[n(0)] Vec<PlacementId>),
+    113 InUse = in_use(0 bodies: Vec<PlacementId>) -> Vec<PlacementId>, LIST_LEN_MAX;
+}
+
+requests! {
+    enum ShardRequest in Request::Shards {}
+    /// Store this shard durably; with `true`, only if its body was not erased.
+    0 Put = put(0 chunk: WireChunk, 1 shape: WireShape, 2 bytes: Bytes as "cbor_bytes", 3 is_repair: bool) -> Raw, 0;
+    /// The shard, or its bytes from one offset to another and its block hashes. Empty if the peer has no good one.
+    1 Give = give(0 chunk: WireChunk, 1 shape: WireShape, 2 range: Option<(u32, u32)>) -> Raw, 2 * CHUNK_LEN;
+    /// Which shards of a chunk the peer has, of these codes and those that it knows.
+    2 Locate = locate(0 chunk: WireChunk, 1 codes: Vec<(u8, u8)>) -> Located, 64 << 10;
+    /// Whether the shard is good; with an epoch, also whether others may rely on it to remove what they have.
+    3 Confirm = confirm(0 chunk: WireChunk, 1 shape: WireShape, 2 epoch: Option<Epoch>) -> bool, SHORT;
+    /// Whether the order was carried out.
+    4 Discard = discard(0 order: DiscardOrder) -> bool, SHORT;
+}
+
+requests! {
+    enum VaultRequest in Request::Vaults {}
+    /// Send a [`VaultsReport`]; with `true`, measure the round trips that are not known.
+    0 Report = report(0 measures: bool) -> VaultsReport, LIST_LEN_MAX;
+    /// Read the piece of a chunk in a vault that has these data shards, parity shards and number.
+    1 Verify = verify(0 vault: String, 1 chunk: WireChunk, 2 shape: (u8, u8, u8)) -> PieceState, SHORT;
+    /// List the bodies whose IDs begin with these bytes in the next repair pass, and probe failing vaults now.
+    2 Relist = relist(0 prefixes: Vec<u8>) -> bool, SHORT;
+}
+
+/// A request to send, whose response is a `T` of up to `len_max` bytes.
+pub(crate) struct Ask<T> {
+    pub(crate) request: Request,
+    len_max: usize,
+    reply: Reply<T>,
+}
+
+impl<T: Response> Ask<T> {
+    pub(crate) async fn send(&self, link: &dyn Link, timeout: Duration) -> Result<T, AskError> {
+        tokio::time::timeout(timeout, self.send_untimed(link)).await.map_err(|_| AskError::TimedOut)?
+    }
+
+    pub(crate) async fn send_untimed(&self, link: &dyn Link) -> Result<T, AskError> {
+        Ok(T::from_bytes(link.request(encode(&self.request), self.len_max).await?)?)
+    }
+
+    /// [`Link::request_briefly`], without a timeout. `None`: nothing was sent.
+    pub(crate) async fn send_briefly(&self, link: &dyn Link) -> Result<Option<T>, AskError> {
+        let request = encode(&self.request);
+        if request.len() > MESH_REQUEST_LEN_MAX {
+            return Ok(None);
+        }
+        Ok(link.request_briefly(request, self.len_max).await?.map(T::from_bytes).transpose()?)
+    }
+}
+
+/// The type of the response to a received request. It is not sent.
+pub(crate) type Reply<T> = PhantomData<fn() -> T>;
+
+pub(crate) fn respond<T: Response>(_: Reply<T>, response: T) -> Bytes {
+    response.into_bytes()
+}
+
+/// A response in the format of [`encode`], or [`Raw`].
+pub(crate) trait Response: Sized + Send + 'static {
+    fn into_bytes(self) -> Bytes;
+    fn from_bytes(bytes: Bytes) -> Result<Self, FrameError>;
+}
+
+impl<T: Encode<()> + for<'b> Decode<'b, ()> + Send + 'static> Response for T {
+    fn into_bytes(self) -> Bytes {
+        encode(&self)
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, FrameError> {
+        decode(&bytes)
+    }
+}
+
+/// A response without a version byte or CBOR.
+pub(crate) struct Raw(pub(crate) Bytes);
+
+impl Response for Raw {
+    fn into_bytes(self) -> Bytes {
+        self.0
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, FrameError> {
+        Ok(Self(bytes))
+    }
 }
 
 /// Asks for the secret of a key rotation.
@@ -185,16 +261,6 @@ pub(crate) struct SecretRequest {
     /// Of both, by the asker's signing key.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub(crate) signature: [u8; 64],
-}
-
-impl Request {
-    pub(crate) fn to_bytes(&self) -> Bytes {
-        encode(self)
-    }
-
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, FrameError> {
-        decode(bytes)
-    }
 }
 
 /// What an operator wants to know of the autopilot's pilot.
@@ -261,13 +327,24 @@ pub(crate) enum AskError {
     Malformed(#[from] FrameError),
 }
 
-/// Sends a request and decodes the response, which may have up to `len_max` bytes.
-pub(crate) async fn ask_peer<T: for<'b> Decode<'b, ()>>(
-    link: &dyn Link,
-    request: &Request,
-    len_max: usize,
-    timeout: Duration,
-) -> Result<T, AskError> {
-    let response = tokio::time::timeout(timeout, link.request(request.to_bytes(), len_max)).await;
-    Ok(decode(&response.map_err(|_| AskError::TimedOut)??)?)
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_have_the_bytes_that_released_builds_expect() {
+        for (request, expected) in [
+            (Request::logic().request, "820680"),
+            (Request::entries(1, 2, None).request, "8204820102"),
+            (Request::entries(1, 2, Some(3)).request, "820483010203"),
+            (Request::check_metadata(None).request, "82187080"),
+            (Request::pause_collection(7, true).request, "82184b8207f5"),
+            (VaultRequest::report(false).request, "82182281820081f4"),
+        ] {
+            let bytes = encode(&request);
+            assert_eq!(hex::encode(&bytes[1..]), expected);
+            assert_eq!(encode(&decode::<Request>(&bytes).unwrap()), bytes);
+        }
+    }
 }

@@ -10,14 +10,12 @@ use ledger::tree::leaf_hash;
 use minicbor::bytes::ByteVec;
 use store::log::LogRow;
 use tokio::runtime::Handle;
-use types::limits::{INLINE_BODY_LEN_MAX, SIDE_LEN_MAX};
 
 use super::Links;
-use super::requests::{Request, decode};
+use super::requests::{Ask, Raw, Request, Response};
 use crate::host::lifetime::block_on;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const ROWS_LEN_MAX: usize = 256 * (SIDE_LEN_MAX + 256);
 
 #[derive(Clone)]
 pub(crate) struct Spares {
@@ -33,8 +31,8 @@ impl Spares {
 
     /// The body from the nearest member whose copy matches the digest.
     pub(crate) fn inline_body(&self, body: InlineBody) -> Option<Bytes> {
-        // An encrypted body is no longer than the plain one; the margin is for bodies of transactions.
-        self.responses(&Request::InlineBody(body.key.to_vec().into()), 2 * INLINE_BODY_LEN_MAX)
+        self.responses(Request::inline_body(body.key.to_vec().into()))
+            .map(|Raw(bytes)| bytes)
             .find(|bytes| *blake3::hash(bytes).as_bytes() == body.digest)
     }
 
@@ -44,17 +42,17 @@ impl Spares {
             let entry: [u8; ledger::Entry::LEN] = entry.as_slice().try_into().ok()?;
             Some(LogRow { leaf: leaf_hash(&entry), entry, side: Vec::from(side).into() })
         };
-        self.responses(&Request::LedgerRows(range.start, range.end), ROWS_LEN_MAX)
-            .filter_map(move |bytes| decode::<Vec<_>>(&bytes).ok()?.into_iter().map(row).collect::<Option<Vec<_>>>())
+        self.responses(Request::ledger_rows(range.start, range.end))
+            .filter_map(move |rows| rows.into_iter().map(row).collect::<Option<Vec<_>>>())
             .filter(move |rows| rows.len() as u64 == range.end - range.start)
     }
 
     /// Asks one member after the other, as far as the iterator is consumed.
-    fn responses(&self, request: &Request, len_max: usize) -> impl Iterator<Item = Bytes> + use<> {
-        let (request, runtime) = (request.to_bytes(), self.runtime.clone());
+    fn responses<T: Response>(&self, request: Ask<T>) -> impl Iterator<Item = T> + use<T> {
+        let (request, runtime) = (Arc::new(request), self.runtime.clone());
         self.links.nearest_first().into_iter().filter_map(move |link| {
             let request = request.clone();
-            block_on(&runtime, REQUEST_TIMEOUT, async move { link.request(request, len_max).await })?.ok()
+            block_on(&runtime, REQUEST_TIMEOUT, async move { request.send_untimed(link.as_ref()).await })?.ok()
         })
     }
 }

@@ -12,24 +12,26 @@ use types::Timestamp;
 use types::object::PlacementId;
 
 use crate::blobs::{Blobs, ChunkError};
-use crate::net::repair::{Located, ShardRequest, WireShape};
-use crate::net::requests::encode;
+use crate::net::repair::{Located, WireShape};
+use crate::net::requests::{Raw, ShardRequest, respond};
 
 impl Blobs {
     pub(crate) async fn serve_shards(&self, request: ShardRequest) -> Result<Bytes, ChunkError> {
         let checked = |shape: WireShape| shape.shard().ok_or(ChunkError::Mismatch);
         Ok(match request {
-            ShardRequest::Put(chunk, shape, bytes, is_repair) => {
+            ShardRequest::Put(chunk, shape, bytes, is_repair, _) => {
                 let stored = self.keep_shards(chunk, vec![(checked(shape)?, bytes.into())], is_repair).await?;
                 stored.into_iter().collect::<Result<(), _>>().map(|()| Bytes::new())?
             }
-            ShardRequest::Give(chunk, shape, range) => self.give_shard(chunk, checked(shape)?, range).await?,
-            ShardRequest::Locate(chunk, codes) => encode(&self.locate_shards(chunk, codes).await),
-            ShardRequest::Confirm(chunk, shape, epoch) => {
-                let is_good = self.own_shard(chunk, checked(shape)?).await.is_ok();
-                encode(&(is_good && self.is_reliable(epoch).await))
+            ShardRequest::Give(chunk, shape, range, reply) => {
+                respond(reply, Raw(self.give_shard(chunk, checked(shape)?, range).await?))
             }
-            ShardRequest::Discard(order) => encode(&self.discard_coded(&order).await?),
+            ShardRequest::Locate(chunk, codes, reply) => respond(reply, self.locate_shards(chunk, codes).await),
+            ShardRequest::Confirm(chunk, shape, epoch, reply) => {
+                let is_good = self.own_shard(chunk, checked(shape)?).await.is_ok();
+                respond(reply, is_good && self.is_reliable(epoch).await)
+            }
+            ShardRequest::Discard(order, reply) => respond(reply, self.discard_coded(&order).await?),
         })
     }
 

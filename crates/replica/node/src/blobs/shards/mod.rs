@@ -14,15 +14,13 @@ mod write;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use store::external::Shape;
 use types::ReplicaId;
 use types::versions::LOGIC_WITH_SHARD_TAGS;
 
 use super::Blobs;
 use crate::net::RequestFailed;
-use crate::net::repair::ShardRequest;
-use crate::net::requests::{AskError, Request};
+use crate::net::requests::{Ask, AskError, Request, Response};
 
 pub(super) use write::SlowMembers;
 pub(crate) use write::Written;
@@ -35,18 +33,19 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Blobs {
     /// Sends a request to a member, which may be this one. Gives up early on a member that becomes unreachable.
-    async fn ask_holder(&self, member: ReplicaId, request: ShardRequest, len_max: usize) -> Result<Bytes, AskError> {
-        if member == self.replica {
-            return Ok(self.serve_shards(request).await.map_err(|error| RequestFailed(error.to_string()))?);
+    async fn ask_holder<T: Response>(&self, member: ReplicaId, ask: Ask<T>) -> Result<T, AskError> {
+        if member == self.replica
+            && let Request::Shards(request) = &ask.request
+        {
+            let served = self.serve_shards(request.clone()).await;
+            return Ok(T::from_bytes(served.map_err(|error| RequestFailed(error.to_string()))?)?);
         }
         let link = self.links.link_to(member).ok_or(AskError::Unreachable)?;
-        let response =
-            tokio::time::timeout(REQUEST_TIMEOUT, link.request(Request::Shards(request).to_bytes(), len_max));
         // A node that is about to join, or has just left, suspects all members and is suspected by them.
         let membership = self.membership();
         let are_members = membership.has(member) && membership.has(self.replica);
         tokio::select! {
-            response = response => Ok(response.map_err(|_| AskError::TimedOut)??),
+            response = ask.send(link.as_ref(), REQUEST_TIMEOUT) => response,
             () = self.links.lost(member), if are_members => Err(AskError::Unreachable),
         }
     }

@@ -21,12 +21,10 @@ use super::layout::are_enough;
 use crate::blobs::Blobs;
 use crate::blobs::fetch::{Failures, HEDGE_MIN};
 use crate::host::lifetime::blocking;
-use crate::net::repair::{Located, ShardRequest};
-use crate::net::requests::{AskError, decode};
+use crate::net::requests::{AskError, Raw, ShardRequest};
 
 /// Round trips count in steps of this length. Within a step, data shards come first, because they need no decoding.
 const DISTANCE_STEP_MS: u128 = 10;
-pub(super) const LOCATED_LEN_MAX: usize = 64 * 1024;
 
 impl Blobs {
     /// Reads a range from the data shards of a single node, without joining them. `None` if one is missing or damaged.
@@ -71,8 +69,8 @@ impl Blobs {
             return None;
         }
         let locate = |node: ReplicaId| {
-            let asked = self.ask_holder(node, ShardRequest::Locate(chunk, codes.clone()), LOCATED_LEN_MAX);
-            async move { (node, asked.await.and_then(|response| Ok(decode::<Located>(&response)?))) }
+            let asked = self.ask_holder(node, ShardRequest::locate(chunk, codes.clone()));
+            async move { (node, asked.await) }
         };
         let mut asked: FuturesUnordered<_> = self.links.peers().into_iter().chain([self.replica]).map(locate).collect();
         let (mut found, mut tried) = (Vec::new(), 0);
@@ -178,10 +176,10 @@ impl Blobs {
         let whole_len = shards::stored_len(chunk.chunk, shape);
         let len = range.as_ref().map_or(whole_len, |range| range.len() + range::hashes_len(chunk.chunk));
         let request =
-            ShardRequest::Give(chunk, shape.into(), range.map(|range| (range.start as u32, range.end as u32)));
+            ShardRequest::give(chunk, shape.into(), range.map(|range| (range.start as u32, range.end as u32)));
         let read = async move {
-            let read = self.ask_holder(member, request, len).await;
-            let bytes = read.map_err(|error| note_outage(failures, member, &error)).ok()?;
+            let read = self.ask_holder(member, request).await;
+            let Raw(bytes) = read.map_err(|error| note_outage(failures, member, &error)).ok()?;
             (bytes.len() == len).then_some((shape, bytes))
         };
         (HEDGE_MIN + self.round_trip_to(member) * 3, read.boxed())

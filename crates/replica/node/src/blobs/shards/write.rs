@@ -17,13 +17,12 @@ use types::{ReplicaId, Timestamp};
 
 use super::Shard;
 use super::layout::Layout;
-use super::read::LOCATED_LEN_MAX;
 use crate::blobs::Blobs;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::host::lifetime::blocking;
-use crate::net::repair::{DiscardOrder, Located, ShardRequest};
-use crate::net::requests::decode;
+use crate::net::repair::DiscardOrder;
+use crate::net::requests::ShardRequest;
 
 /// Once another member has stored its shard, an upload waits this long for the rest, plus three times what that took.
 const STRAGGLER_WAIT: Duration = Duration::from_secs(10);
@@ -115,7 +114,7 @@ impl Blobs {
                 return;
             }
             let order = DiscardOrder { pieces: vec![(chunk, shape.into())], epoch, generation, deadline };
-            let asked = tokio::time::timeout_at(expiry, self.ask_holder(member, ShardRequest::Discard(order), 16));
+            let asked = tokio::time::timeout_at(expiry, self.ask_holder(member, ShardRequest::discard(order)));
             if !matches!(asked.await, Ok(Ok(_))) {
                 // The order may still arrive, so it must expire before the write is committed.
                 tokio::time::sleep_until(expiry).await;
@@ -129,8 +128,8 @@ impl Blobs {
     pub(crate) async fn full_holder(&self, layout: &Layout, chunk: WireChunk, shards: &[Shard]) -> Option<ReplicaId> {
         let needed = if layout.is_single_node() { layout.width() as u64 } else { 1 };
         let ask = |member: ReplicaId| async move {
-            let response = self.ask_holder(member, ShardRequest::Locate(chunk, Vec::new()), LOCATED_LEN_MAX).await;
-            (decode::<Located>(&response.ok()?).ok()?.disks_with_space? < needed).then_some(member)
+            let response = self.ask_holder(member, ShardRequest::locate(chunk, Vec::new())).await;
+            (response.ok()?.disks_with_space? < needed).then_some(member)
         };
         let members: BTreeSet<ReplicaId> = shards.iter().map(|(member, _)| *member).collect();
         let asked: Vec<_> = members.into_iter().map(ask).collect();
@@ -223,8 +222,8 @@ impl Blobs {
         }
         // One after the other, so that the member sees which disks have a shard already.
         for (shape, shard) in shards {
-            let request = ShardRequest::Put(chunk, shape.into(), shard.joined(), is_repair);
-            match self.ask_holder(member, request, 0).await {
+            let request = ShardRequest::put(chunk, shape.into(), shard.joined(), is_repair);
+            match self.ask_holder(member, request).await {
                 Ok(_) => stored.push(shape),
                 Err(error) => return (stored, Some(error.to_string())),
             }

@@ -6,11 +6,9 @@ use std::ops::ControlFlow;
 
 use bodies::chunk::WireChunk;
 use catalog::query;
-use catalog::rows::BodyAt;
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use store::vault::{ChunkName, VaultError};
 use types::ReplicaId;
-use types::object::Placement;
 use types::state::ReadError;
 
 use crate::blobs::ChunkError;
@@ -18,9 +16,7 @@ use crate::blobs::renew::WritesInFlight;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::host::lifetime::{Stopping, blocking};
-use crate::net::RequestFailed;
-use crate::net::requests::{Request, decode};
-use driver::FrameError;
+use crate::net::requests::{AskError, Request};
 
 /// Chunks that are fetched at a time.
 const AT_A_TIME: usize = 4;
@@ -43,9 +39,7 @@ pub(crate) enum HoldError {
     #[error(transparent)]
     Chunk(#[from] ChunkError),
     #[error(transparent)]
-    Request(#[from] RequestFailed),
-    #[error(transparent)]
-    Malformed(#[from] FrameError),
+    Request(#[from] AskError),
     #[error(transparent)]
     Stopping(#[from] Stopping),
 }
@@ -60,22 +54,10 @@ pub(crate) async fn hold_all(group: &Group) -> Result<u64, HoldError> {
     let view = group.state.view();
     let walk = move || {
         let mut missing = Vec::new();
-        let mut look = |placement: &Placement| {
-            for (index, chunk) in (0..).zip(&placement.chunks) {
-                let (id, placed_at) = (placement.id, placement.placed_at);
-                if !held.contains(&ChunkName { placement: id, placed_at, index, digest: chunk.digest }) {
-                    missing.push(WireChunk::new(id, placed_at, index, *chunk));
-                }
-            }
-        };
-        let mut visit = |body: &BodyAt| {
-            if let BodyAt::Placed(placement) = body {
-                look(placement);
-            }
+        query::each_body(&view, |_, placement| {
+            missing.extend(WireChunk::all_of(&placement).filter(|chunk| !held.contains(&chunk.name())));
             ControlFlow::Continue(())
-        };
-        query::each_object(&view, |_, row| visit(&row.body))?;
-        query::each_part(&view, |_, _, row| visit(&row.body))?;
+        })?;
         Ok::<_, ReadError>(missing)
     };
     let missing = blocking(walk).await??;
@@ -98,8 +80,7 @@ pub(crate) async fn hold_everywhere(group: &Group, members: &[ReplicaId], needed
                 return hold_all(group).await;
             }
             let link = group.links.link_to(member).ok_or(HoldError::Unreachable(member))?;
-            let answer = link.request(Request::Hold.to_bytes(), 64).await?;
-            decode::<u64>(&answer).map_err(HoldError::from)
+            Ok(Request::hold().send_untimed(link.as_ref()).await?)
         }
     };
     let mut answers: FuturesUnordered<_> = members.iter().map(ask).collect();

@@ -7,14 +7,13 @@ use types::ReplicaId;
 
 use crate::group::handle::Group;
 use crate::host::clock;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 
 /// As long as requests get at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A member that takes longer to respond is removed without a drain.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-const RESPONSE_LEN_MAX: usize = 64;
 
 /// Returns when `member` has drained, is unreachable, or has run out of time.
 pub(super) async fn wait(group: &Group, member: ReplicaId) {
@@ -48,5 +47,5 @@ async fn ask(group: &Group, member: ReplicaId, is_leaving: bool) -> Option<bool>
         return Some(serve(group, is_leaving, 1));
     }
     let link = group.links.link_to(member)?;
-    ask_peer(link.as_ref(), &Request::Drain(is_leaving), RESPONSE_LEN_MAX, RESPONSE_TIMEOUT).await.ok()
+    Request::drain(is_leaving).send(link.as_ref(), RESPONSE_TIMEOUT).await.ok()
 }

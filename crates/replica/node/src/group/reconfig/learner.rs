@@ -6,9 +6,9 @@ use types::ReplicaId;
 
 use super::ABSENT_AFTER;
 use crate::error::ChangeError;
-use crate::group::transfer::learner::Learned;
 use crate::host::Host;
-use crate::net::requests::{AskError, Request, ask_peer};
+use crate::net::requests::{AskError, Request};
+use crate::net::responses::Learned;
 use crate::net::{Link, Links};
 
 /// The change fails after this long without progress. A transfer that makes progress may take any time.
@@ -83,7 +83,7 @@ impl StallWatch {
 }
 
 async fn ask(link: &dyn Link) -> Result<Learned, AskError> {
-    ask_peer(link, &Request::Learn, 4096, REQUEST_TIMEOUT).await
+    Request::learn().send(link, REQUEST_TIMEOUT).await
 }
 
 #[cfg(test)]

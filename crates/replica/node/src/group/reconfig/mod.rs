@@ -18,7 +18,7 @@ use crate::error::{ChangeError, WriteError};
 use crate::group::handle::Group;
 use crate::group::identity::faults_of;
 use crate::group::inbox::{Changing, Submitted};
-use crate::net::requests::{Request, decode};
+use crate::net::requests::Request;
 
 /// What is to change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -261,12 +261,13 @@ async fn logic_of(
             silent += usize::from(group.members.current().has(node));
             continue;
         };
-        let ask = || tokio::time::timeout(CHANGE_TIMEOUT, link.request(Request::Logic.to_bytes(), 64));
+        let request = Request::logic();
+        let ask = || request.send(link.as_ref(), CHANGE_TIMEOUT);
         let (began, must_answer) = (tokio::time::Instant::now(), present > 1 && group.members.current().has(node));
         let mut answer = ask().await;
         // A member that has just died counts as reachable until it is suspected, which takes longer on a busy machine.
         // Going on before that could start an epoch without a quorum.
-        while !matches!(answer, Ok(Ok(_)))
+        while answer.is_err()
             && tokio::time::timeout(SUSPECTED_WITHIN, is_suspected(group, node)).await.is_err()
             && must_answer
         {
@@ -275,10 +276,10 @@ async fn logic_of(
             }
             answer = ask().await;
         }
-        silent += usize::from(must_answer && !matches!(answer, Ok(Ok(_))));
+        silent += usize::from(must_answer && answer.is_err());
         // Builds that do not know the question have the first. A member has what the group goes by, whatever became of it.
         let otherwise = if group.members.current().has(node) { present } else { 1 };
-        let has = answer.ok().and_then(Result::ok).and_then(|answer| decode(&answer).ok()).unwrap_or(otherwise);
+        let has = answer.unwrap_or(otherwise);
         if has < present {
             return Err(ChangeError::Outdated { node, has, needed: present });
         }

@@ -10,7 +10,7 @@ use types::ReplicaId;
 use crate::error::{ChangeError, WriteError};
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, PassError, Purpose, peers};
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 
 /// Well within the life of a fence.
 const RENEW_FENCE_EVERY: Duration = Duration::from_secs(20);
@@ -22,10 +22,9 @@ const DELEGATED_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Before a member leaves. Fails if any object would lack copies.
 pub(super) async fn before(group: &Group, next: &[ReplicaId], f: u32) -> Result<(), ChangeError> {
     let present = group.members.current();
-    let fence = Request::Fence(present.epoch);
-    let fence_all = || {
-        join_all(present.members.iter().map(|member| peers::ask::<bool>(group, *member, &fence)).collect::<Vec<_>>())
-    };
+    let fence = Request::fence(present.epoch);
+    let fence_all =
+        || join_all(present.members.iter().map(|member| peers::ask(group, *member, &fence)).collect::<Vec<_>>());
     // A member without the fence may still remove a copy, so its copies do not count.
     let unfenced: Vec<ReplicaId> = present
         .members
@@ -52,14 +51,7 @@ pub(super) async fn before(group: &Group, next: &[ReplicaId], f: u32) -> Result<
 pub(crate) async fn after(group: &Group, membership: &Membership) -> Result<(), ChangeError> {
     if !membership.has(group.identity.replica) {
         for link in group.links.links_to(&membership.members) {
-            if let Ok(problem) = ask_peer::<Option<String>>(
-                link.as_ref(),
-                &Request::Secure(membership.epoch),
-                1 << 20,
-                DELEGATED_TIMEOUT,
-            )
-            .await
-            {
+            if let Ok(problem) = Request::secure(membership.epoch).send(link.as_ref(), DELEGATED_TIMEOUT).await {
                 return problem.map_or(Ok(()), |problem| Err(ChangeError::Unsecured(problem)));
             }
         }
@@ -71,10 +63,9 @@ pub(crate) async fn after(group: &Group, membership: &Membership) -> Result<(), 
 }
 
 async fn pass(group: &Group, membership: &Membership, purpose: &Purpose) -> Result<Findings, ChangeError> {
-    let (settle, began) = (Request::Settle(membership.epoch, 0), Instant::now());
+    let (settle, began) = (Request::settle(membership.epoch, 0), Instant::now());
     loop {
-        let asked: Vec<_> =
-            membership.members.iter().map(|member| peers::ask::<bool>(group, *member, &settle)).collect();
+        let asked: Vec<_> = membership.members.iter().map(|member| peers::ask(group, *member, &settle)).collect();
         join_all(asked).await;
         let findings = Mutex::new(Findings::default());
         let is_late = began.elapsed() >= RETRY_FOR;

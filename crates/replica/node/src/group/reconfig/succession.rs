@@ -8,7 +8,7 @@ use types::state::ReadError;
 use super::{Change, change, learner};
 use crate::error::{ChangeError, WriteError};
 use crate::group::handle::Group;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 
 /// How long a node with a link may take to show that it runs, beyond two round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -49,7 +49,7 @@ pub(crate) async fn responds(group: &Group, node: ReplicaId) -> bool {
         Some(link) => {
             // Until the first echo, a link may be as long as the mesh allows.
             let timeout = RESPONSE_TIMEOUT + 2 * link.round_trip().unwrap_or(Duration::from_secs(3));
-            ask_peer::<u32>(link.as_ref(), &Request::Logic, 64, timeout).await.is_ok()
+            Request::logic().send(link.as_ref(), timeout).await.is_ok()
         }
         None => node == group.identity.replica,
     }

@@ -27,7 +27,6 @@ use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
 use crate::host::{Host, progress};
-use crate::net::repair::ChunkPage;
 use crate::net::requests::{AskError, Request};
 
 /// Chunks and owners in one inventory, about 40 MiB. The range shrinks to fit, down to one first byte.
@@ -339,7 +338,7 @@ async fn list_member(
 ) -> Result<Listed, AskError> {
     let ((mut first, last), mut listed) = (range.into_inner(), Listed::default());
     loop {
-        let page: ChunkPage = peers::ask(group, member, &Request::ListChunks(first, last)).await?;
+        let page = peers::ask(group, member, &Request::list_chunks(first, last)).await?;
         let (bodies, suspects) = &mut *shared.lock();
         progress::advance();
         suspects.extend(page.suspects);

@@ -192,7 +192,7 @@ impl<'a> Mender<'a> {
         let (mut is_sure, mut damaged) = (true, 0);
         for member in found.members.clone().into_iter().filter(|_| reads_members) {
             self.pace(chunk).await;
-            match peers::ask::<bool>(self.group, member, &Request::Confirm(chunk, None)).await {
+            match peers::ask(self.group, member, &Request::confirm(chunk, None)).await {
                 Ok(true) => continue,
                 Ok(false) => damaged += 1,
                 Err(error) => {
@@ -406,7 +406,7 @@ impl<'a> Mender<'a> {
                 return;
             }
             self.pace(chunk).await;
-            match peers::ask::<bool>(self.group, member, &Request::Fetch(chunk)).await {
+            match peers::ask(self.group, member, &Request::fetch(chunk)).await {
                 Ok(true) => {
                     *self.findings.lock().report.member_bytes.entry(member.0).or_default() +=
                         u64::from(chunk.chunk.len);
@@ -447,7 +447,7 @@ impl<'a> Mender<'a> {
         if body.is_for_members {
             for member in std::mem::take(&mut extra) {
                 self.pace(chunk).await;
-                match peers::ask::<bool>(self.group, member, &Request::ReleaseChunk(chunk)).await {
+                match peers::ask(self.group, member, &Request::release_chunk(chunk)).await {
                     Ok(true) => self.uncount(member, chunk),
                     _ if found.members.contains(&member) => self.findings.lock().report.surplus += 1,
                     _ => self.keep_suspect(chunk),

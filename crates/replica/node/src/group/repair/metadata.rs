@@ -81,7 +81,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
 async fn check_member(group: &Group, member: ReplicaId) -> Result<MetadataReport, AskError> {
     let mut ticket = None;
     loop {
-        match peers::ask(group, member, &Request::CheckMetadata(ticket)).await? {
+        match peers::ask(group, member, &Request::check_metadata(ticket)).await? {
             Checking { report: Some(report), .. } => return Ok(report),
             Checking { ticket: issued, .. } => ticket = Some(issued),
         }

@@ -35,7 +35,7 @@ use crate::host::lifetime::Stopping;
 use crate::host::pacing::RateLimit;
 use crate::host::{Host, clock, progress};
 use crate::net::repair::{MetadataReport, Report};
-use crate::net::requests::Request;
+use crate::net::requests::{Ask, Request};
 use census::Tally;
 use inventory::{Inventory, Tracked};
 use mend::Mender;
@@ -311,7 +311,7 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         let cleared =
             if matches!(purpose, Purpose::Assess | Purpose::Fill(..)) { Vec::new() } else { mender.cleared() };
         for batch in cleared.chunks(1000) {
-            tell(group, &inventory.membership, &Request::Clear(batch.to_vec())).await;
+            tell(group, &inventory.membership, &Request::clear(batch.to_vec())).await;
         }
         if inventory.last == last {
             break;
@@ -367,12 +367,12 @@ fn record(
 }
 
 /// Sends a request to all members, this one included, and ignores the responses.
-pub(crate) async fn tell(group: &Group, membership: &Arc<Membership>, request: &Request) {
-    let asked: Vec<_> = membership.members.iter().map(|member| peers::ask::<bool>(group, *member, request)).collect();
+pub(crate) async fn tell(group: &Group, membership: &Arc<Membership>, request: &Ask<bool>) {
+    let asked: Vec<_> = membership.members.iter().map(|member| peers::ask(group, *member, request)).collect();
     let _ = tokio::time::timeout(Duration::from_secs(5), futures::future::join_all(asked)).await;
 }
 
 /// Shares a report with all members.
 pub(crate) async fn publish(group: &Group, report: Report) {
-    tell(group, &group.members.current(), &Request::Publish(Box::new(report))).await;
+    tell(group, &group.members.current(), &Request::publish(Box::new(report))).await;
 }

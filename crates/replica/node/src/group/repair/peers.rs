@@ -8,7 +8,6 @@ use bodies::keys::pieces::StorageKey;
 use bytes::Bytes;
 use catalog::rows::VaultRow;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
-use minicbor::Decode;
 use types::object::PlacementId;
 use types::storage::{VaultSpec, VaultState};
 use types::{Epoch, ReplicaId};
@@ -19,7 +18,7 @@ use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
 use crate::net::RequestFailed;
 use crate::net::repair::ChunkPage;
-use crate::net::requests::{AskError, Request, ask_peer, decode, encode};
+use crate::net::requests::{Ask, AskError, Request, Response, respond};
 
 /// Enough for a member to fetch a chunk, with one source that does not respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
@@ -27,7 +26,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 const PAGE_CHUNKS: usize = 20_000;
 /// Bodies in one `Request::InUse`.
 const IN_USE_BODIES_MAX: usize = 2000;
-const RESPONSE_LEN_MAX: usize = 64 << 20;
 
 /// Why a request of a repair pass was not served.
 #[derive(Debug, thiserror::Error)]
@@ -42,21 +40,21 @@ pub(crate) enum ServeError {
     Unexpected,
 }
 
-pub(crate) fn ask<'a, T: for<'b> Decode<'b, ()> + Send + 'a>(
+pub(crate) fn ask<'a, T: Response>(
     group: &'a Group,
     member: ReplicaId,
-    request: &'a Request,
+    request: &'a Ask<T>,
 ) -> BoxFuture<'a, Result<T, AskError>> {
     async move {
         if member == group.identity.replica {
-            let response = serve(group, request.clone()).await.map_err(|error| RequestFailed(error.to_string()))?;
-            return Ok(decode(&response)?);
+            let served = serve(group, request.request.clone()).await;
+            return Ok(T::from_bytes(served.map_err(|error| RequestFailed(error.to_string()))?)?);
         }
         let link = group.links.link_to(member).ok_or(AskError::Unreachable)?;
         // A node that is about to join is no member yet, and counts as suspected.
         let is_member = group.members.current().has(member);
         tokio::select! {
-            response = ask_peer(link.as_ref(), request, RESPONSE_LEN_MAX, REQUEST_TIMEOUT) => response,
+            response = request.send(link.as_ref(), REQUEST_TIMEOUT) => response,
             () = group.links.lost(member), if is_member => Err(AskError::Unreachable),
         }
     }
@@ -65,54 +63,55 @@ pub(crate) fn ask<'a, T: for<'b> Decode<'b, ()> + Send + 'a>(
 
 pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, ServeError> {
     let (blobs, health) = (&group.blobs, &group.blobs.health);
-    let done = match request {
-        Request::ListChunks(first, last) => return Ok(encode(&list(group, first, last).await?)),
-        Request::TestVault(spec, token) => return Ok(encode(&test_vault(group, spec, token).await)),
-        Request::Vaults(request) => return Box::pin(super::reports::serve(group, request)).await,
-        Request::Shards(request) => return Ok(Box::pin(blobs.serve_shards(request)).await?),
-        Request::CheckMetadata(ticket) => return Ok(encode(&health.metadata.lock().check(ticket, true))),
-        Request::InUse(mut bodies) => {
+    Ok(match request {
+        Request::ListChunks(first, last, reply) => respond(reply, list(group, first, last).await?),
+        Request::TestVault(spec, token, reply) => respond(reply, test_vault(group, spec, token).await),
+        Request::Vaults(request) => Box::pin(super::reports::serve(group, request)).await?,
+        Request::Shards(request) => Box::pin(blobs.serve_shards(request)).await?,
+        Request::CheckMetadata(ticket, reply) => respond(reply, health.metadata.lock().check(ticket, true)),
+        Request::InUse(mut bodies, reply) => {
             // A member that lags may still find the body in its state. The order matters: a backup pauses collection,
             // pins its snapshot and only then ends the pause.
             bodies.retain(|body| {
                 super::inventory::is_referenced(group, *body) || blobs.pauses.is_paused() || blobs.pins.has(*body)
             });
-            return Ok(encode(&bodies));
+            respond(reply, bodies)
         }
-        Request::Confirm(chunk, epoch) => blobs.confirm(chunk, epoch).await,
-        Request::Fetch(chunk) => blobs.acquire(chunk).await?,
-        Request::ReleaseChunk(chunk) => blobs.release(chunk).await?,
-        Request::Discard(chunks, generation, deadline) => blobs.discard(&chunks, generation, deadline).await?,
-        Request::Fence(epoch) => {
+        Request::Confirm(chunk, epoch, reply) => respond(reply, blobs.confirm(chunk, epoch).await),
+        Request::Fetch(chunk, reply) => respond(reply, blobs.acquire(chunk).await?),
+        Request::ReleaseChunk(chunk, reply) => respond(reply, blobs.release(chunk).await?),
+        Request::Discard(chunks, generation, deadline, reply) => {
+            respond(reply, blobs.discard(&chunks, generation, deadline).await?)
+        }
+        Request::Fence(epoch, reply) => {
             blobs.fence(Some(epoch)).await;
-            true
+            respond(reply, true)
         }
-        Request::Settle(epoch, generation) => {
+        Request::Settle(epoch, generation, reply) => {
             settle(group, epoch, generation).await?;
-            true
+            respond(reply, true)
         }
-        Request::Clear(chunks) => {
+        Request::Clear(chunks, reply) => {
             let mut suspects = health.suspects.lock();
             for chunk in &chunks {
                 suspects.remove(chunk);
             }
-            true
+            respond(reply, true)
         }
-        Request::PauseCollection(backup, pauses) => {
+        Request::PauseCollection(backup, pauses, reply) => {
             blobs.pauses.set(backup, pauses);
-            true
+            respond(reply, true)
         }
-        Request::Publish(report) => {
+        Request::Publish(report, reply) => {
             *health.report.lock() = Some(*report);
-            true
+            respond(reply, true)
         }
-        Request::Scrubbed(began_ms) => {
+        Request::Scrubbed(began_ms, reply) => {
             health.scrubbed_ms.lock().iter_mut().for_each(|at| *at = began_ms.max(*at));
-            true
+            respond(reply, true)
         }
         _ => return Err(ServeError::Unexpected),
-    };
-    Ok(encode(&done))
+    })
 }
 
 /// Those of some unreferenced bodies that a member may still read. A silent member may read any of them, until its silence
@@ -127,7 +126,7 @@ pub(crate) async fn in_use(group: &Group, bodies: &[PlacementId], silence_max: D
         return bodies.iter().copied().collect();
     }
     for some in bodies.chunks(IN_USE_BODIES_MAX) {
-        let request = Request::InUse(some.to_vec());
+        let request = Request::in_use(some.to_vec());
         let asked: Vec<_> = reachable.iter().map(|member| ask(group, *member, &request)).collect();
         used.extend(
             join_all(asked)

@@ -13,7 +13,7 @@ pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 use crate::blobs::observed::Pulse;
 use crate::group::handle::Group;
 use crate::net::health::DiskMark;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 
 /// An older response of a member or a group says nothing about it.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(30);
@@ -21,8 +21,6 @@ pub(crate) const AGE_MAX: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a suspected member. It may only be starting, but a dead one must not delay the status much.
 const SUSPECT_TIMEOUT: Duration = Duration::from_millis(250);
-/// Bytes of a member's response.
-const RESPONSE_LEN_MAX: usize = 64 * 1024;
 /// Disks that a response names, so that it stays within that length.
 const DISKS_NAMED_MAX: usize = 24;
 
@@ -93,7 +91,7 @@ pub(crate) async fn ask(group: &Group, member: ReplicaId) -> Option<Value> {
     let link = group.links.link_to(member).filter(|_| group.members.current().logic >= LOGIC_WITH_ACTIVITY)?;
     let timeout = if group.links.is_up(member) { REQUEST_TIMEOUT } else { SUSPECT_TIMEOUT };
     let (timeout, asked_at) = (timeout + 2 * link.round_trip().unwrap_or_default(), Instant::now());
-    let text: String = ask_peer(link.as_ref(), &Request::Activity, RESPONSE_LEN_MAX, timeout).await.ok()?;
+    let text: String = Request::activity().send(link.as_ref(), timeout).await.ok()?;
     let report: Value = serde_json::from_str(&text).ok()?;
     let pulse = Pulse::deserialize(&report).ok()?;
     group.host.last_backup.merge(pulse.last_backup_ms);

@@ -16,8 +16,8 @@ use crate::blobs::ChunkError;
 use crate::blobs::topology::Piece;
 use crate::blobs::vaults::VaultFailure;
 use crate::group::handle::Group;
-use crate::net::repair::{PieceState, VaultDistance, VaultRequest, VaultsReport};
-use crate::net::requests::{Request, encode};
+use crate::net::repair::{PieceState, VaultDistance, VaultsReport};
+use crate::net::requests::{VaultRequest, respond};
 
 /// Another member of the same region reads a vault only if this one's round trip exceeds twice its own by this much.
 const NEARER_BY_US: u64 = 5000;
@@ -32,12 +32,12 @@ pub(super) struct Reports {
 impl Reports {
     /// With `measures`, members time their vaults if they have not done so lately.
     pub(super) async fn gather(group: &Group, measures: bool) -> Self {
-        let (membership, request) = (group.members.current(), Request::Vaults(VaultRequest::Report(measures)));
+        let (membership, request) = (group.members.current(), VaultRequest::report(measures));
         let understands = |member: &ReplicaId| {
             *member == group.identity.replica || membership.logic >= catalog::LOGIC_WITH_VAULT_REPORTS
         };
         let members: Vec<ReplicaId> = membership.members.iter().copied().filter(understands).collect();
-        let asked: Vec<_> = members.iter().map(|member| peers::ask::<VaultsReport>(group, *member, &request)).collect();
+        let asked: Vec<_> = members.iter().map(|member| peers::ask(group, *member, &request)).collect();
         let responses = members.into_iter().zip(join_all(asked).await);
         let of_members: BTreeMap<_, _> =
             responses.filter_map(|(member, report)| Some((member, report.ok()?))).collect();
@@ -90,8 +90,8 @@ pub(super) async fn verify_at(
     (vault, shape): &Piece,
 ) -> Result<(), VaultFailure> {
     if reader != group.identity.replica {
-        let request = VaultRequest::Verify(vault.name().to_owned(), chunk, (shape.data, shape.parity, shape.shard));
-        match peers::ask::<PieceState>(group, reader, &Request::Vaults(request)).await {
+        let request = VaultRequest::verify(vault.name().to_owned(), chunk, (shape.data, shape.parity, shape.shard));
+        match peers::ask(group, reader, &request).await {
             Ok(PieceState::Good) => return Ok(()),
             Ok(PieceState::Missing) => return Err(vault.failure(ExternalError::Missing)),
             Ok(PieceState::Damaged) => return Err(vault.failure(ExternalError::Damaged)),
@@ -103,39 +103,42 @@ pub(super) async fn verify_at(
 
 /// Has whichever member runs background repair list these first bytes of IDs, and all members try their failing vaults.
 pub(crate) async fn relist(group: &Group, prefixes: Vec<u8>) {
-    let (membership, request) = (group.members.current(), Request::Vaults(VaultRequest::Relist(prefixes)));
+    let (membership, request) = (group.members.current(), VaultRequest::relist(prefixes));
     if membership.logic >= catalog::LOGIC_WITH_VAULT_REPORTS {
         tell(group, &membership, &request).await;
     } else {
-        let _ = peers::ask::<bool>(group, group.identity.replica, &request).await;
+        let _ = peers::ask(group, group.identity.replica, &request).await;
     }
 }
 
 pub(super) async fn serve(group: &Group, request: VaultRequest) -> Result<Bytes, ServeError> {
     let (vaults, survey) = (group.blobs.vaults().map_err(ChunkError::from)?, &group.blobs.health.survey);
     Ok(match request {
-        VaultRequest::Report(measures) => {
+        VaultRequest::Report(measures, reply) => {
             let working: Vec<_> = vaults.handles.iter().filter(|vault| vault.trouble().is_none()).collect();
             let timed: Vec<_> = working.iter().map(|vault| vault.report_distance(measures)).collect();
             let distances = join_all(timed).await;
             let vaults = working.iter().map(|vault| vault.name().to_owned()).zip(distances).collect();
             let trusted_ms = u64::try_from(survey.lock().trusted_for().as_millis()).unwrap_or(u64::MAX);
-            encode(&VaultsReport { trusted_ms, vaults })
+            respond(reply, VaultsReport { trusted_ms, vaults })
         }
-        VaultRequest::Verify(name, chunk, (data, parity, shard)) => {
-            let Some(vault) = vaults.named(&name).filter(|_| data > 0) else { return Ok(encode(&PieceState::Unknown)) };
-            encode(&match vault.get(chunk, Shape { data, parity, shard }, None).await.map_err(|failure| failure.source)
-            {
+        VaultRequest::Verify(name, chunk, (data, parity, shard), reply) => {
+            let Some(vault) = vaults.named(&name).filter(|_| data > 0) else {
+                return Ok(respond(reply, PieceState::Unknown));
+            };
+            let read = vault.get(chunk, Shape { data, parity, shard }, None).await;
+            let state = match read.map_err(|failure| failure.source) {
                 Ok(_) => PieceState::Good,
                 Err(ExternalError::Missing) => PieceState::Missing,
                 Err(ExternalError::Damaged) => PieceState::Damaged,
                 Err(_) => PieceState::Unknown,
-            })
+            };
+            respond(reply, state)
         }
-        VaultRequest::Relist(prefixes) => {
+        VaultRequest::Relist(prefixes, reply) => {
             survey.lock().unsettled.prefixes.extend(prefixes);
             vaults.handles.iter().for_each(|vault| vault.check_soon());
-            encode(&true)
+            respond(reply, true)
         }
     })
 }

@@ -24,8 +24,8 @@ use crate::blobs::shards::Shard;
 use crate::blobs::topology::Piece;
 use crate::group::handle::Group;
 use crate::host::clock;
-use crate::net::repair::{DiscardOrder, ShardRequest};
-use crate::net::requests::Request;
+use crate::net::repair::DiscardOrder;
+use crate::net::requests::{Request, ShardRequest};
 
 /// Copies and pieces of a chunk that its placement does not want.
 pub(super) struct Surplus {
@@ -44,15 +44,15 @@ pub(super) async fn verify_wanted(
     (members, shards): (&[ReplicaId], &[Shard]),
     pieces: &[Piece],
 ) -> bool {
-    let request = Request::Confirm(chunk, Some(inventory.membership.epoch));
+    let request = Request::confirm(chunk, Some(inventory.membership.epoch));
     for member in members {
-        if !peers::ask::<bool>(group, *member, &request).await.unwrap_or(false) {
+        if !peers::ask(group, *member, &request).await.unwrap_or(false) {
             return false;
         }
     }
     for (member, shape) in shards {
-        let request = Request::Shards(ShardRequest::Confirm(chunk, (*shape).into(), Some(inventory.membership.epoch)));
-        if !peers::ask::<bool>(group, *member, &request).await.unwrap_or(false) {
+        let request = ShardRequest::confirm(chunk, (*shape).into(), Some(inventory.membership.epoch));
+        if !peers::ask(group, *member, &request).await.unwrap_or(false) {
             return false;
         }
     }
@@ -104,9 +104,7 @@ pub(super) async fn delete(
     }
     for (member, chunks) in on_members {
         for batch in chunks.chunks(256) {
-            if peers::ask::<bool>(group, member, &Request::Discard(batch.to_vec(), generation, deadline))
-                .await
-                .unwrap_or(false)
+            if peers::ask(group, member, &Request::discard(batch.to_vec(), generation, deadline)).await.unwrap_or(false)
             {
                 let report = &mut findings.lock().report;
                 report.surplus -= batch.len() as u64;
@@ -143,8 +141,8 @@ async fn discard_coded(
     let (epoch, generation) = (inventory.membership.epoch, inventory.vaults.row.generation);
     for batch in pieces.chunks(256) {
         let pieces = batch.iter().map(|(chunk, shape)| (*chunk, (*shape).into())).collect();
-        let request = Request::Shards(ShardRequest::Discard(DiscardOrder { pieces, epoch, generation, deadline }));
-        if !peers::ask::<bool>(group, member, &request).await.unwrap_or(false) {
+        let request = ShardRequest::discard(DiscardOrder { pieces, epoch, generation, deadline });
+        if !peers::ask(group, member, &request).await.unwrap_or(false) {
             continue;
         }
         let report = &mut findings.lock().report;

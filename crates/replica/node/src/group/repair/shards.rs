@@ -17,8 +17,7 @@ use crate::blobs::shards::layout::{Layout, tolerance};
 use crate::blobs::shards::{Shard, Written};
 use crate::error::BodyError;
 use crate::group::handle::Group;
-use crate::net::repair::ShardRequest;
-use crate::net::requests::Request;
+use crate::net::requests::ShardRequest;
 
 pub(super) struct ShardMender<'a> {
     pub(super) group: &'a Group,
@@ -34,8 +33,8 @@ pub(super) struct ShardMender<'a> {
 impl ShardMender<'_> {
     /// Has the holder read a shard. `None` if it does not respond.
     pub(super) async fn is_good(&self, chunk: WireChunk, (member, shape): Shard) -> Option<bool> {
-        let request = Request::Shards(ShardRequest::Confirm(chunk, shape.into(), None));
-        let confirmed = peers::ask::<bool>(self.group, member, &request).await;
+        let request = ShardRequest::confirm(chunk, shape.into(), None);
+        let confirmed = peers::ask(self.group, member, &request).await;
         confirmed.map_err(|error| self.findings.lock().problem(&format_args!("member {member}: {error}"))).ok()
     }
 

@@ -14,7 +14,6 @@ use store::state::{FjallState, State as _, StateBatch};
 use types::Timestamp;
 
 use super::effort::Effort;
-use super::serve::Offer;
 pub(crate) use super::source::FetchError;
 use super::source::{Peer, Source, Staged, not_stored, unsound};
 use crate::group::state::StateStore;
@@ -23,6 +22,7 @@ use crate::host::folder::StateFolder;
 use crate::host::lifetime::blocking;
 use crate::net::Link;
 use crate::net::requests::Request;
+use crate::net::responses::Offer;
 use crate::replica::log::Files;
 use crate::replica::seal::SealMarker;
 use crate::replica::stagger_of;
@@ -105,7 +105,7 @@ impl Fetcher {
                 from.take_tables().await?;
                 from.check_digest(marker.digest).await.map(|()| marker.cut)
             };
-            last = match peer.clone().ask::<Offer>(Request::Snapshot).await {
+            last = match peer.clone().ask(Request::snapshot()).await {
                 Ok(offer) => {
                     let fetched = fetch(&offer).await;
                     peer.release(&offer).await;
@@ -155,7 +155,7 @@ impl Fetcher {
     }
 
     async fn bring_up_from(&self, kept: &mut Option<Staged>, peer: &Peer, wanted: Timestamp) -> Result<(), FetchError> {
-        let offer: Offer = peer.clone().ask(Request::Snapshot).await?;
+        let offer: Offer = peer.clone().ask(Request::snapshot()).await?;
         let outcome = self.take(kept, peer, &offer, wanted).await;
         peer.release(&offer).await;
         outcome

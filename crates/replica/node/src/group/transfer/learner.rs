@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use types::limits::SNAPSHOT_PIECE_LEN_MAX;
@@ -12,6 +11,7 @@ use types::limits::SNAPSHOT_PIECE_LEN_MAX;
 use super::fetch::{FetchError, Fetcher};
 use crate::host::Host;
 use crate::net::Links;
+use crate::net::responses::Learned;
 
 /// A pass that took no longer leaves little to fetch.
 const SHORT_PASS: Duration = Duration::from_secs(2);
@@ -21,26 +21,6 @@ const PASSES_MAX: u32 = 5;
 const FRESH_FOR: Duration = Duration::from_secs(5);
 /// How long one answer may take to come: the asker is told how far it is then.
 const ANSWER_AFTER: Duration = Duration::from_secs(1);
-
-/// How far a node has come.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct Learned {
-    /// It has a state, as new as can be.
-    #[n(0)]
-    pub(crate) is_done: bool,
-    /// Bytes that it has fetched so far.
-    #[n(1)]
-    pub(crate) fetched: u64,
-    /// Why the last attempt failed; it is trying again.
-    #[n(2)]
-    pub(crate) trouble: Option<String>,
-    /// Rises while it compares or verifies rows. Absent from older builds.
-    #[n(3)]
-    pub(crate) checked: Option<u64>,
-    /// Its failed attempts that did work and gained nothing. Absent from older builds.
-    #[n(4)]
-    pub(crate) setbacks: Option<u64>,
-}
 
 /// Prefetches a snapshot on a node that is about to become a member.
 pub(crate) struct Learner {

@@ -8,7 +8,8 @@ use types::limits::SNAPSHOT_PIECE_LEN_MAX;
 use types::state::{ReadError, StateRead, Table};
 
 use super::pipeline::WINDOW_MAX;
-use super::serve::{Rows, ServeError, behind, row_len};
+use super::serve::{ServeError, behind, row_len};
+use crate::net::responses::Rows;
 
 /// The rows of a table after one key, up to and including another.
 #[derive(Clone, PartialEq, Eq)]

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ledger::tree::Frontier;
 use minicbor::bytes::ByteVec;
-use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use store::log::{LogError, LogFiles, LogRow};
 use store::state::{Snapshot, StateError};
@@ -21,7 +20,8 @@ use super::pieces::{Pieces, RowRange};
 use crate::group::state::StateStore;
 use crate::host::keys::random;
 use crate::host::lifetime::{Stopping, blocking};
-use crate::net::requests::{SpanHash, encode};
+use crate::net::requests::{Reply, SpanHash, respond};
+use crate::net::responses::{Entries, Offer, Rows, Same};
 use crate::replica::log::{Files, tiles};
 use crate::replica::seal::{SealError, SealMarker};
 
@@ -32,55 +32,9 @@ const HELD_FOR: Duration = Duration::from_secs(60);
 /// The tables that go over, in this order; the ledger's entries go on their own.
 pub(crate) const TABLES: [Table; 3] = [Table::Catalog, Table::Bodies, Table::Retry];
 
-/// Where a snapshot stands.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct Offer {
-    /// Names it in later requests.
-    #[n(0)]
-    pub(crate) number: u64,
-    /// The seal marker that it was stored with.
-    #[n(1)]
-    pub(crate) marker: ByteVec,
-    /// Whether rows can be requested by the index of their piece. Absent from older builds.
-    #[n(2)]
-    pub(crate) has_piece_indices: Option<bool>,
-}
-
-/// A piece of a table, in key order.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct Rows {
-    #[n(0)]
-    pub(crate) rows: Vec<(ByteVec, ByteVec)>,
-    #[n(1)]
-    pub(crate) is_last: bool,
-}
-
-impl Rows {
-    /// Whether its keys rise, all of them behind the first and none behind the second.
-    pub(crate) fn is_between(&self, after: Option<&[u8]>, until: Option<&[u8]>) -> bool {
-        let first = self.rows.first().is_none_or(|(key, _)| after.is_none_or(|after| after < key.as_slice()));
-        let last = self.rows.last().is_none_or(|(key, _)| until.is_none_or(|until| key.as_slice() <= until));
-        first && last && self.rows.is_sorted_by(|a, b| a.0 < b.0)
-    }
-}
-
 /// Bytes of a row or an entry, about.
 pub(crate) fn row_len(key: &[u8], value: &[u8]) -> usize {
     key.len() + value.len() + 16
-}
-
-/// Which spans are the same.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct Same {
-    #[n(0)]
-    pub(crate) same: Vec<bool>,
-}
-
-/// Entries of the log with their side records, dense.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct Entries {
-    #[n(0)]
-    pub(crate) entries: Vec<(ByteVec, ByteVec)>,
 }
 
 #[derive(Clone)]
@@ -135,13 +89,13 @@ impl Snapshots {
     }
 
     /// Holds a snapshot for another member.
-    pub(crate) async fn offer(&self) -> Result<Bytes, ServeError> {
+    pub(crate) async fn offer(&self) -> Result<Offer, ServeError> {
         let (state, applied) = self.state.stored().frozen()?;
         let marker = applied.ok_or(ServeError::Empty)?;
         let frontier = SealMarker::from_bytes(&marker)?.frontier;
         let size = Frontier::from_bytes(&frontier).map_err(|error| ServeError::Frontier(error.to_string()))?.size();
         let number = self.hold(state, size)?;
-        Ok(encode(&Offer { number, marker: marker.into(), has_piece_indices: Some(true) }))
+        Ok(Offer { number, marker: marker.into(), has_piece_indices: Some(true) })
     }
 
     /// Gives rows of a snapshot that is held: those behind a key, up to another and with it. Without an `index`,
@@ -152,6 +106,7 @@ impl Snapshots {
         table: u8,
         (after, until): (Option<Vec<u8>>, Option<Vec<u8>>),
         index: Option<u32>,
+        reply: Reply<Rows>,
     ) -> Result<Bytes, ServeError> {
         let Held { state, pieces, .. } = self.find(number)?;
         let table = *TABLES.get(usize::from(table)).ok_or(ServeError::NoSuchTable)?;
@@ -161,7 +116,7 @@ impl Snapshots {
                 Some(index) => pieces.read(state.as_ref(), &range, index as usize)?,
                 None => range.first_piece(state.as_ref())?,
             };
-            Ok(encode(&piece))
+            Ok(respond(reply, piece))
         };
         blocking(read).await?
     }
@@ -173,7 +128,7 @@ impl Snapshots {
         table: u8,
         after: Option<Vec<u8>>,
         spans: Vec<SpanHash>,
-    ) -> Result<Bytes, ServeError> {
+    ) -> Result<Same, ServeError> {
         let Held { state, .. } = self.find(number)?;
         let table = *TABLES.get(usize::from(table)).ok_or(ServeError::NoSuchTable)?;
         if !spans.is_sorted_by(|a, b| a.end < b.end) {
@@ -199,13 +154,19 @@ impl Snapshots {
             while same.len() < spans.len() {
                 close(&mut hasher, &mut same);
             }
-            Ok(encode(&Same { same }))
+            Ok(Same { same })
         };
         blocking(compare).await?
     }
 
     /// Gives entries of the log of a snapshot that is held.
-    pub(crate) async fn entries(&self, number: u64, from: u64, until: Option<u64>) -> Result<Bytes, ServeError> {
+    pub(crate) async fn entries(
+        &self,
+        number: u64,
+        from: u64,
+        until: Option<u64>,
+        reply: Reply<Entries>,
+    ) -> Result<Bytes, ServeError> {
         let end = self.find(number)?.size.min(until.unwrap_or(u64::MAX));
         let log = self.log.clone();
         let read = move || {
@@ -221,7 +182,7 @@ impl Snapshots {
                     break;
                 }
             }
-            Ok(encode(&piece))
+            Ok(respond(reply, piece))
         };
         blocking(read).await?
     }
@@ -233,10 +194,10 @@ impl Snapshots {
     }
 
     /// The same for ledger rows: those of a range that lie in its first tile.
-    pub(crate) async fn ledger_rows(&self, from: u64, until: u64) -> Result<Bytes, ServeError> {
+    pub(crate) async fn ledger_rows(&self, from: u64, until: u64) -> Result<Vec<(ByteVec, ByteVec)>, ServeError> {
         let (log, until) = (self.log.clone(), until.min(self.log.len()));
         let rows = blocking(move || Files(&log).rows(tiles(from..until).next().unwrap_or_default())).await??;
-        Ok(encode(&rows.into_iter().map(wire_row).collect::<Vec<_>>()))
+        Ok(rows.into_iter().map(wire_row).collect())
     }
 
     /// Lets go of those that nobody has asked for in a while.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use catalog::digest::StateDigest;
 use ledger::Entry;
 use ledger::tree::leaf_hash;
-use minicbor::Decode;
 use minicbor::bytes::ByteVec;
 use store::log::LogRow;
 use store::state::{FjallState, State as _, StateBatch};
@@ -18,12 +17,13 @@ use types::state::{StateRead as _, Table, Write};
 
 use super::effort::Effort;
 use super::pipeline::Pipeline;
-use super::serve::{Entries, Offer, Rows, Same, TABLES, row_len};
+use super::serve::{TABLES, row_len};
 use crate::host::Host;
 use crate::host::folder::StateFolder;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{Request, SpanHash, decode};
-use crate::net::{Link, RequestFailed};
+use crate::net::Link;
+use crate::net::requests::{Ask, AskError, Request, Response, SpanHash};
+use crate::net::responses::{Entries, Offer, Rows, Same};
 use crate::replica::log::check_row;
 use crate::replica::rows;
 
@@ -31,8 +31,6 @@ use crate::replica::rows;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the giver may take to hear that it is over.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes of an answer, at most: a piece, and the largest row beyond it.
-const ANSWER_LEN_MAX: usize = SNAPSHOT_PIECE_LEN_MAX + (1 << 20);
 /// Bytes of the spans that are compared in one request: below what a request may have.
 const SPANS_LEN_MAX: usize = 40 << 10;
 /// Log entries that are requested together until a response has shown their size.
@@ -60,8 +58,8 @@ pub(super) struct Staged {
 pub(crate) enum FetchError {
     #[error("no other member can be reached")]
     Nobody,
-    #[error(transparent)]
-    Request(#[from] RequestFailed),
+    #[error("the member that serves the snapshot: {0}")]
+    Request(#[from] AskError),
     #[error("the snapshot is at cut {0}, and a later one is needed")]
     Old(Timestamp),
     #[error("the received snapshot is invalid: {0}")]
@@ -95,22 +93,22 @@ impl Peer {
         Pipeline::new(self.link.round_trip())
     }
 
-    pub(super) async fn ask<T: for<'b> Decode<'b, ()>>(self, request: Request) -> Result<T, FetchError> {
+    pub(super) async fn ask<T: Response>(self, request: Ask<T>) -> Result<T, FetchError> {
         self.host.running().map_err(not_stored)?;
-        let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.link.request(request.to_bytes(), ANSWER_LEN_MAX)).await;
-        let answer = answer.map_err(|_| RequestFailed("no response in time".to_owned()))??;
-        decode(&answer).map_err(unsound)
+        match request.send(self.link.as_ref(), REQUEST_TIMEOUT).await {
+            Err(AskError::Malformed(error)) => Err(unsound(error)),
+            response => Ok(response?),
+        }
     }
 
     /// A few snapshots are held at a time; one of which nothing is heard is let go of after a while.
     pub(super) async fn release(&self, offer: &Offer) {
-        let released = self.link.request(Request::Release(offer.number).to_bytes(), 64);
-        let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
+        let _ = Request::release(offer.number).send(self.link.as_ref(), RELEASE_TIMEOUT).await;
     }
 
     /// One response with the first of the log entries in `from..until`. An older build sends too many.
     async fn entries(self, number: u64, from: u64, until: u64) -> Result<Entries, FetchError> {
-        let mut piece: Entries = self.ask(Request::Entries(number, from, Some(until))).await?;
+        let mut piece: Entries = self.ask(Request::entries(number, from, Some(until))).await?;
         if piece.entries.is_empty() {
             return Err(unsound("it lacks entries of its log"));
         }
@@ -175,8 +173,8 @@ impl Source {
                 let Some(last) = spans.last() else { continue };
                 self.effort.note_checked();
                 let after = hashed.replace(last.end.to_vec());
-                let request = Request::Compare(self.number, index, after.map(Into::into), spans.clone());
-                let same = self.peer.clone().ask::<Same>(request);
+                let request = Request::compare(self.number, index, after.map(Into::into), spans.clone());
+                let same = self.peer.clone().ask(request);
                 pipeline.push(async move { (spans, same.await) });
             }
             let Some((spans, same)) = pipeline.next().await.map_err(not_stored)? else { break };
@@ -214,8 +212,8 @@ impl Source {
                 && let Some(range) = ranges.next()
             {
                 let (peer, (after, until)) = (self.peer.clone(), range.clone());
-                let request = Request::Rows(self.number, index, after.map(Into::into), until.map(Into::into));
-                pipeline.push(async move { (range, peer.ask::<Rows>(request).await) });
+                let request = Request::rows(self.number, index, after.map(Into::into), until.map(Into::into));
+                pipeline.push(async move { (range, peer.ask(request).await) });
             }
             let Some((range, piece)) = pipeline.next().await.map_err(not_stored)? else { return Ok(left) };
             left.extend(self.store(table, range, piece?).await?);
@@ -234,8 +232,8 @@ impl Source {
         let (mut pipeline, mut requested, mut left) = (self.peer.pipeline(), 0, Some(range));
         while let Some(range) = left {
             while !pipeline.is_full() {
-                let request = Request::RowsPiece(self.number, index, after.clone(), until.clone(), requested);
-                pipeline.push(self.peer.clone().ask::<Rows>(request));
+                let request = Request::rows_piece(self.number, index, after.clone(), until.clone(), requested);
+                pipeline.push(self.peer.clone().ask(request));
                 requested += 1;
             }
             let piece = pipeline.next().await.map_err(not_stored)?.expect("the window has just been filled");

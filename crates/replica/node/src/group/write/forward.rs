@@ -11,12 +11,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use minicbor::bytes::ByteVec;
-use minicbor::{Decode, Encode};
 use types::command::ForwardId;
-use types::limits::MESH_REQUEST_LEN_MAX;
-use types::{Command, Op, OrderKey, Outcome, Refusal, ReplicaId};
+use types::{Command, Op, Outcome, Refusal, ReplicaId};
 
 use super::Writes;
 use super::accept::Wait;
@@ -25,32 +22,17 @@ use crate::error::WriteError;
 use crate::group::ledger::receipts::{Answer, inclusion_receipt};
 use crate::host::keys::random;
 use crate::net::Link;
-use crate::net::requests::{Request, decode, encode};
+use crate::net::requests::{AskError, Request};
+use crate::net::responses::Forwarded;
 use crate::replica::command::unencodable;
 use crate::replica::forwards::{ForwardWatch, Learned};
 
-/// Bytes of an answer: an outcome of a multi-delete is the longest.
-const ANSWER_LEN_MAX: usize = 4 << 20;
 /// Between two looks whether the home is still there.
 const LOOK: Duration = Duration::from_millis(20);
 /// How long a home that seems healthy may take, beside four round trips, before a second copy is proposed.
 const HOME_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts to propose the second copy while the local queues are full.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// What the home of a zone says of a command that it was handed.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) enum Forwarded {
-    /// Executed: outcome, order key of its first entry, commit receipt.
-    #[n(0)]
-    Done(#[n(0)] Box<Outcome>, #[n(1)] OrderKey, #[n(2)] Option<ByteVec>),
-    /// It has not proposed it, and will not.
-    #[n(1)]
-    Declined(#[n(0)] String),
-    /// It has proposed it, and cannot tell what came of it.
-    #[n(2)]
-    Unknown(#[n(0)] String),
-}
 
 impl Writes {
     /// The home of what a command writes, if that is another member which can be reached.
@@ -71,25 +53,21 @@ impl Writes {
         let has_id = command.logic >= catalog::LOGIC_WITH_FORWARD_IDS;
         let id = has_id.then(|| ForwardId { sent: self.host.cluster_clock.now(), nonce: random() });
         let command = Command { forwarded: id, ..command.clone() };
-        let request = Request::Propose(ByteVec::from(command.to_bytes().map_err(unencodable)?)).to_bytes();
-        if request.len() > MESH_REQUEST_LEN_MAX {
-            return Ok(None);
-        }
+        let request = Request::propose(ByteVec::from(command.to_bytes().map_err(unencodable)?));
         let watch = id.map(|id| self.overlay.forwards().watch(id, home));
         let mut timeout = self.host.config.write_timeout;
         if has_id {
             timeout = timeout.min(HOME_TIMEOUT + 4 * link.round_trip().unwrap_or_default());
         }
         let response = tokio::select! {
-            // A link that broke may have delivered the command.
-            response = link.request_briefly(request, ANSWER_LEN_MAX) => response.ok(),
+            response = request.send_briefly(link.as_ref()) => match response {
+                Ok(None) => return Ok(None),
+                Err(AskError::Malformed(error)) => return Err(WriteError::Failed(error.to_string())),
+                // A link that broke may have delivered the command.
+                response => response.ok().flatten(),
+            },
             () = self.lost(home) => None,
             () = tokio::time::sleep(timeout) => None,
-        };
-        let response = match response {
-            Some(None) => return Ok(None),
-            Some(Some(bytes)) => Some(decode(&bytes).map_err(|error| WriteError::Failed(error.to_string()))?),
-            None => None,
         };
         match response {
             // The only copy was out of time, as it can be while a clock is wrong.
@@ -156,13 +134,13 @@ impl Writes {
     }
 
     /// Another member hands over a command of a zone that this one is the home of.
-    pub(crate) async fn serve_forwarded(&self, bytes: &[u8]) -> Bytes {
-        encode(&match self.propose_for(bytes).await {
+    pub(crate) async fn serve_forwarded(&self, bytes: &[u8]) -> Forwarded {
+        match self.propose_for(bytes).await {
             Ok(written) => {
                 Forwarded::Done(Box::new(written.outcome), written.order, written.receipt.map(ByteVec::from))
             }
             Err(answer) => answer,
-        })
+        }
     }
 
     async fn propose_for(&self, bytes: &[u8]) -> Result<Written, Forwarded> {

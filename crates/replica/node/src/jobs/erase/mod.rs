@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use catalog::{groups, query};
 use futures::future::join_all;
-use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use types::state::{ReadError, StateRead};
 use types::{GroupId, OrderKey, ReplicaId, Timestamp};
@@ -27,13 +26,12 @@ use crate::error::WriteError;
 use crate::group::cluster::{CALL_TIMEOUT, error_of};
 use crate::group::handle::Group;
 use crate::net::groups::Call;
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
+pub(crate) use crate::net::responses::Progress;
 use error::Unfinished;
 
 /// How long a member may take to say how far it is.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of that answer.
-const ANSWER_LEN_MAX: usize = 4096;
 
 /// How far an erasure is.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,33 +57,6 @@ impl Erasure {
     pub fn is_final(&self) -> bool {
         self.entries.is_some() && self.members.iter().all(|member| member.done.is_ok())
     }
-}
-
-/// How far a member is with all erasures.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub(crate) struct Progress {
-    /// Everything is forgotten that was ordered up to here.
-    #[n(0)]
-    pub(crate) done: OrderKey,
-    /// What the rest waits for.
-    #[n(1)]
-    pub(crate) waits_for: Option<String>,
-    /// When the oldest body was placed that is in the vault and that nothing refers to, at the last look: none before it is left.
-    /// Zero: nobody has looked.
-    #[n(2)]
-    pub(crate) unused_since: Timestamp,
-    /// The inherited vaults that held unreferenced bodies at that look.
-    #[n(3)]
-    pub(crate) inherited: Option<Vec<String>>,
-    /// Why this member's last search of the ledger failed.
-    #[n(4)]
-    pub(crate) search_failure: Option<String>,
-    /// Up to here, the journals were purged again after every member had reported `done`. Absent before release 0.5.0.
-    #[n(5)]
-    pub(crate) settled: Option<OrderKey>,
-    /// When the sweep began that found `unused_since`. Not sent to other members.
-    #[cbor(skip)]
-    pub(crate) sweep_began: Option<std::time::Instant>,
 }
 
 impl Progress {
@@ -212,5 +183,5 @@ async fn progress(group: &Group, own: &Mutex<Progress>, replica: ReplicaId) -> R
         return Ok(own.lock().clone());
     }
     let link = group.links.link_to(replica).ok_or(Unfinished::Unreachable)?;
-    Ok(ask_peer(link.as_ref(), &Request::Erased, ANSWER_LEN_MAX, REQUEST_TIMEOUT).await?)
+    Ok(Request::erased().send(link.as_ref(), REQUEST_TIMEOUT).await?)
 }

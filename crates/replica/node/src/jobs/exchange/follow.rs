@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use catalog::groups::{self, exchange};
 use tokio::time::{Instant, timeout};
-use types::groups::{Founding, GroupInfo, GroupRefusal, Item, Reply, Report, Subject};
+use types::groups::{Founding, GroupRefusal, Item, Reply, Report, Subject};
 use types::notify::Cursor;
 use types::state::ReadError;
 use types::{GroupId, Outcome, Refusal};
 
 use super::adopt;
-use super::rescued::{self, ROOT_LEN_MAX};
+use super::rescued;
 use crate::error::WriteError;
 use crate::group::cluster::{CALL_TIMEOUT, Cluster};
 use crate::group::handle::Group;
@@ -26,7 +26,7 @@ use crate::jobs::background::AtWork;
 use crate::jobs::job::{Job, JobError, Next, Schedule, Step};
 use crate::jobs::runner;
 use crate::net::groups::{Call, Failure, Poll};
-use crate::net::requests::{Request, ask_peer};
+use crate::net::requests::Request;
 
 /// How long the root holds a poll while it has nothing to tell.
 const HOLD: Duration = Duration::from_secs(5);
@@ -274,8 +274,7 @@ fn is_stale(group: &Group) -> Result<bool, ReadError> {
 /// The root may have moved while this node was down, and have told only one member.
 async fn ask_peers_for_root(group: &Group) {
     for link in group.links.nearest_first() {
-        let asked = ask_peer::<Option<GroupInfo>>(link.as_ref(), &Request::Root, ROOT_LEN_MAX, BLOCKED_DELAY).await;
-        if let Ok(Some(root)) = asked {
+        if let Ok(Some(root)) = Request::root().send(link.as_ref(), BLOCKED_DELAY).await {
             return group.cluster.maps.set_root(root);
         }
     }

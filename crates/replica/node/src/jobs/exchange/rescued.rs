@@ -13,10 +13,7 @@ use crate::host::first_start::{CUT_OFF, QUARANTINE, RESCUED};
 use crate::host::folder::write_durably;
 use crate::jobs::restored;
 use crate::net::groups::{Call, Failure, Poll, Polled};
-use crate::net::requests::{Request, ask_peer};
-
-/// Bytes of the root's entry in the map.
-pub(super) const ROOT_LEN_MAX: usize = 64 * 1024;
+use crate::net::requests::Request;
 
 /// The field of a call that says that its sender was rescued.
 pub(super) fn flag(group: &Group) -> Option<bool> {
@@ -40,7 +37,7 @@ pub(super) async fn has_other_root(group: &Group, rescued: &GroupInfo) -> Result
     // The fault may be in this member's own links.
     group.cluster.catch_up().await.map_err(Failure::declined)?;
     for link in group.links.nearest_first() {
-        let asked = ask_peer::<Option<GroupInfo>>(link.as_ref(), &Request::Root, ROOT_LEN_MAX, CALL_TIMEOUT).await;
+        let asked = Request::root().send(link.as_ref(), CALL_TIMEOUT).await;
         if asked.is_ok_and(|root| root.as_ref().is_some_and(is_other)) {
             return Err(Failure::declined("another member has lately been in contact with this group's root"));
         }

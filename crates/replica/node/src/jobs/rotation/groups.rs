@@ -12,11 +12,12 @@ use types::identity::{Rotation, RotationStage};
 use types::state::ReadError;
 use types::{GroupId, ReplicaId};
 
-use super::handover::{self, WrappedSecret};
+use super::handover;
 use super::{POLL_EVERY, RECONNECT_TIMEOUT, REQUEST_TIMEOUT, RotationError, STAGE_TIMEOUT, applied_at, check_members};
 use crate::group::handle::Group;
 use crate::net::groups::{Call, Failure};
 use crate::net::requests::SecretRequest;
+use crate::net::responses::WrappedSecret;
 
 /// Time for nodes to reconnect to other groups with their new certificates. The last stage closes the connections of those
 /// that have not.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use aws_lc_rs::agreement::{self, PrivateKey, UnparsedPublicKey, X25519};
 use aws_lc_rs::signature::{self, ED25519};
-use minicbor::{Decode, Encode};
 use types::sign::Signer;
 use types::state::ReadError;
 use types::{GroupId, ReplicaId};
@@ -18,34 +17,24 @@ use crate::group::handle::Group;
 use crate::host::keys::RotatedKeys;
 use crate::host::keys::rotation::{Seed, commitment};
 use crate::net::groups::Call;
-use crate::net::requests::{Request, SecretRequest, ask_peer};
+use crate::net::requests::{Request, SecretRequest};
+use crate::net::responses::WrappedSecret;
 
 /// How often the members are asked. The proposer stores the secret at about the time at which the others learn of it.
 const ROUNDS: usize = 4;
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
-/// A secret that only the sender of a [`SecretRequest`] can read.
-#[derive(Encode, Decode)]
-pub(crate) struct WrappedSecret {
-    /// The one-time X25519 key of the member that responds.
-    #[cbor(n(0), with = "minicbor::bytes")]
-    public: [u8; 32],
-    /// The secret XOR a one-time pad. The commitment authenticates it.
-    #[cbor(n(1), with = "minicbor::bytes")]
-    masked: [u8; 32],
-}
-
 /// Asks the members, and outside the root also the root, for the secret that has this commitment.
 pub(super) async fn fetch(group: &Group, wanted: [u8; 32]) -> Option<Seed> {
     let (private, request) = request(group.host.keys.node.as_ref(), wanted)?;
-    let (call, request) = (Call::RotationSecret(request.clone()), Request::RotationSecret(request));
+    let (call, request) = (Call::RotationSecret(request.clone()), Request::rotation_secret(request));
     let unwrap = |wrapped: WrappedSecret| {
         mask(&private, &wrapped.public, &wrapped.masked).filter(|secret| commitment(secret) == wanted)
     };
     for _ in 0..ROUNDS {
         let members = group.members.current();
         for link in members.members.iter().filter_map(|member| group.links.link_to(*member)).collect::<Vec<_>>() {
-            let response = ask_peer::<Option<WrappedSecret>>(link.as_ref(), &request, 256, REQUEST_TIMEOUT).await;
+            let response = request.send(link.as_ref(), REQUEST_TIMEOUT).await;
             if let Some(secret) = response.ok().flatten().and_then(unwrap) {
                 return Some(secret);
             }
