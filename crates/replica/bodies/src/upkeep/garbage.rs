@@ -7,6 +7,8 @@ use std::time::Instant;
 use types::Timestamp;
 use types::object::PlacementId;
 
+use super::deletion::Unreferenced;
+
 /// Candidates that are kept; about 12 MiB. The rest is found again by a listing.
 pub const CANDIDATES_MAX: usize = 200_000;
 
@@ -31,6 +33,14 @@ pub struct Candidate {
     pub placed_at: Option<Timestamp>,
     /// It has lost its last reference, so no command names it again, however young it is.
     pub is_released: bool,
+}
+
+impl Candidate {
+    /// What is known of a piece of it that was placed at this time.
+    pub fn facts(&self, placed_at: Timestamp) -> Unreferenced {
+        let age = self.since.elapsed();
+        if self.is_released { Unreferenced::Released(age) } else { Unreferenced::Orphan(age, placed_at) }
+    }
 }
 
 impl Garbage {

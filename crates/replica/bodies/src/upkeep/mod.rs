@@ -1,5 +1,6 @@
-//! What repair and garbage collection remember between their passes. `node` runs the passes.
+//! What repair and garbage collection remember between their passes, and which bodies may be deleted. `node` runs the passes.
 
+pub mod deletion;
 pub mod garbage;
 pub mod listings;
 pub mod pauses;

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use types::ReplicaId;
 use types::object::PlacementId;
 
 /// Bodies that are remembered; about 10 MiB. Others are collected two hours after their upload.
@@ -23,8 +22,6 @@ struct State {
     is_changed: bool,
     /// For each first byte of IDs, the bytes of the released bodies and of other unreferenced ones.
     waiting_len: BTreeMap<u8, (u64, u64)>,
-    /// Since when garbage collection has been unable to ask each member what it reads.
-    silent: BTreeMap<ReplicaId, Instant>,
 }
 
 impl Released {
@@ -37,12 +34,12 @@ impl Released {
         }
     }
 
-    /// The released bodies whose IDs begin with a byte, and whether each has waited for `delay`.
-    pub(crate) fn with_prefix(&self, prefix: u8, delay: Duration) -> BTreeMap<PlacementId, bool> {
+    /// The released bodies whose IDs begin with a byte, and for how long each has been released.
+    pub(crate) fn with_prefix(&self, prefix: u8) -> BTreeMap<PlacementId, Duration> {
         let (mut first, mut last) = (PlacementId([0; 16]), PlacementId([u8::MAX; 16]));
         (first.0[0], last.0[0]) = (prefix, prefix);
-        let is_due = |since: &Option<Instant>| since.is_none_or(|since| since.elapsed() >= delay);
-        self.0.lock().bodies.range(first..=last).map(|(body, since)| (*body, is_due(since))).collect()
+        let age = |since: &Option<Instant>| since.map_or(Duration::MAX, |since| since.elapsed());
+        self.0.lock().bodies.range(first..=last).map(|(body, since)| (*body, age(since))).collect()
     }
 
     pub(crate) fn prefixes(&self) -> BTreeSet<u8> {
@@ -70,13 +67,6 @@ impl Released {
         let mut state = self.0.lock();
         let known = state.waiting_len.entry(prefix).or_default();
         *known = (released, others.unwrap_or(known.1));
-    }
-
-    /// Records which members are silent now, and returns the shortest of their silences.
-    pub(crate) fn note_silent(&self, members: &[ReplicaId]) -> Option<Duration> {
-        let silent = &mut self.0.lock().silent;
-        silent.retain(|member, _| members.contains(member));
-        members.iter().map(|member| silent.entry(*member).or_insert_with(Instant::now).elapsed()).min()
     }
 
     pub(crate) fn waiting_len(&self) -> u64 {

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bodies::upkeep::deletion::{Rules, Unreferenced};
 use catalog::query;
 use parking_lot::Mutex;
-use store::vault::{Swept, VaultError, collectable};
+use store::vault::{StoredBody, Swept, VaultError};
 use types::limits::COLLECT_AFTER_NS;
-use types::object::PlacementId;
 use types::{Op, Timestamp};
 
 use super::collect_vaults::{self, Left, SweepError};
@@ -152,7 +152,8 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
     // On a full disk, waiting for a silent member's download would fail every write.
     let silence_max = if is_full { delay } else { storage.repair_after };
     // Both before the references are read: a body that is old enough or released, and unreferenced then, stays unreferenced.
-    let (watermark, listed) = (group.ledger.head().cut, blobs.released.with_prefix(prefix, delay));
+    let (watermark, listed) = (group.ledger.head().cut, blobs.released.with_prefix(prefix));
+    let rules = Rules { watermark, release_delay: delay, orphan_delay: Duration::ZERO, silence_max };
     let (mut unreferenced, mut listing) = (Vec::new(), Swept::default());
     for body in blobs.vault.list_bodies(prefix, &mut listing).await? {
         group.host.advance().map_err(|error| failed(&error))?;
@@ -169,20 +170,18 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
     }
     swept.is_partial |= listing.is_partial;
     note_released(group);
-    let released = blobs.released.with_prefix(prefix, delay);
-    let is_due = |id: &PlacementId, placed_at| {
-        released.get(id).copied().unwrap_or_else(|| collectable(placed_at, watermark, false))
+    let released = blobs.released.with_prefix(prefix);
+    let facts = |body: &StoredBody| match released.get(&body.placement) {
+        Some(age) => Unreferenced::Released(*age),
+        None => Unreferenced::Orphan(Duration::ZERO, body.placed_at),
     };
-    let due: Vec<_> =
-        unreferenced.iter().filter(|body| is_due(&body.placement, body.placed_at)).map(|body| body.placement).collect();
-    // After the references were read: a backup that begins later needs none of these bodies.
-    let in_use = while_running(&group.host, Box::pin(peers::in_use(group, &due, silence_max)))
-        .await
-        .map_err(|error| failed(&error))?;
-    let mut done: BTreeMap<_, _> = listed.into_iter().filter(|(_, is_due)| *is_due && !listing.is_partial).collect();
+    let due: Vec<_> = unreferenced.iter().filter(|body| rules.is_due(facts(body))).map(|body| body.placement).collect();
+    let readers = while_running(&group.host, Box::pin(peers::readers(group, &due, &rules))).await;
+    let readers = readers.map_err(|error| failed(&error))?;
+    let mut done: BTreeMap<_, _> = listed.into_iter().filter(|(_, age)| *age >= delay && !listing.is_partial).collect();
     let (mut released_len, mut others_len) = (0, 0);
     for body in unreferenced {
-        if is_due(&body.placement, body.placed_at) && !in_use.contains(&body.placement) {
+        if rules.may_delete(body.placement, facts(&body), &readers) {
             blobs.vault.remove_body(body, swept).await?;
             progress::advance();
             continue;
@@ -190,7 +189,7 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
         done.remove(&body.placement);
         *if released.contains_key(&body.placement) { &mut released_len } else { &mut others_len } += body.len;
         // No erasure waits for a body within its delay (see `sweep`). Some always would, and it would never be final.
-        if released.get(&body.placement) != Some(&false) {
+        if released.get(&body.placement).is_none_or(|age| *age >= delay) {
             swept.wait_for(&body);
         }
     }

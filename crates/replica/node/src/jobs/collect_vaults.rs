@@ -7,12 +7,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bodies::upkeep::deletion::{Readers, Rules};
 use bodies::upkeep::garbage::CANDIDATES_MAX;
 use bodies::upkeep::listings;
 use bodies::upkeep::listings::BodySet;
 use catalog::query;
 use store::external::Listing;
-use store::vault::collectable;
 use types::object::PlacementId;
 use types::state::{ReadError, StateRead};
 use types::{OrderKey, Timestamp};
@@ -114,7 +114,10 @@ pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Res
 }
 
 async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<(), SweepError> {
-    let (garbage, watermark) = (&group.blobs.health.garbage, group.ledger.head().cut);
+    let (garbage, storage, watermark) =
+        (&group.blobs.health.garbage, &group.host.config.storage, group.ledger.head().cut);
+    let (release_delay, silence_max) = (storage.grace, storage.repair_after);
+    let rules = Rules { watermark, release_delay, orphan_delay: release_delay * GRACE_PERIODS, silence_max };
     let removed = group.duty.is_mine().then(|| group.state.overlay.references().take_removed());
     if vaults.own().next().is_none() {
         let mut garbage = garbage.lock();
@@ -124,11 +127,8 @@ async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<()
     }
     // Taken after the watermark: a body that is old enough and unreferenced here stays unreferenced.
     let view = group.state.view();
-    let mut bodies = blocking_here(|| due(group, &view, removed.unwrap_or_default(), watermark))?;
-    // Asked after the view: a backup that begins later needs no body that is unreferenced in the view.
-    let candidates: Vec<_> = bodies.iter().copied().collect();
-    let in_use = peers::in_use(group, &candidates, group.host.config.storage.repair_after).await;
-    bodies.retain(|body| !in_use.contains(body));
+    let due = blocking_here(|| due(group, &view, removed.unwrap_or_default(), &rules))?;
+    let readers = peers::readers(group, &due, &rules).await;
     let works = vaults.own().all(|vault| vault.trouble().is_none());
     let overflow = {
         let mut garbage = garbage.lock();
@@ -136,11 +136,11 @@ async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<()
         if has_room || lists_all { std::mem::take(&mut garbage.overflow) } else { Default::default() }
     };
     let prefixes = if lists_all { (0..=u8::MAX).collect() } else { overflow.keys().copied().collect() };
-    let wanted = BodySet { bodies, prefixes };
+    let wanted = BodySet { bodies: readers.unused.iter().copied().collect(), prefixes };
     let plan = listings::plan(&wanted, group.blobs.health.pieces_max(), true);
     let (mut kept, mut failed) = (HashSet::new(), None);
     for vault in vaults.own().filter(|_| !plan.is_empty()) {
-        let swept = sweep_vault(group, vault, (&view, watermark), (&plan, &wanted.bodies), &mut kept).await;
+        let swept = sweep_vault(group, vault, (&view, &plan), (&rules, &readers), &mut kept).await;
         failed = failed.or(swept.err());
     }
     let mut garbage = garbage.lock();
@@ -156,14 +156,9 @@ async fn sweep_own(group: &Group, vaults: &Vaults, lists_all: bool) -> Result<()
     failed.map_or(Ok(()), Err)
 }
 
-/// Brings the candidates up to date, and returns those that may be deleted.
-fn due(
-    group: &Group,
-    view: &dyn StateRead,
-    removed: BodySet,
-    watermark: Timestamp,
-) -> Result<BTreeSet<PlacementId>, ReadError> {
-    let (health, grace) = (&group.blobs.health, group.host.config.storage.grace);
+/// Brings the candidates up to date, and returns those that are due.
+fn due(group: &Group, view: &dyn StateRead, removed: BodySet, rules: &Rules) -> Result<Vec<PlacementId>, ReadError> {
+    let health = &group.blobs.health;
     // Older builds do not say what they are reading.
     let knows_readers = group.cluster.logic() >= catalog::LOGIC_WITH_ARCHIVE;
     removed.prefixes.into_iter().for_each(|prefix| health.garbage.lock().note_prefix(prefix, None));
@@ -181,27 +176,25 @@ fn due(
             .entry(body)
             .and_modify(|candidate| (candidate.since, candidate.is_released) = (Instant::now(), knows_readers));
     }
-    let (candidates, mut due) = (health.garbage.lock().candidates.clone(), BTreeSet::new());
+    let (candidates, mut due) = (health.garbage.lock().candidates.clone(), Vec::new());
     for (body, candidate) in candidates {
         if query::body_referenced(view, body)? {
             health.garbage.lock().candidates.remove(&body);
-        } else if candidate.since.elapsed() >= if candidate.is_released { grace } else { grace * GRACE_PERIODS }
-            && (candidate.is_released
-                || candidate.placed_at.is_none_or(|placed_at| collectable(placed_at, watermark, false)))
-        {
-            due.insert(body);
+        } else if rules.is_due(candidate.facts(candidate.placed_at.unwrap_or(Timestamp::ZERO))) {
+            // An unknown time of placement is checked when the listing shows it.
+            due.push(body);
         }
     }
     Ok(due)
 }
 
-/// Deletes the old enough pieces of the `due` bodies, and adds to `kept` those that have others. Every other unreferenced
+/// Deletes the old enough pieces of the unused bodies, and adds to `kept` those that have others. Every other unreferenced
 /// body in the listing becomes a candidate.
 async fn sweep_vault(
     group: &Group,
     vault: &Handle,
-    (view, watermark): (&(impl StateRead + Sync), Timestamp),
-    (plan, due): (&[Listing], &BTreeSet<PlacementId>),
+    (view, plan): (&(impl StateRead + Sync), &[Listing]),
+    (rules, readers): (&Rules, &Readers),
     kept: &mut HashSet<PlacementId>,
 ) -> Result<(), SweepError> {
     if let Some(failure) = vault.outage() {
@@ -216,13 +209,10 @@ async fn sweep_vault(
         }
         let mut garbage = group.blobs.health.garbage.lock();
         garbage.note(name.placement, Some(name.placed_at));
-        let is_released = garbage.candidates.get(&name.placement).is_some_and(|candidate| candidate.is_released);
-        if !due.contains(&name.placement) {
-            return;
-        }
-        if (is_released || collectable(name.placed_at, watermark, false)) && doomed.len() < DELETIONS_MAX {
+        let body = garbage.candidates.get(&name.placement).map(|candidate| candidate.facts(name.placed_at));
+        if body.is_some_and(|body| rules.may_delete(name.placement, body, readers)) && doomed.len() < DELETIONS_MAX {
             doomed.push(name);
-        } else {
+        } else if readers.unused.contains(&name.placement) {
             kept.insert(name.placement);
         }
     });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bodies::keys::pieces::StorageKey;
+use bodies::upkeep::deletion::{Readers, Rules};
 use bytes::Bytes;
 use catalog::rows::VaultRow;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
@@ -114,28 +115,26 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
     })
 }
 
-/// Those of some unreferenced bodies that a member may still read. A silent member may read any of them, until its silence
-/// has lasted for `silence_max`.
-pub(crate) async fn in_use(group: &Group, bodies: &[PlacementId], silence_max: Duration) -> HashSet<PlacementId> {
-    let (membership, own, mut used) = (group.members.current(), group.identity.replica, HashSet::new());
+/// Asks the members which of some due bodies they may still read. A member whose request fails may read all of them.
+pub(crate) async fn readers(group: &Group, bodies: &[PlacementId], rules: &Rules) -> Readers {
+    let (membership, own) = (group.members.current(), group.identity.replica);
     let can_tell = |member: &ReplicaId| *member == own || membership.logic >= catalog::LOGIC_WITH_ARCHIVE;
     let members = membership.members.iter().copied().filter(can_tell);
     let (reachable, silent): (Vec<_>, Vec<_>) =
         members.partition(|member| *member == own || group.links.is_up(*member));
-    if group.blobs.released.note_silent(&silent).is_some_and(|shortest| shortest < silence_max) {
-        return bodies.iter().copied().collect();
+    let silence = |member| group.blobs.health.absent.lock().get(&member).map_or(Duration::ZERO, Instant::elapsed);
+    let mut readers = Readers { unused: HashSet::new(), silence: silent.into_iter().map(silence).min() };
+    if rules.waits_for_silent(&readers) {
+        return readers;
     }
     for some in bodies.chunks(IN_USE_BODIES_MAX) {
         let request = Request::in_use(some.to_vec());
         let asked: Vec<_> = reachable.iter().map(|member| ask(group, *member, &request)).collect();
-        used.extend(
-            join_all(asked)
-                .await
-                .into_iter()
-                .flat_map(|told: Result<Vec<_>, _>| told.unwrap_or_else(|_| some.to_vec())),
-        );
+        let responses = join_all(asked).await;
+        let used: HashSet<_> = responses.into_iter().flat_map(|told| told.unwrap_or_else(|_| some.to_vec())).collect();
+        readers.unused.extend(some.iter().filter(|body| !used.contains(*body)));
     }
-    used
+    readers
 }
 
 async fn list(group: &Group, first: u8, last: u8) -> Result<ChunkPage, ChunkError> {
