@@ -415,7 +415,7 @@ fn the_table_has_every_operation_and_route() {
     };
     let operations = after(include_str!("../../../s3/src/service.rs"), "Output as \"").map(str::to_owned);
     let routes =
-        after(include_str!("../../../admin/src/native/mod.rs"), "\"Native").map(|name| format!("Native{name}"));
+        after(include_str!("../../../admin/src/native/route.rs"), "\"Native").map(|name| format!("Native{name}"));
     let names: Vec<String> = operations.chain(routes).collect();
     assert!(names.len() > 90, "the names were not found in the source");
     let missing: Vec<_> = names.iter().filter(|name| !ROWS.iter().any(|row| row.0 == *name)).collect();
