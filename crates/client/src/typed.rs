@@ -254,6 +254,16 @@ impl Api<'_> {
         self.get("scrub").await
     }
 
+    /// Cancels the scrub that was started on the node, if it is still running. Since 0.5.0.
+    pub async fn cancel_scrub(self) -> Result<Parsed<api::jobs::Cancellation>, Error> {
+        self.call(native(Method::DELETE, "scrub")).await
+    }
+
+    /// The requests, latency and free space of the node over the last day. Since 0.5.0.
+    pub async fn timeline(self) -> Result<Parsed<api::timeline::Timeline>, Error> {
+        self.get("timeline").await
+    }
+
     /// The usage and quotas of the buckets that the caller may see.
     pub async fn usage(self) -> Result<Parsed<Usage>, Error> {
         self.get("usage").await

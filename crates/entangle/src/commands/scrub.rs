@@ -29,6 +29,9 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
         Some(scope) => remote.groups_of(&scope.bucket).await?,
         None => remote.groups().await?,
     };
+    if args.cancel {
+        return Ok(every_group::run(&remote, groups, console, async |remote: &Remote| cancel(remote).await).await?);
+    }
     if args.from.is_none() && args.repository.key_file.is_some() {
         return Err(Failure::usage("--key-file needs the repository in --from").into());
     }
@@ -87,6 +90,23 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
         Ok(report)
     };
     Ok(every_group::run(&remote, groups, console, check).await?)
+}
+
+/// Asks every member of a group, because a scrub runs at the member that happened to receive its request.
+async fn cancel(remote: &Remote) -> Result<Report, Failure> {
+    let (mut cancelled, mut failed, mut reasons) = (Vec::new(), Vec::new(), String::new());
+    for member in remote.request(|api| api.status()).await?.into_inner().members {
+        match remote.at_replica(member).request(|api| api.cancel_scrub()).await {
+            Ok(response) => cancelled.extend(response.cancelled.then_some(member)),
+            Err(failure) => {
+                failed.push(member);
+                reasons += &format!("\nNode {member} may still run a scrub: {}", failure.sentence);
+            }
+        }
+    }
+    let text = format!("Cancelled {}.{reasons}", counted(cancelled.len() as u64, "scrub", "scrubs"));
+    let exit = if failed.is_empty() { Exit::Done } else { Exit::Unavailable };
+    Ok(Report { exit, json: serde_json::json!({ "cancelled": cancelled, "failed": failed }), text })
 }
 
 /// The notification targets that may not have received the events of entries that are about to be given up.

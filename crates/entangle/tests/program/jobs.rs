@@ -56,3 +56,16 @@ async fn a_failing_job_degrades_the_cluster_until_its_cause_ends_and_does_not_bl
     let recovered = job(&ends_with(0, "jobs --json --node third"), "scrub");
     assert!(recovered["failures"].as_u64() >= Some(3) && recovered["last_error"].is_string(), "{recovered}");
 }
+
+#[tokio::test]
+async fn the_timeline_survives_a_restart() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    node.client().put_object("photos", "cat", "a cat").await.unwrap();
+    node.stop();
+    let node = place.serve(&[]);
+    let intervals = node.client().api().timeline().await.unwrap().into_inner().intervals;
+    let written: Vec<_> = intervals.iter().filter(|interval| interval.writes > 0).collect();
+    assert!(matches!(written[..], [only] if only.write_p50_us.is_some() && only.disk_free > 0), "{intervals:?}");
+}

@@ -485,3 +485,26 @@ async fn garbage_collection_waits_for_a_member_that_has_just_gone_silent() {
     assert!(silent_since.elapsed() >= repair_after);
     group.stop().await;
 }
+
+#[test]
+fn a_cancelled_scrub_checks_no_further_body() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let group = runtime.block_on(Box::pin(start(3, StorageConfig::default(), 2)));
+    let node = group.node(1);
+    // On this runtime, the scrub cannot begin before the test awaits something.
+    let one_thread = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    one_thread.block_on(async {
+        assert!(!node.cancel_scrub("ada").unwrap());
+        within(TIMEOUT, async || node.start_scrub(None).await.ok()).await;
+        assert!(node.cancel_scrub("ada").unwrap() && !node.cancel_scrub("bob").unwrap());
+        let has_ended = |job: &node::JobStatus| job.name == "requested-scrub" && job.last_success_ms.is_some();
+        within(TIMEOUT, async || node.jobs().into_iter().find(has_ended)).await;
+        let cancelled = node.scrub_status().unwrap();
+        assert_eq!((cancelled.error.as_deref(), cancelled.findings.report.bodies), (Some("it was cancelled by ada"), 0));
+        assert_eq!(scrub(node).await.findings.report.bodies, 2);
+
+        within(TIMEOUT, async || node.accept_ledger_loss("ada").await.ok()).await;
+        assert!(matches!(node.cancel_scrub("ada"), Err(StorageError::Invalid(_))));
+    });
+}

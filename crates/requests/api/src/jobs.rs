@@ -65,6 +65,22 @@ impl Job {
     }
 }
 
+/// The response of `DELETE scrub`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Cancellation {
+    /// False if nothing was running.
+    pub cancelled: bool,
+}
+
+impl Cancellation {
+    /// A response with all fields.
+    #[must_use]
+    pub fn new(cancelled: bool) -> Self {
+        Self { cancelled }
+    }
+}
+
 open_enum! {
     /// What a job is doing.
     JobState {

@@ -36,6 +36,7 @@ pub mod snapshots;
 pub mod status;
 pub mod storage;
 pub mod targets;
+pub mod timeline;
 pub mod transaction;
 
 use std::fmt;

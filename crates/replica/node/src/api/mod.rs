@@ -140,6 +140,7 @@ impl Node {
             group.host.lifetime.join(&runtime);
             group.transfer.fetcher.forget();
             jobs::key_usage::save(&group);
+            jobs::timeline::finish(&group.host);
             group.blobs.vault.close();
             group.host.release_folder();
         });

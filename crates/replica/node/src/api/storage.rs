@@ -326,9 +326,25 @@ impl Node {
             let ended = ended.unwrap_or_else(|| Err("the scrub has panicked; see `entangle jobs`".to_owned()));
             // The health in the result must not count the suspects that this scrub has cleared on other members.
             Box::pin(repair::pulse::refresh(&group)).await;
-            *scrub.ended.lock() = Some(ended);
+            scrub.ended.lock().get_or_insert(ended);
         });
         Ok(())
+    }
+
+    /// Has the scrub that was started on this node stop after its present batch. Returns false if none is running.
+    pub fn cancel_scrub(&self, principal: &str) -> Result<bool, StorageError> {
+        let Some(scrub) = self.running().scrub.lock().clone() else { return Ok(false) };
+        let mut ended = scrub.ended.lock();
+        if ended.is_some() {
+            return Ok(false);
+        }
+        // The command that records the loss may be on its way, and "cancelled" would then be untrue.
+        if scrub.accepted_by.is_some() {
+            return Err(StorageError::Invalid("a scrub that accepts a loss cannot be cancelled".to_owned()));
+        }
+        *ended = Some(Err(format!("it was cancelled by {principal}")));
+        scrub.findings.lock().is_cancelled = true;
+        Ok(true)
     }
 
     /// The newest scrub that was started on this node.

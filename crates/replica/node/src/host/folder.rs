@@ -40,6 +40,8 @@ pub const HANDOVERS: &str = "handovers";
 pub const MAP: &str = "map";
 /// The file with the last use of each access key.
 pub(crate) const KEY_USAGE: &str = "key-usage";
+/// The file with the samples of the console's graphs.
+pub(crate) const TIMELINE: &str = "timeline";
 /// The file with the time of the last backup.
 pub(crate) const LAST_BACKUP: &str = "last-backup";
 /// The file with a single node's copy of the ledger's newest hashes.
@@ -65,8 +67,8 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 11] =
-        [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, LEDGER_HASHES, MAP, MARKED, SCRUB];
+    const OTHERS: [&str; 12] =
+        [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, LEDGER_HASHES, MAP, MARKED, SCRUB, TIMELINE];
     let name = name.strip_suffix(".new").unwrap_or(name);
     state_number(name).is_some() || [&PARTS[..], &FIXED, &MARKERS, &OTHERS].iter().any(|names| names.contains(&name))
 }

@@ -118,4 +118,8 @@ impl Host {
     pub(crate) fn release_folder(&self) {
         self.folder.lock().take();
     }
+
+    pub(crate) fn holds_folder(&self) -> bool {
+        self.folder.lock().is_some()
+    }
 }

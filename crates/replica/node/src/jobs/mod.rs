@@ -31,6 +31,7 @@ pub(crate) mod rotation;
 pub(crate) mod runner;
 pub(crate) mod scrub;
 pub(crate) mod seal;
+pub(crate) mod timeline;
 mod usage;
 
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     deletions::spawn(group);
     usage::spawn(group);
     key_usage::spawn(group);
+    timeline::spawn(group);
     health::spawn(group);
     seal::spawn(group);
     exchange::spawn(group);

@@ -202,7 +202,7 @@ impl From<PassError> for JobError {
     fn from(error: PassError) -> Self {
         match error {
             PassError::Node(error) => error.into(),
-            PassError::Outdated(_) => Self::waiting(error),
+            PassError::Outdated(_) | PassError::Cancelled => Self::waiting(error),
             PassError::Read(error) => error.into(),
         }
     }

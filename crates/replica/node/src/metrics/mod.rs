@@ -2,6 +2,7 @@
 
 pub(crate) mod course;
 mod durations;
+mod timeline;
 mod traffic;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,6 +14,7 @@ use course::Course;
 
 pub use course::WriteSteps;
 pub use durations::{Durations, WRITE_STEPS};
+pub use timeline::{Sample, Timeline};
 pub use traffic::{Latency, Served, Traffic, TrafficReport};
 
 /// Counters since the start, and the length of the admission queue.
@@ -44,6 +46,8 @@ pub struct Metrics {
     pub durations: Durations,
     /// Recent client requests, which the gateway records.
     pub traffic: Traffic,
+    /// Client requests and free space over the last day.
+    pub timeline: Timeline,
 }
 
 /// The counters at one instant.

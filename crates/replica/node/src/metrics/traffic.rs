@@ -44,7 +44,7 @@ pub struct TrafficReport {
     pub write_latency: Option<Latency>,
 }
 
-/// Percentiles of up to 256 requests.
+/// Percentiles of the latency of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Latency {
     /// The median, in microseconds.

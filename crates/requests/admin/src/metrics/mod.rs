@@ -42,7 +42,9 @@ fn record_traffic(node: &Node, request: &Completed) {
     let Completed { operation, status, took, received, sent } = *request;
     let Some((served, is_timed)) = traffic_of(operation) else { return };
     let is_timed = is_timed && status < 400 && received.max(sent) <= INLINE_BODY_LEN_MAX as u64;
-    node.metrics().traffic.record(if status >= 500 { Served::Failed } else { served }, is_timed.then_some(took));
+    let (served, latency) = (if status >= 500 { Served::Failed } else { served }, is_timed.then_some(took));
+    node.metrics().traffic.record(served, latency);
+    node.metrics().timeline.record(served, latency);
 }
 
 /// How an operation counts in the node's recent traffic, and whether its latency is comparable to a round trip.

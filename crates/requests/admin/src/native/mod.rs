@@ -31,6 +31,7 @@ mod route;
 mod snapshots;
 mod storage;
 mod targets;
+mod timeline;
 mod transaction;
 mod upgrade;
 mod usage;
@@ -118,6 +119,7 @@ impl NativeRoutes {
                 let members = Box::pin(self.node.activity()).await;
                 json(StatusCode::OK, &serde_json::json!({ "members": members }))
             }
+            (Method::GET, Route::Timeline) => json(StatusCode::OK, &timeline::list(&self.node, &request.uri)?),
             (Method::GET, Route::Jobs) => json(StatusCode::OK, &jobs::list(&self.node)),
             (Method::GET, Route::Checkpoint) => {
                 let node = &self.node;
@@ -203,6 +205,7 @@ impl NativeRoutes {
             (Method::POST, Route::LastBackup) => Box::pin(self.record_backup(&context)).await,
             (Method::GET, Route::Scrub) => self.scrub_status(),
             (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,
+            (Method::DELETE, Route::Scrub) => self.cancel_scrub(&context),
             (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
             (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, others)).await,
             (Method::GET, Route::Disks) => self.list_disks(),

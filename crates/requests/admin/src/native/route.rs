@@ -10,6 +10,7 @@ use super::rights::Right;
 pub(super) enum Route<'a> {
     Status,
     Activity,
+    Timeline,
     Jobs,
     Checkpoint,
     Tile(&'a str),
@@ -70,6 +71,7 @@ impl<'a> Route<'a> {
         Some(match rest {
             "status" => Self::Status,
             "activity" => Self::Activity,
+            "timeline" => Self::Timeline,
             "jobs" => Self::Jobs,
             "checkpoint" => Self::Checkpoint,
             "policy" => Self::Policy,
@@ -135,6 +137,7 @@ impl<'a> Route<'a> {
         match self {
             Self::Status => "NativeStatus",
             Self::Activity => "NativeActivity",
+            Self::Timeline => "NativeTimeline",
             Self::Jobs => "NativeJobs",
             Self::Checkpoint => "NativeCheckpoint",
             Self::Tile(_) => "NativeTile",
@@ -193,6 +196,7 @@ impl<'a> Route<'a> {
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Groups | Self::BucketGroups(_) | Self::Locations | Self::Moves | Self::Jobs => Right::MonitorToRead,
+            Self::Timeline => Right::MonitorToRead,
             Self::Group(_) | Self::Location(_) | Self::Move(_) => Right::Administer,
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) | Self::LeadingSlash(_) => {
                 Right::Administer

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use access::RequestContext;
 use api::buckets::Usage;
+use api::jobs::Cancellation;
 use api::ledger::{AcceptLoss, FormerRetention, Gap, WithLedger};
 use api::storage::{
     NewVault, Placement, PlacementChange, RetentionRequest, ScrubScope, Storage, StorageChange, VaultChange, VaultName,
@@ -34,6 +35,11 @@ impl NativeRoutes {
         };
         started.map_err(|error| refused(&error))?;
         self.scrub_status()
+    }
+
+    pub(super) fn cancel_scrub(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
+        let cancelled = self.node.cancel_scrub(context.caller.name()).map_err(|error| refused(&error))?;
+        json(StatusCode::OK, &Cancellation::new(cancelled))
     }
 
     pub(super) fn with_ledger<T>(&self, response: T) -> S3Result<WithLedger<T>> {

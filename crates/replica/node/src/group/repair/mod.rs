@@ -130,6 +130,9 @@ pub struct Findings {
     /// What each member has reported of its own files.
     #[serde(skip)]
     pub(crate) member_reports: Vec<MetadataReport>,
+    /// Ends the pass between two batches. Dropping the pass instead could release a fence while a copy is being removed.
+    #[serde(skip)]
+    pub(crate) is_cancelled: bool,
     #[serde(skip)]
     counted: HashSet<(OrderKey, Condition)>,
     #[serde(skip)]
@@ -211,6 +214,8 @@ pub(crate) enum PassError {
     Read(#[from] ReadError),
     #[error("member {0} cannot list its vault; repair needs this build on all members")]
     Outdated(ReplicaId),
+    #[error("it was cancelled")]
+    Cancelled,
 }
 
 impl From<Stopping> for PassError {
@@ -281,6 +286,9 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         let mender = Mender::new(group, purpose, &inventory, &reports, pacer.as_ref(), findings);
         let mut bodies = inventory.bodies.values();
         loop {
+            if findings.lock().is_cancelled {
+                return Err(PassError::Cancelled);
+            }
             let mut batch: Vec<(&Tracked, u32)> = Vec::new();
             while batch.len() < BATCH_CHUNKS
                 && let Some(body) = bodies.next()
