@@ -65,3 +65,15 @@ export async function expectAccessible(page) {
     .soft(await page.evaluate(() => document.documentElement.scrollWidth - innerWidth), page.url())
     .toBeLessThanOrEqual(0);
 }
+
+export const button = (within, name) => within.getByRole("button", { name, exact: true });
+
+/** Fills fields of the newest dialog and presses one of its buttons. Waits until it has closed, or shows `refusal`. */
+export async function submit(page, action, fields = {}, refusal = undefined) {
+  const dialog = page.getByRole("dialog").last();
+  const element = await dialog.elementHandle();
+  for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value);
+  await button(dialog, action).click();
+  if (refusal) await expect(dialog.getByRole("alert")).toContainText(refusal, { timeout: 120_000 });
+  else await element.waitForElementState("hidden", { timeout: 120_000 });
+}

@@ -95,7 +95,7 @@ export class Cluster {
     return JSON.parse((await promisify(execFile)(this.binary, ["--json", ...command], { env })).stdout);
   }
 
-  /** `path` is percent-encoded, and `query` holds one parameter at most. */
+  /** `path` is percent-encoded, and the parameters in `query` are sorted. */
   async request(method, path, { body, headers = {}, query = "", node = this.nodes[0] } = {}) {
     const url = new URL(`${path}?${query}`, node.endpoint);
     const date = new Date().toISOString().replace(/[-:]|\.\d+/g, "");

@@ -335,6 +335,7 @@ for (const [colorScheme, width] of [
       "autopilot",
       "members",
       "storage",
+      "graphs",
       "jobs",
       "events",
       "nowhere",
@@ -460,6 +461,7 @@ test("says what to do without a quorum, and without a node", async () => {
   const health = page.getByRole("region", { name: "Health" });
   cluster.nodes.slice(1).forEach((node) => node.process.kill("SIGKILL"));
   await expect(health).toContainText("entangle cluster rescue");
+  await expect(health).toContainText("docs/runbooks/lost-quorum.md");
   await button("Sign out").click();
   await expect(button("Sign in")).toBeVisible();
   await signIn(page, cluster.nodes[0].console, ADMIN);

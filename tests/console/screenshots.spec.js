@@ -22,6 +22,8 @@ const PAGES = {
   autopilot: "autopilot",
   members: "members",
   storage: "storage",
+  graphs: "graphs?period=1h",
+  jobs: "jobs",
   access: "access",
 };
 

@@ -89,8 +89,7 @@ export function rateChart(series) {
     values: values.slice(4).map((_, index) => mean(values.slice(index, index + 5))),
   }));
   const peak = Math.max(2, ...smoothed.flatMap(({ values }) => values));
-  const magnitude = 10 ** Math.floor(Math.log10(peak));
-  const top = magnitude * ([2, 4, 6, 8].find((step) => step * magnitude >= peak) ?? 10);
+  const top = roundUp(peak);
   const lines = smoothed
     .filter(({ values }) => values.some(Boolean))
     .map(({ style, values }) => {
@@ -119,6 +118,15 @@ export function rateChart(series) {
     h("div", "plot", svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, grid, lines)),
     h("div", "x-axis", ...["2 min ago", "1 min ago", "now"].map((text) => h("span", "", text))),
   );
+}
+
+/**
+ * The top of an axis that reaches this positive value.
+ * @param {number} peak
+ */
+export function roundUp(peak) {
+  const magnitude = 10 ** Math.floor(Math.log10(peak));
+  return magnitude * ([2, 4, 6, 8].find((step) => step * magnitude >= peak) ?? 10);
 }
 
 /** @param {number[]} values */

@@ -1,6 +1,6 @@
 // The status of the node, polled once for all pages, and what it means for the cluster.
 
-import { ApiError, chosen, get, repeat, unreachable } from "./api.js";
+import { ApiError, chosen, get, repeat, request, unreachable } from "./api.js";
 import { ago, bytes, capitalized, counted, duration, offset } from "./format.js";
 
 const POLL_MS = 2000;
@@ -69,6 +69,22 @@ export function watchStatus(signal, changed) {
 }
 
 /**
+ * A native route that describes or changes one member.
+ * @template T
+ * @param {Status} status That of the member's group.
+ * @param {Member} member
+ * @param {string} method
+ * @param {string} route
+ * @param {{ body?: object, signal?: AbortSignal }} options
+ * @returns {Promise<T>}
+ */
+export async function atMember({ group }, { replica, up }, method, route, { body, signal } = {}) {
+  if (!up) throw new Error("This member is unreachable.");
+  const headers = { "x-entangle-group": String(group), "x-entangle-member": String(replica) };
+  return (await request(method, `/_entangle/v1/${route}`, { body: JSON.stringify(body), headers, signal })).json();
+}
+
+/**
  * @param {Status} status
  * @returns {Member[]}
  */
@@ -125,8 +141,9 @@ export function limitOf(member, members) {
 export function problemsOf(status) {
   /** @type {Problem[]} */
   const problems = [];
-  const add = (/** @type {Problem["tone"]} */ tone, /** @type {string} */ title, /** @type {string} */ advice) =>
-    problems.push({ tone, title, advice });
+  /** @type {(tone: Problem["tone"], title: string, advice: string, page?: string) => void} */
+  const add = (tone, title, advice, page = "troubleshooting") =>
+    problems.push({ tone, title, advice: `${advice.replace(/\.$/, "")}; see docs/${page}.md.` });
   const { health, space, mesh } = status;
   const members = membersOf(status);
   if (!status.ready) {
@@ -135,13 +152,14 @@ export function problemsOf(status) {
       ? "A member that has just started becomes ready by itself. A node that has only joined must be added as a member."
       : "Start the other members or repair the network. If they are lost for good, rebuild the cluster with “entangle cluster rescue”.";
     if (status.clock.wrong) advice = "Correct its clock. It then resumes by itself.";
-    add("bad", `This node refuses requests: ${status.reason}`, advice);
+    add("bad", `This node refuses requests: ${status.reason}`, advice, hasQuorum ? undefined : "runbooks/lost-quorum");
   }
   if (status.quarantined) {
     add(
       "warn",
       "This restored copy is quarantined",
       "It sends no events and writes to no vault. If it replaces its source for good, run “entangle cluster release”.",
+      "runbooks/lost-cluster",
     );
   }
   for (const { name } of members.filter(({ up }) => !up)) {
@@ -149,6 +167,7 @@ export function problemsOf(status) {
       "warn",
       `${name} is unreachable`,
       "Restart it, or check the network. If its disk is lost, add a new node and replace it under Members.",
+      "runbooks/lost-host",
     );
   }
   for (const { name, replica, own } of members.filter(({ up }) => up)) {
@@ -158,10 +177,20 @@ export function problemsOf(status) {
       add("warn", `The clock of ${name} is off by ${offset(report.clock_offset_ms)}`, "Check NTP on that machine.");
     else if (report.reason && !own) add("warn", `${name} is not ready`, `It reports: ${report.reason}`);
     for (const [path, state] of own ? [] : Object.entries(report.disk_states ?? {}))
-      add("warn", `The disk ${path} of ${name} is ${state}`, "Open Storage in the console of that member.");
+      add(
+        "warn",
+        `The disk ${path} of ${name} is ${state}`,
+        "Open Storage in the console of that member.",
+        "runbooks/lost-disk",
+      );
     if (report.disk_free < 2 * report.disk_reserve && !own) {
       const advice = `Add space or delete objects. It refuses writes below ${bytes(report.disk_reserve)}.`;
-      add(isFull(report) ? "bad" : "warn", `Only ${bytes(report.disk_free)} is free on ${name}`, advice);
+      add(
+        isFull(report) ? "bad" : "warn",
+        `Only ${bytes(report.disk_free)} is free on ${name}`,
+        advice,
+        "runbooks/full-cluster",
+      );
     }
   }
   for (const { from, to, via, state, link } of pairsOf(members).filter(({ from, to }) => from.up && to.up)) {
@@ -182,6 +211,7 @@ export function problemsOf(status) {
       space.disk_free < space.disk_reserve ? "bad" : "warn",
       `Only ${bytes(space.disk_free)} is free on this node`,
       advice,
+      "runbooks/full-cluster",
     );
   }
   const { lost = 0, unavailable = 0, under_replicated: short = 0 } = health.repair ?? {};
@@ -190,9 +220,15 @@ export function problemsOf(status) {
       "bad",
       `${counted(lost, "object")} lost`,
       "Run a scrub under Storage to list them, and restore them from a backup.",
+      "runbooks/damaged-data",
     );
   if (unavailable)
-    add("bad", `${counted(unavailable, "object")} unavailable`, "Bring back the member or vault that holds them.");
+    add(
+      "bad",
+      `${counted(unavailable, "object")} unavailable`,
+      "Bring back the member or vault that holds them.",
+      "runbooks/damaged-data",
+    );
   if (short)
     add(
       "warn",
@@ -200,7 +236,12 @@ export function problemsOf(status) {
       "Repair copies them by itself. Check members and vaults if this lasts.",
     );
   for (const { path, state } of (health.disks ?? []).filter(({ state }) => state !== "online"))
-    add("warn", `The disk ${path} is ${state}`, "It gets no new objects. Add or replace a disk under Storage.");
+    add(
+      "warn",
+      `The disk ${path} is ${state}`,
+      "It gets no new objects. Add or replace a disk under Storage.",
+      "runbooks/lost-disk",
+    );
   for (const vault of health.vaults.filter(({ trouble }) => trouble)) {
     add(
       "warn",
@@ -217,14 +258,25 @@ export function problemsOf(status) {
   const silence_ms = status.groups?.root_contact_age_ms ?? 0;
   if (silence_ms > GROUP_LAG_MS_MAX) {
     const advice = "Its keys and bucket settings may be out of date. Check the root's members, and the network.";
-    add("warn", `This group has not heard from the root group for ${duration(silence_ms / 1000)}`, advice);
+    add(
+      "warn",
+      `This group has not heard from the root group for ${duration(silence_ms / 1000)}`,
+      advice,
+      "runbooks/lost-group",
+    );
   }
   for (const { group, pending_changes, lag_ms, orphans } of status.groups?.outboxes ?? []) {
     if (lag_ms > GROUP_LAG_MS_MAX) {
       const advice = "It may still accept revoked keys. Check its members, and their network path to the root.";
-      add("warn", `The group ${group.name} has not confirmed ${counted(pending_changes, "change")}`, advice);
+      add(
+        "warn",
+        `The group ${group.name} has not confirmed ${counted(pending_changes, "change")}`,
+        advice,
+        "runbooks/lost-group",
+      );
     }
-    if (orphans) add("warn", `The group ${group.name} holds ${counted(orphans, "orphaned bucket")}`, "See Groups.");
+    if (orphans)
+      add("warn", `The group ${group.name} holds ${counted(orphans, "orphaned bucket")}`, "Review them under Groups.");
   }
   for (const witness of status.witnesses) {
     if (witness.contradicted)

@@ -10,6 +10,7 @@ import { button, explain, notice } from "./ui.js";
  * @typedef {object} DialogOptions
  * @property {string} title
  * @property {string} action The label of the submit button.
+ * @property {string} [dismissal] The label of the other button.
  * @property {boolean} [wide]
  * @property {Promise<unknown>} [ready] The form cannot be submitted until this settles.
  */
@@ -140,12 +141,12 @@ export function show(title, ...content) {
  * @param {Child} fields
  * @param {(values: Values, data: FormData) => Promise<unknown>} submit
  */
-export function ask({ title, action, style, wide, ready }, fields, submit) {
+export function ask({ title, action, dismissal = "Cancel", style, wide, ready }, fields, submit) {
   const submitter = submitButton(action, style);
   submitter.disabled = !!ready;
   void ready?.finally(() => (submitter.disabled = false));
   const dialog = open(title, (close) =>
-    form(fields, [button("Cancel", close), submitter], (values, data) => submit(values, data).then(close)),
+    form(fields, [button(dismissal, close), submitter], (values, data) => submit(values, data).then(close)),
   );
   dialog.classList.toggle("wide", !!wide);
   return dialog;

@@ -5,6 +5,7 @@ const whole = new Intl.NumberFormat("en-US");
 const dateAndTime = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
 const dateAndSecond = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
 const timeOfDay = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
+const hourAndMinute = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
 /** @param {number | null | undefined} value */
@@ -67,6 +68,9 @@ export const moment = (unixMs) => dateAndSecond.format(unixMs);
 
 /** @param {number} unixMs */
 export const time = (unixMs) => timeOfDay.format(unixMs);
+
+/** @param {number} unixMs */
+export const minute = (unixMs) => hourAndMinute.format(unixMs);
 
 /** @param {string} text */
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);

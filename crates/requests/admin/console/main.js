@@ -8,6 +8,7 @@ import { icon } from "./icons.js";
 import { accessPage } from "./pages/access.js";
 import { autopilotPage } from "./pages/autopilot.js";
 import { bucketsPage } from "./pages/buckets.js";
+import { graphsPage } from "./pages/graphs.js";
 import { groupsPage } from "./pages/groups.js";
 import { jobsPage } from "./pages/jobs.js";
 import { membersPage } from "./pages/members.js";
@@ -35,6 +36,7 @@ const PAGES = [
   { path: "members", title: "Members", symbol: "members", needs: "monitor", draw: membersPage },
   { path: "groups", title: "Groups", symbol: "groups", needs: "monitor", draw: groupsPage },
   { path: "storage", title: "Storage", symbol: "vault", needs: "monitor", draw: storagePage },
+  { path: "graphs", title: "Graphs", symbol: "graph", needs: "monitor", draw: graphsPage },
   { path: "jobs", title: "Jobs", symbol: "refresh", needs: "monitor", draw: jobsPage },
   { path: "events", title: "Events", symbol: "bell", needs: "monitor", draw: targetsPage },
   { path: "access", title: "Access", symbol: "key", draw: accessPage },

@@ -33,3 +33,28 @@ export function go(address) {
   if (location.hash === address) reload();
   else location.hash = address;
 }
+
+/**
+ * Stores values in the current entry of the browser's history, where they survive Back and a reload.
+ * @param {object} values
+ */
+export function remember(values) {
+  history.replaceState({ ...history.state, ...values }, "");
+}
+
+/**
+ * Returns to where the user has left a list, and records that place from now on. The browser cannot, because the rows come too late.
+ * @param {Element} list With its rows.
+ * @param {AbortSignal} signal
+ */
+export function keepPlace(list, signal) {
+  if (signal.aborted) return;
+  const { scrollY: top, link } = history.state ?? {};
+  if (top) scrollTo(0, top);
+  [...list.querySelectorAll("a")].find(({ hash }) => hash === link)?.focus({ preventScroll: true });
+  const record = (/** @type {Event} */ { target }) =>
+    remember({ scrollY, link: target instanceof Element && list.contains(target) && target.closest("a")?.hash });
+  // In the capture phase, the entry is still that of the list.
+  addEventListener("click", record, { signal, capture: true });
+  addEventListener("beforeunload", record, { signal });
+}

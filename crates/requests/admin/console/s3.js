@@ -1,9 +1,13 @@
 // The S3 operations that the pages use, with their XML.
 
-import { ApiError, downloadUrl, encode, errorOf, parseXml, request, target, textOf } from "./api.js";
+import { ApiError, downloadUrl, encode, errorOf, parseXml, request, target, textOf, unless } from "./api.js";
+import { count } from "./format.js";
 
 /** Entries in one page of a listing. */
 export const PAGE = 100;
+/** The most that one request lists or deletes. */
+const BATCH = 1000;
+export const BYPASS_GOVERNANCE = { "x-amz-bypass-governance-retention": "true" };
 /** The limit of common file systems. */
 const FILE_NAME_BYTES_MAX = 255;
 
@@ -69,12 +73,12 @@ export async function listBuckets(signal) {
 /**
  * One page of objects, or of versions. Pass `next` as `after` for the following page.
  * @param {string} bucket
- * @param {{ prefix: string, versions?: boolean, flat?: boolean, after?: Record<string, string>, signal?: AbortSignal }} options
+ * @param {{ prefix: string, versions?: boolean, flat?: boolean, limit?: number, after?: Record<string, string>, signal?: AbortSignal }} options
  */
-export async function list(bucket, { prefix, versions, flat, after, signal }) {
+export async function list(bucket, { prefix, versions, flat, limit = PAGE, after, signal }) {
   const kind = versions ? { versions: "" } : { "list-type": 2 };
   // URL encoding, because XML cannot carry every character of a key.
-  const query = { ...kind, prefix, delimiter: flat ? null : "/", "max-keys": PAGE, "encoding-type": "url", ...after };
+  const query = { ...kind, prefix, delimiter: flat ? null : "/", "max-keys": limit, "encoding-type": "url", ...after };
   const root = await call("GET", address(bucket, "", query), { signal });
   const name = (/** @type {Element} */ element, /** @type {string} */ tag) => decodeURIComponent(textOf(element, tag));
   /** @type {Listed[]} */
@@ -104,28 +108,104 @@ export async function list(bucket, { prefix, versions, flat, after, signal }) {
  * @param {{ key: string, version?: string }[]} objects
  */
 export async function remove(bucket, objects) {
+  const refusals = await tryRemove(bucket, objects);
+  if (refusals[0]) throw notDeleted(refusals[0], refusals.length);
+}
+
+/**
+ * Deletes every object or version under a prefix. It continues after a refusal, and fails at the end.
+ * @param {string} bucket
+ * @param {{ prefix: string, versions: boolean, headers?: Record<string, string>, stop: AbortSignal }} options
+ * @param {(deleted: Listed[]) => void} advance Called after each batch.
+ */
+export async function removeAll(bucket, { prefix, versions, headers, stop }, advance) {
+  const read = (/** @type {Record<string, string>} */ after) =>
+    list(bucket, { prefix, versions, flat: true, limit: BATCH, after });
+  /** @type {Refusal | undefined} */
+  let first;
+  let refused = 0;
+  /** Current delete markers go last. Without its marker, a deleted object with a locked version would reappear. @type {Listed[]} */
+  let markers = [];
+  const send = async (/** @type {Listed[]} */ objects) => {
+    const refusals = await tryRemove(bucket, objects, headers);
+    [first, refused] = [first ?? refusals[0], refused + refusals.length];
+    advance(objects.filter(({ key, version }) => !refusals.some((it) => it.key === key && it.version === version)));
+    return new Set(refusals.map(({ key }) => key));
+  };
+  for (let page = await read({}); ;) {
+    // The next page is read first, while the version at which it begins still exists.
+    const following = page.next && (await read(page.next));
+    if (stop.aborted) return;
+    const isLast = (/** @type {Listed} */ { marker, latest }) => marker && latest;
+    const kept = await send(page.objects.filter((object) => !isLast(object)));
+    const due = [...markers, ...page.objects.filter(isLast)].filter(({ key }) => !kept.has(key));
+    markers = due.filter(({ key }) => key === page.next?.["key-marker"]);
+    await send(due.filter((marker) => !markers.includes(marker)));
+    if (!following) break;
+    page = following;
+  }
+  if (first) throw notDeleted(first, refused);
+}
+
+/**
+ * Aborts all multipart uploads.
+ * @param {string} bucket
+ * @param {AbortSignal} stop
+ */
+export async function abortUploads(bucket, stop) {
+  for (let after = {}; ;) {
+    const root = await call("GET", address(bucket, "", { uploads: "", "encoding-type": "url", ...after }));
+    for (const upload of childrenOf(root, "Upload")) {
+      if (stop.aborted) return;
+      const key = decodeURIComponent(textOf(upload, "Key"));
+      await unless(request("DELETE", address(bucket, key, { uploadId: textOf(upload, "UploadId") })), 404);
+    }
+    if (textOf(root, "IsTruncated") !== "true") return;
+    const key = decodeURIComponent(textOf(root, "NextKeyMarker"));
+    after = { "key-marker": key, "upload-id-marker": textOf(root, "NextUploadIdMarker") };
+  }
+}
+
+/** @typedef {{ key: string, version?: string, message: string }} Refusal */
+
+/**
+ * @param {string} bucket
+ * @param {{ key: string, version?: string }[]} objects
+ * @param {Record<string, string>} [headers]
+ */
+async function tryRemove(bucket, objects, headers) {
+  /** @type {Refusal[]} */
+  const refusals = [];
   // XML cannot carry control characters, so such a key gets a request of its own.
   const batch = objects.length > 1 ? objects.filter(({ key }) => !/\p{C}/u.test(key)) : [];
   for (const { key, version } of objects.filter((object) => !batch.includes(object))) {
-    await request("DELETE", address(bucket, key, { versionId: version }));
+    await request("DELETE", address(bucket, key, { versionId: version }), { headers }).catch((error) => {
+      if (!(error instanceof ApiError && error.status === 403)) throw error;
+      refusals.push({ key, version, message: error.message });
+    });
   }
-  for (let start = 0; start < batch.length; start += 1000) {
+  for (let start = 0; start < batch.length; start += BATCH) {
     const items = batch
-      .slice(start, start + 1000)
+      .slice(start, start + BATCH)
       .map(({ key, version }) => xml("Object", [xml("Key", key), version ? xml("VersionId", version) : ""]));
-    const root = await sendDocument(
-      "POST",
-      address(bucket, "", { delete: "" }),
-      xml("Delete", [xml("Quiet", "true"), ...items]),
-    );
-    const [failed] = childrenOf(root, "Error");
-    if (failed) {
-      const code = textOf(failed, "Code");
-      const message = `${textOf(failed, "Key")} was not deleted: ${textOf(failed, "Message")}`;
-      throw new ApiError(code === "AccessDenied" ? 403 : 400, code, message);
-    }
+    const body = xml("Delete", [xml("Quiet", "true"), ...items]);
+    const root = await sendDocument("POST", address(bucket, "", { delete: "" }), body, headers);
+    for (const failed of childrenOf(root, "Error"))
+      refusals.push({
+        key: textOf(failed, "Key"),
+        version: textOf(failed, "VersionId") || undefined,
+        message: textOf(failed, "Message"),
+      });
   }
+  return refusals;
 }
+
+/**
+ * @param {Refusal} first
+ * @param {number} total
+ */
+const notDeleted = ({ key, message }, total) =>
+  new Error(`“${key}” ${total > 1 ? `and ${count(total - 1)} more were` : "was"} not deleted: ${message}`);
 
 /**
  * Has the browser stream an object to disk.

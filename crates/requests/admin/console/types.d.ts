@@ -35,6 +35,7 @@ interface RepairReport {
 
 interface Scrub extends RepairReport {
   began_ms: number;
+  scope: [bucket: string, prefix: string] | null;
   done: boolean;
   error: string | null;
   problems: string[];
@@ -45,6 +46,7 @@ interface Scrub extends RepairReport {
 interface Vault {
   name: string;
   url: string;
+  endpoint: string | null;
   region: string;
   state: string;
   trouble: string | null;
@@ -201,6 +203,19 @@ interface Activity {
   };
 }
 
+interface Interval {
+  end_ms: number;
+  duration_ms: number;
+  reads: number;
+  writes: number;
+  errors: number;
+  disk_free: number;
+  read_p50_us: number | null;
+  read_p99_us: number | null;
+  write_p50_us: number | null;
+  write_p99_us: number | null;
+}
+
 interface Members {
   epoch: number;
   faults: number;
@@ -247,6 +262,7 @@ interface Move {
   state: string;
   from: GroupName[];
   to: GroupName[];
+  share_left: number;
   copied_objects: number | null;
   copied_bytes: number | null;
   trouble: string | null;

@@ -72,6 +72,13 @@ export const facts = (rows) =>
   h("dl", "facts", ...rows.map((row) => row && h("div", "", h("dt", "", row[0]), h("dd", "", row[1]))));
 
 /**
+ * A value in `facts`, with the button that changes it.
+ * @param {Child} value
+ * @param {Child} action
+ */
+export const editable = (value, action) => h("div", "editable", h("div", "", value), action);
+
+/**
  * A table whose rows become stacked lists on a phone.
  * @param {[label: string, style?: string][]} columns The styles are `wide`, `key`, `number`, `check` and `tools`.
  * @param {Child[][]} rows

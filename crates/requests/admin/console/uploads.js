@@ -1,8 +1,9 @@
 // The upload queue and its panel. Uploads continue while the user moves between pages.
 
 import { ApiError, errorOf, request, sleep, textOf, tokenHeader, unreachable } from "./api.js";
+import { confirm } from "./dialogs.js";
 import { h, patch } from "./dom.js";
-import { bytes, counted } from "./format.js";
+import { bytes, count, counted } from "./format.js";
 import { address, baseName, call, xml } from "./s3.js";
 import { button, explain, name } from "./ui.js";
 
@@ -13,6 +14,8 @@ const PARTS_MAX = 10_000;
 const PARALLEL = 2;
 const ATTEMPTS = 4;
 const ROWS_MAX = 50;
+/** Keys that the question about overwriting names. */
+const NAMED_MAX = 10;
 
 /**
  * @typedef {object} Upload
@@ -20,7 +23,9 @@ const ROWS_MAX = 50;
  * @property {string} bucket
  * @property {string} key
  * @property {File} file
- * @property {"waiting" | "running" | "done" | "failed"} state
+ * @property {"waiting" | "running" | "done" | "failed" | "exists"} state
+ * @property {boolean} [overwrites] The user has agreed to replace an object with this key.
+ * @property {boolean} [wasAsked]
  * @property {number[]} sent Bytes, by part.
  * @property {AbortController} control
  * @property {string} [error]
@@ -87,19 +92,70 @@ function advance() {
 async function run(item) {
   item.state = "running";
   try {
-    if (item.file.size > PART_BYTES) await sendInParts(item);
-    else await sendPart(item, address(item.bucket, item.key), item.file, 0);
-    item.state = "done";
+    item.state = await send(item);
   } catch (error) {
-    item.state = "failed";
+    item.state = error instanceof ApiError && error.code === "PreconditionFailed" ? "exists" : "failed";
     item.error = explain(error);
   }
   advance();
-  if (!uploads.some(isActive)) dispatchEvent(new Event("uploaded"));
+  if (uploads.some(isActive)) return;
+  dispatchEvent(new Event("uploaded"));
+  const conflicts = uploads.filter(({ state, wasAsked }) => state === "exists" && !wasAsked);
+  // The question must not interrupt another one. The panel offers it too.
+  if (conflicts.length && !document.querySelector("dialog")) askToOverwrite(conflicts);
 }
 
-/** @param {Upload} item */
-async function sendInParts(item) {
+/**
+ * The condition is what protects an existing object. The HEAD only saves the transfer, and may be refused.
+ * @param {Upload} item
+ * @returns {Promise<"done" | "exists">}
+ */
+async function send(item) {
+  const target = address(item.bucket, item.key);
+  if (!item.overwrites && (await request("HEAD", target).catch(() => false))) return "exists";
+  /** @type {Record<string, string>} */
+  const condition = item.overwrites ? {} : { "if-none-match": "*" };
+  if (item.file.size > PART_BYTES) await sendInParts(item, condition);
+  else await sendPart(item, target, item.file, 0, condition);
+  return "done";
+}
+
+/** @param {Upload[]} items */
+function askToOverwrite(items) {
+  items.forEach((item) => (item.wasAsked = true));
+  const details = h(
+    "ul",
+    "names",
+    items.slice(0, NAMED_MAX).map(({ bucket, key }) => h("li", "", name(`${bucket}/${key}`))),
+    items.length > NAMED_MAX && h("li", "muted", `and ${count(items.length - NAMED_MAX)} more`),
+  );
+  confirm(
+    {
+      title: `Overwrite ${counted(items.length, "existing object")}?`,
+      action: "Overwrite",
+      dismissal: "Skip",
+      details,
+    },
+    "The present content is lost, unless the bucket keeps versions or has a snapshot.",
+    async () => restart(items, { overwrites: true }),
+  );
+}
+
+/**
+ * @param {Upload[]} items
+ * @param {Partial<Upload>} [changes]
+ */
+function restart(items, changes) {
+  for (const item of items)
+    Object.assign(item, { state: "waiting", sent: [], control: new AbortController() }, changes);
+  advance();
+}
+
+/**
+ * @param {Upload} item
+ * @param {Record<string, string>} condition
+ */
+async function sendInParts(item, condition) {
   const { bucket, key, file } = item;
   const headers = { "content-type": file.type || "application/octet-stream" };
   const uploadId = textOf(await call("POST", address(bucket, key, { uploads: "" }), { headers }), "UploadId");
@@ -116,7 +172,10 @@ async function sendInParts(item) {
   };
   try {
     await Promise.all(Array.from({ length: PARALLEL }, work));
-    await call("POST", address(bucket, key, { uploadId }), { body: xml("CompleteMultipartUpload", parts) });
+    await call("POST", address(bucket, key, { uploadId }), {
+      body: xml("CompleteMultipartUpload", parts),
+      headers: condition,
+    });
   } catch (error) {
     item.control.abort();
     // The first failure is the one to report.
@@ -131,9 +190,10 @@ async function sendInParts(item) {
  * @param {string} target
  * @param {Blob} body
  * @param {number} index
+ * @param {Record<string, string>} [condition]
  */
-async function sendPart(item, target, body, index) {
-  const headers = { ...tokenHeader(), "x-entangle-request-id": crypto.randomUUID() };
+async function sendPart(item, target, body, index, condition) {
+  const headers = { ...condition, ...tokenHeader(), "x-entangle-request-id": crypto.randomUUID() };
   const progress = (/** @type {number} */ sent) => {
     item.sent[index] = sent;
     draw();
@@ -183,9 +243,10 @@ function draw() {
     isDrawPending = false;
     const [active, failed] = [uploads.filter(isActive), uploads.filter(({ state }) => state === "failed")];
     const done = uploads.filter(({ state }) => state === "done");
+    const skipped = () => uploads.filter(({ state }) => state === "exists");
     const outcome = failed.length
       ? `${counted(failed.length, "upload")} failed`
-      : `Uploaded ${counted(done.length, "file")}`;
+      : `Uploaded ${counted(done.length, "file")}${skipped().length ? `, skipped ${count(skipped().length)}` : ""}`;
     const title = h(
       "h2",
       { "aria-live": "polite" },
@@ -195,7 +256,12 @@ function draw() {
     patch(
       uploadPanel,
       h("div", "card-head", title, button(active.length ? "Cancel all" : "Close", clearUploads, { style: "quiet" })),
-      h("ul", { tabindex: 0, "aria-label": "Files" }, [...failed, ...active, ...done].slice(0, ROWS_MAX).map(row)),
+      h(
+        "ul",
+        { tabindex: 0, "aria-label": "Files" },
+        [...failed, ...active, ...skipped(), ...done].slice(0, ROWS_MAX).map(row),
+      ),
+      skipped().length > 1 && button("Overwrite all", () => askToOverwrite(skipped()), { style: "quiet" }),
     );
   }, 100);
 }
@@ -204,10 +270,6 @@ function draw() {
 function row(item) {
   const { id, key, file, state } = item;
   const sent = state === "done" ? file.size : item.sent.reduce((sum, part) => sum + part, 0);
-  const retry = () => {
-    Object.assign(item, { state: "waiting", sent: [], control: new AbortController() });
-    advance();
-  };
   const cancel = () => {
     item.control.abort();
     uploads = uploads.filter((other) => other !== item);
@@ -222,9 +284,12 @@ function row(item) {
       name(baseName(key)),
       h("div", "muted small", state === "running" ? `${bytes(sent)} of ${bytes(file.size)}` : bytes(file.size)),
     ),
-    state === "failed" && button("Retry", retry, { icon: "refresh", style: "quiet", about: key }),
+    state === "exists" &&
+      button("Overwrite", () => askToOverwrite([item]), { icon: "upload", style: "quiet", about: key }),
+    state === "failed" && button("Retry", () => restart([item]), { icon: "refresh", style: "quiet", about: key }),
     isActive(item) && button("Cancel", cancel, { icon: "close", style: "quiet", about: key }),
   );
+  if (state === "exists") return h("li", { "data-id": id }, line, h("p", "small muted", "This key already exists."));
   const value = state === "done" ? 1 : sent / (file.size || 1);
   const bar = h("progress", { value, class: state, "aria-label": key });
   return h("li", { "data-id": id }, line, state === "failed" ? h("p", "small bad-text", item.error) : bar);

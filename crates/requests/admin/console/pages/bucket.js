@@ -7,6 +7,7 @@ import { bytes, counted } from "../format.js";
 import { href } from "../router.js";
 import { heading, tabs } from "../ui.js";
 import { changesTab } from "./changes.js";
+import { liveMoves } from "./moves.js";
 import { objectPage } from "./object.js";
 import { objectsTab } from "./objects.js";
 import { settingsTab } from "./settings.js";
@@ -53,6 +54,7 @@ export function bucketPage(view, bucket) {
   return [
     heading([h("a", { href: href("buckets"), class: "parent" }, "Buckets"), bucket], summary),
     exposure,
+    view.session.monitor && liveMoves(view.session, signal, bucket),
     tabs("Bucket", [
       link("Objects", ""),
       link("Changes", "changes"),

@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { count, counted, duration, words } from "../format.js";
 import { go, href, reload } from "../router.js";
 import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
-import { loadCards, missing } from "./moves.js";
+import { loadCards, missing, movesCard } from "./moves.js";
 
 const NAME = { name: "name", required: true, pattern: "[a-z][a-z0-9\\-]{0,62}" };
 const NAME_HINT = "Lower-case letters, digits and hyphens.";
@@ -43,7 +43,7 @@ export function groupsPage({ session, signal }) {
           groups.map((group) => groupRow(group, verdicts, groups.length > 1, session)),
         ),
       ),
-      moving && loadCards(moving),
+      moving && [await movesCard(moving.moves, session, signal), loadCards(moving)],
       retired &&
         card(
           { title: "Removed groups", note: "An heir serves the receipts, the audit log and the trust file of each" },

@@ -1,18 +1,31 @@
-// The background jobs of one member.
+// The operations in progress, and the background jobs of one member.
 
 import { get } from "../api.js";
-import { membersOf, status } from "../cluster.js";
+import { atMember, membersOf, status } from "../cluster.js";
 import { h } from "../dom.js";
 import { ago, count, duration, words } from "../format.js";
+import { timeLeft } from "../progress.js";
+import { href } from "../router.js";
 import { badge, card, heading, live, name, table } from "../ui.js";
+import { liveMoves } from "./moves.js";
+import { operationsCard } from "./operations.js";
 
 /** @type {Record<string, Tone>} */
 const TONES = { running: "good", waiting: "info", retrying: "warn" };
 
 /** @param {View} view */
-export function jobsPage({ signal }) {
-  const draw = async () => jobsCard(await get("jobs", signal), await status());
-  return [heading("Jobs", ""), live(signal, 2000, draw)];
+export function jobsPage({ session, query, signal }) {
+  const draw = async () => {
+    const now = await status();
+    const member = membersOf(now).find(({ replica }) => String(replica) === query.get("member"));
+    return jobsCard(await (member ? atMember(now, member, "GET", "jobs", { signal }) : get("jobs", signal)), now);
+  };
+  return [
+    heading("Jobs", ""),
+    liveMoves(session, signal),
+    live(signal, 3000, async () => operationsCard(await status(), session, signal)),
+    live(signal, 2000, draw),
+  ];
 }
 
 /**
@@ -22,9 +35,14 @@ export function jobsPage({ signal }) {
 function jobsCard({ replica, on_duty, jobs }, now) {
   const members = membersOf(now);
   const nameOf = (/** @type {number | null} */ wanted) => members.find((member) => member.replica === wanted)?.name;
-  const note = `On duty: ${nameOf(on_duty) ?? "unknown"}. Open the console of another member to see its jobs`;
+  const note = `On duty: ${nameOf(on_duty) ?? "unknown"}`;
+  const actions = members
+    .filter((member) => member.up && member.replica !== replica)
+    .map((member) =>
+      h("a", { class: "button", href: href("jobs", { member: String(member.replica) }) }, name(member.name)),
+    );
   return card(
-    { title: `Background jobs of ${nameOf(replica) ?? "this node"}`, note: members.length > 1 && note },
+    { title: `Background jobs of ${nameOf(replica) ?? "this node"}`, note: members.length > 1 && note, actions },
     table(
       [["Job", "wide"], ["State", "key"], ["Progress", "number"], ["Last success"], ["Failures", "number"]],
       jobs.sort((one, other) => Number(other.faulty) - Number(one.faulty)).map(row),
@@ -44,7 +62,11 @@ function row(job) {
       job.last_error && note(`Last error, ${ago(job.last_error_ms ?? 0)}: `, name(job.last_error)),
     ],
     badge(job.faulty ? "bad" : (TONES[job.state] ?? "plain"), words(job.state)),
-    [count(job.progress), seconds > 1 && note(position, duration(seconds))],
+    [
+      count(job.progress),
+      seconds > 1 && note(position, duration(seconds)),
+      seconds > 1 && !!job.percent && !job.faulty && note(timeLeft((seconds * (100 - job.percent)) / job.percent)),
+    ],
     job.last_success_ms ? ago(job.last_success_ms) : "–",
     count(job.failures),
   ];

@@ -135,7 +135,7 @@ function sizeField(label, name, size) {
  * @param {LifecycleRule["tags"]} tags
  * @param {() => void} changed
  */
-function tagFields(tags, changed) {
+export function tagFields(tags, changed) {
   const input = (/** @type {string} */ label, /** @type {import("../dom.js").Attributes} */ attributes) =>
     h("input", { "aria-label": label, placeholder: label, autocapitalize: "none", spellcheck: "false", ...attributes });
   const row = (key = "", value = "") => {

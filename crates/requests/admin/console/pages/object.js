@@ -1,12 +1,15 @@
 // One object: its attributes, its versions, and its history with a verified receipt for each change.
 
-import { encode, getText, presign, request, target, textOf, unless, verify } from "../api.js";
+import { encode, getText, presign, request, target, unless, verify } from "../api.js";
 import { ask, confirm, field, labelled, select, show } from "../dialogs.js";
 import { fill, h } from "../dom.js";
 import { bytes, count, counted, date, moment, words } from "../format.js";
 import { go, href, objectHref } from "../router.js";
 import { address, baseName, call, download, fileName, folderOf, list, remove, saveText } from "../s3.js";
-import { badge, button, card, copyable, empty, facts, heading, loaded, name, table, toast } from "../ui.js";
+import { badge, button, card, copyable, editable, empty, facts, heading, loaded, name, table, toast } from "../ui.js";
+import { lockCard } from "./object-lock.js";
+import { previewCard } from "./object-preview.js";
+import { editTags, readTags } from "./object-tags.js";
 
 const ENDPOINT = "entangle-share-endpoint";
 /** Changes that are fetched and verified at a time. */
@@ -49,10 +52,7 @@ export function objectPage({ session, query, signal }, bucket) {
       button("Share", () => share(session, bucket, object), { icon: "share" }),
       button("Download", () => download(bucket, object), { icon: "download", style: "primary" }),
     ),
-    card(
-      { title: "Details" },
-      loaded(signal, () => details(bucket, object, signal)),
-    ),
+    loaded(signal, () => contentCards(bucket, object, signal)),
     card(
       { title: "History and receipts", note },
       loaded(signal, async () => history(bucket, key, await versions, signal)),
@@ -131,17 +131,28 @@ async function readVersions(bucket, key, signal) {
  * @param {{ key: string, version?: string }} object
  * @param {AbortSignal} signal
  */
-async function details(bucket, { key, version }, signal) {
-  const [head, tagging] = await Promise.all([
-    unless(request("HEAD", address(bucket, key, { versionId: version }), { signal }), 404),
-    unless(call("GET", address(bucket, key, { tagging: "", versionId: version }), { signal }), 403, 404),
+async function contentCards(bucket, object, signal) {
+  const [head, tags] = await Promise.all([
+    unless(request("HEAD", address(bucket, object.key, { versionId: object.version }), { signal }), 404),
+    unless(readTags(bucket, object, signal), 403, 404),
   ]);
-  if (!head)
-    return empty(
-      "file",
-      "This object does not exist",
-      "It may have been deleted. If the bucket keeps versions, you can restore one below.",
-    );
+  const advice = "It may have been deleted. If the bucket keeps versions, you can restore one below.";
+  if (!head) return card({ title: "Details" }, empty("file", "This object does not exist", advice));
+  const version = head.headers.get("x-amz-version-id");
+  return [
+    card({ title: "Details" }, details(bucket, object, head, tags)),
+    previewCard(bucket, object, signal),
+    version && loaded(signal, () => lockCard(bucket, object.key, version, signal)),
+  ];
+}
+
+/**
+ * @param {string} bucket
+ * @param {{ key: string, version?: string }} object
+ * @param {Response} head
+ * @param {[string, string][] | undefined} tags Absent if the key may not read them.
+ */
+function details(bucket, object, head, tags) {
   // Browsers read header bytes as Latin-1.
   const header = (/** @type {string} */ name) =>
     new TextDecoder().decode(Uint8Array.from(head.headers.get(name) ?? "", (char) => char.charCodeAt(0)));
@@ -154,11 +165,11 @@ async function details(bucket, { key, version }, signal) {
         )
       : h("span", "muted", "None");
   const metadata = [...head.headers.keys()].filter((name) => name.startsWith("x-amz-meta-"));
-  const tags = [...(tagging?.getElementsByTagName("Tag") ?? [])];
-  const [size, retained] = [Number(header("content-length")), header("x-amz-object-lock-retain-until-date")];
+  const size = Number(header("content-length"));
+  const edit = button("Edit", () => editTags(bucket, object), { style: "quiet", about: "tags" });
   const source = header("x-entangle-source-version-id");
   return facts([
-    ["Key", name(key)],
+    ["Key", name(object.key)],
     ["Size", size < 1024 ? bytes(size) : `${bytes(size)} (${counted(size, "byte")})`],
     ["Modified", date(Date.parse(header("last-modified")))],
     ["Content type", name(header("x-console-content-type"))],
@@ -166,10 +177,8 @@ async function details(bucket, { key, version }, signal) {
     !!header("x-amz-version-id") && ["Version", h("code", "", header("x-amz-version-id"))],
     !!source && ["Imported", source === "null" ? "Yes" : h("span", "", "From version ", h("code", "", source))],
     ["Encryption", header("x-amz-server-side-encryption") || h("span", "muted", "None")],
-    !!retained && ["Locked until", `${date(Date.parse(retained))} (${header("x-amz-object-lock-mode").toLowerCase()})`],
-    header("x-amz-object-lock-legal-hold") === "ON" && ["Legal hold", "On"],
     ["Metadata", pairs(metadata.map((name) => [name.slice("x-amz-meta-".length), decodeWords(header(name))]))],
-    !!tagging && ["Tags", pairs(tags.map((tag) => [textOf(tag, "Key"), textOf(tag, "Value")]))],
+    !!tags && ["Tags", editable(pairs(tags), edit)],
   ]);
 }
 

@@ -5,8 +5,8 @@ import { ask, checkbox, confirm, field } from "../dialogs.js";
 import { fill, h } from "../dom.js";
 import { bytes, count, counted, date } from "../format.js";
 import { icon } from "../icons.js";
-import { go, href, objectHref, reload } from "../router.js";
-import { address, download, folderOf, list, remove } from "../s3.js";
+import { go, href, keepPlace, objectHref, reload, remember } from "../router.js";
+import { address, download, folderOf, list, remove, removeAll } from "../s3.js";
 import { badge, button, empty, failure, name, table, toast } from "../ui.js";
 import { filesOf, upload } from "../uploads.js";
 import { breadcrumbs, share } from "./object.js";
@@ -23,7 +23,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   let versions = query.has("versions");
   const folder = folderOf(prefix);
   /** Where each page up to the current one begins. @type {(Record<string, string> | undefined)[]} */
-  let pages = [undefined];
+  let pages = history.state?.pages ?? [undefined];
   /** @type {Set<Selected>} */
   const selected = new Set();
   const listing = h("div", "", h("div", "loading muted", "Loading…"));
@@ -82,7 +82,9 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   };
   const turn = async (/** @type {typeof pages} */ next) => {
     pages = next;
+    remember({ pages, scrollY: 0, link: null });
     await load();
+    scrollTo(0, 0);
     listing.querySelector("a")?.focus();
   };
   const draw = (/** @type {Awaited<ReturnType<typeof list>>} */ { folders, objects, next }) => {
@@ -108,16 +110,17 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
       );
     const all = h("input", { type: "checkbox", "aria-label": "Select all on this page", onchange: selectAll });
     rowsTable.querySelector("th")?.append(all);
-    const pager =
+    const pager = (/** @type {string} */ about) =>
       (next || pages.length > 1) &&
       h(
         "div",
         "toolbar pager",
         h("span", "muted", `Page ${pages.length}`),
-        pages.length > 1 && button("Previous", () => turn(pages.slice(0, -1))),
-        next && button("Next", () => turn([...pages, next])),
+        pages.length > 2 && button("First", () => turn([undefined]), { about }),
+        pages.length > 1 && button("Previous", () => turn(pages.slice(0, -1)), { about }),
+        next && button("Next", () => turn([...pages, next]), { about }),
       );
-    return [rowsTable, pager];
+    return [pager("page"), rowsTable, rows.length > 0 && pager("")];
   };
   const refused = (/** @type {unknown} */ error) => {
     if (!(error instanceof ApiError && error.status === 403 && granted.length)) return failure(error, load);
@@ -204,7 +207,7 @@ export function objectsTab({ session, query, signal }, bucket, granted) {
   );
   acceptDrops(browser, send);
   addEventListener("uploaded", load, { signal });
-  void load();
+  void load().then(() => keepPlace(listing, signal));
   return browser;
 }
 
@@ -284,29 +287,18 @@ function confirmDeletion(bucket, items, hasVersions) {
     progress,
   ];
   const title = `Delete ${what.filter(Boolean).join(" and ")}?`;
-  confirm({ title, action: "Delete", typed: folders.length ? "delete" : undefined }, consequence, async () => {
+  const closed = new AbortController();
+  const act = async () => {
     let deleted = objects.length;
-    try {
-      await remove(bucket, objects);
-      for (const { key: prefix } of folders) {
-        let after;
-        for (;;) {
-          // Closing the dialog stops a long deletion.
-          if (!progress.isConnected) {
-            toast("bad", `Stopped after deleting ${counted(deleted, hasVersions ? "version" : "object")}.`);
-            return;
-          }
-          const page = await list(bucket, { prefix, versions: hasVersions, flat: true, after });
-          await remove(bucket, page.objects);
-          fill(progress, `${count((deleted += page.objects.length))} deleted so far.`);
-          if (!page.next) break;
-          // A version marker would name a version that has just been deleted.
-          if (!hasVersions) after = page.next;
-        }
-      }
-      toast("good", `Deleted ${counted(deleted, hasVersions ? "version" : "object")}.`);
-    } finally {
-      reload();
-    }
-  });
+    const advance = (/** @type {Listed[]} */ more) =>
+      fill(progress, `${count((deleted += more.length))} deleted so far.`);
+    await remove(bucket, objects);
+    for (const { key: prefix } of folders)
+      await removeAll(bucket, { prefix, versions: hasVersions, stop: closed.signal }, advance);
+    const amount = counted(deleted, hasVersions ? "version" : "object");
+    if (closed.signal.aborted) toast("bad", `Stopped after deleting ${amount}.`);
+    else toast("good", `Deleted ${amount}.`);
+  };
+  const options = { title, action: "Delete", typed: folders.length ? "delete" : undefined };
+  confirm(options, consequence, () => act().finally(reload)).addEventListener("close", () => closed.abort());
 }

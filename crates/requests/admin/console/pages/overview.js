@@ -6,12 +6,14 @@ import { activity, limitOf, membersOf, problemsOf, status, toleranceOf, verdictO
 import { h } from "../dom.js";
 import { ago, bytes, count, counted, decimal, microseconds } from "../format.js";
 import { icon } from "../icons.js";
+import { href } from "../router.js";
 import { badge, card, heading, live, name, stat, table } from "../ui.js";
+import { liveMoves } from "./moves.js";
 
 /** @typedef {import("../cluster.js").Member} Member */
 
 /** @param {View} view */
-export function overviewPage({ signal }) {
+export function overviewPage({ session, signal }) {
   /** @type {{ buckets?: Usage[] }} */
   const usage = {};
   // Usage needs a quorum. Without one, the last figures stay.
@@ -50,7 +52,11 @@ export function overviewPage({ signal }) {
       latency(members, activity.members),
     ];
   };
-  return [heading("Overview", ""), live(signal, 500, draw)];
+  return [
+    heading("Overview", "", h("a", { class: "button", href: href("graphs") }, icon("graph"), "Last day")),
+    live(signal, 500, draw),
+    liveMoves(session, signal),
+  ];
 }
 
 /** @param {Status} now */

@@ -5,10 +5,11 @@ import { ask, confirm, field, textArea } from "../dialogs.js";
 import { h } from "../dom.js";
 import { publicActions, publicBadge } from "../exposure.js";
 import { bytes, counted, placement } from "../format.js";
-import { go, href, reload } from "../router.js";
+import { href, reload } from "../router.js";
 import { readRules } from "../rule-store.js";
 import { address, call, childrenOf, sendDocument, xml } from "../s3.js";
 import { badge, button, loaded, name, toast } from "../ui.js";
+import { deleteBucket, emptyBucket } from "./bucket-deletion.js";
 import { LIFECYCLE_RULES } from "./lifecycle.js";
 import { NOTIFICATION_RULES } from "./notifications.js";
 import { rulesPage } from "./rules.js";
@@ -215,6 +216,10 @@ export function settingsTab(view, bucket, usage) {
         const note = root && (index ? `Index document ${index}` : `Redirects to ${textOf(root, "HostName")}`);
         return [h("div", "inline", toggle(!!root), note && name(note)), edit("website")];
       }),
+      row("Empty this bucket", "Deletes all objects, versions and unfinished uploads.", async () => [
+        "",
+        button("Empty bucket", () => emptyBucket(bucket), { style: "caution" }),
+      ]),
       row("Delete this bucket", "Only an empty bucket can be deleted.", async () => [
         "",
         button("Delete bucket", () => deleteBucket(bucket), { style: "caution" }),
@@ -308,21 +313,4 @@ function editInlineLimit(bucket, limit) {
     const body = { bytes: value("kib") ? Math.round(Number(value("kib")) * 1024) : null };
     return saved(native("PUT", `inline-limits/${encode(bucket)}`, body));
   });
-}
-
-/** @param {string} bucket */
-function deleteBucket(bucket) {
-  confirm(
-    { title: "Delete this bucket?", action: "Delete bucket", typed: bucket },
-    "Its settings are deleted with it.",
-    async () => {
-      await request("DELETE", address(bucket)).catch((error) => {
-        const isFull = error instanceof ApiError && error.code === "BucketNotEmpty";
-        throw isFull
-          ? new Error("The bucket is not empty. Delete its objects first, including those under “Show versions”.")
-          : error;
-      });
-      go(href("buckets"));
-    },
-  );
 }

@@ -4,10 +4,25 @@ import { get, native, unless } from "../api.js";
 import { status } from "../cluster.js";
 import { ask, checkbox, confirm, field, labelled, select } from "../dialogs.js";
 import { h } from "../dom.js";
-import { ago, bytes, count, counted, date, duration, placement, words } from "../format.js";
+import { ago, bytes, capitalized, count, counted, date, duration, placement, words } from "../format.js";
 import { href, objectHref, reload } from "../router.js";
-import { badge, button, card, empty, facts, heading, live, loaded, name, notice, stat, table } from "../ui.js";
+import {
+  badge,
+  button,
+  card,
+  editable,
+  empty,
+  facts,
+  heading,
+  live,
+  loaded,
+  name,
+  notice,
+  stat,
+  table,
+} from "../ui.js";
 import { disksCard } from "./disks.js";
+import { restoreProgress, scrubProgress } from "./operations.js";
 
 /** Affected objects that a scrub's result lists. */
 const AFFECTED_MAX = 100;
@@ -91,13 +106,11 @@ export function storagePage({ session, signal }) {
 /** @param {Health} health */
 function restoreCard({ restore }) {
   if (!restore) return undefined;
-  const [all, pending] = [restore.bytes ?? 0, restore.pending_bytes ?? 0];
-  const progress = h("progress", { value: all - pending, max: Math.max(all, 1), "aria-label": "Restore" });
   return card(
     { title: "Restore", note: "Objects that are not fetched yet are read from the repository" },
     facts([
       ["Repository", name(restore.repository)],
-      ["Fetched", h("div", "quota", progress, all ? `${bytes(all - pending)} of ${bytes(all)}` : "Not counted yet")],
+      ["Fetched", restoreProgress(restore)],
       !!restore.waits_for && ["Waiting for", restore.waits_for],
     ]),
   );
@@ -233,7 +246,8 @@ function vaults(health, session) {
 async function scrub(signal) {
   /** @type {Scrub | undefined} */
   const last = await unless(get("scrub", signal), 404);
-  const { scrubbed_ms, scrub: pace } = (await status()).health;
+  const { health } = await status();
+  const { scrubbed_ms, scrub: pace } = health;
   const complete = /** @type {[string, Child]} */ ([
     "Every copy read",
     [
@@ -247,14 +261,8 @@ async function scrub(signal) {
     ],
   ]);
   if (!last) return facts([complete, ["Last manual scrub", "None at this node since it started"]]);
-  const running = h(
-    "div",
-    "quota",
-    h("progress", { value: last.running_percent ?? 0, max: 100, "aria-label": "Scrub" }),
-    "Running",
-  );
   const ended = last.error
-    ? [badge("bad", "Failed"), " ", last.error]
+    ? [badge("bad", "Not finished"), " ", `${capitalized(last.error)};`]
     : badge(last.lost ? "bad" : "good", last.lost ? `${counted(last.lost, "object")} lost` : "Finished");
   const affected = last.objects
     .slice(0, AFFECTED_MAX)
@@ -265,7 +273,14 @@ async function scrub(signal) {
   return [
     facts([
       complete,
-      ["Last manual scrub", h("div", "inline", last.done ? ended : running, `started ${ago(last.began_ms)}`)],
+      [
+        "Last manual scrub",
+        h("div", "inline", last.done ? ended : badge("info", "Running"), `started ${ago(last.began_ms)}`),
+      ],
+      !last.done && [
+        "Progress",
+        editable(scrubProgress(last, health), h("a", { href: href("jobs") }, "Cancel it under Jobs")),
+      ],
       ["Checked", `${counted(last.bodies, "body", "bodies")} (${bytes(last.bytes)})`],
       ["Copies", `${count(last.damaged)} damaged, ${count(last.repaired)} written`],
       !!last.metadata && [

@@ -14,7 +14,8 @@ use s3s::Body;
 use super::ROOT;
 
 /// Nothing is inline and nothing comes from another host. Trusted Types make the browser refuse `innerHTML` and its relatives.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+/// Previews are `data:` images. A `blob:` URL would have the console's origin if somebody opened it in a tab.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
     form-action 'none'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types s3-xml";
 
 macro_rules! embed {
@@ -29,6 +30,7 @@ const FILES: &[(&str, &str)] = embed![
     "base.css",
     "charts.css",
     "components.css",
+    "objects.css",
     "tables.css",
     "api.js",
     "charts.js",
@@ -41,18 +43,23 @@ const FILES: &[(&str, &str)] = embed![
     "lifecycle-xml.js",
     "main.js",
     "notification-xml.js",
+    "progress.js",
     "router.js",
     "rule-store.js",
     "s3.js",
     "sign-on.js",
+    "time-chart.js",
+    "timeline.js",
     "ui.js",
     "uploads.js",
     "pages/access.js",
     "pages/autopilot.js",
+    "pages/bucket-deletion.js",
     "pages/bucket.js",
     "pages/buckets.js",
     "pages/changes.js",
     "pages/disks.js",
+    "pages/graphs.js",
     "pages/groups.js",
     "pages/jobs.js",
     "pages/moves.js",
@@ -61,8 +68,12 @@ const FILES: &[(&str, &str)] = embed![
     "pages/members.js",
     "pages/notification-form.js",
     "pages/notifications.js",
+    "pages/object-lock.js",
+    "pages/object-preview.js",
+    "pages/object-tags.js",
     "pages/object.js",
     "pages/objects.js",
+    "pages/operations.js",
     "pages/overview.js",
     "pages/proofs.js",
     "pages/rollback-preview.js",
