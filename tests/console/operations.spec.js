@@ -79,6 +79,19 @@ test("the console and the CLI cancel a scrub at another member", async ({ page }
   const scrub = async (method) => JSON.parse(await cluster.request(method, "/_entangle/v1/scrub", { node }));
   const cancelled = { done: true, error: `it was cancelled by ${ADMIN.access_key}` };
   await scrub("POST");
+  // The other member must apply the rights of the console's user, and not those of the node that forwards.
+  const monitor = await cluster.native("POST", "keys", { access_key: "on-call", rights: { monitor: true } });
+  await signIn(page, first.console, monitor);
+  const statuses = await page.evaluate(() => {
+    const token = localStorage["entangle-csrf-token"];
+    const headers = { "x-csrf-token": token, "x-entangle-group": "1", "x-entangle-member": "2" };
+    const send = async (method, route) =>
+      (await fetch(`/console/api?/_entangle/v1/${route}`, { method, headers })).status;
+    return Promise.all([send("GET", "jobs"), send("DELETE", "scrub")]);
+  });
+  expect(statuses).toEqual([200, 403]);
+  await button(page, "Sign out").click();
+  await button(page, "Sign in").waitFor();
   await signIn(page, first.console, ADMIN);
   await visit(page, "jobs");
   await page.getByRole("link", { name: "node-2" }).click();

@@ -74,6 +74,12 @@ impl ForwardedRequests {
         Self { batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)), sender: Sender::Gateway, ..self.clone() }
     }
 
+    /// The same for another member of this group. It may name callers, because it holds every secret key anyway.
+    #[must_use]
+    pub fn for_member_connection(&self) -> Self {
+        Self { sender: Sender::Member, ..self.for_connection() }
+    }
+
     /// The same for a node of another group. It may name the callers of its requests, which are not forwarded again.
     #[must_use]
     pub fn for_node_connection(&self) -> Self {

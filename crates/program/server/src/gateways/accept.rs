@@ -131,7 +131,7 @@ impl Acceptor {
         if let Err((kind, reason)) = self.check(&pass) {
             return link.close(kind, &reason);
         }
-        // A member of this group only passes on signed requests, so it is trusted no more than a gateway.
+        // A member of this group only passes on the requests of clients, so it does not reach what groups exchange.
         let peer = pass.node().filter(|peer| GroupId::of(*peer) != self.node.group_id());
         if pass.node().is_none() {
             self.connected.tokens.lock().insert(link.address(), pass.id());
@@ -158,8 +158,11 @@ impl Acceptor {
                 heartbeat = heartbeats.borrow_and_update().clone();
             }
         };
-        let forwarded =
-            if peer.is_some() { self.requests.for_node_connection() } else { self.requests.for_connection() };
+        let forwarded = match (peer, pass.node()) {
+            (Some(_), _) => self.requests.for_node_connection(),
+            (None, Some(_)) => self.requests.for_member_connection(),
+            (None, None) => self.requests.for_connection(),
+        };
         let mut requests = JoinSet::new();
         let serve = async {
             while let Ok(stream) = link.accept().await {

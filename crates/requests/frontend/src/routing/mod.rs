@@ -79,6 +79,8 @@ pub(crate) enum Sender {
     /// A browser on the website port.
     Visitor,
     Gateway,
+    /// Another member of this group. It is treated like a gateway, but may name the user of its console.
+    Member,
     /// A node of another group.
     Node,
     /// An operation at this node.
@@ -128,7 +130,8 @@ impl RouterService {
         sender: Sender,
         forwarded: Option<HeaderValue>,
     ) -> Response<CountedBody> {
-        if sender != Sender::Node && !self.0.needs_routing(&request) {
+        let names_caller = sender == Sender::Member && request.headers().contains_key(CALLER);
+        if sender != Sender::Node && !names_caller && !self.0.needs_routing(&request) {
             let peer = peer_of(request.extensions());
             return self.0.pipeline.respond(request, peer, None).await;
         }
@@ -153,6 +156,8 @@ impl Router {
         let (mut head, mut body) = request.into_parts();
         if matches!(arrival.sender, Sender::Client | Sender::Gateway) {
             head.headers.remove(CALLER);
+        }
+        if matches!(arrival.sender, Sender::Client | Sender::Gateway | Sender::Member) {
             head.headers.remove(WEBSITE);
         }
         arrival.is_visit = head.headers.contains_key(WEBSITE);
