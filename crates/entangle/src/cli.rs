@@ -45,7 +45,7 @@ pub(crate) use groups::{
     LocationCommand, TokenArgs,
 };
 pub(crate) use identity::{
-    BucketCommand, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand,
+    BucketCommand, BucketDeleteArgs, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand,
     KeysRecoverArgs, KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
 };
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};

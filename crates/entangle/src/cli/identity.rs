@@ -61,6 +61,8 @@ pub(crate) enum RolesCommand {
 pub(crate) enum BucketCommand {
     /// Create a bucket
     Create(super::BucketCreateArgs),
+    /// Delete a bucket
+    Delete(BucketDeleteArgs),
     /// List buckets with their usage, quotas and locations
     List(ListArgs),
     /// Set the quota of a bucket
@@ -77,6 +79,21 @@ pub(crate) enum BucketCommand {
     Split(super::BucketSplitArgs),
     /// Restore one bucket or prefix from a backup into the running cluster
     Restore(Box<super::BucketRestoreArgs>),
+}
+
+/// `entangle bucket delete`
+#[derive(Args, Debug)]
+pub(crate) struct BucketDeleteArgs {
+    /// Bucket name
+    pub(crate) bucket: String,
+    /// Also delete all its objects and their versions; this cannot be undone
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Do not ask for confirmation at a terminal
+    #[arg(long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
 }
 
 /// The rights of a key or a role.

@@ -26,6 +26,7 @@ pub(super) async fn run(
             Ok(Report::done(usage.into_json(), text))
         }
         BucketCommand::Create(args) => create(args, environment).await,
+        BucketCommand::Delete(args) => Box::pin(super::delete_bucket::run(args, console, environment)).await,
         BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
         BucketCommand::Move(args) => Box::pin(super::moves::run(args, None, console, environment)).await,
         BucketCommand::Split(args) => Box::pin(super::moves::run(&args.moved, Some(args), console, environment)).await,

@@ -9,6 +9,7 @@ mod bucket;
 mod check;
 mod cluster;
 mod completions;
+mod delete_bucket;
 mod demo;
 mod disks;
 mod drill;

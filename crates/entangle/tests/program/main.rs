@@ -17,6 +17,7 @@ mod clocks;
 mod cluster;
 mod command_line;
 mod compatibility;
+mod delete_bucket;
 mod demo;
 mod departure;
 mod disks;
