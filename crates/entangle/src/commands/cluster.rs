@@ -39,7 +39,7 @@ pub(super) fn run_init(args: &ClusterInitArgs, console: Console) -> anyhow::Resu
     ];
     let place = folders(&args.data, args.keys.as_deref());
     let mut text = format!(
-        "{}\n\n{}\nNext, serve it, and print a token for each further node:\n\n  entangle serve {place}\n  entangle cluster token {place}\n",
+        "{}\n\n{}\nNext, serve it, and print a token for each further node:\n\n  entangle serve {place}\n  entangle cluster token --member {place}\n",
         style.bold("The cluster is initialised."),
         columns(style, &rows)
     );

@@ -29,7 +29,8 @@ pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> 
         None => Err(Failure::new(
             Exit::NotFound,
             format!(
-                "{} belongs to no cluster, and --standalone is false; if its volume was lost, replace this member with a new node",
+                "the keys directory {} belongs to no cluster, and --standalone is false; if that is the wrong directory, \
+                 correct --keys or ENTANGLE_KEYS; if its volume was lost, replace this member with a new node",
                 settings.keys.display()
             ),
         )),

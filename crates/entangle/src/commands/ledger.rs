@@ -178,6 +178,10 @@ pub(super) async fn verify(
             "{error}; if the members have changed since the trust file was written, derive the current one with \
              `entangle ledger policy --from FILE`"
         )),
+        CheckError::Log(_) => wrong(format!(
+            "{error}; if the operator confirms that the cluster was rescued or restored, use its new trust file, which \
+             is `policy` in a member's keys directory"
+        )),
         _ => wrong(error.to_string()),
     })?;
     let size = accepted.checkpoint.size;

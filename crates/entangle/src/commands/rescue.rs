@@ -92,8 +92,9 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         format!("--data {} --keys {}", quoted(&data.display().to_string()), quoted(&keys.display().to_string()));
     text.push_str(&format!(
         "\nWhat only the lost members had is lost. Never start a node on an old member's directory again: remove \
-         those directories once this cluster has more members.\n\n  entangle serve {place}\n  entangle cluster token \
-         {place}\n",
+         those directories once this cluster has more members.\nGive the file `policy` in the new keys directory to \
+         everyone who verifies the ledger or receipts.\n\n  entangle serve {place}\n  entangle cluster token \
+         --member {place}\n",
     ));
     if made.doubtful > 0 {
         let commands = counted(made.doubtful, "delayed command", "delayed commands");
