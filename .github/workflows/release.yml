@@ -1,4 +1,5 @@
-# A tag vX.Y.Z runs the gate, builds and tests the packages, and attaches them to a draft release.
+# A tag vX.Y.Z runs the gate, builds and tests the packages and the image, and attaches them to a draft release.
+# x86-64 and arm64 each have their own runners, because profile-guided optimisation and packaging run the binary.
 name: Release
 
 on:
@@ -13,7 +14,10 @@ jobs:
     uses: ./.github/workflows/ci.yml
 
   packages:
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     # The binary needs a C library at least as new as the builder's, so build on an old one: glibc 2.35.
     container: ubuntu:22.04
     timeout-minutes: 150
@@ -42,13 +46,16 @@ jobs:
         run: test "$("$RUNNER_TEMP/entangle" --version)" = "entangle ${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@v4
         with:
-          name: packages
+          name: packages-${{ runner.arch }}
           path: packages
           if-no-files-found: error
 
   install:
     needs: packages
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
@@ -56,12 +63,32 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v4
         with:
-          name: packages
+          name: packages-${{ runner.arch }}
           path: packages
       - run: PACKAGES="$PWD/packages" tests/packages/run.sh archive deb
 
+  image:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: docker build --tag entangle .
+      - name: Check that the image runs
+        run: test "$(docker run --rm entangle --version)" = "entangle ${GITHUB_REF_NAME#v}"
+      - run: docker save --output image.tar entangle
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-${{ runner.arch }}
+          path: image.tar
+          if-no-files-found: error
+
   publish:
-    needs: [gate, install]
+    needs: [gate, install, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -69,8 +96,19 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: packages
-          path: packages
+          pattern: "{packages,image}-*"
+          path: built
+      - run: sudo apt-get update && sudo apt-get install --yes buildah
+      - name: Collect the packages, and combine the images into one
+        run: |
+          mkdir packages
+          cp built/packages-*/entangle* packages/
+          version=${GITHUB_REF_NAME#v}
+          buildah manifest create entangle
+          for image in built/image-*/image.tar; do buildah manifest add entangle "docker-archive:$image"; done
+          buildah manifest push --all --format oci entangle "oci-archive:packages/entangle-$version-image.tar:$version"
+          cd packages
+          sha256sum entangle* >SHA256SUMS
       - run: gh release create "$GITHUB_REF_NAME" packages/* --draft --verify-tag --notes "See CHANGELOG.md."
         env:
           GH_REPO: ${{ github.repository }}
