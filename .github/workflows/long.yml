@@ -46,6 +46,20 @@ jobs:
             ~/.cache/entangle-target/product/*/trace
             ~/.cache/entangle-target/product/*/*/*.log
 
+  arm:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: rustup target add aarch64-unknown-linux-gnu
+      - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
+      - name: Allow user namespaces
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: tests/arm/run.sh
+
   # A job of its own, so that a new advisory and a failed test do not hide each other.
   advisories:
     runs-on: ubuntu-24.04
