@@ -101,6 +101,15 @@ groups:
           summary: No backup of {{ $labels.instance }} is recorded
           runbook_url: docs/troubleshooting.md#entanglebackupmissing
 
+      - alert: EntangleBackupKeyChanged
+        expr: entangle_backup_key_changed == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The access key that backs up {{ $labels.instance }} has changed
+          runbook_url: docs/troubleshooting.md#entanglebackupkeychanged
+
       - alert: EntangleClockOffset
         expr: abs(entangle_clock_offset_seconds) > 0.3
         for: 5m

@@ -161,6 +161,20 @@ tests:
               summary: No backup of bad is recorded
               runbook_url: docs/troubleshooting.md#entanglebackupmissing
 
+  - name: EntangleBackupKeyChanged
+    interval: 1m
+    input_series:
+      - { series: 'entangle_backup_key_changed{instance="bad"}', values: 1+0x90 }
+      - { series: 'entangle_backup_key_changed{instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleBackupKeyChanged
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The access key that backs up bad has changed
+              runbook_url: docs/troubleshooting.md#entanglebackupkeychanged
+
   - name: EntangleClockOffset
     interval: 1m
     input_series:

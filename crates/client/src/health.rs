@@ -2,7 +2,7 @@
 
 use api::cluster::{Maintenance, Members};
 use api::disks::{DiskChange, Disks};
-use api::health::{ClusterHealth, CompletedBackup};
+use api::health::{BackupKey, ClusterHealth, CompletedBackup};
 use api::jobs::Jobs;
 use http::Method;
 
@@ -19,6 +19,11 @@ impl Api<'_> {
     /// Records a backup that is complete for all groups. Releases before 0.4.0 lack the route.
     pub async fn record_backup(self, backup: &CompletedBackup) -> Result<Parsed<ClusterHealth>, Error> {
         self.send(Method::POST, "last-backup", backup).await
+    }
+
+    /// The access key of the last backup, and whether it has changed since. Releases before 0.5.0 refuse the request.
+    pub async fn backup_key(self) -> Result<Parsed<BackupKey>, Error> {
+        self.call(native(Method::GET, "last-backup")).await
     }
 
     /// Like [`Api::maintain`], but takes the permit even if objects are unreadable without the member.

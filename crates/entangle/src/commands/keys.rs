@@ -10,6 +10,7 @@ use client::Parsed;
 use serde_json::json;
 use server::credentials::{check_access_key, check_secret_key};
 
+use super::backup_key::LastBackup;
 use super::rights;
 use crate::cli::{
     ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand, KeysRotateArgs, KeysUpdateArgs, RemoteArgs,
@@ -44,8 +45,10 @@ pub(super) async fn run(command: &KeysCommand, console: Console, environment: &E
         KeysCommand::Enable(args) => set_disabled(args, false, console, environment).await,
         KeysCommand::Remove(args) => {
             let id = checked(&args.old_key)?;
-            Remote::open(&args.remote, environment)?.request(|api| api.remove_key(id)).await?;
-            Ok(Report::done(json!({ "access_key": id }), format!("Removed the access key {id}.")))
+            let remote = Remote::open(&args.remote, environment)?;
+            let backup = LastBackup::read(&remote).await;
+            remote.request(|api| api.remove_key(id)).await?;
+            Ok(backup.warn(id, Report::done(json!({ "access_key": id }), format!("Removed the access key {id}."))))
         }
     }
 }
@@ -65,6 +68,7 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
     if let Some(id) = request.access_key.as_deref().filter(|_| !args.yes && !args.if_absent && console.can_ask()) {
         confirm_replacement(&remote, id, console).await?;
     }
+    let backup = LastBackup::read(&remote).await;
     let added = remote.request(|api| api.add_key(&request)).await?;
     let note = match (added.replaced == Some(true), request.rights.is_some()) {
         (true, true) => {
@@ -76,7 +80,7 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         (false, false) => "This key is an administrator. For an application, limit it with --allow or --policy.\n",
         (false, true) => "",
     };
-    let report = report_secret(added, args.secret_file.is_some(), note, console);
+    let report = report_secret(added, args.secret_file.is_some(), note, &backup, console);
     rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
     Ok(report)
 }
@@ -137,14 +141,17 @@ async fn set_disabled(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let (id, request) = (checked(&args.id)?, KeyUpdate { disabled: Some(disabled), ..KeyUpdate::default() });
-    let key = Remote::open(&args.remote, environment)?.request(|api| api.update_key(id, &request)).await?;
+    let remote = Remote::open(&args.remote, environment)?;
+    let backup = LastBackup::read(&remote).await;
+    let key = remote.request(|api| api.update_key(id, &request)).await?;
     let note = if disabled {
         format!("The key is refused until `entangle keys enable {id}`. Its sessions have ended.")
     } else {
         "The key is enabled.".to_owned()
     };
     let text = format!("{}\n{note}", describe(&key, None, console));
-    Ok(Report::done(key.into_json(), text))
+    let report = Report::done(key.into_json(), text);
+    Ok(if disabled { backup.warn(id, report) } else { report })
 }
 
 async fn update(args: &KeysUpdateArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
@@ -160,17 +167,21 @@ async fn update(args: &KeysUpdateArgs, console: Console, environment: &Environme
         return Err(Failure::usage("name what to change: rights, --expires or --description").into());
     }
     let remote = Remote::open(&args.key.remote, environment)?;
+    let backup = LastBackup::read(&remote).await;
     let key = remote.request(|api| api.update_key(id, &request)).await?;
     rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
     let text = describe(&key, None, console);
-    Ok(Report::done(key.into_json(), text))
+    let is_restricted = request.rights.is_some_and(|rights| !rights.admin) || request.expires_ms.flatten().is_some();
+    let report = Report::done(key.into_json(), text);
+    Ok(if is_restricted { backup.warn(id, report) } else { report })
 }
 
 async fn rotate(args: &KeysRotateArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let secret = args.secret_file.as_deref().map(read_secret).transpose()?;
     let remote = Remote::open(&args.key.remote, environment)?;
+    let backup = LastBackup::read(&remote).await;
     let rotated = new_secret(&remote, &args.key.id, secret, args.grace).await?;
-    Ok(report_secret(rotated, args.secret_file.is_some(), "", console))
+    Ok(report_secret(rotated, args.secret_file.is_some(), "", &backup, console))
 }
 
 async fn new_secret(
@@ -185,14 +196,15 @@ async fn new_secret(
 }
 
 /// The text leaves out a secret that the user supplied. The JSON document always has the field `secret_key`.
-fn report_secret(response: Parsed<KeyWithSecret>, is_supplied: bool, note: &str, console: Console) -> Report {
+fn report_secret(response: Parsed<KeyWithSecret>, is_supplied: bool, note: &str, backup: &LastBackup, console: Console) -> Report {
     let (secret, warning) = if is_supplied {
         ("(from --secret-file)", String::new())
     } else {
         (response.secret_key.0.as_str(), console.style.dim(SHOWN_ONCE))
     };
     let key = describe(&response.key, Some(secret), console);
-    let report = Report::done(response.into_json(), format!("{key}\n{note}{warning}"));
+    let id = response.key.summary.access_key.clone();
+    let report = backup.warn(&id, Report::done(response.into_json(), format!("{key}\n{note}{warning}")));
     if is_supplied { report } else { console.report_secrets(report) }
 }
 
@@ -206,6 +218,7 @@ pub(super) async fn run_rotate_cluster(
     if args.access_keys && own.is_some_and(|own| own.session_token().is_some()) {
         return Err(Failure::usage("--access-keys needs an access key, because the rotation ends all sessions").into());
     }
+    let backup = LastBackup::read(&remote).await;
     let rotation = remote.request(|api| api.rotate_cluster_keys()).await?;
     let members: Vec<String> = rotation.members.iter().map(u32::to_string).collect();
     let mut report = format!(
@@ -250,7 +263,7 @@ pub(super) async fn run_rotate_cluster(
     result["exposed_access_keys"] = json!(exposed);
     result["rotated_access_keys"] =
         rotated.iter().map(|(id, secret)| json!({ "access_key": id, "secret_key": secret })).collect();
-    let mut report = Report::done(result, report);
+    let mut report = rotated.iter().fold(Report::done(result, report), |report, (id, _)| backup.warn(id, report));
     if is_incomplete {
         report.exit = crate::exit::Exit::Failed;
     }

@@ -3,6 +3,7 @@
 mod audit;
 mod autopilot;
 mod backup;
+mod backup_key;
 mod backup_record;
 mod bench;
 mod bucket;

@@ -10,6 +10,7 @@ mod autopilot;
 mod backup;
 mod backup_faults;
 mod backup_guides;
+mod backup_key;
 mod balancer;
 mod bench;
 mod client_calls;

@@ -3,6 +3,7 @@
 //! `native` serves the data and administration routes under `/_entangle/v1/` on the S3 port (`docs/native.md`). `port` serves health,
 //! metrics and status on the admin port, and `console` the web console there.
 
+mod backup_key;
 mod console;
 mod documents;
 mod groups;

@@ -64,3 +64,13 @@ pub struct CompletedBackup {
     /// When the backup was taken.
     pub created_ms: u64,
 }
+
+/// The response of `GET last-backup`. Since 0.5.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupKey {
+    /// The access key that took the last backup; `null` if none is recorded, or the backup used temporary credentials.
+    pub access_key: Option<String>,
+    /// Why a job with the credentials of that backup fails, now or after a grace period, and what to do.
+    pub warning: Option<String>,
+}

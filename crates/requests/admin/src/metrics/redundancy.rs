@@ -2,15 +2,16 @@
 
 use std::fmt;
 
-use node::{HealthState, NodeStatus};
+use node::{HealthState, Node, NodeStatus};
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
 use s3wire::request::dates;
 
-pub(super) fn encode(status: &NodeStatus, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+pub(super) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let health = &status.health.cluster;
     let members = health.tolerance_of(status.group).map(|tolerance| u64::from(tolerance.members));
     let backup_age_s = health.last_backup_ms.map(|at| dates::now_ms().saturating_sub(at) / 1000);
+    let backup_key = crate::backup_key::check(node).ok().filter(|key| key.access_key.is_some());
     for (name, help, value) in [
         (
             "healthy",
@@ -20,6 +21,11 @@ pub(super) fn encode(status: &NodeStatus, encoder: &mut DescriptorEncoder<'_>) -
         ("failures_tolerated", "Further member failures that the node's group tolerates", members),
         ("backup_recorded", "Whether a complete backup is recorded", Some(u64::from(backup_age_s.is_some()))),
         ("backup_age_seconds", "Time since the newest complete backup was taken", backup_age_s),
+        (
+            "backup_key_changed",
+            "1 if the credentials of the last backup were replaced or no longer work",
+            backup_key.map(|key| u64::from(key.warning.is_some())),
+        ),
     ] {
         let mut metric = encoder.encode_descriptor(name, help, None, Gauge)?;
         if let Some(value) = value {
