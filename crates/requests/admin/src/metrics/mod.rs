@@ -76,7 +76,7 @@ impl Collector for NodeCollector {
         groups::encode(&self.0, &status, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;
         jobs::encode(&self.0.jobs(), &mut encoder)?;
-        redundancy::encode(&status, &mut encoder)?;
+        redundancy::encode(&self.0, &status, &mut encoder)?;
         targets::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {

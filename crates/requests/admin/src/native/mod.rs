@@ -202,6 +202,7 @@ impl NativeRoutes {
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
             (Method::POST, Route::Backup) => Box::pin(self.export(&context, keys::principal(&request))).await,
+            (Method::GET, Route::LastBackup) => self.backup_key(),
             (Method::POST, Route::LastBackup) => Box::pin(self.record_backup(&context)).await,
             (Method::GET, Route::Scrub) => self.scrub_status(),
             (Method::POST, Route::Scrub) => Box::pin(self.start_scrub(&context)).await,

@@ -44,10 +44,15 @@ impl NativeRoutes {
     pub(super) async fn record_backup(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
         let CompletedBackup { created_ms } = document(context, ("completed backup", SMALL_DOCUMENT_LEN_MAX))?;
         if self.node.cluster_version() >= catalog::LOGIC_WITH_BACKUP_RECORDS {
-            self.change_groups(context, GroupOp::CompleteBackup(created_ms, bytes::Bytes::new())).await?;
+            let secret = crate::backup_key::sealed_secret(&self.node, context);
+            self.change_groups(context, GroupOp::CompleteBackup(created_ms, secret)).await?;
         }
         self.node.record_backup(created_ms).await.map_err(S3Error::internal_error)?;
         json(StatusCode::OK, &crate::documents::cluster_health(self.node.health().cluster))
+    }
+
+    pub(super) fn backup_key(&self) -> S3Result<S3Response<Body>> {
+        json(StatusCode::OK, &crate::backup_key::check(&self.node).map_err(|error| error::read(&error))?)
     }
 
     /// The members with every change that was acknowledged before the request.

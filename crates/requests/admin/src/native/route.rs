@@ -206,7 +206,8 @@ impl<'a> Route<'a> {
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Release | Self::Log | Self::Quota(_) => {
                 Right::Administer
             }
-            Self::LastBackup | Self::Upgrade => Right::Administer,
+            Self::LastBackup => Right::MonitorToRead,
+            Self::Upgrade => Right::Administer,
         }
     }
 
@@ -219,7 +220,7 @@ impl<'a> Route<'a> {
 
     /// Whether the route shows settings of the cluster, and must respond without a quorum too.
     pub(super) fn reads_local_settings(self) -> bool {
-        matches!(self, Self::Members | Self::Zones | Self::Keys | Self::Policy | Self::Handover(_))
+        matches!(self, Self::Members | Self::Zones | Self::Keys | Self::Policy | Self::Handover(_) | Self::LastBackup)
     }
 
     /// Whether anonymous clients may read the route when the ledger is public.

@@ -216,6 +216,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeMembers", "GET $N/maintenance", "", Monitor, ""),
     ("NativeMembers", "POST $N/maintenance", "{}", Admin, ""),
     ("NativeBackup", "POST $N/backup", "", Admin, ""),
+    ("NativeBackup", "GET $N/last-backup", "", Monitor, ""),
     ("NativeBackup", "POST $N/last-backup", "{}", Admin, ""),
     ("NativeScrub", "GET $N/scrub", "", Admin, ""),
     ("NativeScrub", "DELETE $N/scrub", "", Admin, ""),
