@@ -20,6 +20,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             }
         }
     }
+    check_runbooks(tree, &mut findings);
     check_formats(tree, &mut findings);
     check_tests(tree, &mut findings);
     check_commands(tree, &mut findings);
@@ -67,6 +68,17 @@ fn anchor(heading: &str) -> String {
 
 fn exists(tree: &Tree, path: &str) -> bool {
     tree.files.iter().any(|(file, _)| file == path || file.strip_prefix(path).is_some_and(|rest| rest.starts_with('/')))
+}
+
+/// The pages and headings that health problems name exist.
+fn check_runbooks(tree: &Tree, findings: &mut Vec<Finding>) {
+    for (path, text) in tree.ending("/health/runbooks.rs") {
+        for target in text.split('"').filter(|text| text.starts_with("docs/")) {
+            if !(resolve("", target).is_some_and(|file| exists(tree, &file)) && has_heading(tree, "", target)) {
+                findings.push(Finding::error(path, 0, format!("a health problem names {target}, which does not exist")));
+            }
+        }
+    }
 }
 
 fn check_formats(tree: &Tree, findings: &mut Vec<Finding>) {

@@ -23,6 +23,7 @@ async fn a_dead_group_and_the_last_backup_show_in_the_other_group() {
     has_metric(&cluster, "root-1", "entangle_group_health{group=\"eu\",state=\"unavailable\"} 1").await;
     has_metric(&cluster, "root-1", "entangle_healthy 0").await;
     let status = cluster.run("root-1", &["status"]);
+    assert!(status.out.contains("; see docs/runbooks/lost-group.md\n"), "{status:?}");
     let shows =
         |label: &str, text: &str| status.out.lines().any(|line| line.trim().starts_with(label) && line.contains(text));
     assert!(

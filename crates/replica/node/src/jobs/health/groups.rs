@@ -8,6 +8,7 @@ use types::GroupId;
 use types::groups::{GroupInfo, GroupState, ROOT_NAME};
 use types::versions::LOGIC_WITH_HEALTH;
 
+use super::runbooks::{self, Problem};
 use super::verdict;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
@@ -26,7 +27,11 @@ pub(crate) fn of_cluster(group: &Group) -> ClusterHealth {
     let heard = group.blobs.health.observed.groups.lock().clone();
     let last_heard = |id: GroupId, name: &str| match heard.get(&id.0) {
         Some((at, verdict)) if at.elapsed() <= AGE_MAX => verdict.clone(),
-        _ => unmeasured(id, name, HealthState::Unknown, "this node has no recent report of the group".to_owned()),
+        _ => unmeasured(
+            id,
+            name,
+            runbooks::CUT_OFF_GROUP.problem(HealthState::Unknown, "this node has no recent report of the group"),
+        ),
     };
     let others = map.groups.iter().filter(|other| other.id != own && other.state != GroupState::Waiting);
     let mut verdicts: Vec<GroupVerdict> = others.map(|other| last_heard(other.id, &other.name)).collect();
@@ -70,15 +75,15 @@ async fn refresh(group: &Group, other: &GroupInfo) {
                  --from URL --key-file FILE --data NEW --group {} --join TOKEN`)",
                 other.name
             );
-            vec![unmeasured(other.id, &other.name, HealthState::Unavailable, problem)]
+            vec![unmeasured(other.id, &other.name, runbooks::LOST_GROUP.problem(HealthState::Unavailable, problem))]
         });
     if group.cluster.is_root()
-        && let Some((state, problem)) = exchange_problem(group, other)
+        && let Some(problem) = exchange_problem(group, other)
     {
         for verdict in &mut verdicts {
-            verdict.state = verdict.state.max(state);
+            verdict.state = verdict.state.max(problem.state);
             verdict.problems.truncate(verdict::PROBLEMS_MAX - 1);
-            verdict.problems.push(problem.to_owned());
+            verdict.problems.push(problem.clone().into_text());
         }
     }
     let mut heard = group.blobs.health.observed.groups.lock();
@@ -90,40 +95,49 @@ async fn refresh(group: &Group, other: &GroupInfo) {
 }
 
 /// What only the root knows of a group: its members may all work while it does not follow the root.
-fn exchange_problem(root: &Group, other: &GroupInfo) -> Option<(HealthState, &'static str)> {
+fn exchange_problem(root: &Group, other: &GroupInfo) -> Option<Problem> {
     if other.state == GroupState::Forming {
-        return Some((
+        return Some(runbooks::FORMING_GROUP.problem(
             HealthState::Degraded,
             "the group is forming: it lacks members or a copy of the root's keys (run `entangle serve --join TOKEN` with a token of the group)",
         ));
     }
     let Ok(lag) = root.cluster.lag(other.id) else {
-        return Some((HealthState::Unknown, "the root cannot read which changes the group has confirmed"));
+        return Some(
+            runbooks::DAMAGED_DATA
+                .problem(HealthState::Unknown, "the root cannot read which changes the group has confirmed"),
+        );
     };
-    (lag? > LAG_MAX).then_some((
-        HealthState::Degraded,
-        "the group is behind the root, and may accept revoked keys (check its network path to the root)",
-    ))
+    (lag? > LAG_MAX).then(|| {
+        runbooks::CUT_OFF_GROUP.problem(
+            HealthState::Degraded,
+            "the group is behind the root, and may accept revoked keys (check its network path to the root)",
+        )
+    })
 }
 
 async fn ask(group: &Group, other: &GroupInfo) -> Result<Vec<GroupVerdict>, Failure> {
     // Every release serves this call while it has a quorum, which tells a dead group from one with an older build.
     group.cluster.call::<Vec<Option<(u64, u64)>>>(other.id, &Call::Usage(Vec::new()), CALL_TIMEOUT).await?;
-    let problem = if group.cluster.logic() < LOGIC_WITH_HEALTH {
-        "the group responds, and reports its health after `entangle cluster upgrade`".to_owned()
+    let (runbook, text) = if group.cluster.logic() < LOGIC_WITH_HEALTH {
+        (runbooks::UPGRADING, "the group responds, and reports its health after `entangle cluster upgrade`".to_owned())
     } else {
         match group.cluster.call::<ClusterHealth>(other.id, &Call::Health, CALL_TIMEOUT).await {
             Ok(health) => {
                 group.host.last_backup.merge(health.last_backup_ms);
                 return Ok(health.groups);
             }
-            Err(failure) => format!("the group does not report its health, and may run an older build: {failure}"),
+            Err(failure) => (
+                runbooks::FAILED_UPGRADE,
+                format!("the group does not report its health, and may run an older build: {failure}"),
+            ),
         }
     };
-    Ok(vec![unmeasured(other.id, &other.name, HealthState::Unknown, problem)])
+    Ok(vec![unmeasured(other.id, &other.name, runbook.problem(HealthState::Unknown, text))])
 }
 
-fn unmeasured(id: GroupId, name: &str, state: HealthState, problem: String) -> GroupVerdict {
+fn unmeasured(id: GroupId, name: &str, problem: Problem) -> GroupVerdict {
+    let state = problem.state;
     let tolerates = (state == HealthState::Unavailable).then_some(Tolerance::NOTHING);
-    GroupVerdict { id: id.0, name: name.to_owned(), state, tolerates, problems: vec![problem] }
+    GroupVerdict { id: id.0, name: name.to_owned(), state, tolerates, problems: vec![problem.into_text()] }
 }

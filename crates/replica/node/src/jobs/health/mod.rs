@@ -10,6 +10,7 @@
 //! | `groups.rs` | those of the other groups, and of the cluster |
 //! | `permit.rs` | whether a member may be stopped |
 //! | `moves.rs` | what restores and moves have left for an administrator |
+//! | `runbooks.rs` | the page of the manual for each problem |
 //! | `survey.rs` | whether the group can give or take a bucket |
 //! | `guards.rs` | whether a drain or a replacement lowers a figure for good |
 
@@ -18,6 +19,7 @@ pub(crate) mod guards;
 mod moves;
 pub(crate) mod permit;
 pub(super) mod promise;
+mod runbooks;
 pub(crate) mod survey;
 mod verdict;
 

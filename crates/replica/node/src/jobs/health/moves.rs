@@ -4,9 +4,10 @@ use catalog::groups::{self, moves};
 use types::groups::ROOT_NAME;
 use types::state::{ReadError, StateRead};
 
-use crate::net::health::HealthState::{self, Degraded, Unavailable};
+use super::runbooks::{self, Problem};
+use crate::net::health::HealthState::{Degraded, Unavailable};
 
-pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)>, ReadError> {
+pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<Problem>, ReadError> {
     let (standing, mut problems) = (groups::standing(rows)?, Vec::new());
     let own = standing.as_ref().and_then(|row| row.profile.as_ref()).map_or(ROOT_NAME, |profile| &profile.name);
     let incomplete = moves::incomplete_buckets(rows)?;
@@ -19,34 +20,39 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<(HealthState, String)
                  `entangle group purge {own} {bucket}`, which also deletes any copy of the bucket that this group keeps"
             )
         };
-        problems.push((Unavailable, format!("objects of {bucket} that moved here are missing; {advice}")));
+        problems.push(
+            runbooks::LOST_GROUP
+                .problem(Unavailable, format!("objects of {bucket} that moved here are missing; {advice}")),
+        );
     }
     for bucket in groups::orphans(rows)?.iter().filter(|bucket| !incomplete.contains(bucket)) {
         let problem = format!(
-            "the group holds an orphan of the bucket {bucket}; read out what you need (docs/groups.md), and delete it \
+            "the group holds an orphan of the bucket {bucket}; read out what you need, and delete it \
              with `entangle group purge {own} {bucket}`"
         );
         let is_copy = moves::holding(rows, bucket)?.is_some_and(|held| held.has_orphan());
         let other_way =
             if is_copy { "; if it is newer than the bucket, serve it instead (group adopt --replace)" } else { "" };
-        problems.push((Degraded, problem + other_way));
+        problems.push(runbooks::AFTER_RESTORE.problem(Degraded, problem + other_way));
     }
     for name in moves::unheard_groups(rows)? {
         let problem = format!(
             "restored objects are read-only until the group {name} has reported; start or restore it, or give it up \
              with `entangle group remove {name} --lost`"
         );
-        problems.push((Degraded, problem));
+        problems.push(runbooks::LOST_GROUP.problem(Degraded, problem));
     }
     if standing.as_ref().is_some_and(|row| row.is_unsure && !row.is_stale) {
-        problems
-            .push((Degraded, "restored objects are read-only until every group has reported to the root".to_owned()));
+        problems.push(
+            runbooks::RESTORED_MOVES
+                .problem(Degraded, "restored objects are read-only until every group has reported to the root"),
+        );
     }
     for (bucket, location) in moves::misplaced_buckets(rows)? {
         let problem = format!(
             "the bucket {bucket} has objects outside its location; run `entangle bucket move {bucket} --location {location}`"
         );
-        problems.push((Degraded, problem));
+        problems.push(runbooks::MOVING.problem(Degraded, problem));
     }
     Ok(problems)
 }

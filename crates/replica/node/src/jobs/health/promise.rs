@@ -9,6 +9,7 @@ use types::object::PlacementId;
 use types::state::{ReadError, StateRead};
 use types::storage::Rule;
 
+use super::runbooks::{self, Runbook};
 use crate::blobs::observed::RulesInUse;
 use crate::blobs::topology::{Stripe, copies, in_vaults};
 use crate::group::handle::Group;
@@ -28,7 +29,7 @@ pub(super) struct Promise {
     /// A bucket whose new objects may survive the loss of no member or disk; empty for the ledger's archive.
     pub(super) unprotected_bucket: Option<String>,
     /// Why a placement with redundancy gives a single copy instead.
-    pub(super) unapplied: Option<&'static str>,
+    pub(super) unapplied: Option<(Runbook, &'static str)>,
 }
 
 impl Promise {
@@ -55,7 +56,11 @@ impl Promise {
                 (None, layout) => {
                     let of_copies = copies(membership.f, membership.members.len()).saturating_sub(1);
                     if of_copies == 0 && rule.parity > 0 {
-                        all.unapplied = Some(if rule.vaults.is_empty() { CODE_UNAPPLIED } else { VAULTS_UNAPPLIED });
+                        all.unapplied = Some(if rule.vaults.is_empty() {
+                            (runbooks::ERASURE_CODING, CODE_UNAPPLIED)
+                        } else {
+                            (runbooks::LOST_CLUSTER, VAULTS_UNAPPLIED)
+                        });
                     }
                     let margins = on_holders(layout.map_or(of_copies, |layout| layout.required));
                     (margins, margins)

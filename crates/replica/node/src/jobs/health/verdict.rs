@@ -11,11 +11,12 @@ use types::command::PutNode;
 use types::state::ReadError;
 
 use super::promise::Promise;
+use super::runbooks::{self, Problem};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, Pulses};
 use crate::net::health::HealthState::{Degraded, Healthy, Unavailable, Unknown};
-use crate::net::health::{Census, GroupVerdict, HealthState, Margins, Tolerance};
+use crate::net::health::{Census, GroupVerdict, Margins, Tolerance};
 use crate::net::repair::Report;
 
 /// Problems that a verdict names.
@@ -25,16 +26,18 @@ pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
     let (mut problems, tolerates) = match Facts::read(group, pulse::recent(group), report) {
         Ok(facts) => ([facts.problems(group), facts.job_problems()].concat(), facts.tolerance()),
-        Err(error) => (vec![(Unknown, format!("this node cannot read its state: {error}"))], None),
+        Err(error) => {
+            (vec![runbooks::DAMAGED_DATA.problem(Unknown, format!("this node cannot read its state: {error}"))], None)
+        }
     };
-    problems.sort_by_key(|(state, _)| std::cmp::Reverse(*state));
-    let state = problems.first().map_or(Healthy, |(state, _)| *state);
+    problems.sort_by_key(|problem| std::cmp::Reverse(problem.state));
+    let state = problems.first().map_or(Healthy, |problem| problem.state);
     GroupVerdict {
         id: group.identity.group.0,
         name,
         state,
         tolerates: if state == Unavailable { Some(Tolerance::NOTHING) } else { tolerates },
-        problems: problems.into_iter().take(PROBLEMS_MAX).map(|(_, problem)| problem).collect(),
+        problems: problems.into_iter().take(PROBLEMS_MAX).map(Problem::into_text).collect(),
     }
 }
 
@@ -53,7 +56,7 @@ pub(super) struct Facts {
     nodes: Vec<NodeRow>,
     vaults: Arc<Vaults>,
     report: Report,
-    move_problems: Vec<(HealthState, String)>,
+    move_problems: Vec<Problem>,
 }
 
 impl Facts {
@@ -150,62 +153,67 @@ impl Facts {
         census.counted_vaults.iter().filter(is_lost).count() as u32
     }
 
-    fn problems(&self, group: &Group) -> Vec<(HealthState, String)> {
+    fn problems(&self, group: &Group) -> Vec<Problem> {
         let (mut problems, scope) = (self.member_problems(group), group_flag(group));
         for vault in self.vaults.handles.iter().filter(|vault| vault.trouble().is_some()) {
-            problems.push((Degraded, format!("the vault {0} is failing (`entangle vault list{scope}` shows why; if it is gone, run `entangle vault remove {0}{scope}`)", vault.name())));
+            problems.push(runbooks::FAILING_VAULT.problem(Degraded, format!("the vault {0} is failing (`entangle vault list{scope}` shows why; if it is gone, run `entangle vault remove {0}{scope}`)", vault.name())));
         }
         let segments = self.report.segments.unwrap_or_default();
-        for (state, (all, segments), condition) in [
+        for (state, (all, segments), condition, runbook) in [
             (
                 Unavailable,
                 (self.report.lost, segments.lost),
                 "lost (`entangle scrub` lists the losses, and the commands that repair or accept them)",
+                runbooks::DAMAGED_DATA,
             ),
             (
                 Unavailable,
                 (self.report.unavailable, segments.unavailable),
                 "unavailable (`entangle scrub` names the members and vaults that are needed)",
+                runbooks::DAMAGED_DATA,
             ),
             (
                 Degraded,
                 (self.report.under_replicated, segments.under_replicated),
                 "under-replicated (`entangle scrub` repairs now, or says why it cannot)",
+                runbooks::DAMAGED_DATA,
             ),
             (
                 Degraded,
                 (self.report.restoring.unwrap_or(0), segments.restoring),
                 "not restored from the backup repository yet (the line `restore` of `entangle status` says what the restore waits for)",
+                runbooks::LOST_CLUSTER,
             ),
         ] {
             for (count, noun) in [(all.saturating_sub(segments), "object"), (segments, "ledger segment")] {
                 let verb = if count == 1 { " is" } else { "s are" };
-                problems.extend((count > 0).then(|| (state, format!("{count} {noun}{verb} {condition}"))));
+                problems
+                    .extend((count > 0).then(|| runbook.problem(state, format!("{count} {noun}{verb} {condition}"))));
             }
         }
         problems.extend(self.move_problems.iter().cloned());
         let Promise { intact, present, unapplied, .. } = self.promise;
-        problems.extend(unapplied.map(|problem| (Degraded, problem.to_owned())));
-        let (state, problem) = match (self.margins(), self.exact_census()) {
+        problems.extend(unapplied.map(|(runbook, text)| runbook.problem(Degraded, text)));
+        let problem = match (self.margins(), self.exact_census()) {
             (Some(margins), _) if !margins.is_below(intact) || !problems.is_empty() => return problems,
             (Some(_), _) if present.is_below(intact) => {
-                (Degraded, "too few disks take writes for the erasure code (run `entangle disk add PATH`)")
+                runbooks::LOST_DISK.problem(Degraded, "too few disks take writes for the erasure code (run `entangle disk add PATH`)")
             }
-            (Some(_), Some(_)) => (
+            (Some(_), Some(_)) => runbooks::DAMAGED_DATA.problem(
                 Degraded,
                 "some objects survive fewer failures than their placement should give (run `entangle scrub`)",
             ),
-            _ => (
+            _ => runbooks::UNKNOWN_HEALTH.problem(
                 Unknown,
                 "no repair pass has checked the objects since the last restart or change (`entangle scrub` checks them now)",
             ),
         };
-        problems.push((state, problem.to_owned()));
+        problems.push(problem);
         problems
     }
 
     /// The errors stay out of these texts, because they may name buckets and files.
-    fn job_problems(&self) -> Vec<(HealthState, String)> {
+    fn job_problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (member, pulse) in &self.pulses {
             for (job, state) in &pulse.job_faults {
@@ -218,13 +226,13 @@ impl Facts {
                     ),
                     _ => format!("keeps failing (correct the error that {command} shows)"),
                 };
-                problems.push((Degraded, format!("the job {job} of {name} {problem}")));
+                problems.push(runbooks::FAULTY_JOB.problem(Degraded, format!("the job {job} of {name} {problem}")));
             }
         }
         problems
     }
 
-    fn member_problems(&self, group: &Group) -> Vec<(HealthState, String)> {
+    fn member_problems(&self, group: &Group) -> Vec<Problem> {
         let (mut problems, members) = (Vec::new(), &self.membership.members);
         let scope = group_flag(group);
         let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
@@ -233,11 +241,11 @@ impl Facts {
             let name = self.label(*member);
             let Some(pulse) = self.pulses.get(member) else {
                 problems.push(if group.links.is_up(*member) {
-                    (Unknown, format!("{name} has not reported its health (restart it if this lasts)"))
+                    runbooks::UNKNOWN_HEALTH.problem(Unknown, format!("{name} has not reported its health (restart it if this lasts)"))
                 } else if !has_quorum {
-                    (Degraded, format!("{name} is unreachable"))
+                    runbooks::LOST_QUORUM.problem(Degraded, format!("{name} is unreachable"))
                 } else {
-                    (Degraded, format!("{name} is unreachable (start it, or join a new node with `entangle serve --join TOKEN --name NEW` and run `entangle cluster replace {name} NEW{scope}`)"))
+                    runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable (start it, or join a new node with `entangle serve --join TOKEN --name NEW` and run `entangle cluster replace {name} NEW{scope}`)"))
                 });
                 continue;
             };
@@ -247,10 +255,11 @@ impl Facts {
                         "; if this lasts, run `entangle scrub`, and then `entangle cluster replace {name} NEW{scope}`"
                     )
                 });
-                (Degraded, format!("{name} is not ready ({reason}{})", advice.unwrap_or_default()))
+                runbooks::NOT_READY
+                    .problem(Degraded, format!("{name} is not ready ({reason}{})", advice.unwrap_or_default()))
             }));
             if pulse.disk_free < pulse.disk_reserve {
-                problems.push((
+                problems.push(runbooks::FULL_CLUSTER.problem(
                     Degraded,
                     format!("the data directory of {name} is full (enlarge its volume, or delete objects)"),
                 ));
@@ -262,22 +271,24 @@ impl Facts {
                 if self.vaults.backup.is_some() {
                     problem += ", or cannot read the backup repository; that member's own status names the cause";
                 }
-                problems.push((Degraded, problem));
+                problems.push(runbooks::DAMAGED_DATA.problem(Degraded, problem));
             }
             for (path, state) in &pulse.disk_states {
                 let node = format!("--node {name}{scope}");
-                let advice = if state == DiskCondition::Full.name() {
+                let is_full = state == DiskCondition::Full.name();
+                let runbook = if is_full { runbooks::FULL_CLUSTER } else { runbooks::LOST_DISK };
+                let advice = if is_full {
                     format!("delete objects, or run `entangle disk add PATH {node}`")
                 } else {
                     format!(
                         "mount or repair it; if it is lost, put an empty disk there and run `entangle disk replace {path} {node}`"
                     )
                 };
-                problems.push((Degraded, format!("the disk {path} of {name} is {state} ({advice})")));
+                problems.push(runbook.problem(Degraded, format!("the disk {path} of {name} is {state} ({advice})")));
             }
         }
         if !has_quorum {
-            problems.push((Unavailable, "too few members are reachable for a quorum (start them; if they are lost for good, stop a survivor and run `entangle cluster rescue --from DIR --data NEW`)".to_owned()));
+            problems.push(runbooks::LOST_QUORUM.problem(Unavailable, "too few members are reachable for a quorum (start them; if they are lost for good, stop a survivor and run `entangle cluster rescue --from DIR --data NEW`)"));
         }
         problems
     }
