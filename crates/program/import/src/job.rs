@@ -2,12 +2,11 @@
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::time::Duration;
 
+use node::pacing::RateLimit;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 use crate::listing::Listing;
 use crate::provenance::Provenance;
@@ -134,8 +133,8 @@ pub struct Import {
     pub(crate) progress: Mutex<Progress>,
     /// One permit for each body that is streamed.
     pub(crate) streams: Semaphore,
-    bytes: Pace,
-    versions: Pace,
+    bytes: RateLimit,
+    versions: RateLimit,
 }
 
 impl Import {
@@ -150,8 +149,8 @@ impl Import {
     ) -> Arc<Self> {
         Arc::new(Self {
             streams: Semaphore::new(options.parallel.div_ceil(4).max(1)),
-            bytes: Pace::new(options.bytes_per_second),
-            versions: Pace::new(options.versions_per_second),
+            bytes: RateLimit::new(options.bytes_per_second.map(NonZeroU64::get)),
+            versions: RateLimit::new(options.versions_per_second.map(NonZeroU64::get)),
             progress: Mutex::default(),
             source,
             target,
@@ -170,14 +169,14 @@ impl Import {
     /// Waits until the rate limit allows `len` more bytes, and counts them.
     pub(crate) async fn pace_bytes(&self, len: usize) {
         for start in (0..len).step_by(PACED_LEN) {
-            self.bytes.take((len - start).min(PACED_LEN) as u64).await;
+            self.bytes.prepay((len - start).min(PACED_LEN) as u64).await;
         }
         self.progress.lock().read_bytes += len as u64;
     }
 
     /// Waits until the rate limit allows one more version.
     pub(crate) async fn pace_version(&self) {
-        self.versions.take(1).await;
+        self.versions.prepay(1).await;
     }
 }
 
@@ -210,32 +209,5 @@ impl Job {
     /// The path of a key, which is the same on both sides.
     pub(crate) fn path(&self, key: &str) -> String {
         format!("/{}/{key}", self.bucket)
-    }
-}
-
-/// A rate limit without bursts.
-struct Pace {
-    per_second: Option<NonZeroU64>,
-    /// When all that was taken so far is paid for.
-    paid_until: Mutex<Instant>,
-}
-
-impl Pace {
-    /// Timers fire late. Without this much credit the rate would stay below the limit.
-    const CREDIT: Duration = Duration::from_millis(20);
-
-    fn new(per_second: Option<NonZeroU64>) -> Self {
-        Self { per_second, paid_until: Mutex::new(Instant::now()) }
-    }
-
-    async fn take(&self, amount: u64) {
-        let Some(rate) = self.per_second else { return };
-        let cost = Duration::from_nanos(amount.saturating_mul(1_000_000_000) / rate.get());
-        let until = {
-            let (now, mut paid_until) = (Instant::now(), self.paid_until.lock());
-            *paid_until = (*paid_until).max(now.checked_sub(Self::CREDIT).unwrap_or(now)) + cost;
-            *paid_until
-        };
-        tokio::time::sleep_until(until).await;
     }
 }

@@ -5,12 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Client, Error, Request};
 use http::Method;
+use node::pacing::Backoff;
 
 /// The longest XML or JSON document that is read.
 const DOCUMENT_LEN_MAX: usize = 64 << 20;
 /// Attempts of a request that fails for a transient reason. The pauses between them add up to 12.7 s.
 const ATTEMPTS_MAX: u32 = 8;
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(6400));
 
 /// The Entangle cluster.
 #[derive(Clone)]
@@ -127,18 +128,9 @@ impl Transient for Fault {
 
 /// Repeats `attempt` with growing pauses while it fails for a transient reason.
 pub(crate) async fn retry<T, E: Transient, F: Future<Output = Result<T, E>>>(
-    mut attempt: impl FnMut() -> F,
+    attempt: impl FnMut() -> F,
 ) -> Result<T, E> {
-    let mut pause = FIRST_PAUSE;
-    for _ in 1..ATTEMPTS_MAX {
-        match attempt().await {
-            Err(error) if error.is_transient() => {}
-            result => return result,
-        }
-        tokio::time::sleep(pause).await;
-        pause *= 2;
-    }
-    attempt().await
+    BACKOFF.retry(ATTEMPTS_MAX, E::is_transient, attempt).await
 }
 
 pub(crate) fn get(path: &str, query: &[(&str, &str)]) -> Request {
