@@ -7,6 +7,8 @@ use types::object::cbor_bytes;
 use types::storage::{BackupSource, Rule, VaultSpec, VaultState};
 use types::{GroupId, OrderKey, Timestamp};
 
+use super::codec::Row;
+
 /// The external vaults and the default placement rule (`V`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct StorageRow {
