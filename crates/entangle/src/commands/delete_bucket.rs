@@ -17,7 +17,11 @@ use crate::settings::Environment;
 const DELETIONS_AT_ONCE: usize = 64;
 const RESPONSE_LEN_MAX: usize = 64 << 10;
 
-pub(super) async fn run(args: &BucketDeleteArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+pub(super) async fn run(
+    args: &BucketDeleteArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
     let name = bucket_path::name(&args.bucket);
     if name.is_empty() || name.contains('/') {
         return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
@@ -60,13 +64,22 @@ async fn delete_if_empty(remote: &Remote, name: &str) -> Result<bool, Failure> {
     }
 }
 
-async fn delete_with_contents(remote: &Remote, name: &str, versions: &mut u64, console: Console) -> Result<(), Failure> {
+async fn delete_with_contents(
+    remote: &Remote,
+    name: &str,
+    versions: &mut u64,
+    console: Console,
+) -> Result<(), Failure> {
     let delete = |version: &ListedObject| {
         Request::new(Method::DELETE, format!("/{name}/{}", version.key))
             .query("versionId", version.version_id.as_deref().unwrap_or("null"))
     };
-    delete_listed(remote, List::versions(name), delete, versions, console).await?;
-    let abort = |listed: &ListedUpload| listed.upload.abort_request();
+    // Delete markers go last. Otherwise a deleted object would reappear if one of its versions stayed, as a locked one does.
+    for with_markers in [false, true] {
+        let request_for = |version: &ListedObject| (with_markers || !version.is_delete_marker).then(|| delete(version));
+        delete_listed(remote, List::versions(name), request_for, versions, console).await?;
+    }
+    let abort = |listed: &ListedUpload| Some(listed.upload.abort_request());
     delete_listed(remote, List::uploads(name), abort, &mut 0, console).await?;
     if delete_if_empty(remote, name).await? {
         return Ok(());
@@ -77,11 +90,11 @@ async fn delete_with_contents(remote: &Remote, name: &str, versions: &mut u64, c
     ))
 }
 
-/// Sends one request for each entry of a listing. After a failure, it finishes the page, so that `deleted` stays right.
+/// Sends the request, if any, for each listed entry. After a failure, it finishes the page, so that `deleted` stays right.
 async fn delete_listed<T: Clone>(
     remote: &Remote,
     list: List<T>,
-    request_for: impl Fn(&T) -> Request,
+    request_for: impl Fn(&T) -> Option<Request>,
     deleted: &mut u64,
     console: Console,
 ) -> Result<(), Failure> {
@@ -92,7 +105,7 @@ async fn delete_listed<T: Clone>(
         if let Some(cursor) = page.next {
             next = Some(client.list(&list.clone().after(cursor)).await.map_err(|error| remote.failure(&error))?);
         }
-        let requests: Vec<Request> = page.entries.iter().map(&request_for).collect();
+        let requests: Vec<Request> = page.entries.iter().filter_map(&request_for).collect();
         let mut results = stream::iter(requests)
             .map(|request| async move { (request.path.clone(), send(client, request).await) })
             .buffer_unordered(DELETIONS_AT_ONCE);

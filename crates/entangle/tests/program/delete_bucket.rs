@@ -68,4 +68,9 @@ async fn force_deletes_all_versions_but_no_locked_one() {
     let ended = run(&place, &node, "bucket delete locked --force");
     assert!(ended.code == 1 && ended.err.contains("s3://locked/held"), "{ended:?}");
     client.read_object("locked", "held", 1).await.unwrap();
+
+    // A deleted object must not reappear.
+    client.delete_object("locked", "held").await.unwrap();
+    assert_eq!(run(&place, &node, "bucket delete locked --force").code, 1);
+    assert!(client.list(&List::objects("locked")).await.unwrap().entries.is_empty());
 }
