@@ -34,7 +34,7 @@ fn found<'n>(files: &[PathBuf], needles: &[&'n [u8]]) -> Vec<&'n [u8]> {
 }
 
 /// Uploads an object of one part, with encrypted parts.
-async fn upload(node: &Node, key: &str, bytes: &[u8]) {
+pub(crate) async fn upload(node: &Node, key: &str, bytes: &[u8]) {
     let (bucket, key) = ("photos".to_owned(), key.to_owned());
     let create = CreateUpload { bucket: bucket.clone(), key: key.clone(), encrypted: true, ..CreateUpload::default() };
     let Outcome::UploadCreated(upload) = write(node, Op::CreateUpload(create)).await.outcome else {

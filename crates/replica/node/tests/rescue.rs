@@ -12,9 +12,9 @@ use recovery::rescue::{Rescue, RescueError, rescue};
 use testkit::cluster::{self, Group};
 use testkit::disk::files;
 use testkit::requests::{self, bytes, create_bucket, delete, put};
-use types::command::Member;
+use types::command::{Condition, CopyObject, Member, Source};
 use types::sign::Signer as _;
-use types::{Outcome, ReplicaId};
+use types::{Op, Outcome, ReplicaId};
 
 /// What to make of the folder of a member, in `new` beside it.
 pub(crate) fn of(group: &Group, replica: u32) -> Rescue {
@@ -169,6 +169,36 @@ async fn two_of_five_are_enough_for_all_bodies_or_say_which_are_missing() {
     let made = rescue(&wanted, &mut |_| {}).unwrap();
     assert_eq!(made.missing.len(), 1);
     assert_eq!((made.missing[0].key.as_str(), made.missing[0].len), ("large", 5 << 20));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_object_that_needs_a_lost_body_is_named() {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    for replica in 1..=3 {
+        group.start_node(replica);
+    }
+    for replica in 1..=3 {
+        group.is_ready(replica).await;
+    }
+    create_bucket(group.node(3), "photos").await;
+    put(group.node(3), "photos", "large", &bytes(7, 200_000)).await;
+    crate::encryption::upload(group.node(3), "multipart", &bytes(8, 200_000)).await;
+    let bucket = "photos".to_owned();
+    let source =
+        Source { bucket: bucket.clone(), key: "large".to_owned(), version: None, condition: Condition::default() };
+    let copy = CopyObject { source, bucket, key: "copy".to_owned(), ..CopyObject::default() };
+    let copied = requests::write(group.node(3), Op::CopyObject(copy)).await.outcome;
+    assert!(matches!(copied, Outcome::Written(_)), "{copied:?}");
+    for replica in 1..=3 {
+        group.stop_node(replica).await;
+    }
+    for path in crate::storage::chunks(&group, 3) {
+        fs::remove_file(path).unwrap();
+    }
+    let made = rescue(&Rescue { without_bodies: true, ..of(&group, 3) }, &mut |_| {}).unwrap();
+    let mut names: Vec<String> = made.missing.iter().map(|lost| format!("{}/{}", lost.bucket, lost.key)).collect();
+    names.sort();
+    assert_eq!(names, ["photos/copy", "photos/large", "photos/multipart"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

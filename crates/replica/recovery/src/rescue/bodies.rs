@@ -88,11 +88,11 @@ pub(super) fn gather(
     let vault = Vault::local(target.vault()).map_err(|error| node::error::StartError::Vault(error.to_string()))?;
     let new = Chunks::new(vault).map_err(super::io_at(target.root()))?.with_codes(storage.codes());
     let wanted = wanted(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
-    let total = wanted.iter().map(|(_, placement)| placement.len()).sum();
+    let total = wanted.iter().map(Placement::len).sum();
     let mut phase = Phase::new(report, "bodies", total, Unit::Bytes);
     let (external, segments) = classify(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
-    let (mut missing, mut missing_segments, mut in_vaults) = (Vec::new(), 0, 0);
-    for (name, placement) in wanted {
+    let (mut lost, mut missing_segments, mut in_vaults) = (HashSet::new(), 0, 0);
+    for placement in wanted {
         let mut is_whole = true;
         for chunk in WireChunk::all_of(&placement) {
             let Some(bytes) = new.read_from(&vaults, chunk) else {
@@ -107,9 +107,10 @@ pub(super) fn gather(
             in_vaults += 1;
         } else if !is_whole {
             missing_segments += u64::from(segments.contains(&placement.id));
-            missing.push(name);
+            lost.insert(placement.id);
         }
     }
+    let missing = owners(state, &lost).map_err(|error| node::error::StartError::State(error.to_string()))?;
     Ok(Gathered { missing, missing_segments, in_vaults, outages })
 }
 
@@ -127,15 +128,41 @@ fn classify(state: &FjallState) -> Result<(HashSet<PlacementId>, HashSet<Placeme
     Ok((external, segments))
 }
 
-/// Every placement once, with the first that refers to it.
-fn wanted(state: &FjallState) -> Result<Vec<(Missing, Placement)>, ReadError> {
+/// Every placement once.
+fn wanted(state: &FjallState) -> Result<Vec<Placement>, ReadError> {
     let (mut seen, mut wanted) = (HashSet::new(), Vec::new());
     each_row(state, &mut |body| {
         if let BodyAt::Placed(placement) = body.at
             && seen.insert(placement.id)
         {
-            wanted.push((Missing::of(body), placement.clone()));
+            wanted.push(placement.clone());
         }
     })?;
     Ok(wanted)
+}
+
+/// Every version and ledger segment that needs one of these bodies. A part is named only if it belongs to no version.
+fn owners(state: &FjallState, lost: &HashSet<PlacementId>) -> Result<Vec<Missing>, ReadError> {
+    if lost.is_empty() {
+        return Ok(Vec::new());
+    }
+    let is_lost = |at: &BodyAt| matches!(at, BodyAt::Placed(placement) if lost.contains(&placement.id));
+    let mut incomplete = HashSet::new();
+    query::each_part(state, |holder, _, row| {
+        if is_lost(&row.body) {
+            incomplete.insert(holder);
+        }
+        ControlFlow::Continue(())
+    })?;
+    let (mut named, mut missing) = (HashSet::new(), Vec::new());
+    each_row(state, &mut |body| match (&body.owner, body.at) {
+        (_, BodyAt::Parts(holder)) if incomplete.contains(holder) => {
+            named.insert(*holder);
+            missing.push(Missing::of(body));
+        }
+        (Owner::Part(holder, _), _) if named.contains(holder) => {}
+        (_, at) if is_lost(at) => missing.push(Missing::of(body)),
+        _ => {}
+    })?;
+    Ok(missing)
 }
