@@ -18,10 +18,10 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let status = remote.request(|api| api.status_with_members()).await?;
     let endpoint = remote.client.endpoint().to_string();
     let mut text = describe(&status, &endpoint, args.verbose, console.style);
-    // Only the root knows of moves and of the backup's key, whichever group and node the command is about.
-    let root = || Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment);
     if status.groups.is_some() && !console.json {
-        text += &Box::pin(super::moves::describe_status(&root()?, console.style)).await;
+        // Only the root knows of moves, whichever group and node the command is about.
+        let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
+        text += &Box::pin(super::moves::describe_status(&root, console.style)).await;
     }
     let exit = match cluster_health(&status).map(|health| &health.state) {
         _ if !status.ready => Exit::Unavailable,
@@ -33,7 +33,8 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let checks_backup = status.ready && cluster_health(&status).is_some_and(|health| health.last_backup_ms.is_some());
     let mut report = Report { exit, json: json!({ "endpoint": endpoint, "status": status.into_json() }), text };
     if checks_backup {
-        Box::pin(super::backup_key::add_to_status(&root()?, &mut report, console.style)).await;
+        let root = remote.for_group(types::GroupId::ROOT.0)?;
+        Box::pin(super::backup_key::add_to_status(&root, &mut report, console.style)).await;
     }
     Ok(report)
 }

@@ -1,10 +1,12 @@
 //! A change of the access key that takes the backups is reported until the job works again.
 
+use std::io::Write as _;
+
 use serde_json::Value;
 use testkit::wait::eventually;
 
 use crate::gateways::raw;
-use crate::support::{Place, Serving};
+use crate::support::{Ended, Place, Serving};
 
 const ADMINISTRATOR: &str = "--keys data-keys";
 
@@ -83,4 +85,15 @@ async fn only_changes_that_stop_the_job_are_reported() {
         assert_eq!(store.run(command, ADMINISTRATOR)["backup_warning"].is_string(), change.is_some(), "{command}");
         store.reports(change, ADMINISTRATOR).await;
     }
+}
+
+#[test]
+fn the_status_needs_to_read_its_credentials_only_once() {
+    let (store, _) = Store::backed_up();
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(&std::fs::read(store.place.path("data-keys/credentials")).unwrap()).unwrap();
+    drop(writer);
+    let mut command = store.place.command(&["status", "--profile", "default", "--endpoint", store.node.endpoint()]);
+    command.env("AWS_SHARED_CREDENTIALS_FILE", "/dev/stdin").stdin(reader);
+    Ended::of(command).succeeded().unwrap();
 }
