@@ -269,7 +269,7 @@ impl Node {
     }
 
     /// In the root: which moves need no spare copy, by the local state.
-    pub fn backup_coverage(&self) -> Result<catalog::groups::backups::Coverage, types::state::ReadError> {
+    pub fn backup_coverage(&self) -> Result<catalog::groups::backups::Coverage, ReadError> {
         crate::jobs::moves::spares::coverage(self.group())
     }
 
