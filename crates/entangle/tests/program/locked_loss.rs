@@ -39,6 +39,9 @@ async fn an_accepted_loss_restores_health_and_backups_until_a_copy_returns() {
             .provided(|ended| ended.json()["status"]["health"]["cluster"]["state"] == "healthy")
     });
     succeeds(&place, &node, "backup --to late --key-file key --keep 1 --verify");
+    assert!(client.read_object("locked", "record", 1 << 20).await.is_err());
+    let status = run(&place, &node, "status");
+    assert!(!status.out.contains("has found damaged"), "reads of an accepted loss are no new damage: {status:?}");
     let restored = place.run(&["restore", "--from", "late", "--key-file", "key", "--data", "new", "--without-bodies"]);
     assert!(restored.out.contains("locked/record"), "{restored:?}");
 

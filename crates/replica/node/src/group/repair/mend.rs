@@ -97,7 +97,9 @@ impl<'a> Mender<'a> {
         async move {
             let Some(chunk) = body.chunk(index) else { return Condition::Healthy };
             let mut found = body.found[index as usize].clone();
-            let is_suspect = self.inventory.suspects.contains(&(chunk.placement, index));
+            // The damaged files of an accepted loss are still listed, and must not pass for good copies.
+            let is_accepted = self.findings.lock().accepted_before.contains(&(chunk.placement, index));
+            let is_suspect = is_accepted || self.inventory.suspects.contains(&(chunk.placement, index));
             // The vault that is to be removed may hold the only good piece, so the others are read first.
             let is_leaving = matches!(self.purpose, Purpose::Without(name) if found.pieces.iter().any(|(vault, _)| vault.name() == name));
             // So may a leaving member, if only one copy or no spare shard is to remain.

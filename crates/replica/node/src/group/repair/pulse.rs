@@ -31,8 +31,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
     let (host, blobs) = (&group.host, &group.blobs);
     let disks = blobs.vault.disks();
     let impaired = disks.iter().filter(|disk| disk.condition != DiskCondition::Online).take(DISKS_NAMED_MAX);
-    let suspect_chunks =
-        (blobs.health.suspects.lock().len() + blobs.health.metadata.lock().report.unrepaired.len()) as u32;
+    let suspect_chunks = (suspects(group) + blobs.health.metadata.lock().report.unrepaired.len()) as u32;
     Pulse {
         started_ms: host.started_ms,
         reason: group.ready().err().map(|error| error.to_string()),
@@ -45,6 +44,16 @@ pub(crate) fn own(group: &Group) -> Pulse {
         suspect_chunks,
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),
     }
+}
+
+/// Leaves out the chunks whose loss is accepted, which every download and backup finds damaged again.
+fn suspects(group: &Group) -> usize {
+    let found = &group.blobs.health.suspects;
+    if found.lock().is_empty() {
+        return 0;
+    }
+    let accepted = group.state.read(|rows| catalog::query::accepted_losses(rows)).unwrap_or_default();
+    found.lock().difference(&accepted).count()
 }
 
 /// What the members have reported lately. Sends no message.
