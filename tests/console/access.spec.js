@@ -1,5 +1,6 @@
 // Public buckets, the list of keys, download names and the upload tray, against one node.
 
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, test } from "@playwright/test";
@@ -138,4 +139,18 @@ test("the upload tray covers no button or link", async () => {
 test("the diagram titles a member by its name", async () => {
   await visit(page, "overview");
   await expect(page.locator(".diagram .member text")).toHaveText(["node-1", "us-east · this node"]);
+});
+
+test("warns once the key of the backup job has a new secret", async () => {
+  cluster.credentials = await cluster.native("POST", "keys", { access_key: "nightly", rights: { admin: true } });
+  writeFileSync(cluster.path("backup.key"), "ab".repeat(32), { mode: 0o600 });
+  await cluster.run("backup", "--to", cluster.path("backups"), "--key-file", cluster.path("backup.key"));
+  cluster.credentials = ADMIN;
+  await visit(page, "access");
+  await page.getByRole("button", { name: "New secret nightly" }).click();
+  await page.getByRole("button", { name: "Replace secret" }).click();
+  const warning = page.locator(".notice").filter({ hasText: "The next backup may fail" });
+  await expect(warning).toContainText("nightly");
+  await visit(page, "overview");
+  await expect(warning).toContainText("nightly");
 });

@@ -124,7 +124,7 @@ export async function removeAll(bucket, { prefix, versions, headers, stop }, adv
   /** @type {Refusal | undefined} */
   let first;
   let refused = 0;
-  /** Current delete markers go last. Without its marker, a deleted object with a locked version would reappear. @type {Listed[]} */
+  /** A key's delete markers go last. Without its marker, a deleted object with a locked version would reappear. @type {Listed[]} */
   let markers = [];
   const send = async (/** @type {Listed[]} */ objects) => {
     const refusals = await tryRemove(bucket, objects, headers);
@@ -136,9 +136,8 @@ export async function removeAll(bucket, { prefix, versions, headers, stop }, adv
     // The next page is read first, while the version at which it begins still exists.
     const following = page.next && (await read(page.next));
     if (stop.aborted) return;
-    const isLast = (/** @type {Listed} */ { marker, latest }) => marker && latest;
-    const kept = await send(page.objects.filter((object) => !isLast(object)));
-    const due = [...markers, ...page.objects.filter(isLast)].filter(({ key }) => !kept.has(key));
+    const kept = await send(page.objects.filter(({ marker }) => !marker));
+    const due = [...markers, ...page.objects.filter(({ marker }) => marker)].filter(({ key }) => !kept.has(key));
     markers = due.filter(({ key }) => key === page.next?.["key-marker"]);
     await send(due.filter((marker) => !markers.includes(marker)));
     if (!following) break;

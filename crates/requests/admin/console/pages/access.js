@@ -1,8 +1,8 @@
 // Access keys and roles, and the rights of the signed-in key.
 
-import { encode, get, native, unless } from "../api.js";
+import { encode, get, native, repeat, unless } from "../api.js";
 import { ask, confirm, field, labelled, select, show, textArea } from "../dialogs.js";
-import { fill, h } from "../dom.js";
+import { fill, h, patch } from "../dom.js";
 import { ago, capitalized, count, counted, date, duration, moment } from "../format.js";
 import { reload } from "../router.js";
 import { badge, button, card, copyable, empty, facts, heading, loaded, name, notice, table, toast } from "../ui.js";
@@ -19,6 +19,7 @@ const TONES = { administrator: "warn", monitor: "info" };
 /** A search finds the others. */
 const KEYS_SHOWN_MAX = 200;
 const GRANTS_SHOWN_MAX = 3;
+const BACKUP_KEY_POLL_MS = 10_000;
 
 /** Outlives the reload that follows a change of a key. */
 let search = "";
@@ -43,6 +44,7 @@ export function accessPage({ session, signal }) {
     session.admin && button(label, action, { icon: "plus" });
   return [
     heading("Access", ""),
+    backupKeyNotice(signal),
     card(
       { title: "Access keys", actions: create("Create key", () => editKey()) },
       loaded(signal, () => keys(session, signal)),
@@ -56,6 +58,19 @@ export function accessPage({ session, signal }) {
       loaded(signal, () => roles(session, signal)),
     ),
   ];
+}
+
+/**
+ * Warns while the access key of the last backup has changed since that backup.
+ * @param {AbortSignal} signal
+ */
+export function backupKeyNotice(signal) {
+  const region = h("div", "stack");
+  const draw = (/** @type {{ warning: string | null }} */ { warning }) =>
+    patch(region, warning && notice("warn", "The next backup may fail", name(capitalized(warning))));
+  // After a failed read the last warning stays. Health reports the node that does not respond.
+  void repeat(BACKUP_KEY_POLL_MS, signal, () => get("last-backup", signal).then(draw, () => {}));
+  return region;
 }
 
 /**

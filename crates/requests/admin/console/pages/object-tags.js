@@ -24,15 +24,24 @@ export async function readTags(bucket, { key, version }, signal) {
  * @param {{ key: string, version?: string }} object
  */
 export async function editTags(bucket, object) {
-  const before = await readTags(bucket, object);
+  // Naming the version in the change would need another permission, so a replaced object is detected instead.
+  const read = async () => {
+    const { headers } = await request("HEAD", address(bucket, object.key, { versionId: object.version }));
+    return {
+      etag: headers.get("etag"),
+      version: headers.get("x-amz-version-id"),
+      tags: await readTags(bucket, object),
+    };
+  };
+  const before = await read();
   const fields = [
     h("p", "muted", "An object has up to 10 tags. Lifecycle rules and policies can depend on them."),
-    tagFields(before, () => {}),
+    tagFields(before.tags, () => {}),
   ];
   ask({ title: "Edit tags", action: "Save" }, fields, async (_, data) => {
     // S3 replaces the whole set, which would silently undo the change of another client.
-    if (JSON.stringify(await readTags(bucket, object)) !== JSON.stringify(before))
-      throw new Error("Someone else has changed these tags. Cancel, and edit them again.");
+    if (JSON.stringify(await read()) !== JSON.stringify(before))
+      throw new Error("Someone else has changed this object or its tags. Cancel, and edit them again.");
     const values = data.getAll("tag-value");
     const tags = data
       .getAll("tag-key")

@@ -11,6 +11,9 @@ import { button, card, empty, name, notice, table, toast } from "../ui.js";
 
 /** @typedef {import("../cluster.js").Member} Member */
 
+/** A drain is cancelled by adding its disk or vault again, which must not bring back one that was removed meanwhile. */
+const ENDED = { cancelled: false };
+
 /**
  * @param {Status} now
  * @param {Session} session
@@ -85,9 +88,13 @@ async function rowsOfMember(now, member, session, signal) {
   const rows = disks
     .filter(({ draining, drained }) => draining && !drained)
     .map(({ path, stored_bytes, drain_trouble }) =>
-      drainRow(`${path} at ${member.name}`, stored_bytes, drain_trouble, session, () =>
-        atMember(now, member, "POST", "disks", { body: { add: { path } } }),
-      ),
+      drainRow(`${path} at ${member.name}`, stored_bytes, drain_trouble, session, async () => {
+        /** @type {{ disks: Disk[] }} */
+        const { disks } = await atMember(now, member, "GET", "disks");
+        return disks.some((disk) => disk.path === path && disk.draining)
+          ? atMember(now, member, "POST", "disks", { body: { add: { path } } })
+          : ENDED;
+      }),
     );
   if (!scrub || scrub.done) return rows;
   const cancel = cancelButton(`the scrub at ${member.name}`, "Its repairs stay. The background scrub continues.", () =>
@@ -105,9 +112,13 @@ function rowsOfGroup({ group, health: { vaults, repair, restore } }, session) {
   const rows = vaults
     .filter(({ state, stored_bytes }) => state === "draining" && stored_bytes !== 0)
     .map(({ name, url, region, endpoint, stored_bytes, trouble }) =>
-      drainRow(`the vault ${name}`, stored_bytes, trouble, session, () =>
-        native("POST", "storage", { add: { name, url, region, endpoint } }),
-      ),
+      drainRow(`the vault ${name}`, stored_bytes, trouble, session, async () => {
+        /** @type {StorageDocument} */
+        const { health } = await native("GET", "storage");
+        return health.vaults.some((vault) => vault.name === name && vault.state === "draining")
+          ? native("POST", "storage", { add: { name, url, region, endpoint } })
+          : ENDED;
+      }),
     );
   if (repair?.running_percent != null) {
     const percent = repair.running_percent;

@@ -8,6 +8,7 @@ import { ago, bytes, count, counted, decimal, microseconds } from "../format.js"
 import { icon } from "../icons.js";
 import { href } from "../router.js";
 import { badge, card, heading, live, name, stat, table } from "../ui.js";
+import { backupKeyNotice } from "./access.js";
 import { liveMoves } from "./moves.js";
 
 /** @typedef {import("../cluster.js").Member} Member */
@@ -54,6 +55,7 @@ export function overviewPage({ session, signal }) {
   };
   return [
     heading("Overview", "", h("a", { class: "button", href: href("graphs") }, icon("graph"), "Last day")),
+    backupKeyNotice(signal),
     live(signal, 500, draw),
     liveMoves(session, signal),
   ];
