@@ -247,7 +247,7 @@ fn advice_for_lost_objects(scrub: &Scrub, hidden: &HiddenCopies) -> String {
                  Object Lock still applies.\nIf the version stays in this list, the bucket's history holds it. Delete the \
                  snapshots that have it with `entangle snapshot delete s3://BUCKET NAME`, and discard a window with \
                  `entangle snapshot window s3://BUCKET --off --now`.\nIf a legal hold or a retention in compliance mode \
-                 keeps a large object, record its loss with `entangle scrub --accept-loss`.";
+                 keeps the version, record its loss with `entangle scrub --accept-loss`.";
     }
     text
 }

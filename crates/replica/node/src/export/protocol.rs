@@ -63,10 +63,10 @@ pub enum Spare {
 /// What a snapshot lacks because the member has no good copy.
 #[derive(Debug, Default, Encode, Decode)]
 pub struct Losses {
-    /// The objects and ledger entries.
+    /// The objects and ledger entries, except those whose loss is accepted.
     #[n(0)]
     pub names: Vec<String>,
-    /// The sum of the fingerprints of the inline bodies among them.
+    /// The sum of the fingerprints of all inline bodies that it lacks.
     #[n(1)]
     pub inline: u64,
 }

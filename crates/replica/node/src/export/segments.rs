@@ -14,6 +14,7 @@ use super::protocol::{Losses, Segment};
 use super::sessions::ExportError;
 use super::snapshot::{Kind, Reference};
 use crate::group::handle::Group;
+use crate::net::repair::inline_loss;
 use crate::net::spares::Spares;
 use crate::replica::check::{damaged_bodies, inline_body};
 use crate::replica::log::{Files, check_row, tiles};
@@ -56,12 +57,15 @@ impl Sections {
         losses
             .names
             .extend(incomplete.iter().map(|bucket| format!("the objects of {bucket} that had moved to this group")));
+        let accepted = query::accepted_losses(self.state.as_ref())?;
         let damaged = if has_bodies { damaged_bodies(self.state.as_ref(), &mut |_| true)? } else { Vec::new() };
         for damaged in
             damaged.into_iter().filter(|damaged| damaged.is_missing || self.spares.inline_body(damaged.body).is_none())
         {
             let (owner, body) = (damaged.owner, damaged.body);
-            losses.names.push(format!("{}/{} (version {})", owner.bucket, owner.key, owner.version()));
+            if !accepted.contains(&inline_loss(&body.key)) {
+                losses.names.push(format!("{}/{} (version {})", owner.bucket, owner.key, owner.version()));
+            }
             losses.inline = losses.inline.wrapping_add(fingerprint(&body.key, &body.digest));
         }
         Ok(losses)

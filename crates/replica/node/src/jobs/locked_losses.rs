@@ -1,6 +1,6 @@
 //! `entangle scrub --accept-loss` for versions that Object Lock keeps from being deleted.
 //!
-//! The version, its lock and its remaining chunks stay. Only the listed chunks stop counting as lost.
+//! The version, its lock and its remaining chunks stay. Only the listed chunks and inline bodies stop counting as lost.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -17,16 +17,24 @@ use crate::group::handle::Group;
 use crate::group::repair::Findings;
 use crate::host::lifetime::blocking_here;
 use crate::host::progress;
+use crate::net::repair::{INLINE_INDEX, inline_loss};
 
 /// After a scrub of everything: forgets the accepted chunks that were repaired or deleted, and with `accepted_by` adds the new
 /// ones. Returns whether the list has changed.
 pub(crate) async fn update(group: &Group, accepted_by: Option<&str>, findings: &Findings) -> Result<bool, WriteError> {
     let mut chunks = findings.accepted_chunks.clone();
-    if accepted_by.is_some() && !findings.lost_chunks.is_empty() {
-        let lost = findings.lost_chunks.iter().map(|chunk| (chunk.placement, chunk.index));
-        let bodies = lost.clone().map(|(body, _)| body).collect();
+    let by_member = findings.lost_bodies.as_ref();
+    // A member that has not checked its inline bodies shows neither a loss nor a repair.
+    chunks.extend(findings.accepted_before.iter().filter(|body| {
+        body.1 == INLINE_INDEX && by_member.is_none_or(|members| members.iter().any(|lost| lost.contains(*body)))
+    }));
+    let lost_everywhere = by_member.into_iter().flatten().cloned().reduce(|all, one| &all & &one).unwrap_or_default();
+    let lost = findings.lost_chunks.iter().map(|chunk| (chunk.placement, chunk.index));
+    let lost: Vec<_> = lost.chain(lost_everywhere).collect();
+    if accepted_by.is_some() && !lost.is_empty() {
+        let bodies = lost.iter().map(|(body, _)| *body).collect();
         let locked = blocking_here(|| only_locked(group, bodies)).map_err(WriteError::unreadable)?;
-        chunks.extend(lost.filter(|(body, _)| locked.contains(body)));
+        chunks.extend(lost.into_iter().filter(|(body, _)| locked.contains(body)));
     }
     if chunks == findings.accepted_before {
         return Ok(false);
@@ -41,17 +49,19 @@ pub(crate) async fn update(group: &Group, accepted_by: Option<&str>, findings: &
 /// Leaves out the bodies with an owner that the operator can delete.
 fn only_locked(group: &Group, mut bodies: BTreeSet<PlacementId>) -> Result<BTreeSet<PlacementId>, ReadError> {
     let (view, now_ms, mut result) = (group.state.view(), group.host.cluster_clock.now().unix_ms(), Ok(()));
-    query::each_body(&view, |owner, placement| {
+    let mut visit = |owner: &BodyOwner, body: PlacementId| {
         progress::advance();
-        if bodies.contains(&placement.id) {
+        if bodies.contains(&body) {
             match is_locked(&view, owner, now_ms) {
                 Ok(true) => {}
-                Ok(false) => _ = bodies.remove(&placement.id),
+                Ok(false) => _ = bodies.remove(&body),
                 Err(error) => result = Err(error),
             }
         }
         ControlFlow::Continue(())
-    })?;
+    };
+    query::each_body(&view, |owner, placement| visit(owner, placement.id))?;
+    query::each_inline_body(&view, |owner, body| visit(owner, inline_loss(&body.key).0))?;
     result.map(|()| bodies)
 }
 

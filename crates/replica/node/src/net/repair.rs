@@ -136,6 +136,21 @@ pub(crate) struct MetadataReport {
     /// The positions in `unrepaired`, rising, of what the operating system refused to read.
     #[n(7)]
     pub(crate) unreadable: Option<Vec<u32>>,
+    /// The inline bodies without a good copy, by [`inline_loss`]. Absent if the catalog could not be read.
+    #[n(8)]
+    pub(crate) lost_bodies: Option<Vec<(PlacementId, u32)>>,
+    /// Bucket, key and version of those whose loss is accepted. They are not in `unrepaired`.
+    #[n(9)]
+    pub(crate) accepted: Option<Vec<(String, String, String)>>,
+}
+
+/// The index that stands for an inline body in the list of accepted losses. No chunk has it.
+pub(crate) const INLINE_INDEX: u32 = u32::MAX;
+
+/// How the list of accepted losses names the inline body with this key.
+pub(crate) fn inline_loss(key: &[u8]) -> (PlacementId, u32) {
+    let hash = blake3::hash(key);
+    (PlacementId(std::array::from_fn(|at| hash.as_bytes()[at])), INLINE_INDEX)
 }
 
 /// The response to `Request::CheckMetadata`.

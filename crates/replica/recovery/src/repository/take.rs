@@ -146,7 +146,7 @@ async fn take_locked(
         groups,
         scope: Some(options.scope),
         quarantined: Some(options.is_quarantined),
-        losses: Some(losses).filter(|losses| *losses > 0),
+        losses,
     };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
@@ -199,7 +199,8 @@ struct Index {
     /// The references of the indexes.
     indexes: Vec<u8>,
     bytes: u64,
-    losses: u64,
+    /// Zero if the loss of everything that is left out was accepted.
+    losses: Option<u64>,
     /// In the root: the other groups that have a node, with their names.
     followers: Vec<(GroupId, String)>,
     /// The chunks whose loss an operator has accepted.
@@ -250,7 +251,7 @@ impl Copier<'_> {
             Err(_) if snapshot.logic < catalog::LOGIC_WITH_ARCHIVE => Losses::default(),
             Err(error) => return Err(RepositoryError::Source(error)),
         };
-        index.losses = losses.names.len() as u64;
+        index.losses = Some(losses.names.len() as u64).filter(|count| *count > 0 || losses.inline != 0);
         self.stored.lock().missing.extend(losses.names);
         if digest.sha256() != snapshot.state || inline.wrapping_add(losses.inline) != finder.inline {
             return Err(unverified(

@@ -41,9 +41,16 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
         report.as_ref().ok().map(|report| report.lost_entries.iter().flatten().copied().collect::<BTreeSet<u64>>())
     });
     findings.lost_entries = lost.reduce(|all, one| Some(&all? & &one?)).flatten();
+    findings.lost_bodies = reports
+        .iter()
+        .map(|report| {
+            report.as_ref().ok()?.lost_bodies.as_ref().map(|lost| lost.iter().copied().collect::<BTreeSet<_>>())
+        })
+        .collect();
     findings.member_reports = reports.iter().flatten().cloned().collect();
     let identify = |object: &Affected| (object.bucket.clone(), object.key.clone(), object.version.clone());
     let mut named: BTreeSet<_> = findings.objects.iter().map(identify).collect();
+    let mut accepted = Vec::new();
     for (member, report) in members.iter().zip(reports) {
         let report = match report {
             Ok(report) => report,
@@ -57,6 +64,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
         totals.damaged += report.damaged;
         totals.repaired += report.repaired;
         report.problems.iter().for_each(|problem| findings.problem(&format_args!("member {member}: {problem}")));
+        accepted.extend(report.accepted.unwrap_or_default());
         let unreadable = report.unreadable.unwrap_or_default();
         for (position, (bucket, key, version, upload)) in (0..).zip(report.unrepaired) {
             // Another member may have a good copy that could not be fetched.
@@ -73,6 +81,13 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
             if findings.objects.len() < NAMED_MAX {
                 findings.objects.push(object);
             }
+        }
+    }
+    for (bucket, key, version) in accepted {
+        let is_inside = scope.is_none_or(|(scoped, prefix)| bucket == *scoped && key.starts_with(prefix));
+        let object = Affected { bucket, key, version, upload: false, condition: Condition::Lost };
+        if is_inside && findings.objects.len() < NAMED_MAX && named.insert(identify(&object)) {
+            findings.objects.push(object);
         }
     }
     findings.metadata = Some(totals);

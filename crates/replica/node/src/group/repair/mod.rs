@@ -127,6 +127,9 @@ pub struct Findings {
     /// The ledger entries that are damaged at every member; `None` unless every member has checked its files.
     #[serde(skip)]
     pub(crate) lost_entries: Option<BTreeSet<u64>>,
+    /// The inline bodies of which each member has no good copy; `None` unless every member has checked its own.
+    #[serde(skip)]
+    pub(crate) lost_bodies: Option<Vec<BTreeSet<(PlacementId, u32)>>>,
     /// What each member has reported of its own files.
     #[serde(skip)]
     pub(crate) member_reports: Vec<MetadataReport>,

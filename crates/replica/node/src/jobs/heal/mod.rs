@@ -72,13 +72,14 @@ impl Job for Checks {
         Box::pin(ledger::heal(&mut pass)).await?;
         group.host.running()?;
         let Pass { report, needs, .. } = pass;
-        let remains = !report.unrepaired.is_empty();
+        let is_unrepaired = !report.unrepaired.is_empty();
+        let remains = is_unrepaired || report.accepted.is_some();
         if remains {
             // The check itself has met that damage.
             is_suspect();
         }
         self.earliest = Instant::now() + if remains { (began.elapsed() * 10).max(PAUSE_MIN) } else { PAUSE_MIN };
-        self.retry_at = (remains && !is_single_node(group)).then(|| Instant::now() + RETRY_AFTER);
+        self.retry_at = (is_unrepaired && !is_single_node(group)).then(|| Instant::now() + RETRY_AFTER);
         health.count(|counters| counters.repaired_metadata += report.repaired);
         log(&report, &health.metadata.lock().report);
         let mut metadata = health.metadata.lock();

@@ -16,18 +16,23 @@ use crate::group::handle::Group;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::jobs::rewrite::{self, Batch, RewriteError, copy_table};
 use crate::jobs::runner;
+use crate::net::repair::inline_loss;
 use crate::replica::check::{DamagedBody, StateDamage, check_state, inline_body};
 use crate::replica::seal::CopyView;
 
 pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
     let mut damage = check(pass).await?;
     let found = places(&damage);
+    pass.report.lost_bodies = Some(Vec::new());
     if found == 0 {
         return Ok(());
     }
     pass.report.damaged += found;
     let (group, supplied) = (pass.group.clone(), pass.supplied.clone());
     let is_single = is_single_node(&group);
+    // If the list cannot be read, every loss is reported and nothing more is dropped.
+    let accepted = group.state.read(|rows| query::accepted_losses(rows)).unwrap_or_default();
+    let is_accepted = |damaged: &DamagedBody| accepted.contains(&inline_loss(&damaged.body.key));
     let rewritten = if !is_single && (damage.catalog.is_some() || damage.retries.is_some()) {
         let runtime = Handle::current();
         Some(
@@ -38,10 +43,12 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         )
     } else {
         let (asking, offered) = (group.clone(), supplied.clone());
-        let is_useful;
-        (is_useful, damage) = blocking(move || (is_copy_useful(&asking, &offered, &damage), damage)).await?;
-        let droppable = damage.bodies.iter().filter(|damaged| may_drop(damaged, &supplied));
+        let is_given_up = |damaged: &DamagedBody| !supplied.bodies.is_empty() || is_accepted(damaged);
+        let droppable = damage.bodies.iter().filter(|damaged| may_drop(damaged, is_given_up(damaged)));
         let droppable: BTreeSet<Vec<u8>> = droppable.map(|damaged| damaged.body.key.to_vec()).collect();
+        let (is_useful, droppable, checked) =
+            blocking(move || (is_copy_useful(&asking, &offered, &damage, &droppable), droppable, damage)).await?;
+        damage = checked;
         let fill = move |group: &Group, from: &CopyView, copy: &FjallState| {
             with_spares(group, from, copy, &supplied, &droppable)
         };
@@ -56,6 +63,17 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         }
         Some(Err(error)) => pass.report.problems.push(format!("the state was not repaired: {error}")),
         None => {}
+    }
+    let lost = damage.bodies.iter().filter(|damaged| damaged.read_failure.is_none());
+    pass.report.lost_bodies =
+        damage.catalog.is_none().then(|| lost.map(|damaged| inline_loss(&damaged.body.key)).collect());
+    for DamagedBody { owner, body, .. } in
+        damage.bodies.extract_if(.., |damaged| damaged.is_missing && is_accepted(damaged))
+    {
+        pass.report.damaged = pass.report.damaged.saturating_sub(1);
+        let version = owner.version();
+        pass.report.accepted.get_or_insert_default().push((owner.bucket, owner.key, version));
+        pass.needs.bodies.push(body.key);
     }
     report(pass, damage);
     Ok(())
@@ -112,10 +130,10 @@ fn next_is_unreadable(pass: &mut Pass) {
     report.unreadable.get_or_insert_default().push(report.unrepaired.len() as u32);
 }
 
-/// Damaged bytes are dropped without a replacement only after an operator has supplied what a backup has. Bytes that could
-/// not be read are never dropped.
-fn may_drop(damaged: &DamagedBody, supplied: &Supplied) -> bool {
-    damaged.is_missing || (damaged.read_failure.is_none() && !supplied.bodies.is_empty())
+/// Damaged bytes are dropped without a replacement only after an operator has supplied what a backup has, or has accepted
+/// their loss. Bytes that could not be read are never dropped.
+fn may_drop(damaged: &DamagedBody, is_given_up: bool) -> bool {
+    damaged.is_missing || (damaged.read_failure.is_none() && is_given_up)
 }
 
 fn spare(group: &Group, supplied: &Supplied, body: InlineBody) -> Option<bytes::Bytes> {
@@ -124,12 +142,14 @@ fn spare(group: &Group, supplied: &Supplied, body: InlineBody) -> Option<bytes::
 }
 
 /// Whether a local copy would have less damage, and lose nothing unasked.
-fn is_copy_useful(group: &Group, supplied: &Supplied, damage: &StateDamage) -> bool {
+fn is_copy_useful(group: &Group, supplied: &Supplied, damage: &StateDamage, droppable: &BTreeSet<Vec<u8>>) -> bool {
     let mut gains = damage.files.is_some() || damage.retries.is_some();
     for damaged in &damage.bodies {
         if spare(group, supplied, damaged.body).is_some() {
             gains = true;
-        } else if !may_drop(damaged, supplied) {
+        } else if droppable.contains(&damaged.body.key[..]) {
+            gains |= !damaged.is_missing;
+        } else {
             return false;
         }
     }
