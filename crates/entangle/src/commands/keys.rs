@@ -196,7 +196,13 @@ async fn new_secret(
 }
 
 /// The text leaves out a secret that the user supplied. The JSON document always has the field `secret_key`.
-fn report_secret(response: Parsed<KeyWithSecret>, is_supplied: bool, note: &str, backup: &LastBackup, console: Console) -> Report {
+fn report_secret(
+    response: Parsed<KeyWithSecret>,
+    is_supplied: bool,
+    note: &str,
+    backup: &LastBackup,
+    console: Console,
+) -> Report {
     let (secret, warning) = if is_supplied {
         ("(from --secret-file)", String::new())
     } else {

@@ -2,6 +2,7 @@
 
 use client::Request;
 use http::{HeaderName, HeaderValue, Method};
+use testkit::disk::files;
 use testkit::wait::blocking;
 
 use crate::ledger_loss::segments as chunk_files;
@@ -49,4 +50,41 @@ async fn an_accepted_loss_restores_health_and_backups_until_a_copy_returns() {
     assert!(client.read_object("locked", "record", 1 << 20).await.unwrap() == body);
     flip(&record, 100);
     assert_eq!(run(&place, &node, "scrub").code, 3, "a second loss is not accepted");
+}
+
+#[tokio::test]
+async fn the_loss_of_a_small_object_can_be_accepted_too() {
+    const TEXT: &[u8] = b"a record under legal hold";
+    let place = Place::new();
+    let node = place.serve(&[]);
+    let (client, body) = (node.client(), TEXT.repeat(2_000));
+    client.send_ok(put("/locked", &[("x-amz-bucket-object-lock-enabled", "true")])).await.unwrap();
+    client.send_ok(put("/locked/record", &[("x-amz-object-lock-legal-hold", "ON")]).body(body.clone())).await.unwrap();
+    std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
+    succeeds(&place, &node, "backup --to early --key-file key");
+    // These fill the write buffer, so that the state writes the record to a file.
+    for number in 0..160_u8 {
+        client.put_object("locked", &number.to_string(), vec![number; 120_000]).await.unwrap();
+    }
+    let (path, offset) = blocking(|| {
+        let mut blobs =
+            files(&place.path("data/state")).into_iter().filter(|path| path.parent().unwrap().ends_with("blobs"));
+        let offset_in = |bytes: Vec<u8>| bytes.windows(TEXT.len()).position(|window| window == TEXT);
+        blobs
+            .find_map(|path| offset_in(std::fs::read(&path).ok()?).map(|offset| (path, offset)))
+            .ok_or("no file has the record")
+    });
+    flip(&path, offset as u64);
+    blocking(|| run(&place, &node, "scrub").provided(|ended| ended.code == 3 && ended.out.contains("--accept-loss")));
+
+    assert!(succeeds(&place, &node, "scrub --accept-loss").out.contains("s3://locked/record"));
+    assert!(client.read_object("locked", "record", 1 << 20).await.is_err());
+    succeeds(&place, &node, "scrub");
+    blocking(|| run(&place, &node, "status --check").succeeded());
+    succeeds(&place, &node, "backup --to late --key-file key --keep 1 --verify");
+    let restored = place.run(&["restore", "--from", "late", "--key-file", "key", "--data", "new", "--without-bodies"]);
+    assert!(restored.out.contains("locked/record"), "{restored:?}");
+
+    succeeds(&place, &node, "scrub --from early --key-file key");
+    assert!(client.read_object("locked", "record", 1 << 20).await.unwrap() == body);
 }

@@ -501,7 +501,10 @@ fn a_cancelled_scrub_checks_no_further_body() {
         let has_ended = |job: &node::JobStatus| job.name == "requested-scrub" && job.last_success_ms.is_some();
         within(TIMEOUT, async || node.jobs().into_iter().find(has_ended)).await;
         let cancelled = node.scrub_status().unwrap();
-        assert_eq!((cancelled.error.as_deref(), cancelled.findings.report.bodies), (Some("it was cancelled by ada"), 0));
+        assert_eq!(
+            (cancelled.error.as_deref(), cancelled.findings.report.bodies),
+            (Some("it was cancelled by ada"), 0)
+        );
         assert_eq!(scrub(node).await.findings.report.bodies, 2);
 
         within(TIMEOUT, async || node.accept_ledger_loss("ada").await.ok()).await;

@@ -13,7 +13,8 @@ use types::state::ReadError;
 /// period, a job with the old secret still succeeds. Empty for a session, which no later backup uses.
 pub(crate) fn sealed_secret(node: &Node, context: &RequestContext) -> Bytes {
     let key = context.caller.credentials().filter(|key| key.access_key == context.caller.name());
-    key.map(|key| node.seal_secret(&key.access_key, &Secret::new(key.secret_key.expose().to_owned()))).unwrap_or_default()
+    key.map(|key| node.seal_secret(&key.access_key, &Secret::new(key.secret_key.expose().to_owned())))
+        .unwrap_or_default()
 }
 
 /// Reads the local state. Only the root group has the record.

@@ -75,7 +75,11 @@ fn check_runbooks(tree: &Tree, findings: &mut Vec<Finding>) {
     for (path, text) in tree.ending("/health/runbooks.rs") {
         for target in text.split('"').filter(|text| text.starts_with("docs/")) {
             if !(resolve("", target).is_some_and(|file| exists(tree, &file)) && has_heading(tree, "", target)) {
-                findings.push(Finding::error(path, 0, format!("a health problem names {target}, which does not exist")));
+                findings.push(Finding::error(
+                    path,
+                    0,
+                    format!("a health problem names {target}, which does not exist"),
+                ));
             }
         }
     }

@@ -67,8 +67,20 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 12] =
-        [CACHE, ERASED, EVIDENCE, HANDOVERS, KEYS_INSIDE, KEY_USAGE, LAST_BACKUP, LEDGER_HASHES, MAP, MARKED, SCRUB, TIMELINE];
+    const OTHERS: [&str; 12] = [
+        CACHE,
+        ERASED,
+        EVIDENCE,
+        HANDOVERS,
+        KEYS_INSIDE,
+        KEY_USAGE,
+        LAST_BACKUP,
+        LEDGER_HASHES,
+        MAP,
+        MARKED,
+        SCRUB,
+        TIMELINE,
+    ];
     let name = name.strip_suffix(".new").unwrap_or(name);
     state_number(name).is_some() || [&PARTS[..], &FIXED, &MARKERS, &OTHERS].iter().any(|names| names.contains(&name))
 }

@@ -1,6 +1,6 @@
 //! The part of `entangle scrub` that has every member check and repair its state, inline bodies and ledger.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -50,7 +50,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
     findings.member_reports = reports.iter().flatten().cloned().collect();
     let identify = |object: &Affected| (object.bucket.clone(), object.key.clone(), object.version.clone());
     let mut named: BTreeSet<_> = findings.objects.iter().map(identify).collect();
-    let mut accepted = Vec::new();
+    let (damaged_at, mut accepted) = (count_members(&findings.member_reports), Vec::new());
     for (member, report) in members.iter().zip(reports) {
         let report = match report {
             Ok(report) => report,
@@ -65,10 +65,11 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
         totals.repaired += report.repaired;
         report.problems.iter().for_each(|problem| findings.problem(&format_args!("member {member}: {problem}")));
         accepted.extend(report.accepted.unwrap_or_default());
-        let unreadable = report.unreadable.unwrap_or_default();
-        for (position, (bucket, key, version, upload)) in (0..).zip(report.unrepaired) {
+        for place in report.unrepaired {
             // Another member may have a good copy that could not be fetched.
-            let is_lost = members.len() == 1 && unreadable.binary_search(&position).is_err();
+            let is_everywhere = damaged_at.get(&place) == Some(&members.len());
+            let (bucket, key, version, upload) = place;
+            let is_lost = is_everywhere && (members.len() == 1 || !bucket.is_empty());
             let condition = if is_lost { Condition::Lost } else { Condition::Unavailable };
             let key = if bucket.is_empty() { format!("{key} of member {member}") } else { key };
             let object = Affected { bucket, key, version, upload, condition };
@@ -91,6 +92,19 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
         }
     }
     findings.metadata = Some(totals);
+}
+
+/// How many members have read each unrepaired place and found it damaged.
+fn count_members(reports: &[MetadataReport]) -> BTreeMap<(String, String, String, bool), usize> {
+    let mut counts = BTreeMap::new();
+    for report in reports {
+        let unreadable = report.unreadable.as_deref().unwrap_or_default();
+        let damaged = (0..).zip(&report.unrepaired).filter(|(position, _)| unreadable.binary_search(position).is_err());
+        for place in damaged.map(|(_, place)| place.clone()).collect::<BTreeSet<_>>() {
+            *counts.entry(place).or_default() += 1;
+        }
+    }
+    counts
 }
 
 async fn check_member(group: &Group, member: ReplicaId) -> Result<MetadataReport, AskError> {
