@@ -75,7 +75,7 @@ impl BodyFinder {
                 bodies.push(Body { owner, placement: placement.clone() });
             }
             BodyAt::Parts(holder) if self.owners.len() < OWNERS_MAX => {
-                drop(self.owners.insert(*holder, Missing::of(body)))
+                self.owners.insert(*holder, Missing::of(body));
             }
             _ => {}
         })?;
