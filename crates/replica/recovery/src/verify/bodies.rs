@@ -109,7 +109,7 @@ impl Bodies<'_> {
         match body.owner {
             Owner::Object(place, row) => self.object(place, row, body),
             Owner::Part(holder, row) => {
-                self.body(&format!("part {} of {}", body.number, holder.to_hex()), body, Some(row.md5))
+                self.body(&format!("part {} of {}", body.number, holder.to_hex()), body, Some(row.md5));
             }
             Owner::Segment(name) => self.body(name, body, None),
         }
