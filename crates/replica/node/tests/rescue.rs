@@ -180,6 +180,11 @@ async fn every_object_that_needs_a_lost_body_is_named() {
     for replica in 1..=3 {
         group.is_ready(replica).await;
     }
+    testkit::wait::eventually(async || match group.node(3).change(node::Change::Upgrade).await {
+        Ok(_) | Err(node::ChangeError::Upgraded(_)) => Ok(()),
+        Err(error) => Err(error),
+    })
+    .await;
     create_bucket(group.node(3), "photos").await;
     put(group.node(3), "photos", "large", &bytes(7, 200_000)).await;
     crate::encryption::upload(group.node(3), "multipart", &bytes(8, 200_000)).await;
