@@ -4,6 +4,8 @@
 #[cfg(feature = "nodes")]
 pub mod cluster;
 pub mod disk;
+#[cfg(target_os = "linux")]
+pub mod flushes;
 #[cfg(feature = "issuer")]
 pub mod issuer;
 pub mod ports;
