@@ -40,14 +40,12 @@ pub fn request(keys: &Path, owner: &Metadata) -> Result<Credentials, Credentials
 
 /// Serves requests for as long as the node runs.
 pub(crate) async fn serve(node: Node, keys: PathBuf) {
-    let mut has_warned = false;
     loop {
         node::clock::poll_pause(POLL_INTERVAL).await;
-        let stored = store_requested(&node, &keys).await;
-        if let (Err(error), false) = (&stored, has_warned) {
-            tracing::warn!(%error, "the key of `entangle keys recover` was not added; trying again");
+        match store_requested(&node, &keys).await {
+            Ok(()) => node.job_succeeded(),
+            Err(error) => node.job_failed(&format!("the key of `entangle keys recover` was not added: {error}")),
         }
-        has_warned = stored.is_err();
     }
 }
 

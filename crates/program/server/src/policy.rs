@@ -24,12 +24,11 @@ pub(crate) async fn follow(keys: PathBuf, node: Node) {
             () = tokio::time::sleep(POLICY_EVERY) => {}
         }
         let policy = node.policy();
-        if policy == written {
-            continue;
-        }
-        match write(&keys, &policy) {
-            Ok(()) => written = policy,
-            Err(error) => tracing::warn!("the policy of the cluster could not be written; trying again: {error}"),
+        if policy != written && let Err(error) = write(&keys, &policy) {
+            node.job_failed(&error);
+        } else {
+            written = policy;
+            node.job_succeeded();
         }
     }
 }

@@ -101,14 +101,15 @@ impl Server {
             }
         }
         let root_key = root_key::provide(node, &keys, config.root_key, &mut tasks).await?;
-        tasks.spawn(key_recovery::serve(node.clone(), keys.clone()));
+        let directory = keys.clone();
+        tasks.spawn(node.run_job("key-recovery", move |node| key_recovery::serve(node, directory.clone())));
         // A single node has its buckets before it accepts the first request.
         let is_alone = node.membership().members == [node.replica()] && !node.has_groups();
         if !config.buckets.is_empty() && (!is_alone || buckets::create(node, &config.buckets).await.is_err()) {
             tasks.spawn(buckets::create_when_ready(node.clone(), config.buckets));
         }
         policy::write(&keys, &node.policy())?;
-        tasks.spawn(policy::follow(keys, node.clone()));
+        tasks.spawn(node.run_job("trust-file", move |node| policy::follow(keys.clone(), node)));
         tasks.spawn(events::dispatch(node.clone()));
         witness::ask(node, &mut tasks);
         Ok((Self { tasks, ..Self::run(node.clone(), ports) }, root_key))

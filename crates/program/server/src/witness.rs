@@ -90,14 +90,17 @@ pub fn split_url(url: &str) -> Result<(Endpoint, String), UrlError> {
 
 /// Asks all witnesses of a node, until the node ends.
 pub(crate) fn ask(node: &Node, tasks: &mut JoinSet<()>) {
-    for (number, witness) in node.witnesses().iter().enumerate() {
-        match Asker::new(node.clone(), number, witness) {
-            Ok(asker) => drop(tasks.spawn(asker.run())),
-            Err(trouble) => {
-                tracing::error!(witness = witness.key.name(), %trouble, "cannot send requests to a witness");
-                node.unwitnessed(number, trouble.to_string(), false);
+    for number in 0..node.witnesses().len() {
+        tasks.spawn(node.run_job("witness", move |node| async move {
+            let witness = &node.witnesses()[number];
+            match Asker::new(node.clone(), number, witness) {
+                Ok(asker) => asker.run().await,
+                Err(trouble) => {
+                    tracing::error!(witness = witness.key.name(), %trouble, "cannot send requests to a witness");
+                    node.unwitnessed(number, trouble.to_string(), false);
+                }
             }
-        }
+        }));
     }
 }
 
@@ -148,6 +151,10 @@ impl Asker {
             tokio::select! {
                 _ = self.node.failed() => return,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
+            }
+            match self.trouble {
+                Some(_) => self.node.job_waits(&"a witness does not cosign; `entangle status` says why"),
+                None => self.node.job_succeeded(),
             }
             let Some(round) = self.node.witness_round() else { continue };
             if let Some((known, again)) = &last

@@ -31,21 +31,27 @@ pub async fn dispatch(node: Node) {
     let (replaced, last_replacement) = watch::channel(Timestamp::ZERO);
     let rules = BucketCache::new(RULES_CACHE_LEN_MAX.min(node.memory().plan().rules_len));
     let shared = Arc::new(Shared { node: node.clone(), rules, last_replacement });
-    tokio::join!(supervise(&shared), prune(&node, &replaced));
+    tokio::join!(
+        node.run_job("event-targets", move |_| supervise(Arc::clone(&shared))),
+        node.run_job("event-prune", move |node| prune(node, replaced.clone())),
+    );
 }
 
-async fn supervise(shared: &Arc<Shared>) {
+async fn supervise(shared: Arc<Shared>) {
     let mut senders: HashMap<OrderKey, AbortOnDropHandle<()>> = HashMap::new();
     loop {
         node::clock::poll_pause(POLL_INTERVAL).await;
         let targets = if shared.node.is_sender_of_events() { shared.node.targets() } else { Ok(Vec::new()) };
-        let Ok(targets) = targets else { continue };
+        let Ok(targets) = targets.inspect_err(|error| shared.node.job_failed(error)) else { continue };
         // Replacing a target changes its order key, and so restarts its sender.
         senders.retain(|order, task| !task.is_finished() && targets.iter().any(|(row, _)| row.order == *order));
         for (row, _) in targets {
-            let start = || AbortOnDropHandle::new(tokio::spawn(sender::run(Arc::clone(shared), row.target)));
+            let for_sender = Arc::clone(&shared);
+            let send = move |_| sender::run(Arc::clone(&for_sender), row.target.clone());
+            let start = || AbortOnDropHandle::new(tokio::spawn(shared.node.run_job("event-send", send)));
             senders.entry(row.order).or_insert_with(start);
         }
+        shared.node.job_succeeded();
     }
 }
 
@@ -62,20 +68,23 @@ impl Kept for Replaced {
     }
 }
 
-async fn prune(node: &Node, last_replacement: &watch::Sender<Timestamp>) {
+async fn prune(node: Node, last_replacement: watch::Sender<Timestamp>) {
     let cache = Arc::new(BucketCache::new(RULES_CACHE_LEN_MAX));
     loop {
         sleep(PRUNE_INTERVAL).await;
         if !node.is_sender_of_events() {
+            node.job_succeeded();
             continue;
         }
         let (reader, cache) = (node.clone(), Arc::clone(&cache));
         let found = tokio::task::spawn_blocking(move || find_obsolete(&reader, &cache)).await;
-        let Ok(Ok((last, buckets))) = found else { continue };
+        let Ok(found) = found.inspect_err(|error| node.job_failed(error)) else { continue };
+        let Ok((last, buckets)) = found.inspect_err(|error| node.job_failed(error)) else { continue };
+        node.job_succeeded();
         last_replacement.send_replace(last);
         for bucket in buckets {
             if let Err(error) = Box::pin(node.notify("", Notify::Prune(bucket))).await {
-                tracing::debug!(%error, "replaced notification rules were not removed");
+                node.job_waits(&error);
                 break;
             }
         }

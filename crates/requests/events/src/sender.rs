@@ -226,6 +226,10 @@ impl Sender {
             sleep(RECORD_INTERVAL).await;
             let Ok(Some(recorded)) = node.target_progress(&self.target.name) else { return };
             let own = self.progress.lock().clone();
+            match &own.trouble {
+                Some(trouble) => node.job_waits(&format!("the target {}: {trouble}", self.target.name)),
+                None => node.job_succeeded(),
+            }
             let Some(unrecorded) = own.cursor.index.checked_sub(recorded.cursor.index) else { return };
             let has_news = own.delivered > 0
                 || (&own.trouble, own.waiting_since) != (&recorded.trouble, recorded.waiting_since)

@@ -22,6 +22,7 @@ use super::{ClusterError, qkd_policies};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What is needed to follow it.
+#[derive(Clone)]
 pub(super) struct Directory {
     pub(super) endpoint: Endpoint,
     pub(super) record: Arc<Mutex<Record>>,
@@ -52,15 +53,17 @@ impl Directory {
             } else {
                 Ok(self.node.ask_for_nodes().await)
             };
-            if let Err(reason) = said.map_err(ClusterError::from).and_then(|said| self.learn(said)) {
-                tracing::warn!(%reason, "cannot apply the cluster's list of nodes; trying again");
-            }
+            let mut applied = said.map_err(ClusterError::from).and_then(|said| self.learn(said)).map_err(|reason| format!("cannot apply the cluster's list of nodes: {reason}"));
             self.set_peers(&mut later_nodes);
             // Until the node has been ready once, its state can be older than the stored policies. It need not be ready
             // now: a peer that applies `require` first can take the quorum away.
             has_caught_up = has_caught_up || self.node.ready_in_group().is_ok();
             if has_caught_up && let Err(reason) = self.apply_qkd_policies(&mut policies) {
-                tracing::warn!(%reason, "cannot apply the cluster's QKD policies; trying again");
+                applied = Err(format!("cannot apply the cluster's QKD policies: {reason}"));
+            }
+            match applied {
+                Ok(()) => self.node.job_succeeded(),
+                Err(reason) => self.node.job_failed(&reason),
             }
             self.tell().await;
         }

@@ -168,7 +168,8 @@ impl Links {
                 node: node.clone(),
             };
             self.tasks.spawn(self.downtime.clone().follow(Endpoint::clone(&self.endpoint)));
-            self.tasks.spawn(directory.follow(self.heard.clone()));
+            let heard = self.heard.clone();
+            self.tasks.spawn(node.run_job("node-list", move |_| directory.clone().follow(heard.clone())));
         }
         Ok(())
     }

@@ -11,7 +11,6 @@ use types::ReplicaId;
 use super::Node;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, LOGIC_WITH_ACTIVITY};
-use crate::host::job_board::JobStatus;
 
 /// The health of one member (`docs/monitoring.md`). What the member has not reported is absent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -64,18 +63,6 @@ impl Node {
             }
         };
         self.member_reports().await.into_iter().map(describe).collect()
-    }
-
-    /// This member's background jobs, by name.
-    #[must_use]
-    pub fn jobs(&self) -> Vec<JobStatus> {
-        self.group().host.jobs.statuses()
-    }
-
-    /// The member that runs the jobs that the group needs only once, in this node's view.
-    #[must_use]
-    pub fn member_on_duty(&self) -> Option<ReplicaId> {
-        self.group().duty.holder()
     }
 
     async fn member_reports(&self) -> Vec<(ReplicaId, Option<Value>)> {

@@ -1,6 +1,7 @@
 //! [`Node`], the handle of a running node. Its methods delegate to the parts of the group.
 
 mod activity;
+mod job_control;
 mod archive;
 mod audit;
 mod autopilot;

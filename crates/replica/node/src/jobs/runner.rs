@@ -13,7 +13,7 @@ use super::background::{AtWork, Background};
 use super::job::{Job, JobError, Next, Schedule, Step};
 use crate::group::handle::Group;
 use crate::host::clock::poll_pause;
-use crate::host::job_board::{STALLED_AFTER_S, StepEnd};
+use crate::host::job_board::{JobRecord, STALLED_AFTER_S, StepEnd};
 use crate::host::pacing::Backoff;
 use crate::host::progress::CURRENT_JOB;
 
@@ -66,6 +66,35 @@ pub(crate) fn run<'a, J: Job + 'a>(
     run_steps(group, schedule, Box::new(Stateful { job: None, new }))
 }
 
+/// Runs a job that has its own loop, and that calls [`end_step`] in each turn. After a panic, `new` creates it again.
+pub(crate) fn run_loop(
+    group: &Group,
+    name: &'static str,
+    new: Box<dyn Fn() -> BoxFuture<'static, ()> + Send>,
+) -> BoxFuture<'static, ()> {
+    let work = async move {
+        for attempts in 1..u32::MAX {
+            let attempt = new();
+            if catch_panic(attempt).await.is_some() {
+                break;
+            }
+            poll_pause(RESTART.pause(attempts)).await;
+            CURRENT_JOB.get().begin(STALLED_AFTER_S);
+        }
+        Some(())
+    };
+    supervise(group, name, work.boxed()).map(drop).boxed()
+}
+
+/// Ends a step of the current job of [`run_loop`], and begins the next.
+pub(crate) fn end_step(group: &Group, result: Result<(), JobError>) {
+    let end = result.map_or_else(|error| classify(group, error), |()| StepEnd::Success);
+    let _ = CURRENT_JOB.try_with(|job| {
+        job.end(end);
+        job.begin(STALLED_AFTER_S);
+    });
+}
+
 /// Returns `None` if `work` panics, and records that for the current job.
 pub(crate) async fn catch_panic<T>(work: BoxFuture<'_, T>) -> Option<T> {
     let panic = match AssertUnwindSafe(work).catch_unwind().await {
@@ -90,12 +119,21 @@ fn supervise<T: Send + 'static>(
     name: &'static str,
     work: BoxFuture<'static, Option<T>>,
 ) -> BoxFuture<'static, Option<T>> {
+    /// A job that was dropped during a step must not count as stalled.
+    struct CloseOnDrop(Arc<JobRecord>);
+
+    impl Drop for CloseOnDrop {
+        fn drop(&mut self) {
+            self.0.close();
+        }
+    }
+
     let record = group.host.jobs.register(name);
     Box::pin(CURRENT_JOB.scope(record.clone(), async move {
+        let _close = CloseOnDrop(record.clone());
         record.begin(STALLED_AFTER_S);
         let done = catch_panic(work).await.flatten();
         record.end(if done.is_some() { StepEnd::Success } else { StepEnd::NotDue });
-        record.close();
         done
     }))
 }
@@ -160,12 +198,19 @@ fn after_error(
     took: Duration,
 ) -> (StepEnd, Option<Duration>) {
     let pause = error.pause.or(schedule.retry.map(|backoff| backoff.pause(attempts)));
+    let sooner = Some(RETRY_AFTER.max(took * RETRY_PAUSE_FACTOR)).filter(|sooner| *sooner < schedule.interval);
+    match classify(group, error) {
+        end @ StepEnd::Failure(_) => (end, pause.or(sooner)),
+        end => (end, pause),
+    }
+}
+
+fn classify(group: &Group, error: JobError) -> StepEnd {
     // Health reports a missing quorum and a full disk by themselves, and must not lag behind when they end.
     if !error.is_failure || group.readiness.check().is_err() || group.host.has_space().is_err() {
-        return (StepEnd::Waiting(error.text), pause);
+        return StepEnd::Waiting(error.text);
     }
-    let sooner = Some(RETRY_AFTER.max(took * RETRY_PAUSE_FACTOR)).filter(|sooner| *sooner < schedule.interval);
-    (StepEnd::Failure(error.text), pause.or(sooner))
+    StepEnd::Failure(error.text)
 }
 
 /// A job behind a pointer, so that the loop is compiled once.
@@ -263,6 +308,24 @@ mod tests {
         let ended = once(node.group(), "sample", |_| async { assert!(!HAS_PANICKED.load(Relaxed)) }).await.unwrap();
         assert_eq!((ended, status(&node).panics), (None, 2));
         assert_degraded(&node, "has panicked");
+        node.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_loop_restarts_after_a_panic_and_stalls_only_until_it_is_dropped() {
+        static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+        let (node, _folder) = healthy_node().await;
+        let task = tokio::spawn(node.run_job("sample", |node| async move {
+            assert!(HAS_PANICKED.swap(true, Relaxed), "broken on purpose");
+            node.job_succeeded();
+            std::future::pending::<()>().await;
+        }));
+        until(async || status(&node).last_success_ms.is_some() && status(&node).running_s.is_some()).await;
+        assert_degraded(&node, "has panicked");
+        add_seconds(&node, STALLED_AFTER_S + 1);
+        assert_degraded(&node, "makes no progress");
+        task.abort();
+        becomes_healthy(&node).await;
         node.shutdown().await;
     }
 
