@@ -60,7 +60,10 @@ test("the drains of a disk and of a vault can be cancelled", async ({ page }) =>
 
   await signIn(page, node.console, ADMIN);
   await visit(page, "jobs");
-  await expect(page.getByRole("row").filter({ hasText: "MiB to go" })).toHaveCount(2);
+  await expect(page.getByRole("row").filter({ hasText: /Drain of.* of [\d.]+ MiB/ })).toHaveCount(2);
+  const { drain_total_bytes: totals } = await cluster.native("GET", "jobs");
+  expect(Object.keys(totals)).toEqual([path, "north"]);
+  expect(Math.min(...Object.values(totals))).toBeGreaterThanOrEqual(1 << 20);
   await inspect(page, "jobs-drains");
   await cancel(page, "the drain of the vault north");
   await page.getByRole("button", { name: `Cancel the drain of ${path}` }).click();

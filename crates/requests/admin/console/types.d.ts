@@ -58,6 +58,7 @@ interface Vault {
 interface Jobs {
   replica: number;
   on_duty: number | null;
+  drain_total_bytes: Record<string, number>;
   jobs: {
     name: string;
     state: string;

@@ -1,5 +1,7 @@
 //! The route `jobs`: the background jobs of one node. Since 0.5.0; `docs/jobs.md` explains the terms.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The background jobs of one node.
@@ -12,6 +14,9 @@ pub struct Jobs {
     pub on_duty: Option<u32>,
     /// Its jobs, by name.
     pub jobs: Vec<Job>,
+    /// The most bytes that the node has seen on each draining disk, by its path, and in each draining vault, by its name.
+    #[serde(default)]
+    pub drain_total_bytes: BTreeMap<String, u64>,
 }
 
 /// One job. Counts are since the node started.

@@ -1,5 +1,6 @@
 //! The methods of [`Node`] for background jobs: their states, and the job runner for the crates above this one.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use futures::FutureExt as _;
@@ -9,7 +10,7 @@ use types::ReplicaId;
 use super::Node;
 use crate::host::job_board::JobStatus;
 use crate::jobs::job::JobError;
-use crate::jobs::runner;
+use crate::jobs::{drains, runner};
 
 impl Node {
     /// This member's background jobs, by name.
@@ -22,6 +23,12 @@ impl Node {
     #[must_use]
     pub fn member_on_duty(&self) -> Option<ReplicaId> {
         self.group().duty.holder()
+    }
+
+    /// The bytes that each running drain has to move in all, by the disk's path or the vault's name.
+    #[must_use]
+    pub fn drain_totals(&self) -> BTreeMap<String, u64> {
+        drains::totals(self.group())
     }
 
     /// Runs `work` as a background job until it returns or is dropped, and starts it again after a panic.

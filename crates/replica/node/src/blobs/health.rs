@@ -58,6 +58,8 @@ pub(crate) struct Health {
     /// When this node began to scrub, in Unix milliseconds.
     pub(crate) scrub_since_ms: Mutex<u64>,
     pub(crate) garbage: Mutex<Garbage>,
+    /// Kept by `jobs::drains`.
+    pub(crate) drain_totals: Mutex<BTreeMap<String, u64>>,
     /// Held during a sweep of the external vaults.
     pub(crate) sweeping: tokio::sync::Mutex<()>,
     pub(crate) survey: Mutex<Survey>,
@@ -77,6 +79,7 @@ impl Default for Health {
             absent: Mutex::default(),
             scrub_since_ms: Mutex::default(),
             garbage: Mutex::default(),
+            drain_totals: Mutex::default(),
             sweeping: tokio::sync::Mutex::default(),
             survey: Mutex::default(),
             observed: Observed::default(),

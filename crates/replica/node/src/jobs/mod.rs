@@ -7,6 +7,7 @@ mod collect;
 mod collect_vaults;
 mod deletions;
 mod disks;
+pub(crate) mod drains;
 pub(crate) mod duty;
 pub(crate) mod erase;
 pub(crate) mod exchange;
@@ -49,6 +50,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     duty::spawn(group);
     housekeeping::spawn(group, &erasure);
     disks::spawn(group);
+    drains::spawn(group);
     repair::spawn(group);
     scrub::spawn(group);
     markers::spawn(group);

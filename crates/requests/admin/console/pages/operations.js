@@ -1,6 +1,6 @@
 // The long operations of a group, at whichever member they run: scrubs, drains, repair and a restore.
 
-import { native, unless } from "../api.js";
+import { get, native, unless } from "../api.js";
 import { atMember, membersOf } from "../cluster.js";
 import { confirm } from "../dialogs.js";
 import { h } from "../dom.js";
@@ -22,7 +22,10 @@ const ENDED = { cancelled: false };
 export async function operationsCard(now, session, signal) {
   const members = membersOf(now);
   const results = await Promise.allSettled(members.map((member) => rowsOfMember(now, member, session, signal)));
-  const rows = [...results.flatMap((result) => ("value" in result ? result.value : [])), ...rowsOfGroup(now, session)];
+  /** @type {Jobs | undefined} */
+  const jobs = await unless(get("jobs", signal), 404);
+  const rows = results.flatMap((result) => ("value" in result ? result.value : []));
+  rows.push(...rowsOfGroup(now, jobs?.drain_total_bytes ?? {}, session));
   const silent = members.filter((_, index) => results[index]?.status === "rejected").map((member) => member.name);
   return card(
     { title: "Storage operations", note: !session.admin && "Only an administrator sees scrubs" },
@@ -80,15 +83,17 @@ export function restoreProgress({ repository, bytes: total, pending_bytes: left 
  * @param {AbortSignal} signal
  */
 async function rowsOfMember(now, member, session, signal) {
-  /** @type {[{ disks: Disk[] }, Scrub | undefined]} */
-  const [{ disks }, scrub] = await Promise.all([
+  /** @type {[{ disks: Disk[] }, Jobs | undefined, Scrub | undefined]} */
+  const [{ disks }, jobs, scrub] = await Promise.all([
     atMember(now, member, "GET", "disks", { signal }),
+    unless(atMember(now, member, "GET", "jobs", { signal }), 404),
     session.admin ? unless(atMember(now, member, "GET", "scrub", { signal }), 404) : undefined,
   ]);
+  const totals = jobs?.drain_total_bytes ?? {};
   const rows = disks
     .filter(({ draining, drained }) => draining && !drained)
     .map(({ path, stored_bytes, drain_trouble }) =>
-      drainRow(`${path} at ${member.name}`, stored_bytes, drain_trouble, session, async () => {
+      drainRow(`${path} at ${member.name}`, stored_bytes, totals[path], drain_trouble, session, async () => {
         /** @type {{ disks: Disk[] }} */
         const { disks } = await atMember(now, member, "GET", "disks");
         return disks.some((disk) => disk.path === path && disk.draining)
@@ -106,13 +111,14 @@ async function rowsOfMember(now, member, session, signal) {
 
 /**
  * @param {Status} now
+ * @param {Jobs["drain_total_bytes"]} totals
  * @param {Session} session
  */
-function rowsOfGroup({ group, health: { vaults, repair, restore } }, session) {
+function rowsOfGroup({ group, health: { vaults, repair, restore } }, totals, session) {
   const rows = vaults
     .filter(({ state, stored_bytes }) => state === "draining" && stored_bytes !== 0)
     .map(({ name, url, region, endpoint, stored_bytes, trouble }) =>
-      drainRow(`the vault ${name}`, stored_bytes, trouble, session, async () => {
+      drainRow(`the vault ${name}`, stored_bytes, totals[name], trouble, session, async () => {
         /** @type {StorageDocument} */
         const { health } = await native("GET", "storage");
         return health.vaults.some((vault) => vault.name === name && vault.state === "draining")
@@ -138,19 +144,28 @@ function rowsOfGroup({ group, health: { vaults, repair, restore } }, session) {
 /**
  * @param {string} source
  * @param {number | null} left
+ * @param {number | undefined} total
  * @param {string | null} trouble
  * @param {Session} session
  * @param {() => Promise<object>} cancel
  * @returns {Child[]}
  */
-const drainRow = (source, left, trouble, session, cancel) => [
+const drainRow = (source, left, total, trouble, session, cancel) => [
   subject(`Drain of ${source}`, trouble),
   left === null
     ? "Not counted yet"
-    : progress(undefined, `${bytes(left)} to go`, !trouble && estimate(source, -left, left)),
+    : drainProgress(left, Math.max(left, total ?? 0), !trouble && estimate(source, -left, left)),
   session.admin &&
     cancelButton(`the drain of ${source}`, "It keeps what it has, and can get new objects again.", cancel),
 ];
+
+/**
+ * @param {number} left
+ * @param {number} total
+ * @param {Child} note
+ */
+const drainProgress = (left, total, note) =>
+  progress(total ? 1 - left / total : 1, `${bytes(total - left)} of ${bytes(total)}`, note);
 
 /**
  * @param {string} title

@@ -7,6 +7,7 @@ pub(super) fn list(node: &Node) -> Jobs {
     let mut list = Jobs::default();
     (list.replica, list.on_duty) = (node.replica().0, node.member_on_duty().map(|member| member.0));
     list.jobs.extend(node.jobs().into_iter().map(describe));
+    list.drain_total_bytes = node.drain_totals();
     list
 }
 
