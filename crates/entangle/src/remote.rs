@@ -25,6 +25,8 @@ use crate::settings::Environment;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The error codes with which a node rejects the credentials themselves.
 const REJECTED_KEY_CODES: [&str; 4] = ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"];
+const ROTATION_ADVICE: &str = "If the key was rotated, use its new secret. On a member's host, `entangle keys recover` \
+                               replaces an outdated credentials file";
 
 /// A client, and the settings that it was made from.
 pub(crate) struct Remote {
@@ -226,9 +228,9 @@ impl Remote {
             (_, "InvalidAccessKeyId") => Failure::failed(format!(
                 "the node does not know {asked_by}, or it has expired or is disabled; {KEY_ADVICE}"
             )),
-            (_, "SignatureDoesNotMatch") => {
-                Failure::failed(format!("the node refuses {asked_by}: the secret key is wrong; {KEY_ADVICE}"))
-            }
+            (_, "SignatureDoesNotMatch") => Failure::failed(format!(
+                "the node refuses {asked_by}: the secret key is wrong; {KEY_ADVICE}. {ROTATION_ADVICE}"
+            )),
             (_, "RequestTimeTooSkewed") => {
                 Failure::failed(format!("{message}; correct the clock of this machine or of the node"))
             }

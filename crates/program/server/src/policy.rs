@@ -24,7 +24,9 @@ pub(crate) async fn follow(keys: PathBuf, node: Node) {
             () = tokio::time::sleep(POLICY_EVERY) => {}
         }
         let policy = node.policy();
-        if policy != written && let Err(error) = write(&keys, &policy) {
+        if policy != written
+            && let Err(error) = write(&keys, &policy)
+        {
             node.job_failed(&error);
         } else {
             written = policy;

@@ -53,7 +53,10 @@ impl Directory {
             } else {
                 Ok(self.node.ask_for_nodes().await)
             };
-            let mut applied = said.map_err(ClusterError::from).and_then(|said| self.learn(said)).map_err(|reason| format!("cannot apply the cluster's list of nodes: {reason}"));
+            let mut applied = said
+                .map_err(ClusterError::from)
+                .and_then(|said| self.learn(said))
+                .map_err(|reason| format!("cannot apply the cluster's list of nodes: {reason}"));
             self.set_peers(&mut later_nodes);
             // Until the node has been ready once, its state can be older than the stored policies. It need not be ready
             // now: a peer that applies `require` first can take the quorum away.

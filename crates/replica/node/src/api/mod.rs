@@ -1,7 +1,6 @@
 //! [`Node`], the handle of a running node. Its methods delegate to the parts of the group.
 
 mod activity;
-mod job_control;
 mod archive;
 mod audit;
 mod autopilot;
@@ -11,6 +10,7 @@ mod groups;
 pub(crate) mod history;
 mod identity;
 mod inherited;
+mod job_control;
 mod ledger;
 pub mod links;
 mod manifest;

@@ -24,7 +24,8 @@ pub(crate) fn totals(group: &Group) -> BTreeMap<String, u64> {
         disks.map(|disk| (disk.path.display().to_string(), disk.stored_len.unwrap_or(0))).collect();
     let vaults = blobs.vaults().unwrap_or_default();
     for vault in vaults.handles.iter().filter(|vault| vault.row.state == VaultState::Draining) {
-        let stored = blobs.health.report.lock().as_ref().and_then(|report| report.vault_bytes.get(vault.name()).copied());
+        let stored =
+            blobs.health.report.lock().as_ref().and_then(|report| report.vault_bytes.get(vault.name()).copied());
         drains.insert(vault.name().to_owned(), stored.unwrap_or(0));
     }
     let mut known = blobs.health.drain_totals.lock();

@@ -163,7 +163,7 @@ impl Facts {
             (
                 Unavailable,
                 (self.report.lost, segments.lost),
-                "lost (`entangle scrub` lists the losses, and the commands that repair or accept them)",
+                "lost (this does not affect other objects; `entangle scrub` lists the losses, and the commands that repair or accept them)",
                 runbooks::DAMAGED_DATA,
             ),
             (
