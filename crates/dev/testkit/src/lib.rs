@@ -8,6 +8,7 @@ pub mod disk;
 pub mod flushes;
 #[cfg(feature = "issuer")]
 pub mod issuer;
+pub mod kms;
 pub mod ports;
 #[cfg(feature = "nodes")]
 pub mod requests;

@@ -349,7 +349,7 @@ fn drain_time(len: u64) -> Duration {
 /// The settings in a credentials file or, without that file, in the environment.
 fn read_credentials(file: Option<&Path>) -> Result<Settings, ExternalError> {
     let Some(file) = file else { return Ok(Settings::from_environment()) };
-    match std::fs::read_to_string(file) {
+    match files::read_text(file) {
         Ok(text) => Settings::parse(&text),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Settings::from_environment()),
         Err(error) => Err(ExternalError::Config(format!("{}: {error}", file.display()))),

@@ -6,6 +6,7 @@
 mod descriptors;
 mod lock;
 mod replace;
+pub mod sealed;
 mod text;
 mod volume;
 

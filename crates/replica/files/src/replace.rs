@@ -20,7 +20,12 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Replaces a file that only its owner may read, through one with the extension `partial`, and makes the change durable.
+/// A secret of a [sealed](crate::sealed) keys directory is encrypted.
 pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
+    crate::sealed::write(path, text)
+}
+
+pub(crate) fn replace_private(path: &Path, text: &str) -> io::Result<()> {
     replace(path, &path.with_added_extension("partial"), text.as_bytes(), Readers::Owner)?;
     sync_parent(path)
 }

@@ -1,6 +1,5 @@
 //! Text as editors and shells save it: UTF-8 or UTF-16, with or without a byte order mark, with any line ending.
 
-use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
@@ -10,8 +9,9 @@ use zeroize::Zeroizing;
 pub const TEXT_LEN_MAX: u64 = 16 * 1024 * 1024;
 
 /// Reads and [decodes](decode) a text file. The result is wiped when dropped, because many of these files hold secrets.
+/// A secret of a [sealed](crate::sealed) keys directory is decrypted.
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<Zeroizing<String>> {
-    read_text_from(File::open(path)?)
+    crate::sealed::read(path.as_ref())
 }
 
 /// [`read_text`] for a stream, such as standard input.

@@ -107,6 +107,7 @@ pub use host::{clock, keys, memory, pacing};
 pub use jobs::erase::{Erasure, Standing};
 pub use jobs::health::permit::StopRefusal;
 pub use jobs::rotation::RotationError;
+pub use kms;
 pub use net::groups::{BucketMove, GroupMoves};
 pub use net::health::{Census, ClusterHealth, GroupVerdict, HealthState, Tolerance};
 pub use net::repair::{Report as RepairReport, SegmentCounts, VaultLoad};

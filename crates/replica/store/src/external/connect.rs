@@ -16,7 +16,7 @@ use super::progress::Connector;
 use super::{DIRECTORY_THREADS_MAX, External, ExternalError, Settings, describe};
 
 /// Throttling and server errors are retried with exponential back-off. Few retries, because another vault can step in.
-const RETRY: RetryConfig = RetryConfig {
+pub(super) const RETRY: RetryConfig = RetryConfig {
     backoff: BackoffConfig { init_backoff: Duration::from_millis(100), max_backoff: Duration::from_secs(2), base: 2.0 },
     max_retries: 4,
     retry_timeout: Duration::from_secs(15),

@@ -8,6 +8,7 @@ mod name;
 mod objects;
 mod progress;
 mod settings;
+mod signer;
 mod unfinished;
 
 use std::ops::Range;
@@ -25,6 +26,7 @@ pub use name::{PieceName, Shape};
 pub use objects::Listed;
 pub use progress::Progress;
 pub use settings::Settings;
+pub use signer::AwsSigner;
 
 use crate::marker::MarkerError;
 

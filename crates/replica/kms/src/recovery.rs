@@ -1,0 +1,106 @@
+//! The recovery key: an X25519 pair whose private half stays offline, and opens a sealed directory without the key service.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::str::FromStr;
+
+use aws_lc_rs::agreement::{PrivateKey, UnparsedPublicKey, X25519, agree};
+use aws_lc_rs::digest::{SHA256, digest};
+use files::sealed::Key;
+use zeroize::Zeroizing;
+
+use crate::call::{Error, ErrorKind};
+
+const PRIVATE_HEADER: &str = "entangle-recovery-key-v1\n";
+const PUBLIC_PREFIX: &str = "entangle_recovery_";
+
+/// The private half.
+pub struct RecoveryKey(Key);
+
+/// The public half. Its text has a checksum, because a typo would otherwise show only when the key service is lost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RecoveryPublicKey([u8; 32]);
+
+impl RecoveryKey {
+    /// Writes a new key durably. Fails if the file exists.
+    pub fn create(path: &Path) -> io::Result<Self> {
+        let key = Key::random();
+        let digits = Zeroizing::new(hex::encode(key.0.as_slice()));
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        writeln!(file, "{PRIVATE_HEADER}{}", digits.as_str())?;
+        file.sync_all()?;
+        files::sync_parent(path).map(|()| Self(key))
+    }
+
+    /// Reads the file that [`RecoveryKey::create`] wrote.
+    pub fn read(path: &Path) -> io::Result<Self> {
+        let text = files::read_text(path)?;
+        let digits = text.trim().strip_prefix(PRIVATE_HEADER);
+        let key = digits.and_then(|digits| Key::from_slice(&Zeroizing::new(hex::decode(digits).ok()?)));
+        key.map(Self).ok_or_else(|| io::Error::other("it is not a file that `entangle seal recovery-key` has created"))
+    }
+
+    /// The half that nodes get.
+    #[must_use]
+    pub fn public(&self) -> RecoveryPublicKey {
+        let public = self.private().compute_public_key().expect("every X25519 key has a public key");
+        let bytes: &[u8] = public.as_ref();
+        RecoveryPublicKey(bytes.try_into().expect("an X25519 key has 32 bytes"))
+    }
+
+    /// The inverse of [`RecoveryPublicKey::wrap`]. The caller compares the result with the ID of the directory key.
+    pub(crate) fn open(&self, digits: &str) -> Option<Key> {
+        let bytes = hex::decode(digits).ok()?;
+        let (sender, masked) = bytes.split_first_chunk::<32>()?;
+        Some(mask(&self.shared(sender)?, [*sender, self.public().0], &Key::from_slice(masked)?))
+    }
+
+    fn private(&self) -> PrivateKey {
+        PrivateKey::from_private_key(&X25519, self.0.0.as_slice()).expect("any 32 bytes are an X25519 key")
+    }
+
+    /// `None` for a point of small order.
+    fn shared(&self, peer: &[u8; 32]) -> Option<Key> {
+        agree(&self.private(), UnparsedPublicKey::new(&X25519, peer), (), |shared| Key::from_slice(shared).ok_or(()))
+            .ok()
+    }
+}
+
+impl RecoveryPublicKey {
+    /// The result depends only on the two keys, so a node can check its stored copy without the private half.
+    pub(crate) fn wrap(&self, key: &Key) -> String {
+        let sender = RecoveryKey(key.derive("sender", &self.0));
+        let (shared, public) = (sender.shared(&self.0).expect("parsing has checked the point"), sender.public().0);
+        hex::encode([public, *mask(&shared, [public, self.0], key).0].concat())
+    }
+}
+
+fn mask(shared: &Key, public_keys: [[u8; 32]; 2], key: &Key) -> Key {
+    let mut masked = shared.derive("recovery", public_keys.as_flattened());
+    masked.0.iter_mut().zip(key.0.iter()).for_each(|(byte, other)| *byte ^= other);
+    masked
+}
+
+impl fmt::Display for RecoveryPublicKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PUBLIC_PREFIX}{}{}", hex::encode(self.0), hex::encode(&digest(&SHA256, &self.0).as_ref()[..4]))
+    }
+}
+
+impl FromStr for RecoveryPublicKey {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let text = text.trim_start_matches('\u{feff}').trim();
+        let bytes = text.strip_prefix(PUBLIC_PREFIX).and_then(|digits| hex::decode(digits).ok()).unwrap_or_default();
+        let key = bytes.first_chunk::<32>().copied().map(Self).filter(|key| key.to_string() == text);
+        key.filter(|key| RecoveryKey(Key::random()).shared(&key.0).is_some()).ok_or_else(|| {
+            ErrorKind::Invalid.because(
+                "the public recovery key is malformed or mistyped; `entangle seal recovery-key FILE` prints it",
+            )
+        })
+    }
+}
