@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use access::RequestContext;
 use node::CachedObject;
-use node::grant::KeyBytes;
 use s3s::{Body, S3Result};
-use s3wire::body::Expected;
+use s3wire::body::{Expected, SignatureChain};
 use s3wire::delegation::{Delegate, UploadJob};
 use s3wire::error;
-use s3wire::signature::signing_key_bytes;
 use s3wire::summary::PayloadHash;
 use types::limits::INLINE_BODY_LEN_MAX;
 
@@ -23,7 +21,9 @@ use crate::state::S3Api;
 /// The gateway that is to receive a request's body. Short bodies travel in their command, so the member needs them anyway.
 pub(crate) fn receiver(context: &RequestContext) -> Option<&Arc<Delegate>> {
     let is_large = context.payload_len().is_some_and(|len| len > INLINE_BODY_LEN_MAX as u64);
-    context.delegate.as_ref().filter(|_| is_large && context.inbound.expects_continue && !context.has_form_file())
+    let is_signed = matches!(&context.summary.payload, PayloadHash::Chunked(chunking) if chunking.signed.is_some());
+    let delegate = context.delegate.as_ref().filter(|delegate| !is_signed || delegate.offer.reports_signatures);
+    delegate.filter(|_| is_large && context.inbound.expects_continue && !context.has_form_file())
 }
 
 impl S3Api {
@@ -42,19 +42,18 @@ impl S3Api {
             PayloadHash::Chunked(chunking) => Some(chunking.clone()),
             PayloadHash::Unsigned | PayloadHash::Sha256(_) => None,
         };
-        let signed = chunking.as_ref().and_then(|chunking| chunking.signed.as_ref()).zip(context.signer.as_ref());
+        let secret = context.signer.as_ref().map_or("", |signer| signer.credentials.secret_key.expose());
+        let chain = chunking.as_ref().and_then(|chunking| SignatureChain::new(chunking, secret));
         let job = UploadJob {
             len,
-            signing_key: signed.map(|(scope, signer)| {
-                KeyBytes(signing_key_bytes(signer.credentials.secret_key.expose(), &scope.scope))
-            }),
+            signing_key: None,
             chunking,
             wanted: expected.wanted(),
             customer_key: encryption.customer_key.map(|key| key.body_key(key.salt())),
             body_key: None,
             idle_ms: u64::try_from(self.body_idle.as_millis()).unwrap_or(u64::MAX),
         };
-        delegated::upload(delegate, (&self.node, &context.inbound), writer, job, expected).await
+        delegated::upload(delegate, (&self.node, &context.inbound), writer, job, expected, chain).await
     }
 
     /// Leaves a long response to the gateway, if that spares this member vault requests or decryption.

@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use node::grant::{KeyBytes, Segments};
 use node::{BodyError, BodyWriter, Node};
 use s3s::{Body, S3Result};
-use s3wire::body::{Expected, Inbound};
+use s3wire::body::{Expected, Inbound, SignatureChain};
 use s3wire::delegation::{
     Broken, Channel, Delegate, Destination, DownloadCall, Failure, Job, Received, Segment, StoredBytes, UploadCall,
     UploadJob,
@@ -26,7 +26,7 @@ use crate::sink::Stored;
 /// Chunks of one upload that may be announced and not stored yet.
 const PENDING_MAX: usize = 16;
 
-/// Has the gateway receive the request's body, and checks what it reports against `expected`.
+/// Has the gateway receive the request's body, and checks what it reports against `expected` and the `chain` of signed chunks.
 #[boxed]
 pub(crate) async fn upload(
     delegate: &Delegate,
@@ -34,6 +34,7 @@ pub(crate) async fn upload(
     mut writer: BodyWriter,
     job: UploadJob,
     expected: &Expected,
+    chain: Option<SignatureChain>,
 ) -> S3Result<Stored> {
     let (waiting, mut unsent) = (delegate.channel(), inbound.take_body().ok_or(Broken)?);
     // The first read sends `100 Continue`, upon which the gateway opens the channel instead of sending the body.
@@ -43,7 +44,7 @@ pub(crate) async fn upload(
     };
     let len = job.len;
     channel.send(Job::Upload(Box::new(UploadJob { body_key: writer.delegate(), ..job }))).await?;
-    let received = follow_upload(delegate, (node, inbound), &mut channel, &mut writer, len).await?;
+    let received = follow_upload(delegate, (node, inbound), &mut channel, &mut writer, len, chain).await?;
     expected.check(&received.digests, &received.trailers).map_err(|fault| error::fault(&fault))?;
     let placed = writer.finish().await.map_err(|error| error::write(&error))?;
     Ok(Stored { md5: received.etag, ..Stored::new(placed, received.digests) })
@@ -55,6 +56,7 @@ async fn follow_upload(
     channel: &mut Channel,
     writer: &mut BodyWriter,
     len: u64,
+    mut chain: Option<SignatureChain>,
 ) -> S3Result<Box<Received>> {
     let failed = |error| error::write(&error);
     // The chunks that are announced and not stored, each with whether the gateway may store it.
@@ -86,6 +88,11 @@ async fn follow_upload(
                 needs_memory = memory.is_none();
             }
             UploadCall::Probe(vault, token) => channel.send(node.has_probe(&vault, token).await).await?,
+            UploadCall::Signatures(signatures) => {
+                let chain = chain.as_mut().ok_or(Broken)?;
+                signatures.iter().try_for_each(|claimed| chain.verify(claimed)).map_err(|fault| error::fault(&fault))?;
+            }
+            UploadCall::Finish(_) if chain.as_ref().is_some_and(|chain| !chain.is_complete()) => return Err(Broken.into()),
             UploadCall::Finish(received) if left == 0 && pending.is_empty() => return Ok(received),
             UploadCall::Finish(_) => return Err(Broken.into()),
             UploadCall::Fail(failure) => return Err(failure.into()),

@@ -40,8 +40,12 @@ impl Forwarded {
         let client = self.client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
         let scheme = if self.is_secure { "https" } else { "http" };
         let scope = if self.allows_administration { "all" } else { "data" };
-        let access = |offer: Offer| if offer.has_vaults { "vaults" } else { "members" };
-        let offer = self.offer.map(|offer| format!(" {} {}", hex::encode(offer.id), access(offer))).unwrap_or_default();
+        let describe = |offer: Offer| {
+            let access = if offer.has_vaults { "vaults" } else { "members" };
+            let signatures = if offer.reports_signatures { " signatures" } else { "" };
+            format!(" {} {access}{signatures}", hex::encode(offer.id))
+        };
+        let offer = self.offer.map(describe).unwrap_or_default();
         HeaderValue::try_from(format!("{client} {scheme} {scope}{offer}{rest}")).unwrap_or(HeaderValue::from_static(""))
     }
 
@@ -55,7 +59,7 @@ impl Forwarded {
             offer: words
                 .next()
                 .and_then(|id| hex::FromHex::from_hex(id).ok())
-                .map(|id| Offer { id, has_vaults: words.next() == Some("vaults") }),
+                .map(|id| Offer { id, has_vaults: words.next() == Some("vaults"), reports_signatures: words.next() == Some("signatures") }),
         }
     }
 }
@@ -70,7 +74,7 @@ mod tests {
             client: "2001:db8::1".parse().ok(),
             is_secure: true,
             allows_administration: true,
-            offer: Some(Offer { id: [7; 16], has_vaults: true }),
+            offer: Some(Offer { id: [7; 16], has_vaults: true, reports_signatures: true }),
         };
         assert_eq!(Forwarded::of_header(Some(&forwarded.to_header())), forwarded);
         let nothing = Forwarded { client: None, is_secure: false, allows_administration: false, offer: None };

@@ -38,7 +38,7 @@ impl Worker {
         let mut id = [0; 16];
         aws_lc_rs::rand::fill(&mut id).ok()?;
         let has_memory = self.memory.available_permits() >= COPIES * (WINDOW + 1) * CHUNK_LEN;
-        has_memory.then_some(Offer { id, has_vaults: self.vaults.is_some() })
+        has_memory.then_some(Offer { id, has_vaults: self.vaults.is_some(), reports_signatures: true })
     }
 
     /// Reserves memory for a body of `len` bytes, of which `chunks` chunks are held at a time.

@@ -1,4 +1,4 @@
-//! The gateway's side of an upload: it decodes, verifies, hashes, encrypts and stores the body.
+//! The gateway's side of an upload: it decodes, hashes, encrypts and stores the body.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +17,9 @@ use types::error::WriteError;
 use types::limits::CHUNK_LEN;
 
 use super::{WINDOW, Worker};
+
+/// Chunk signatures in one message to the member: 4 MiB of a body with the usual chunks of 64 KiB.
+const SIGNATURES_PER_CALL: usize = 64;
 
 impl Worker {
     /// Carries out the job. The member reports the outcome in its response.
@@ -47,6 +50,9 @@ impl Worker {
         };
         let failed = |error| error::write(&error);
         while let Some(mut bytes) = payload.next().await.map_err(|fault| error::fault(&fault))? {
+            if let Some(signatures) = payload.take_unverified(SIGNATURES_PER_CALL) {
+                chunks.channel.send(UploadCall::Signatures(signatures)).await?;
+            }
             hasher.push(bytes.clone()).await.map_err(failed)?;
             if let Some((keystream, etag)) = &mut customer {
                 bytes = keystream.apply(chunks.offset + chunks.filling.len() as u64, &bytes);
@@ -55,6 +61,9 @@ impl Worker {
             chunks.push(&bytes).await?;
         }
         chunks.settle(0).await?;
+        if let Some(signatures) = payload.take_unverified(1) {
+            chunks.channel.send(UploadCall::Signatures(signatures)).await?;
+        }
         let digests = hasher.finish().await.map_err(failed)?;
         let etag = match customer {
             Some((_, etag)) => etag.finish().await.map_err(failed)?.md5,

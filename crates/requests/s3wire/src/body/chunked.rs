@@ -3,63 +3,38 @@
 //! A chunk's bytes are passed on before its signature is verified, so the caller must not commit them until the whole body is decoded.
 //! See AWS, *Signature calculations for the Authorization header: transferring payload in multiple chunks*.
 
-use aws_lc_rs::{digest, hmac};
+use aws_lc_rs::digest;
 use bytes::Bytes;
 
-use super::BodyFault;
+use super::{BodyFault, ClaimedSignature, SignatureChain};
 use crate::limits::{CHUNK_LINE_LEN_MAX, TRAILERS_LEN_MAX};
-use crate::signature::{ChunkScope, Chunking, signing_key_bytes};
-
-/// SHA-256 of nothing.
-const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+use crate::signature::Chunking;
 
 struct Signatures {
-    key: hmac::Key,
-    scope: ChunkScope,
-    previous: String,
+    /// Without it, the signatures collect in `unverified`.
+    chain: Option<SignatureChain>,
+    unverified: Vec<ClaimedSignature>,
     chunk: digest::Context,
     claimed: String,
 }
 
 impl Signatures {
-    fn new(scope: ChunkScope, key: &[u8; 32]) -> Self {
-        Self {
-            key: hmac::Key::new(hmac::HMAC_SHA256, key),
-            previous: scope.seed.clone(),
-            scope,
-            chunk: digest::Context::new(&digest::SHA256),
-            claimed: String::new(),
-        }
-    }
-
-    fn sign(&self, algorithm: &str, rest: &str) -> String {
-        let text = format!("{algorithm}\n{}\n{}\n{}\n{rest}", self.scope.date, self.scope.scope, self.previous);
-        hex::encode(hmac::sign(&self.key, text.as_bytes()).as_ref())
-    }
-
     fn close_chunk(&mut self) -> Result<(), BodyFault> {
-        let chunk = core::mem::replace(&mut self.chunk, digest::Context::new(&digest::SHA256)).finish();
-        let rest = format!("{EMPTY_SHA256}\n{}", hex::encode(chunk.as_ref()));
-        let computed = self.sign("AWS4-HMAC-SHA256-PAYLOAD", &rest);
-        self.accept(computed)
+        let hash = core::mem::replace(&mut self.chunk, digest::Context::new(&digest::SHA256)).finish();
+        let claimed = ClaimedSignature { hash: hash.as_ref().to_vec(), signature: core::mem::take(&mut self.claimed) };
+        match &mut self.chain {
+            Some(chain) => chain.verify(&claimed)?,
+            None => self.unverified.push(claimed),
+        }
+        Ok(())
     }
 
     fn close_trailers(&mut self, trailers: &[(String, String)], claimed: &str) -> Result<(), BodyFault> {
         let mut lines: Vec<String> = trailers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
         lines.sort();
-        let canonical = digest::digest(&digest::SHA256, lines.concat().as_bytes());
-        let computed = self.sign("AWS4-HMAC-SHA256-TRAILER", &hex::encode(canonical.as_ref()));
+        self.chunk.update(lines.concat().as_bytes());
         claimed.clone_into(&mut self.claimed);
-        self.accept(computed)
-    }
-
-    fn accept(&mut self, computed: String) -> Result<(), BodyFault> {
-        let equal = aws_lc_rs::constant_time::verify_slices_are_equal(computed.as_bytes(), self.claimed.as_bytes());
-        if equal.is_err() {
-            return Err(BodyFault::ChunkSignature);
-        }
-        self.previous = computed;
-        Ok(())
+        self.close_chunk()
     }
 }
 
@@ -90,19 +65,24 @@ pub(crate) struct ChunkDecoder {
 impl ChunkDecoder {
     /// `secret` is that of the access key that signed the head.
     pub(crate) fn new(chunking: Chunking, secret: &str) -> Self {
-        let key = chunking.signed.as_ref().map(|scope| signing_key_bytes(secret, &scope.scope));
-        Self::with_signing_key(chunking, &key.unwrap_or_default())
+        let chain = SignatureChain::new(&chunking, secret);
+        Self::with_chain(chunking, chain)
     }
 
-    /// `key` is the signing key of the head's credential scope. Unsigned chunks do not use it.
-    pub(crate) fn with_signing_key(chunking: Chunking, key: &[u8; 32]) -> Self {
-        Self {
-            state: State::Line,
-            line: Vec::new(),
-            trailer: chunking.trailer,
-            signatures: chunking.signed.map(|scope| Signatures::new(scope, key)),
-            trailers: Vec::new(),
-        }
+    /// Without a `chain`, the caller must have the signatures from [`ChunkDecoder::take_unverified`] verified.
+    pub(crate) fn with_chain(chunking: Chunking, chain: Option<SignatureChain>) -> Self {
+        let signatures = chunking.signed.map(|_| Signatures {
+            chain,
+            unverified: Vec::new(),
+            chunk: digest::Context::new(&digest::SHA256),
+            claimed: String::new(),
+        });
+        Self { state: State::Line, line: Vec::new(), trailer: chunking.trailer, signatures, trailers: Vec::new() }
+    }
+
+    pub(crate) fn take_unverified(&mut self, count_min: usize) -> Option<Vec<ClaimedSignature>> {
+        let unverified = &mut self.signatures.as_mut()?.unverified;
+        (unverified.len() >= count_min).then(|| core::mem::take(unverified))
     }
 
     /// Consumes `input` up to the next piece of payload. Returns `None` when `input` is used up.
@@ -238,6 +218,7 @@ impl ChunkDecoder {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::signature::ChunkScope;
 
     const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 

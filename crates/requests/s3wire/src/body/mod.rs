@@ -3,6 +3,7 @@
 //! An object's body never passes through s3s. The pipeline gives s3s an empty body, and the operation takes the real one from the
 //! request context. So chunks of any size stream, every failure has its own error, and hashing overlaps with storing.
 
+mod chain;
 mod chunked;
 mod cipher;
 mod digest;
@@ -17,6 +18,7 @@ mod reader;
 
 use std::fmt;
 
+pub use chain::{ClaimedSignature, SignatureChain};
 pub use cipher::Keystream;
 pub use digest::{DigestChoice, Digests, Hashes};
 use types::error::WriteError;

@@ -10,7 +10,7 @@ use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
 use super::chunked::ChunkDecoder;
-use super::{BodyFault, Form, FormError, FormParser, Inbound, RequestBody};
+use super::{BodyFault, ClaimedSignature, Form, FormError, FormParser, Inbound, RequestBody, SignatureChain};
 use crate::signature::{Chunking, Signer};
 use crate::summary::{HeadSummary, PayloadHash};
 
@@ -54,7 +54,7 @@ impl Payload {
         payload
     }
 
-    /// Takes a body of `len` decoded bytes at a stateless gateway, which has a signing key instead of the secret.
+    /// Takes a body of `len` decoded bytes at a stateless gateway. Only a member before 0.5.0 gives it a signing key.
     pub fn delegated(
         inbound: &Arc<Inbound>,
         idle: Duration,
@@ -64,7 +64,8 @@ impl Payload {
         let mut payload = Self::of_form(inbound, idle);
         payload.declared = Some(len);
         if let Some((chunking, key)) = chunking {
-            let decoder = ChunkDecoder::with_signing_key(chunking, key.unwrap_or(&[0; 32]));
+            let chain = key.and_then(|key| SignatureChain::with_signing_key(&chunking, key));
+            let decoder = ChunkDecoder::with_chain(chunking, chain);
             payload.decoder = Decoder::Chunked(Box::new(decoder));
         }
         payload
@@ -114,6 +115,11 @@ impl Payload {
     /// The trailers; complete after the end.
     pub fn trailers(&self) -> &[(String, String)] {
         if let Decoder::Chunked(decoder) = &self.decoder { decoder.trailers() } else { &[] }
+    }
+
+    /// The chunk signatures that a gateway must pass to its member, once there are `count_min` of them.
+    pub fn take_unverified(&mut self, count_min: usize) -> Option<Vec<ClaimedSignature>> {
+        if let Decoder::Chunked(decoder) = &mut self.decoder { decoder.take_unverified(count_min) } else { None }
     }
 
     async fn advance(&mut self) -> Result<Option<Bytes>, BodyFault> {

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use types::limits::CHUNK_LEN;
 use types::object::Chunk;
 
-use crate::body::{DigestChoice, Digests};
+use crate::body::{ClaimedSignature, DigestChoice, Digests};
 use crate::signature::Chunking;
 
 /// A byte stream between a gateway and a member.
@@ -28,6 +28,8 @@ pub struct Offer {
     pub id: [u8; 16],
     /// The gateway accesses external vaults itself.
     pub has_vaults: bool,
+    /// The gateway sends [`UploadCall::Signatures`]. An older one would need the client's signing key.
+    pub reports_signatures: bool,
 }
 
 /// The member's first message.
@@ -50,7 +52,7 @@ pub struct UploadJob {
     /// The aws-chunked encoding of the body, if any.
     #[n(1)]
     pub chunking: Option<Chunking>,
-    /// The SigV4 signing key of the request's day and region, if the chunks are signed.
+    /// The SigV4 signing key for signed chunks. Only members before 0.5.0 send it.
     #[n(2)]
     pub signing_key: Option<KeyBytes>,
     /// The digests to compute.
@@ -88,6 +90,9 @@ pub enum UploadCall {
     /// The upload failed.
     #[n(5)]
     Fail(#[n(0)] Failure),
+    /// The next signatures of an aws-chunked body, for the member to verify.
+    #[n(6)]
+    Signatures(#[n(0)] Vec<ClaimedSignature>),
 }
 
 /// Where an announced chunk is to be stored.

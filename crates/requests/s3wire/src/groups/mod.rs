@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_origin_does_not_change_what_older_members_read() {
-        for offer in [None, Some(Offer { id: [7; 16], has_vaults: true })] {
+        for offer in [None, Some(Offer { id: [7; 16], has_vaults: true, reports_signatures: false })] {
             let forwarded = Forwarded { client: None, is_secure: true, allows_administration: false, offer };
             let header = with_origin(forwarded, &Origin::Region("Zürich 1"));
             assert_eq!(Forwarded::of_header(Some(&header)), forwarded);
