@@ -20,6 +20,7 @@ use api::objects::{Erase, Erasure, RequestOutcome};
 use api::status::{Activity, Status};
 use api::storage::{RetentionRequest, Scrub, ScrubScope, Storage, StorageChange};
 use api::targets::{TargetChange, Targets};
+use api::tokens::{Gateways, IssuedToken, NewToken};
 use api::transaction::{Committed, Transaction};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
@@ -136,6 +137,16 @@ impl Api<'_> {
     /// Issues a join token or a gateway token.
     pub async fn issue_token(self, request: &TokenRequest) -> Result<Parsed<Token>, Error> {
         self.send(Method::POST, "tokens", request).await
+    }
+
+    /// Issues a token that may be short-lived, data-only or bound to one node. Releases before 0.5.0 refuse those options.
+    pub async fn issue_restricted_token(self, request: &NewToken) -> Result<Parsed<IssuedToken>, Error> {
+        self.send(Method::POST, "tokens", request).await
+    }
+
+    /// The gateways that are connected to the node. Releases before 0.5.0 lack the route.
+    pub async fn gateways(self) -> Result<Parsed<Gateways>, Error> {
+        self.get("gateways").await
     }
 
     /// Revokes a gateway token.

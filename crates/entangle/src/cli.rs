@@ -21,6 +21,7 @@ mod serve;
 pub(crate) mod snapshot;
 mod storage;
 mod targets;
+mod tokens;
 mod witness;
 
 use std::path::PathBuf;
@@ -56,6 +57,7 @@ pub(crate) use storage::{
     LedgerRebuildArgs, LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand,
 };
 pub(crate) use targets::{TargetAddArgs, TargetCommand};
+pub(crate) use tokens::ClusterFingerprintArgs;
 pub(crate) use witness::{ReceiptUpgradeArgs, WitnessArgs};
 
 /// S3-compatible object storage that spans regions, with a signed receipt for every write.

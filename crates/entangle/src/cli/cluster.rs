@@ -13,6 +13,8 @@ pub(crate) enum ClusterCommand {
     Init(ClusterInitArgs),
     /// Print a token that lets one node join, or gateways connect
     Token(ClusterTokenArgs),
+    /// On a new node, create a key and print its fingerprint, to which `cluster token --for` binds a token
+    Fingerprint(super::ClusterFingerprintArgs),
     /// Revoke a gateway token, and disconnect its gateways
     Revoke(ClusterRevokeArgs),
     /// Take and return the permit to stop a member, which one member holds at a time
@@ -201,9 +203,18 @@ pub(crate) struct ClusterTokenArgs {
     /// A reusable token for `entangle gateway`, which admits no node
     #[arg(long, conflicts_with = "member")]
     pub(crate) gateway: bool,
+    /// Members refuse administration through the gateways of this token
+    #[arg(long, requires = "gateway", conflicts_with_all = ["member", "fingerprint"])]
+    pub(crate) data_only: bool,
+    /// Admit only the node on which `entangle cluster fingerprint` has printed this
+    #[arg(long = "for", value_name = "FINGERPRINT", conflicts_with = "gateway")]
+    pub(crate) fingerprint: Option<mesh::links::identity::Fingerprint>,
     /// Days until the token expires [default: 7; never with --gateway]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=365))]
-    pub(crate) days: Option<u32>,
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=365))]
+    pub(crate) days: Option<u16>,
+    /// Time until the token expires, such as `15m`; instead of --days
+    #[arg(long, value_name = "DURATION", value_parser = super::tokens::parse_valid, conflicts_with = "days")]
+    pub(crate) valid: Option<std::num::NonZeroU32>,
     /// Address that the new node contacts [default: this node and two others]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) address: Option<String>,

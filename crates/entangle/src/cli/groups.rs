@@ -53,6 +53,9 @@ pub(crate) struct GroupTokenArgs {
     /// The node only joins, and waits for `cluster add` or `cluster replace`
     #[arg(long)]
     pub(crate) spare: bool,
+    /// Admit only the node on which `entangle cluster fingerprint` has printed this
+    #[arg(long = "for", value_name = "FINGERPRINT")]
+    pub(crate) fingerprint: Option<mesh::links::identity::Fingerprint>,
     #[command(flatten)]
     pub(crate) token: TokenArgs,
     #[command(flatten)]
@@ -65,6 +68,9 @@ pub(crate) struct TokenArgs {
     /// Days until a token expires [default: 7]
     #[arg(long, value_name = "N", value_parser = parse_days)]
     pub(crate) days: Option<NonZeroU16>,
+    /// Time until a token expires, such as `15m`; instead of --days
+    #[arg(long, value_name = "DURATION", value_parser = super::tokens::parse_valid, conflicts_with = "days")]
+    pub(crate) valid: Option<std::num::NonZeroU32>,
     /// Mesh address that a new node contacts first [default: the responding node and two others]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) address: Option<String>,

@@ -1,14 +1,19 @@
-//! `entangle cluster init` and `token`
+//! `entangle cluster init`, `token` and `fingerprint`
 
+use std::num::NonZeroU16;
 use std::path::Path;
 
+use api::cluster::{TokenRequest, TokenRole};
+use api::tokens::NewToken;
+use mesh::links::identity::JoinKey;
 use serde_json::json;
-use server::cluster::{Bootstrap, Role, bootstrap, issue_token_for, token_document};
+use server::cluster::{Bootstrap, ClusterError, bootstrap, is_in_cluster, issue_token_for, token_document};
 
 use super::autopilot::CLOCK_NOTE;
 use super::serve::{absolute, quoted};
-use crate::cli::{ClusterInitArgs, ClusterTokenArgs};
+use crate::cli::{ClusterFingerprintArgs, ClusterInitArgs, ClusterTokenArgs};
 use crate::console::{Console, Report, columns, wrap};
+use crate::exit::Failure;
 use crate::settings::{Origin, Sourced, keys_folder, reached, region};
 
 pub(super) fn run_init(args: &ClusterInitArgs, console: Console) -> anyhow::Result<Report> {
@@ -69,28 +74,47 @@ pub(super) fn run_token(args: &ClusterTokenArgs, console: Console) -> anyhow::Re
         .map(|text| reached(&Sourced { text: text.to_owned(), origin: Origin::Flag("address") }));
     let address = address.transpose()?;
     let role = match (args.gateway, args.member) {
-        (true, _) => Role::Gateway,
-        (_, true) => Role::Member,
-        _ => Role::Node,
+        (true, _) => TokenRole::Gateway,
+        (_, true) => TokenRole::Member,
+        _ => TokenRole::Node,
     };
-    let token = issue_token_for(&keys, role, address.as_deref(), args.days)?;
+    let mut new = NewToken::from(TokenRequest { role, days: args.days.and_then(NonZeroU16::new), address, group: None });
+    (new.valid_s, new.data_only) = (args.valid, args.data_only);
+    new.fingerprint = args.fingerprint.map(|fingerprint| fingerprint.to_string());
+    let token = issue_token_for(&keys, &new)?;
     let (text, json) = (token.to_string(), json!(token_document(&token)));
     // Alone where a program or a file takes it.
     if !console.terminal {
         return Ok(Report::done(json, text));
     }
-    let note = if role == Role::Gateway {
+    let note = if args.gateway {
+        let scope = if args.data_only { "It allows no administration" } else { "Without --data-only, it allows administration" };
         format!(
-            "Any number of gateways can use it. Revoke it with `entangle cluster revoke {:016x}`.\n  \
+            "{scope}.\nAny number of gateways can use it. Revoke it with `entangle cluster revoke {:016x}`.\n  \
              ENTANGLE_JOIN=… entangle gateway --s3 ADDRESS",
             token.id()
         )
     } else {
-        "It admits one node. On the new machine, with an empty data directory:\n  \
-         ENTANGLE_JOIN=… entangle serve --data DIR --region REGION --mesh-advertise HOST:PORT"
-            .to_owned()
+        format!("It admits one node until {}. On the new machine, with an empty data directory:\n  \
+         ENTANGLE_JOIN=… entangle serve --data DIR --region REGION --mesh-advertise HOST:PORT", crate::when::format(token.expires_s().saturating_mul(1000)))
     };
     Ok(Report::done(json, format!("{text}\n\n{}", console.style.dim(&note))))
+}
+
+pub(super) fn run_fingerprint(args: &ClusterFingerprintArgs, console: Console) -> anyhow::Result<Report> {
+    let keys = keys_folder(args.keys.clone(), &args.data)?;
+    if is_in_cluster(&keys)? || args.data.join("cluster").exists() {
+        let (data, keys) = (args.data.display(), keys.display());
+        let advice = "run this command on the new node, before its first start";
+        return Err(Failure::failed(format!("{data} or {keys} belongs to a node already; {advice}")).into());
+    }
+    let fingerprint = JoinKey::read_or_create(&keys).map_err(ClusterError::from)?.fingerprint().to_string();
+    let mut text = fingerprint.clone();
+    if console.terminal {
+        let note = format!("It is no secret. On a member:\n  entangle cluster token --member --valid 15m --for {text}");
+        text += &format!("\n\n{}", console.style.dim(&note));
+    }
+    Ok(Report::done(json!({ "fingerprint": fingerprint }), text))
 }
 
 /// The flags that name the folders, to be pasted.

@@ -20,7 +20,7 @@ use crate::signals::Shutdown;
 
 /// Time for the packets that tell the members of the gateway's exit to leave.
 const CLOSE_DELAY: Duration = Duration::from_millis(20);
-const NEW_TOKEN: &str = "print one at a member with `entangle cluster token --gateway`";
+const NEW_TOKEN: &str = "print one at a member with `entangle cluster token --gateway --data-only`";
 
 pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let settings = Settings::load(args.layer(), environment, None)?;
@@ -29,6 +29,15 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
     if token.role() != Role::Gateway {
         return Err(Failure::usage(format!("{} is not a gateway token; {NEW_TOKEN}", given.origin)).into());
     }
+    if args.allow_admin && token.is_data_only() {
+        let advice = "leave out --allow-admin, or create a token without --data-only";
+        return Err(Failure::usage(format!("{} is a data-only token; {advice}", given.origin)).into());
+    }
+    let advice = match (args.allow_admin, token.is_data_only()) {
+        (true, _) => "print one at a member with `entangle cluster token --gateway`".to_owned(),
+        (_, true) => format!("{NEW_TOKEN}, which needs release 0.5.0 or later on every member"),
+        _ => NEW_TOKEN.to_owned(),
+    };
     logs::start(&settings.log_filter, settings.log_format)?;
     let mut shutdown = Shutdown::listen()?;
     let config = GatewayConfig {
@@ -60,7 +69,7 @@ pub(super) async fn run(args: &GatewayArgs, console: Console, environment: &Envi
     loop {
         tokio::select! {
             () = &mut serving => break,
-            rejected = &mut connecting => return Err(Failure::failed(format!("{rejected}; {NEW_TOKEN}")).into()),
+            rejected = &mut connecting => return Err(Failure::failed(format!("{rejected}; {advice}")).into()),
             () = pool.ready(), if !is_announced => is_announced = true,
         }
         tracing::info!(%endpoint, token_id, "ready");

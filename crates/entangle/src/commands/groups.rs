@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use api::cluster::{Token, TokenRequest, TokenRole};
+use api::cluster::{TokenRequest, TokenRole};
 use api::groups::{Group, GroupState, GroupStatus, Losses, NewGroup, Purge, RemoveLost};
+use api::tokens::NewToken;
 use client::Parsed;
 use serde_json::json;
 
@@ -135,16 +136,16 @@ pub(super) fn describe_status(status: Option<&GroupStatus>, style: Style) -> Str
 }
 
 async fn add(args: &GroupAddArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let mut request = token_request(&args.token, TokenRole::Member)?;
+    let mut new_token = token_request(&args.token, TokenRole::Member)?;
     let remote = Remote::open(&args.remote, environment)?;
     let new = NewGroup { name: args.name.clone(), regions: args.regions.clone(), members: Some(args.members) };
     let group = remote.request(|api| api.add_group(&new)).await?;
-    request.group = Some(group.id);
+    new_token.request.group = Some(group.id);
     let mut tokens = Vec::new();
     for _ in 0..args.members {
-        tokens.push(remote.request(|api| api.issue_token(&request)).await?);
+        tokens.push(remote.request(|api| api.issue_restricted_token(&new_token)).await?);
     }
-    let mut text = tokens.iter().map(|token| token.token.0.as_str()).collect::<Vec<_>>().join("\n");
+    let mut text = tokens.iter().map(|token| token.issued.token.0.as_str()).collect::<Vec<_>>().join("\n");
     // A program or a file gets only the tokens.
     if console.terminal {
         let note = format!(
@@ -156,16 +157,17 @@ async fn add(args: &GroupAddArgs, console: Console, environment: &Environment) -
         );
         text += &format!("\n\n{}", console.style.dim(&note));
     }
-    let tokens: Vec<_> = tokens.into_iter().map(Parsed::<Token>::into_json).collect();
+    let tokens: Vec<_> = tokens.into_iter().map(Parsed::into_json).collect();
     Ok(Report::done(json!({ "group": group.into_json(), "tokens": tokens }), text))
 }
 
 async fn token(args: &GroupTokenArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
-    let mut request = token_request(&args.token, if args.spare { TokenRole::Node } else { TokenRole::Member })?;
+    let mut new_token = token_request(&args.token, if args.spare { TokenRole::Node } else { TokenRole::Member })?;
     let remote = Remote::open(&args.remote, environment)?;
-    request.group = Some(remote.group_named(&args.name).await?.id);
-    let token = remote.request(|api| api.issue_token(&request)).await?;
-    let mut text = token.token.0.clone();
+    new_token.fingerprint = args.fingerprint.map(|fingerprint| fingerprint.to_string());
+    new_token.request.group = Some(remote.group_named(&args.name).await?.id);
+    let token = remote.request(|api| api.issue_restricted_token(&new_token)).await?;
+    let mut text = token.issued.token.0.clone();
     if console.terminal {
         text += &format!("\n\n{}", console.style.dim(&format!("It admits one node. {}", join_advice(&[]))));
     }
@@ -233,9 +235,11 @@ fn describe_losses(losses: &Losses) -> String {
     text
 }
 
-fn token_request(args: &TokenArgs, role: TokenRole) -> Result<TokenRequest, Failure> {
+fn token_request(args: &TokenArgs, role: TokenRole) -> Result<NewToken, Failure> {
     let checked = |text: &String| reached(&Sourced { text: text.clone(), origin: Origin::Flag("address") });
-    Ok(TokenRequest { role, days: args.days, address: args.address.as_ref().map(checked).transpose()?, group: None })
+    let mut new = NewToken::from(TokenRequest { role, days: args.days, address: args.address.as_ref().map(checked).transpose()?, group: None });
+    new.valid_s = args.valid;
+    Ok(new)
 }
 
 fn join_advice(regions: &[String]) -> String {

@@ -119,6 +119,11 @@ pub(super) fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Fail
                 "the join token of {} has expired by the cluster's clock, and not by that of this machine; {clocks}, or {again}",
                 given.origin
             ),
+            RefusalKind::TokenUnknown if token.node().is_some() => format!(
+                "the cluster does not know the join token of {}; {again}, and use --for only if every member runs \
+                 release 0.5.0 or later",
+                given.origin
+            ),
             RefusalKind::TokenUnknown => format!(
                 "the cluster does not know the join token of {}: it was altered, or the cluster was bootstrapped \
                  again; {again}",

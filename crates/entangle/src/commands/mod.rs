@@ -19,6 +19,7 @@ mod every_group;
 mod evidence;
 mod folder;
 mod gateway;
+mod gateway_status;
 mod groups;
 mod health;
 mod import;
@@ -72,6 +73,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Demo(args) => Box::pin(demo::run(&args, console)).await,
         Command::Cluster(ClusterCommand::Init(args)) => cluster::run_init(&args, console),
         Command::Cluster(ClusterCommand::Token(args)) => cluster::run_token(&args, console),
+        Command::Cluster(ClusterCommand::Fingerprint(args)) => cluster::run_fingerprint(&args, console),
         Command::Cluster(ClusterCommand::Revoke(args)) => operate::run_revoke(&args, environment).await,
         Command::Cluster(ClusterCommand::Maintenance(command)) => operate::run_maintenance(&command, environment).await,
         Command::Cluster(ClusterCommand::Nodes(args)) => members::run_nodes(&args, console, environment).await,

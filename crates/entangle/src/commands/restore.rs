@@ -123,6 +123,9 @@ fn check_token(backup: &Summary, token: Option<&Token>, console: Console) -> Res
         Some(token) if token.role() == Role::Gateway => {
             Err(Failure::usage(format!("--join is a gateway token; {advice}")))
         }
+        Some(token) if token.node().is_some() => {
+            Err(Failure::usage(format!("a restore cannot use a token that was created with --for; {advice}")))
+        }
         Some(token) if token.cluster().to_string() != backup.cluster => Err(Failure::usage(format!(
             "--join is a token of the cluster {}, and the backup is of the cluster {}; {advice}",
             token.cluster(),

@@ -30,8 +30,12 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
         Some(HealthState::Degraded) => Exit::Failed,
         _ => Exit::Unavailable,
     };
+    let has_gateways = status.mesh.as_ref().and_then(|mesh| mesh.gateways.as_ref()).is_some_and(|all| !all.is_empty());
     let checks_backup = status.ready && cluster_health(&status).is_some_and(|health| health.last_backup_ms.is_some());
     let mut report = Report { exit, json: json!({ "endpoint": endpoint, "status": status.into_json() }), text };
+    if has_gateways {
+        Box::pin(super::gateway_status::add_to_status(&remote, &mut report)).await;
+    }
     if checks_backup {
         let root = remote.for_group(types::GroupId::ROOT.0)?;
         Box::pin(super::backup_key::add_to_status(&root, &mut report, console.style)).await;

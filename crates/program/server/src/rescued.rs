@@ -2,10 +2,12 @@
 //!
 //! It connects as a gateway, because members of every release tell a gateway whether they are ready.
 
+use std::num::NonZeroU16;
 use std::time::Duration;
 
+use api::cluster::{TokenRequest, TokenRole};
 use futures::future::join_all;
-use mesh::links::identity::{Identity, Role};
+use mesh::links::identity::Identity;
 use node::NodeConfig;
 use node::stopped::{CUT_OFF, QUARANTINE, RESCUED, write_durably};
 use types::GroupId;
@@ -27,7 +29,8 @@ pub(crate) async fn check_source(config: &NodeConfig) -> Result<(), ClusterError
     if addresses.is_empty() {
         return Ok(());
     }
-    let token = &issue_token_for(&config.keys, Role::Gateway, None, Some(1))?;
+    let request = TokenRequest { role: TokenRole::Gateway, days: NonZeroU16::new(1), ..TokenRequest::default() };
+    let token = &issue_token_for(&config.keys, &request.into())?;
     let group = GroupId::of(Identity::open(&config.keys)?.replica());
     let ask = |name: String| async move {
         let found = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(name.clone())).await.ok()?.ok()?;

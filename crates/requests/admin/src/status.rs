@@ -5,19 +5,29 @@ use std::sync::Arc;
 
 use api::mesh::Mesh;
 use api::status::Status;
+use api::tokens::Gateways;
 use node::Node;
 
 use crate::{documents, groups};
 
 /// Supplies the `mesh` field of a node's status: the state of its links to other nodes.
 #[derive(Clone)]
-pub struct LinksReport(Arc<dyn Fn() -> Mesh + Send + Sync>);
+pub struct LinksReport {
+    mesh: Arc<dyn Fn() -> Mesh + Send + Sync>,
+    gateways: Arc<dyn Fn() -> Gateways + Send + Sync>,
+}
 
 impl LinksReport {
     /// Calls `report` whenever the status is read.
     #[must_use]
     pub fn from_fn(report: impl Fn() -> Mesh + Send + Sync + 'static) -> Self {
-        Self(Arc::new(report))
+        Self { mesh: Arc::new(report), gateways: Arc::new(Gateways::default) }
+    }
+
+    /// Calls `report` whenever the connected gateways are listed.
+    #[must_use]
+    pub fn with_gateways(self, report: impl Fn() -> Gateways + Send + Sync + 'static) -> Self {
+        Self { gateways: Arc::new(report), ..self }
     }
 
     /// When the node's mesh certificate expires, in Unix seconds.
@@ -27,7 +37,11 @@ impl LinksReport {
     }
 
     pub(crate) fn read(&self) -> Mesh {
-        (self.0)()
+        (self.mesh)()
+    }
+
+    pub(crate) fn gateways(&self) -> Gateways {
+        (self.gateways)()
     }
 }
 

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use api::cluster::{Token, TokenRequest};
+use api::tokens::{IssuedToken, NewToken};
 
 /// Issues join and gateway tokens, which needs the cluster's CA. Returns the response document, or the reason for a refusal.
 #[derive(Clone)]
 pub struct TokenIssuer(pub Arc<IssueToken>);
 
-type IssueToken = dyn Fn(&TokenRequest) -> Result<Token, Box<dyn std::error::Error + Send + Sync>> + Send + Sync;
+type IssueToken = dyn Fn(&NewToken) -> Result<IssuedToken, Box<dyn std::error::Error + Send + Sync>> + Send + Sync;
 
 impl fmt::Debug for TokenIssuer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -37,6 +37,7 @@ pub mod status;
 pub mod storage;
 pub mod targets;
 pub mod timeline;
+pub mod tokens;
 pub mod transaction;
 
 use std::fmt;

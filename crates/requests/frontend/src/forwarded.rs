@@ -18,7 +18,7 @@ use node::Node;
 use s3wire::batch::{BATCH_MARK, COLLECT_MARK, Ticket};
 use s3wire::body::RequestBody;
 use s3wire::delegation::{CHANNEL_MARK, Delegate, Duplex, Rendezvous};
-use s3wire::forwarded::{DELEGATED, FORWARDED, Forwarded, UNSERVED};
+use s3wire::forwarded::{DELEGATED, DataOnlyToken, FORWARDED, Forwarded, UNSERVED};
 use serving::Peer;
 use serving::limits::{HTTP1_BUF_LEN_MAX, IDLE_TIMEOUT};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
@@ -46,6 +46,8 @@ pub struct ForwardedRequests {
     batch_streams: Arc<Semaphore>,
     /// Who is at the other end of that connection.
     sender: Sender,
+    /// It is a gateway whose token allows no administration.
+    is_data_only: bool,
 }
 
 enum Phase {
@@ -65,6 +67,7 @@ impl ForwardedRequests {
             parked: ParkedResponses::default(),
             batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)),
             sender: Sender::Gateway,
+            is_data_only: false,
         }
     }
 
@@ -72,6 +75,12 @@ impl ForwardedRequests {
     #[must_use]
     pub fn for_connection(&self) -> Self {
         Self { batch_streams: Arc::new(Semaphore::new(BATCH_STREAMS_MAX)), sender: Sender::Gateway, ..self.clone() }
+    }
+
+    /// The same for a gateway with a data-only token. Its requests cannot administer, whatever the gateway claims.
+    #[must_use]
+    pub fn for_data_only_connection(&self) -> Self {
+        Self { is_data_only: true, ..self.for_connection() }
     }
 
     /// The same for another member of this group. It may name callers, because it holds every secret key anyway.
@@ -170,7 +179,12 @@ impl ForwardedRequests {
     async fn respond(&self, service: Option<RouterService>, mut request: Request<RequestBody>) -> Served {
         let Some(service) = service else { return unserved() };
         let header = request.headers_mut().remove(FORWARDED);
-        let forwarded = Forwarded::of_header(header.as_ref());
+        let mut forwarded = Forwarded::of_header(header.as_ref());
+        if self.is_data_only {
+            // Other members and groups get this value too, and never the gateway's own header.
+            forwarded.allows_administration = false;
+            request.extensions_mut().insert(DataOnlyToken);
+        }
         request.extensions_mut().insert(forwarded);
         if let Some(client) = forwarded.client {
             request.extensions_mut().insert(Peer(client));

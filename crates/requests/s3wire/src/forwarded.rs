@@ -16,6 +16,10 @@ pub const UNSERVED: HeaderName = HeaderName::from_static("entangle-unserved");
 /// Replaces `Content-Length` in a response whose body the gateway reads itself.
 pub const DELEGATED: HeaderName = HeaderName::from_static("entangle-delegated");
 
+/// Among the extensions of a request from a gateway whose token allows no administration.
+#[derive(Clone, Copy, Debug)]
+pub struct DataOnlyToken;
+
 /// What a gateway knows of a request and the member does not. It is among the extensions of a forwarded request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forwarded {

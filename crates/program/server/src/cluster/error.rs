@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-use mesh::links::identity::{IdentityError, JoinError};
+use mesh::links::identity::{Fingerprint, IdentityError, JoinError};
 use mesh::links::{BindError, ForeignCall};
 use node::StartError;
 use recovery::repository::RepositoryError;
@@ -37,6 +37,18 @@ pub enum ClusterError {
     /// The operation needs the cluster's CA, which this keys directory does not have.
     #[error("{0}; use another node, or copy authority.key and authority.crt from the keys directory of another node")]
     NoAuthority(IdentityError),
+    /// The join token is bound to another node.
+    #[error(
+        "the join token admits only the node with the fingerprint {wanted}, whose key is not in {}; correct --keys, or create \
+         a token for the output of `entangle cluster fingerprint` on this node",
+        keys.display()
+    )]
+    OtherNode {
+        /// This node's keys directory.
+        keys: PathBuf,
+        /// The node that the token admits.
+        wanted: Fingerprint,
+    },
     /// The threads of the mesh cannot be started.
     #[error("the mesh cannot start its threads: {0}; raise the limit on processes (ulimit -u)")]
     Threads(io::Error),

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use mesh::links::Clock;
-use mesh::links::identity::{self, Authority, Identity, Role, Token};
+use mesh::links::identity::{self, Authority, Identity, JoinKey, Role, Token};
 use node::keys::{open_node_key, write_cluster_key};
 use types::GroupId;
 use types::sign::Signer as _;
@@ -38,6 +38,10 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     if data.join("cluster").exists() {
         return Err(ClusterError::DataNotEmpty(data.clone()));
     }
+    let join_key = if token.node().is_some() { JoinKey::read(keys)? } else { None };
+    if let Some(wanted) = token.node().filter(|wanted| join_key.as_ref().map(JoinKey::fingerprint) != Some(*wanted)) {
+        return Err(ClusterError::OtherNode { keys: keys.clone(), wanted });
+    }
     let key = open_node_key(keys, true)?.public_key();
     let mesh = config.mesh.advertise.clone().or_else(|| config.mesh.listen.and_then(reachable));
     // After a failed disk, the token names this node's own address, where nothing responds yet.
@@ -46,12 +50,13 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
         Introduction { key, region: region.clone(), mesh, cluster_version: catalog::LOGIC_VERSION, restores: None };
     let introduction = Bytes::from(introduction.to_text());
     let name = name.map_or_else(|| name_in(region), str::to_owned);
-    let joined = identity::join(token, &name, introduction, &Clock::system()).await?;
+    let joined = identity::join_with_key(token, join_key, &name, introduction, &Clock::system()).await?;
     let welcome = Welcome::parse(&joined.welcome).map_err(ClusterError::Welcome)?;
     let mut identity = joined.identity;
     write_cluster_key(keys, &welcome.cluster_key)?;
     welcome.rotated_keys.write(keys)?;
     identity.save(keys)?;
+    JoinKey::remove(keys)?;
     Authority::adopt(keys, &welcome.authority_key, &identity)?;
     crate::root_key::expect_credentials(keys)?;
     let requests_membership = token.role() == Role::Member || welcome.replaces_member;

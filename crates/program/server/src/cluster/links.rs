@@ -206,15 +206,16 @@ impl Links {
     }
 
     /// What `status` shows of the links, whenever it is asked.
-    pub(crate) fn report(&self) -> impl Fn() -> Mesh + Send + Sync + use<> {
+    pub(crate) fn report(&self) -> frontend::LinksReport {
         let (endpoint, record, node) = (self.endpoint.clone(), self.record.clone(), self.node.clone());
-        let gateways = self.gateways.clone();
-        move || {
+        let (gateways, listed) = (self.gateways.clone(), self.gateways.clone());
+        let mesh = move || {
             let departed = node.get().and_then(|node| node.departed().ok()).unwrap_or_default();
             let mut report = report(&endpoint, &record.lock(), &departed);
-            report.gateways = Some(gateways.report());
+            report.gateways = Some(gateways.report().gateways.into_iter().map(|gateway| gateway.connected).collect());
             report
-        }
+        };
+        frontend::LinksReport::from_fn(mesh).with_gateways(move || listed.report())
     }
 
     /// Tells the peers, and closes.

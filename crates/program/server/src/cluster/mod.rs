@@ -55,7 +55,7 @@ pub(crate) use record::write_privately;
 pub use rescue::{RescueConfig, rescue, stored_group};
 pub use restore::restore;
 pub(crate) use tokens::issuer;
-pub use tokens::{issue_group_token, issue_token, issue_token_for, token_document};
+pub use tokens::{issue_token, issue_token_for, token_document};
 
 /// The default UDP port of the mesh.
 pub const DEFAULT_PORT: u16 = 9700;

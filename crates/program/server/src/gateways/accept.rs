@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::mesh::ConnectedGateway;
+use api::tokens::{Gateway, Gateways};
 use frontend::ForwardedRequests;
 use mesh::links::RefusalKind;
 use mesh::links::gateway::{Accepted, Pass, Stream};
@@ -39,18 +40,16 @@ const BUSY_DELAY: Duration = Duration::from_millis(50);
 /// The connected gateways, with the IDs of their tokens. Nothing else is kept of a gateway.
 #[derive(Clone, Default)]
 pub(crate) struct Connected {
-    tokens: Arc<Mutex<BTreeMap<SocketAddr, u64>>>,
+    tokens: Arc<Mutex<BTreeMap<SocketAddr, Gateway>>>,
     /// Has one receiver for each gateway that has not confirmed that this member is drained.
     unconfirmed: Arc<watch::Sender<()>>,
 }
 
 impl Connected {
-    pub(crate) fn report(&self) -> Vec<ConnectedGateway> {
-        let entry = |(address, token): (&SocketAddr, &u64)| ConnectedGateway {
-            address: address.to_string(),
-            token: format!("{token:016x}"),
-        };
-        self.tokens.lock().iter().map(entry).collect()
+    pub(crate) fn report(&self) -> Gateways {
+        let mut report = Gateways::default();
+        report.gateways.extend(self.tokens.lock().values().cloned());
+        report
     }
 
     /// Waits until the gateways know that this member is drained. They then resend the writes that the closing connections cut off.
@@ -134,7 +133,8 @@ impl Acceptor {
         // A member of this group only passes on the requests of clients, so it does not reach what groups exchange.
         let peer = pass.node().filter(|peer| GroupId::of(*peer) != self.node.group_id());
         if pass.node().is_none() {
-            self.connected.tokens.lock().insert(link.address(), pass.id());
+            let connected = ConnectedGateway { address: link.address().to_string(), token: format!("{:016x}", pass.id()) };
+            self.connected.tokens.lock().insert(link.address(), Gateway::new(connected, pass.is_data_only()));
         }
         let (mut confirmation, mut control) = tokio::io::split(control);
         let unconfirmed = self.connected.unconfirmed.subscribe();
@@ -161,6 +161,7 @@ impl Acceptor {
         let forwarded = match (peer, pass.node()) {
             (Some(_), _) => self.requests.for_node_connection(),
             (None, Some(_)) => self.requests.for_member_connection(),
+            (None, None) if pass.is_data_only() => self.requests.for_data_only_connection(),
             (None, None) => self.requests.for_connection(),
         };
         let mut requests = JoinSet::new();

@@ -266,7 +266,7 @@ fn admit(
     address: SocketAddr,
 ) -> Result<(CertificateDer<'static>, Admitted), (RefusalKind, String)> {
     let now_s = config.clock.now_s();
-    let group = authority.know(&request.ticket, &request.name, now_s)?;
+    let group = authority.know(&request.ticket, key, &request.name, now_s)?;
     let Some(porter) = &config.porter else {
         return Err((RefusalKind::NoAuthority, "this node does not admit new nodes".to_owned()));
     };

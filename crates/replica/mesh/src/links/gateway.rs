@@ -199,6 +199,12 @@ impl Pass {
         }
     }
 
+    /// Whether the other end is a gateway whose token allows no administration.
+    #[must_use]
+    pub fn is_data_only(&self) -> bool {
+        matches!(&self.proof, Proof::Token(ticket) if ticket.is_data_only())
+    }
+
     /// The node of another group that has connected; `None` for a gateway.
     #[must_use]
     pub fn node(&self) -> Option<ReplicaId> {

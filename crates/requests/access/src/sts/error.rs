@@ -24,6 +24,8 @@ pub(super) enum StsError {
     Denied(&'static str),
     #[error("Not authorized to perform sts:AssumeRole: {0}.")]
     Forbidden(&'static str),
+    #[error("A gateway with a data-only token must not see the credentials of an administrator's role. Use a member.")]
+    DataOnlyGateway,
     #[error("The session policy is longer than {SESSION_POLICY_LEN_MAX} bytes.")]
     PolicyTooLarge,
     #[error("{0}")]
@@ -52,7 +54,7 @@ impl StsError {
             Self::InvalidAction => ("InvalidAction", bad),
             Self::Unsigned => ("MissingAuthenticationToken", forbidden),
             Self::Validation(_) => ("ValidationError", bad),
-            Self::Denied(_) | Self::Forbidden(_) | Self::Distrusted(_) => ("AccessDenied", forbidden),
+            Self::Denied(_) | Self::Forbidden(_) | Self::Distrusted(_) | Self::DataOnlyGateway => ("AccessDenied", forbidden),
             Self::PolicyTooLarge => ("PackedPolicyTooLarge", bad),
             Self::InvalidToken(_) | Self::OtherIssuer(_) | Self::OtherAudience(_) => ("InvalidIdentityToken", bad),
             Self::ExpiredToken => ("ExpiredTokenException", bad),

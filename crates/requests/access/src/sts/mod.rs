@@ -14,8 +14,9 @@ use http::{HeaderValue, Method, Response, header};
 use node::Node;
 use quick_xml::escape::escape;
 use s3s::Body;
+use s3wire::forwarded::DataOnlyToken;
 use s3wire::request::{Address, Query, Resource, dates};
-use types::identity::{ROLE_PREFIX, WebIdentity};
+use types::identity::{ClusterRight, ROLE_PREFIX, WebIdentity};
 
 use crate::auth::{ADDRESS_CLAIMS, Authenticator, Caller, Identities, Session, SourceKey, Trust};
 use crate::context::RequestContext;
@@ -108,13 +109,13 @@ impl Sts {
         let action = known.into_iter().find(|known| *known == action).ok_or(StsError::InvalidAction)?;
         context.set_operation(action);
         if action == "AssumeRoleWithWebIdentity" {
-            return self.assume_with_token(&parameters).await;
+            return self.assume_with_token(head, &parameters).await;
         }
         context.caller = authenticator.verify_sts(head, query, &body).await?.ok_or(StsError::Unsigned)?;
         self.catch_up().await?;
         let principal = self.identities.principal(&context.caller)?;
         match action {
-            "AssumeRole" => self.assume_with_key(&parameters, context, &principal),
+            "AssumeRole" => self.assume_with_key(head, &parameters, context, &principal),
             _ => Ok(self.caller_identity(&context.caller)),
         }
     }
@@ -129,6 +130,7 @@ impl Sts {
 
     fn assume_with_key(
         &self,
+        head: &Parts,
         parameters: &Parameters,
         context: &RequestContext,
         principal: &Principal,
@@ -151,12 +153,13 @@ impl Sts {
                 None
             }
         };
+        refuse_disclosure(head, role.as_ref())?;
         let mut session = request.session(role.as_ref(), format!("{}/{}", caller.name(), request.name))?;
         session.source = Some(SourceKey::new(&session.access_key, credentials, lifetime));
         Ok(self.issue(&session))
     }
 
-    async fn assume_with_token(&self, parameters: &Parameters) -> Result<String, StsError> {
+    async fn assume_with_token(&self, head: &Parts, parameters: &Parameters) -> Result<String, StsError> {
         let (request, token) = (SessionRequest::of(parameters, &self.node)?, required(parameters, "WebIdentityToken")?);
         let name = request.role.ok_or_else(|| missing("RoleArn"))?;
         self.catch_up().await?;
@@ -170,6 +173,7 @@ impl Sts {
             tracing::info!(role = name, subject = claims.subject, %reason, "a role does not trust an OIDC token");
             StsError::Distrusted(reason)
         })?;
+        refuse_disclosure(head, Some(&role))?;
         let token_fields = [
             ("SubjectFromWebIdentityToken", &*session.subject),
             ("Audience", &trust.audience),
@@ -211,6 +215,12 @@ impl Sts {
     async fn catch_up(&self) -> Result<(), StsError> {
         Ok(self.node.catch_up_shared().await.map_err(|error| s3wire::error::write(&error))?)
     }
+}
+
+/// A gateway reads the credentials that it passes on, and could administer with them at a member.
+fn refuse_disclosure(head: &Parts, role: Option<&RoleRow>) -> Result<(), StsError> {
+    let administers = role.is_some_and(|row| row.role.rights.cluster == ClusterRight::Administer);
+    if administers && head.extensions.get::<DataOnlyToken>().is_some() { Err(StsError::DataOnlyGateway) } else { Ok(()) }
 }
 
 fn elements(pairs: &[(&str, &str)]) -> String {

@@ -199,6 +199,7 @@ impl NativeRoutes {
             (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context, is_forced(&request.uri))).await,
             (Method::GET, Route::Qkd) => Box::pin(self.qkd_policies()).await,
             (Method::POST, Route::Qkd) => Box::pin(self.set_qkd_policy(&context)).await,
+            (Method::GET, Route::Gateways) => json(StatusCode::OK, &self.links.as_ref().map(LinksReport::gateways).unwrap_or_default()),
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
             (Method::POST, Route::Backup) => Box::pin(self.export(&context, keys::principal(&request))).await,
@@ -278,7 +279,8 @@ impl S3Route for NativeRoutes {
 fn refused_at_gateway() -> S3Error {
     s3_error!(
         AccessDenied,
-        "Administration through a gateway is refused. Use a member, or start the gateway with --allow-admin."
+        "Administration through a gateway is refused. Use a member, or start the gateway with --allow-admin and a \
+         token that is not data-only."
     )
 }
 

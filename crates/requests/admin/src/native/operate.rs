@@ -1,8 +1,9 @@
 //! Routes for operators and their automation: tokens, the maintenance permit, and the record of the last backup.
 
 use access::RequestContext;
-use api::cluster::{Maintenance, RevokedToken, TokenRequest};
+use api::cluster::{Maintenance, RevokedToken};
 use api::health::CompletedBackup;
+use api::tokens::NewToken;
 use http::StatusCode;
 use node::OperateError;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
@@ -14,10 +15,16 @@ use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
     pub(super) async fn issue_token(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
-        let request: Option<TokenRequest> = document(context, ("token request", SMALL_DOCUMENT_LEN_MAX))?;
+        let request: Option<NewToken> = document(context, ("token request", SMALL_DOCUMENT_LEN_MAX))?;
+        let request = request.unwrap_or_default();
+        let needed = catalog::LOGIC_WITH_RESTRICTED_TOKENS;
+        if (request.data_only || request.fingerprint.is_some()) && self.node.cluster_version() < needed {
+            let reason = format!("such a token needs cluster version {needed}; run `entangle cluster upgrade`");
+            return Err(refused(&OperateError::Refused(reason)));
+        }
         let issuer = self.tokens.clone();
         let issuer = issuer.ok_or_else(|| s3_error!(InvalidRequest, "This node belongs to no cluster."))?;
-        let issued = tokio::task::spawn_blocking(move || (issuer.0)(&request.unwrap_or_default())).await;
+        let issued = tokio::task::spawn_blocking(move || (issuer.0)(&request)).await;
         match issued.map_err(S3Error::internal_error)? {
             Ok(token) => json(StatusCode::OK, &token),
             Err(reason) => Err(s3_error!(InvalidRequest, "No token was issued: {reason}.")),

@@ -49,6 +49,7 @@ pub(super) enum Route<'a> {
     Upgrade,
     Maintenance,
     Qkd,
+    Gateways,
     Tokens,
     Token(&'a str),
     Backup,
@@ -90,6 +91,7 @@ impl<'a> Route<'a> {
             "upgrade" => Self::Upgrade,
             "maintenance" => Self::Maintenance,
             "qkd" => Self::Qkd,
+            "gateways" => Self::Gateways,
             "tokens" => Self::Tokens,
             "backup" => Self::Backup,
             "last-backup" => Self::LastBackup,
@@ -135,7 +137,7 @@ impl<'a> Route<'a> {
 
     pub(super) fn operation(self) -> &'static str {
         match self {
-            Self::Status => "NativeStatus",
+            Self::Status | Self::Gateways => "NativeStatus",
             Self::Activity => "NativeActivity",
             Self::Timeline => "NativeTimeline",
             Self::Jobs => "NativeJobs",
@@ -196,7 +198,7 @@ impl<'a> Route<'a> {
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Groups | Self::BucketGroups(_) | Self::Locations | Self::Moves | Self::Jobs => Right::MonitorToRead,
-            Self::Timeline => Right::MonitorToRead,
+            Self::Timeline | Self::Gateways => Right::MonitorToRead,
             Self::Group(_) | Self::Location(_) | Self::Move(_) => Right::Administer,
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) | Self::LeadingSlash(_) => {
                 Right::Administer

@@ -209,6 +209,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeActivity", "GET $N/activity", "", Monitor, ""),
     ("NativeTile", "GET $N/tile/0/000", "", Monitor, ""),
     ("NativeMembers", "GET $N/members", "", Monitor, ""),
+    ("NativeStatus", "GET $N/gateways", "", Monitor, ""),
     ("NativeMembers", "GET $N/qkd", "", Monitor, ""),
     ("NativeMembers", "POST $N/qkd", "{}", Admin, ""),
     ("NativeMembers", "POST $N/upgrade", "", Admin, ""),

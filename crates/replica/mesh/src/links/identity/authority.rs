@@ -10,10 +10,11 @@ use types::{ClusterId, GroupId, ReplicaId};
 use zeroize::Zeroizing;
 
 use super::certificate::{self, Member};
+use super::join_key::Fingerprint;
 use super::keypair::{Key, PublicKey};
 use super::names::Subject;
 use super::node::Identity;
-use super::token::{Role, Ticket, Token, check_address, gateway_proof_key, group_proof_key, proof_key};
+use super::token::{Restriction, Role, Ticket, Token, bound_proof_key, check_address, gateway_proof_key, group_proof_key, proof_key};
 use super::{Grant, IdentityError, files};
 use crate::links::clock::Clock;
 use crate::links::refusal::RefusalKind;
@@ -142,7 +143,7 @@ impl Authority {
     /// # Errors
     /// When an address is unusable.
     pub fn issue_token_for(&self, role: Role, grant: &Grant, clock: &Clock) -> Result<Token, IdentityError> {
-        self.issue_group_token(GroupId::ROOT, role, grant, clock)
+        self.issue_group_token(GroupId::ROOT, role, None, grant, clock)
     }
 
     /// Makes a token that admits a node to `group`, and to no other. A gateway token is good in all groups.
@@ -153,6 +154,7 @@ impl Authority {
         &self,
         group: GroupId,
         role: Role,
+        restriction: Option<Restriction>,
         grant: &Grant,
         clock: &Clock,
     ) -> Result<Token, IdentityError> {
@@ -162,12 +164,20 @@ impl Authority {
         grant.addresses.iter().try_for_each(|address| check_address(address))?;
         let (cluster, expires_s) = (self.cluster, clock.now_s().saturating_add(grant.valid_s));
         let group = if role == Role::Gateway { GroupId::ROOT } else { group };
-        let ticket = match role {
-            Role::Gateway => Ticket::issue(&gateway_proof_key(self.key.seed()), cluster, expires_s),
-            Role::Node | Role::Member if group == GroupId::ROOT => Ticket::issue(&self.proofs, cluster, expires_s),
-            _ => Ticket::issue_for_group(&group_proof_key(self.key.seed()), cluster, (group, role), expires_s),
+        let (seed, mut node) = (self.key.seed(), None);
+        let refuse = |reason: &str| Err(IdentityError::Unusable(reason.to_owned()));
+        let ticket = match (role, restriction) {
+            (Role::Gateway, Some(Restriction::Node(_))) => return refuse("only a join token can be bound to a node"),
+            (Role::Gateway, _) => Ticket::issue_for_gateway(seed, cluster, restriction.is_some(), expires_s),
+            (_, Some(Restriction::DataOnly)) => return refuse("only a gateway token can be data-only"),
+            (_, Some(Restriction::Node(fingerprint))) => {
+                node = Some(fingerprint);
+                Ticket::issue_for_group(&bound_proof_key(seed, fingerprint), cluster, (group, role), expires_s)
+            }
+            (_, None) if group == GroupId::ROOT => Ticket::issue(&self.proofs, cluster, expires_s),
+            (_, None) => Ticket::issue_for_group(&group_proof_key(seed), cluster, (group, role), expires_s),
         };
-        Ok(Token { cluster, pin: self.pin(), ticket, role, group, addresses: grant.addresses.clone() })
+        Ok(Token { cluster, pin: self.pin(), ticket, role, group, node, addresses: grant.addresses.clone() })
     }
 
     /// Gives an identity without a token: for the first node of a cluster, which made the authority.
@@ -199,10 +209,11 @@ impl Authority {
         self.sign(member.key, member.replica, &member.name, now_s)
     }
 
-    /// Whether who shows this ticket may ask to be let in: gives the group that it was issued for.
+    /// Checks the ticket of a joining node that has proved `key`. Returns the group that the ticket was issued for.
     pub(in crate::links) fn know(
         &self,
         ticket: &Ticket,
+        key: PublicKey,
         name: &str,
         now_s: u64,
     ) -> Result<GroupId, (RefusalKind, String)> {
@@ -213,7 +224,7 @@ impl Authority {
         let granted = if ticket.is_of(&self.proofs, self.cluster) {
             Some(GroupId::ROOT)
         } else {
-            let is_proved = ticket.is_of(&group_proof_key(self.key.seed()), self.cluster);
+            let is_proved = ticket.is_of(&group_proof_key(self.key.seed()), self.cluster) || ticket.is_of(&bound_proof_key(self.key.seed(), Fingerprint::of(key)), self.cluster);
             ticket.group_and_role().filter(|_| is_proved).map(|(group, _)| group)
         };
         let Some(granted) = granted else { return refuse(RefusalKind::TokenUnknown) };
@@ -225,7 +236,7 @@ impl Authority {
 
     /// Checks the ticket of a gateway.
     pub(in crate::links) fn check_gateway(&self, ticket: &Ticket, now_s: u64) -> Result<(), RefusalKind> {
-        if !ticket.is_of(&gateway_proof_key(self.key.seed()), self.cluster) {
+        if !ticket.is_of(&gateway_proof_key(self.key.seed(), ticket.is_data_only()), self.cluster) {
             return Err(RefusalKind::TokenUnknown);
         }
         if now_s > ticket.expires_s() { Err(RefusalKind::TokenExpired) } else { Ok(()) }

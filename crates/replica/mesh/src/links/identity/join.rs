@@ -9,6 +9,7 @@ use rustls_pki_types::CertificateDer;
 use types::limits::{MESH_ADDRESSES_MAX, MESH_CERTIFICATE_LEN_MAX, MESH_WELCOME_LEN_MAX};
 use zeroize::Zeroizing;
 
+use super::join_key::JoinKey;
 use super::keypair::{Key, PublicKey};
 use super::node::Identity;
 use super::token::{Ticket, Token};
@@ -121,8 +122,13 @@ fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
 ///
 /// # Errors
 /// When the cluster refuses (an unknown, used or expired token), or is not to be reached.
-#[boxed]
 pub async fn join(token: &Token, name: &str, introduction: Bytes, clock: &Clock) -> Result<Welcome, JoinError> {
+    join_with_key(token, None, name, introduction, clock).await
+}
+
+/// Like [`join`], with the key that the token is bound to.
+#[boxed]
+pub async fn join_with_key(token: &Token, key: Option<JoinKey>, name: &str, introduction: Bytes, clock: &Clock) -> Result<Welcome, JoinError> {
     if !names::is_name(name) {
         return Err(JoinError::Unusable(format!(
             "`{name}` cannot be a node's name: it has 1 to 63 lower-case letters, digits and hyphens"
@@ -135,7 +141,7 @@ pub async fn join(token: &Token, name: &str, introduction: Bytes, clock: &Clock)
         let reason = RefusalKind::TokenExpired.to_string();
         return Err(JoinError::Refused(Refusal { kind: RefusalKind::TokenExpired, reason, by_peer: false }));
     }
-    let newcomer = Newcomer { token, name, introduction, clock, key: Key::generate() };
+    let newcomer = Newcomer { token, name, introduction, clock, key: key.map_or_else(Key::generate, |key| key.0) };
     let begun = tokio::time::Instant::now();
     loop {
         match newcomer.try_group().await {

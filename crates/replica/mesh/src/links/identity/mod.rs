@@ -5,6 +5,7 @@ mod authority;
 mod certificate;
 mod files;
 mod join;
+mod join_key;
 mod keypair;
 mod names;
 mod node;
@@ -22,11 +23,12 @@ use super::refusal::Refusal;
 
 pub use authority::Authority;
 pub use certificate::check_name;
-pub use join::join;
+pub use join::{join, join_with_key};
+pub use join_key::{Fingerprint, JoinKey};
 pub use node::Identity;
 pub use rotate::{Trust, rotate};
 pub use tls::key_exchange_name;
-pub use token::{Role, Token, TokenError};
+pub use token::{Restriction, Role, Token, TokenError};
 pub use validity::validity;
 
 pub(super) use certificate::{Member, key_of, read_certificate};

@@ -12,6 +12,7 @@ use types::{ClusterId, GroupId};
 use zeroize::Zeroizing;
 
 use super::IdentityError;
+use super::join_key::Fingerprint;
 use super::keypair::random;
 
 /// What a token's text begins with.
@@ -24,6 +25,8 @@ const VERSION_MEMBER: u8 = 3;
 const VERSION_GATEWAY: u8 = 4;
 /// The version of a token whose ticket names a group and a role. Its fields are the same.
 const VERSION_GROUP: u8 = 5;
+/// The version of such a token that is bound to one node. The node's fingerprint follows the ticket.
+const VERSION_BOUND: u8 = 6;
 /// The roles that such a ticket can name, by their numbers.
 const GROUP_ROLES: [Role; 2] = [Role::Node, Role::Member];
 /// Put before the authority's seed to make the key that proves such tickets. With a key of their own, they admit no node
@@ -31,6 +34,12 @@ const GROUP_ROLES: [Role; 2] = [Role::Node, Role::Member];
 const GROUP_KEY_DOMAIN: &[u8] = b"entangle/group-token-key/v1\n";
 /// Put before the authority's seed to make the key that proves gateway tokens. With a key of their own, they admit no node.
 const GATEWAY_KEY_DOMAIN: &[u8] = b"entangle/gateway-token-key/v1\n";
+/// The same for data-only gateway tokens. A build that would not enforce the restriction does not know this key.
+const DATA_ONLY_KEY_DOMAIN: &[u8] = b"entangle/data-gateway-token-key/v1\n";
+/// The start of the nonce of a data-only ticket. The token's layout stays the same, so that older gateways can use it.
+const DATA_ONLY_MARK: &[u8; 8] = b"dataonly";
+/// Put before the CA's seed and a fingerprint to make the key that proves the tickets for that node.
+const BOUND_KEY_DOMAIN: &[u8] = b"entangle/bound-token-key/v1\n";
 /// Put before the bytes to make the checksum.
 const CHECK_DOMAIN: &[u8] = b"entangle/join-token-check/v1\n";
 /// Put before a ticket to make the name under which its use is remembered.
@@ -56,6 +65,15 @@ pub enum Role {
     Gateway,
 }
 
+/// What a token is limited to, within its [`Role`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Restriction {
+    /// Members refuse administration through the gateways of this token.
+    DataOnly,
+    /// The join token admits only the node that has this key.
+    Node(Fingerprint),
+}
+
 /// What the holder of a token shows: a random number, when it expires (seconds since the Unix epoch), and the proof that an
 /// authority has given it out.
 #[derive(Clone, PartialEq, Eq)]
@@ -68,6 +86,19 @@ impl Ticket {
 
     pub(super) fn issue(authority: &hmac::Key, cluster: ClusterId, expires_s: u64) -> Self {
         Self::with_nonce(authority, cluster, random(), expires_s)
+    }
+
+    pub(super) fn issue_for_gateway(seed: &[u8; 32], cluster: ClusterId, is_data_only: bool, expires_s: u64) -> Self {
+        let mut nonce: [u8; 16] = random();
+        if is_data_only {
+            nonce[..DATA_ONLY_MARK.len()].copy_from_slice(DATA_ONLY_MARK);
+        }
+        Self::with_nonce(&gateway_proof_key(seed, is_data_only), cluster, nonce, expires_s)
+    }
+
+    /// Whether a gateway's ticket rules out administration. The proof covers this.
+    pub(in crate::links) fn is_data_only(&self) -> bool {
+        self.0.starts_with(DATA_ONLY_MARK)
     }
 
     /// A ticket whose nonce begins with a group and a role, so that the proof covers them.
@@ -142,14 +173,21 @@ pub(super) fn proof_key(seed: &[u8; 32]) -> hmac::Key {
 }
 
 /// The key that proves gateway tokens.
-pub(super) fn gateway_proof_key(seed: &[u8; 32]) -> hmac::Key {
-    let key = Sha256::new().chain_update(GATEWAY_KEY_DOMAIN).chain_update(seed).finalize();
+pub(super) fn gateway_proof_key(seed: &[u8; 32], is_data_only: bool) -> hmac::Key {
+    let domain = if is_data_only { DATA_ONLY_KEY_DOMAIN } else { GATEWAY_KEY_DOMAIN };
+    let key = Sha256::new().chain_update(domain).chain_update(seed).finalize();
     hmac::Key::new(hmac::HMAC_SHA256, &key)
 }
 
 /// The key that proves tickets which name a group.
 pub(super) fn group_proof_key(seed: &[u8; 32]) -> hmac::Key {
     let key = Sha256::new().chain_update(GROUP_KEY_DOMAIN).chain_update(seed).finalize();
+    hmac::Key::new(hmac::HMAC_SHA256, &key)
+}
+
+/// The key that proves tickets for one node.
+pub(super) fn bound_proof_key(seed: &[u8; 32], node: Fingerprint) -> hmac::Key {
+    let key = Sha256::new().chain_update(BOUND_KEY_DOMAIN).chain_update(seed).chain_update(node.0).finalize();
     hmac::Key::new(hmac::HMAC_SHA256, &key)
 }
 
@@ -170,6 +208,7 @@ pub struct Token {
     pub(in crate::links) ticket: Ticket,
     pub(super) role: Role,
     pub(super) group: GroupId,
+    pub(super) node: Option<Fingerprint>,
     pub(super) addresses: Vec<String>,
 }
 
@@ -206,6 +245,18 @@ impl Token {
         self.group
     }
 
+    /// The only node that the token admits, if it is bound to one.
+    #[must_use]
+    pub fn node(&self) -> Option<Fingerprint> {
+        self.node
+    }
+
+    /// Whether this is a gateway token that allows no administration.
+    #[must_use]
+    pub fn is_data_only(&self) -> bool {
+        self.role == Role::Gateway && self.ticket.is_data_only()
+    }
+
     /// The ID by which a gateway token is revoked. It is no secret.
     #[must_use]
     pub fn id(&self) -> u64 {
@@ -233,6 +284,7 @@ impl Token {
 
     fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let version = match self.role {
+            _ if self.node.is_some() => VERSION_BOUND,
             Role::Node if self.group == GroupId::ROOT => VERSION,
             Role::Member if self.group == GroupId::ROOT => VERSION_MEMBER,
             Role::Gateway => VERSION_GATEWAY,
@@ -242,6 +294,7 @@ impl Token {
         bytes.extend_from_slice(&self.cluster.0);
         bytes.extend_from_slice(&self.pin);
         bytes.extend_from_slice(self.ticket.as_bytes());
+        bytes.extend(self.node.iter().flat_map(|node| node.0));
         bytes.push(u8::try_from(self.addresses.len()).expect("MESH_ADDRESSES_MAX was checked when it was made"));
         for address in &self.addresses {
             bytes.push(u8::try_from(address.len()).expect("TEXT_LEN_MAX was checked when it was made"));
@@ -262,7 +315,7 @@ impl Token {
             VERSION => Some(Role::Node),
             VERSION_MEMBER => Some(Role::Member),
             VERSION_GATEWAY => Some(Role::Gateway),
-            VERSION_GROUP => None,
+            VERSION_GROUP | VERSION_BOUND => None,
             _ => return Err(TokenError::Version(version)),
         };
         fields(content, role).ok_or(TokenError::Damaged)
@@ -271,10 +324,14 @@ impl Token {
 
 /// Without a `role`, the ticket names the role and the group.
 fn fields(content: &[u8], role: Option<Role>) -> Option<Token> {
-    let (_, rest) = content.split_first()?;
+    let (&version, rest) = content.split_first()?;
     let (cluster, rest) = rest.split_first_chunk::<16>()?;
     let (pin, rest) = rest.split_first_chunk::<32>()?;
     let (ticket, rest) = rest.split_first_chunk::<{ Ticket::LEN }>()?;
+    let (node, rest) = match version {
+        VERSION_BOUND => rest.split_first_chunk().map(|(node, rest)| (Some(Fingerprint(*node)), rest))?,
+        _ => (None, rest),
+    };
     let (&count, mut rest) = rest.split_first()?;
     let mut addresses = Vec::new();
     for _ in 0..count {
@@ -291,6 +348,7 @@ fn fields(content: &[u8], role: Option<Role>) -> Option<Token> {
         ticket,
         role,
         group,
+        node,
         addresses,
     })
 }
@@ -372,6 +430,7 @@ pub(in crate::links) fn example(cluster: ClusterId) -> ([u8; 32], (String, Vec<u
         ticket: ticket.clone(),
         role: Role::Node,
         group: GroupId::ROOT,
+        node: None,
         addresses: vec!["tokyo.example:7001".to_owned()],
     };
     let name = ticket.name();
@@ -383,9 +442,35 @@ pub(in crate::links) fn example(cluster: ClusterId) -> ([u8; 32], (String, Vec<u
 mod tests {
     use core::fmt::Write as _;
 
-    use super::super::{Authority, Grant};
+    use super::super::{Authority, Grant, PublicKey};
     use super::*;
     use crate::links::{Clock, RefusalKind};
+
+    const NODE: PublicKey = PublicKey([7; 32]);
+
+    #[test]
+    fn the_proof_covers_a_restriction() {
+        let (keys, clock) = (tempfile::tempdir().unwrap(), Clock::system());
+        let authority = Authority::init(keys.path(), ClusterId([1; 16]), &clock).unwrap();
+        let grant = Grant { addresses: vec!["a.example:9700".to_owned()], valid_s: 60 };
+        let issue = |role, restriction| authority.issue_group_token(GroupId(2), role, Some(restriction), &grant, &clock);
+        let bound = Restriction::Node(Fingerprint::of(NODE));
+        assert!(issue(Role::Gateway, bound).is_err() && issue(Role::Node, Restriction::DataOnly).is_err());
+
+        let token = issue(Role::Member, bound).unwrap();
+        assert_eq!(token.to_string().parse::<Token>().unwrap(), token);
+        let know = |key, now_s| authority.know(&token.ticket, key, "a", now_s).map_err(|(kind, _)| kind);
+        assert_eq!(know(NODE, token.expires_s()), Ok(GroupId(2)));
+        assert_eq!(know(NODE, token.expires_s() + 1), Err(RefusalKind::TokenExpired));
+        assert_eq!(know(PublicKey([8; 32]), 0), Err(RefusalKind::TokenUnknown));
+
+        let mut token = issue(Role::Gateway, Restriction::DataOnly).unwrap();
+        assert!(token.is_data_only() && authority.check_gateway(&token.ticket, 0).is_ok());
+        // The check of a member that knows no restriction.
+        assert!(!token.ticket.is_of(&gateway_proof_key(&authority.seed(), false), token.cluster));
+        token.ticket.0[0] ^= 1;
+        assert_eq!(authority.check_gateway(&token.ticket, 0), Err(RefusalKind::TokenUnknown));
+    }
 
     #[test]
     fn the_ticket_of_a_group_has_the_documented_bytes() {
@@ -406,12 +491,12 @@ mod tests {
         let authority = Authority::init(keys.path(), ClusterId([1; 16]), &clock).unwrap();
         let grant = Grant { addresses: vec!["a.example:9700".to_owned()], valid_s: 60 };
         for (group, role) in [(1, Role::Member), (2, Role::Node), (3, Role::Member)] {
-            let issued = authority.issue_group_token(GroupId(group), role, &grant, &clock).unwrap();
+            let issued = authority.issue_group_token(GroupId(group), role, None, &grant, &clock).unwrap();
             let mut token: Token = issued.to_string().parse().unwrap();
             assert_eq!((token.group(), token.role()), (GroupId(group), role));
-            assert_eq!(authority.know(&token.ticket, "a", clock.now_s()), Ok(GroupId(group)));
+            assert_eq!(authority.know(&token.ticket, NODE, "a", clock.now_s()), Ok(GroupId(group)));
             token.ticket.0[3] ^= 4;
-            assert_eq!(authority.know(&token.ticket, "a", clock.now_s()).unwrap_err().0, RefusalKind::TokenUnknown);
+            assert_eq!(authority.know(&token.ticket, NODE, "a", clock.now_s()).unwrap_err().0, RefusalKind::TokenUnknown);
         }
     }
 }
