@@ -7,7 +7,7 @@ use api::audit::{LogPage, LogQuery};
 use api::autopilot::{Explanation, History, ModeSet, Overview, SetMode, Trace};
 use api::buckets::{Bucket, SetInlineLimit, SetLeadingSlash, SetQuota, Usage};
 use api::check::{AccessCheck, AccessResult};
-use api::cluster::{ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetZone, Token, TokenRequest, Zones};
+use api::cluster::{ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetStrict, SetZone, Strict, Token, TokenRequest, Zones};
 use api::disks::{DiskChange, Disks};
 use api::gateway::GatewayStatus;
 use api::identity::{
@@ -152,6 +152,18 @@ impl Api<'_> {
     /// Revokes a gateway token.
     pub async fn revoke_token(self, id: &str) -> Result<Parsed<RevokedToken>, Error> {
         self.call(native(Method::DELETE, &format!("tokens/{id}"))).await
+    }
+
+    /// Whether a new access key must state its rights. Releases before 0.5.0 lack the route.
+    pub async fn strict(self) -> Result<Parsed<Strict>, Error> {
+        self.get("strict").await
+    }
+
+    /// Sets whether a new access key must state its rights. Needs cluster version 8.
+    pub async fn set_strict(self, strict: bool) -> Result<Parsed<Strict>, Error> {
+        let mut request = SetStrict::default();
+        request.strict = strict;
+        self.send(Method::PUT, "strict", &request).await
     }
 
     /// Rotates the cluster key and the CA key.

@@ -41,6 +41,7 @@ pub fn is_root_only(op: &Op) -> bool {
             SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release => false,
             _ => true,
         },
+        Op::Operate(types::command::Operate::SetStrict(_)) => true,
         _ => subject::changed_by(op).is_some(),
     }
 }

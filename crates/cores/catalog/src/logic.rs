@@ -5,7 +5,7 @@ use types::attributes::{
     Attributes, BucketChange, CannedAcl, ChangeObject, ConfigureBucket, DocumentKind, ObjectChange, Ownership,
     StorageClass,
 };
-use types::command::{Autopilot, Command, Condition, PutObject};
+use types::command::{Autopilot, Command, Condition, Operate, PutObject};
 use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
 use types::identity::IdentityChange;
@@ -52,6 +52,7 @@ pub fn logic_needed(op: &Op) -> u32 {
     let is_old = match op {
         Op::AdmitNode(admit) if admit.succeeds.is_some() => return LOGIC_WITH_REUSED_NAMES,
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
+        Op::Operate(Operate::SetStrict(_)) => return LOGIC_WITH_STRICT_MODE,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
         Op::Batch(_) => return LOGIC_WITH_BATCHES,
         Op::Notify(_)

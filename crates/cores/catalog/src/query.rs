@@ -48,7 +48,7 @@ use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
 
 use crate::rows::{
-    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow,
+    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow, StrictRow,
     RotationRow, Row, TokenRow, UploadRow, ZoneRow, key,
 };
 use crate::{check, retry};
@@ -77,6 +77,11 @@ pub fn nodes(state: &dyn StateRead) -> Result<Vec<NodeRow>, ReadError> {
 /// What is said of zones, in byte order. There are at most [`types::limits::ZONES_MAX`].
 pub fn zones(state: &dyn StateRead) -> Result<Vec<ZoneRow>, ReadError> {
     Ok(all::<ZoneRow>(state, &key::all_zones())?.into_iter().map(|(_, row)| row).collect())
+}
+
+/// Whether a new access key must state its rights. Only the root group knows.
+pub fn is_strict(state: &dyn StateRead) -> Result<bool, ReadError> {
+    Ok(row::<StrictRow>(state, key::STRICT)?.is_some_and(|row| row.is_on))
 }
 
 /// The QKD policies, if any was ever set.

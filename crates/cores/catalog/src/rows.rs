@@ -65,6 +65,7 @@ row!(SegmentRow, "ledger segment");
 row!(RuleRow, "placement rule");
 row!(TokenRow, "join token");
 row!(QkdRow, "QKD policies");
+row!(StrictRow, "strict mode");
 row!(MaintenanceRow, "maintenance permit");
 row!(RevokedTokenRow, "revoked token");
 row!(DocumentRow, "bucket document");
@@ -145,6 +146,14 @@ pub struct MaintenanceRow {
     /// The member that may be down.
     #[n(1)]
     pub member: ReplicaId,
+}
+
+/// Strict mode (`Ds`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct StrictRow {
+    /// Whether a new access key must state its rights.
+    #[n(0)]
+    pub is_on: bool,
 }
 
 /// A revoked gateway token (`y`).

@@ -140,6 +140,8 @@ pub const LOGIC_WITH_LEDGER_GAPS: u32 = 8;
 pub const LOGIC_WITH_KEPT_COPIES: u32 = 8;
 /// The version whose members know data-only gateway tokens, and join tokens that are bound to one node.
 pub const LOGIC_WITH_RESTRICTED_TOKENS: u32 = 8;
+/// The version in which a cluster can refuse new access keys without stated rights.
+pub const LOGIC_WITH_STRICT_MODE: u32 = 8;
 /// The version in which a group hands over its ledger when it is removed.
 pub const LOGIC_WITH_HEIRS: u32 = 8;
 /// The version in which the root records the beginning and the completion of each backup.

@@ -36,6 +36,8 @@ pub(crate) enum ClusterCommand {
     Upgrade(ClusterNodesArgs),
     /// Set how many member failures are tolerated. With five or more members, tolerating fewer lowers write latency
     Faults(ClusterFaultsArgs),
+    /// Show or set strict mode, which refuses a new access key without stated rights
+    Strict(ClusterStrictArgs),
     /// Replace the cluster key and the CA key, which removed nodes still have
     RotateKeys(super::ClusterRotateKeysArgs),
     /// End the quarantine of a restored copy, which then sends events and writes to vaults in place of its source
@@ -154,6 +156,16 @@ pub(crate) struct ClusterReplaceArgs {
     #[arg(long)]
     pub(crate) force: bool,
     /// A member that stays
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle cluster strict`
+#[derive(Args, Debug)]
+pub(crate) struct ClusterStrictArgs {
+    /// The new mode [default: show the current one]
+    #[arg(value_parser = ["on", "off"])]
+    pub(crate) mode: Option<String>,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -22,6 +22,8 @@ use crate::settings::Environment;
 use crate::when;
 
 const SHOWN_ONCE: &str = "The secret is shown this once; it cannot be read back.";
+const IMPLIED_ADMINISTRATOR: &str = "no rights were given, so this key is an administrator; limit it with `entangle keys \
+                                     update`, and refuse such keys with `entangle cluster strict on`";
 /// How long a rotation of the cluster's keys may take: the node gives each of up to five stages a minute.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(360);
 /// Access keys that `cluster rotate-keys` names in its text; the JSON output has all.
@@ -77,10 +79,13 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         (true, false) => {
             "This key existed: its secret was replaced, and the old secret no longer works. Its rights stay.\n"
         }
-        (false, false) => "This key is an administrator. For an application, limit it with --allow or --policy.\n",
-        (false, true) => "",
+        (false, _) => "",
     };
+    let is_implied_administrator = added.replaced != Some(true) && request.rights.is_none();
     let report = report_secret(added, args.secret_file.is_some(), note, &backup, console);
+    if is_implied_administrator {
+        console.remark(&format!("warning: {IMPLIED_ADMINISTRATOR}"));
+    }
     rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
     Ok(report)
 }

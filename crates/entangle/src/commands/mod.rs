@@ -74,6 +74,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Init(args)) => cluster::run_init(&args, console),
         Command::Cluster(ClusterCommand::Token(args)) => cluster::run_token(&args, console),
         Command::Cluster(ClusterCommand::Fingerprint(args)) => cluster::run_fingerprint(&args, console),
+        Command::Cluster(ClusterCommand::Strict(args)) => operate::run_strict(&args, environment).await,
         Command::Cluster(ClusterCommand::Revoke(args)) => operate::run_revoke(&args, environment).await,
         Command::Cluster(ClusterCommand::Maintenance(command)) => operate::run_maintenance(&command, environment).await,
         Command::Cluster(ClusterCommand::Nodes(args)) => members::run_nodes(&args, console, environment).await,

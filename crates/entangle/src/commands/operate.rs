@@ -1,10 +1,10 @@
-//! `entangle cluster revoke` and `entangle cluster maintenance`
+//! `entangle cluster revoke`, `strict` and `maintenance`
 
 use api::cluster::Maintenance;
 use serde_json::json;
 
 use super::join::read_token;
-use crate::cli::{ClusterRevokeArgs, MaintenanceCommand};
+use crate::cli::{ClusterRevokeArgs, ClusterStrictArgs, MaintenanceCommand};
 use crate::console::Report;
 use crate::exit::Failure;
 use crate::remote::Remote;
@@ -23,6 +23,20 @@ pub(super) async fn run_revoke(args: &ClusterRevokeArgs, environment: &Environme
     let remote = Remote::open(&args.remote, environment)?;
     remote.request(|api| api.revoke_token(&id)).await?;
     Ok(Report::done(json!({ "revoked": id }), format!("The gateway token {id} is revoked.")))
+}
+
+pub(super) async fn run_strict(args: &ClusterStrictArgs, environment: &Environment) -> anyhow::Result<Report> {
+    let remote = Remote::open(&args.remote, environment)?;
+    let mode = match args.mode.as_deref() {
+        Some(mode) => remote.request(|api| api.set_strict(mode == "on")).await?,
+        None => remote.request(|api| api.strict()).await?,
+    };
+    let text = if mode.strict {
+        "Strict mode is on: a new access key must state its rights."
+    } else {
+        "Strict mode is off: a new access key without stated rights is an administrator."
+    };
+    Ok(Report::done(mode.into_json(), text))
 }
 
 pub(super) async fn run_maintenance(command: &MaintenanceCommand, environment: &Environment) -> anyhow::Result<Report> {

@@ -210,6 +210,23 @@ pub struct RevokedToken {
     pub revoked: String,
 }
 
+/// The body of `PUT strict`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SetStrict {
+    /// Whether to refuse a new access key without stated rights.
+    pub strict: bool,
+}
+
+/// The response of `GET strict` and `PUT strict`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Strict {
+    /// Whether a new access key without stated rights is refused. Otherwise it is an administrator.
+    pub strict: bool,
+}
+
 /// The response of `POST rotation`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rotation {

@@ -278,6 +278,10 @@ fn describe(fact: &mut Fact, command: &Command) {
             detail.configuration = configuration(command);
         }
         Op::Operate(Operate::RevokeGatewayToken(id)) => *key = format!("gateway-token/{id:016x}"),
+        Op::Operate(Operate::SetStrict(is_on)) => {
+            *key = format!("strict/{}", if *is_on { "on" } else { "off" });
+            detail.configuration = configuration(command);
+        }
         Op::Operate(Operate::SetQkdPolicy(..)) => {
             *key = "qkd".to_owned();
             detail.configuration = configuration(command);

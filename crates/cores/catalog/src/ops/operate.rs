@@ -1,14 +1,15 @@
-//! `*` The maintenance permit, revoked gateway tokens, and QKD policies.
+//! `*` The maintenance permit, revoked gateway tokens, QKD policies and strict mode.
 
 use types::command::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MAX};
 use types::groups::GroupState;
 use types::state::Table;
 use types::{Outcome, Refusal};
 
+use super::standing::ensure_root;
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups;
-use crate::rows::{MaintenanceRow, QkdRow, RevokedTokenRow, key};
+use crate::rows::{MaintenanceRow, QkdRow, RevokedTokenRow, StrictRow, key};
 
 /// Repeating any of these commands changes nothing, so a client may retry after an unknown outcome.
 pub(crate) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
@@ -26,6 +27,10 @@ pub(crate) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
             run.draft.delete(Table::Catalog, key::maintenance());
         }
         Operate::EndMaintenance(_) => {}
+        Operate::SetStrict(is_on) => {
+            ensure_root(run)?;
+            run.draft.put_row(key::STRICT.to_vec(), &StrictRow { is_on });
+        }
         Operate::SetQkdPolicy(scope, policy) => set_qkd_policy(run, scope, policy)?,
         Operate::RevokeGatewayToken(id) if run.draft.row::<RevokedTokenRow>(&key::revoked_token(id))?.is_some() => {}
         Operate::RevokeGatewayToken(id) => {

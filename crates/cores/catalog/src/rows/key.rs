@@ -131,6 +131,8 @@ pub(crate) fn token(name: &[u8; 32]) -> Vec<u8> {
     [&[TOKEN][..], name].concat()
 }
 
+pub(crate) const STRICT: &[u8] = b"Ds";
+
 pub(crate) fn qkd() -> Vec<u8> {
     vec![QKD]
 }

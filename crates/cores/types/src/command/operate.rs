@@ -72,4 +72,7 @@ pub enum Operate {
     /// Sets a QKD policy, or removes it.
     #[n(10)]
     SetQkdPolicy(#[n(0)] QkdScope, #[n(1)] Option<QkdPolicy>),
+    /// Sets whether a new access key must state its rights. Only the root group executes it.
+    #[n(11)]
+    SetStrict(#[n(0)] bool),
 }

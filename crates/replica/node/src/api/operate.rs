@@ -83,6 +83,17 @@ impl Node {
         self.group().state.read(|rows| query::is_token_revoked(rows, id))
     }
 
+    /// Sets whether a new access key must state its rights.
+    #[boxed]
+    pub async fn set_strict(&self, principal: &str, is_on: bool) -> Result<(), OperateError> {
+        self.operate(principal, Operate::SetStrict(is_on)).await
+    }
+
+    /// Whether a new access key must state its rights, as far as this node of the root group knows.
+    pub fn is_strict(&self) -> Result<bool, ReadError> {
+        self.group().state.read(|rows| query::is_strict(rows))
+    }
+
     /// Sets a QKD policy for the whole cluster, or removes it.
     #[boxed]
     pub async fn set_qkd_policy(

@@ -70,11 +70,15 @@ impl NativeRoutes {
         if is_generated && !new.if_absent {
             self.expect_groups_for_secret(context, &id).await?;
         }
+        let must_exist = rights.is_none() && self.is_strict().await?;
         let sealed = self.node.seal_secret(&id, &secret);
         let change = |before: Option<PutKey>| {
             if new.if_absent && before.is_some() {
                 let message = format!("The access key {id} exists already.");
                 return Err(error::custom(ACCESS_KEY_EXISTS, StatusCode::CONFLICT, message));
+            }
+            if must_exist && before.is_none() {
+                return Err(super::strict::rights_required());
             }
             let mut key = before.unwrap_or_else(|| PutKey {
                 access_key: id.clone(),

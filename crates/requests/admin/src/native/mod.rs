@@ -30,6 +30,7 @@ mod roles;
 mod route;
 mod snapshots;
 mod storage;
+mod strict;
 mod targets;
 mod timeline;
 mod transaction;
@@ -160,6 +161,8 @@ impl NativeRoutes {
             (Method::POST, Route::SecretCheck(key)) => self.check_secret(&context, &decode(key)?),
             (Method::POST, Route::KeySecret(key)) => Box::pin(self.rotate_secret(&context, &decode(key)?)).await,
             (Method::POST, Route::AccessCheck) => Box::pin(self.check_request(&context)).await,
+            (Method::GET, Route::Strict) => Box::pin(self.show_strict()).await,
+            (Method::PUT, Route::Strict) => Box::pin(self.set_strict(&context)).await,
             (Method::GET, Route::Roles) => Box::pin(self.list_roles()).await,
             (Method::GET, Route::Role(name)) => Box::pin(self.show_role(&decode(name)?)).await,
             (Method::PUT, Route::Role(name)) => Box::pin(self.put_role(&context, &decode(name)?)).await,

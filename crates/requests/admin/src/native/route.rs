@@ -27,6 +27,7 @@ pub(super) enum Route<'a> {
     KeySecret(&'a str),
     SecretCheck(&'a str),
     AccessCheck,
+    Strict,
     Roles,
     Role(&'a str),
     Rotation,
@@ -78,6 +79,7 @@ impl<'a> Route<'a> {
             "policy" => Self::Policy,
             "keys" => Self::Keys,
             "access-check" => Self::AccessCheck,
+            "strict" => Self::Strict,
             "roles" => Self::Roles,
             "rotation" => Self::Rotation,
             "release" => Self::Release,
@@ -148,7 +150,7 @@ impl<'a> Route<'a> {
             Self::Proof(_) => "NativeProof",
             Self::Place(_) => "NativePlace",
             Self::Erasures | Self::Erasure(_) => "NativeErasure",
-            Self::Keys | Self::Key(_) | Self::KeySecret(_) | Self::SecretCheck(_) => "NativeKeys",
+            Self::Keys | Self::Key(_) | Self::KeySecret(_) | Self::SecretCheck(_) | Self::Strict => "NativeKeys",
             Self::Roles | Self::Role(_) => "NativeRoles",
             Self::AccessCheck => "NativeAccessCheck",
             Self::Rotation => "NativeRotation",
@@ -198,7 +200,7 @@ impl<'a> Route<'a> {
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Groups | Self::BucketGroups(_) | Self::Locations | Self::Moves | Self::Jobs => Right::MonitorToRead,
-            Self::Timeline | Self::Gateways => Right::MonitorToRead,
+            Self::Timeline | Self::Gateways | Self::Strict => Right::MonitorToRead,
             Self::Group(_) | Self::Location(_) | Self::Move(_) => Right::Administer,
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) | Self::LeadingSlash(_) => {
                 Right::Administer

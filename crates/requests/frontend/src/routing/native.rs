@@ -36,8 +36,8 @@ pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> 
         ));
     }
     // In another group, a transaction would be refused only after its keys and bodies had reached that group's journal.
-    // Only the root knows the S3 region that a new location must keep.
-    let is_fixed = route == "txn" || (route == "locations" && plan.need == Need::Root);
+    // Only the root knows the S3 region that a new location must keep, and strict mode.
+    let is_fixed = matches!(route, "txn" | "strict") || (route == "locations" && plan.need == Need::Root);
     if head.headers.contains_key(MEMBER_HEADER) && !head.headers.contains_key(GROUP_HEADER) {
         return Err(s3_error!(InvalidArgument, "x-entangle-member needs x-entangle-group."));
     }
@@ -114,7 +114,7 @@ fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
     let need = match (name, method.is_safe()) {
         ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "leading-slashes" | "founding" | "moves", _)
         | ("groups" | "locations" | "targets", false) => Need::Root,
-        ("last-backup", _) => Need::Root,
+        ("last-backup" | "strict", _) => Need::Root,
         ("tokens", _) if method == Method::DELETE => Need::Root,
         ("txn", false) => return Need::Here.peeking(Peek::Transaction),
         ("access-check", false) => return Need::Root.peeking(Peek::AccessCheck),

@@ -210,6 +210,8 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeTile", "GET $N/tile/0/000", "", Monitor, ""),
     ("NativeMembers", "GET $N/members", "", Monitor, ""),
     ("NativeStatus", "GET $N/gateways", "", Monitor, ""),
+    ("NativeKeys", "GET $N/strict", "", Monitor, ""),
+    ("NativeKeys", "PUT $N/strict", "{}", Admin, ""),
     ("NativeMembers", "GET $N/qkd", "", Monitor, ""),
     ("NativeMembers", "POST $N/qkd", "{}", Admin, ""),
     ("NativeMembers", "POST $N/upgrade", "", Admin, ""),
