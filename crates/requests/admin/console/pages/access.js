@@ -57,7 +57,30 @@ export function accessPage({ session, signal }) {
       },
       loaded(signal, () => roles(session, signal)),
     ),
+    loaded(signal, () => strictMode(session, signal)),
   ];
+}
+
+/**
+ * @param {Session} session
+ * @param {AbortSignal} signal
+ */
+async function strictMode(session, signal) {
+  // The root group may run an older release, which has no strict mode.
+  /** @type {{ strict: boolean }} */
+  const { strict } = (await unless(get("strict", signal), 404)) ?? { strict: false };
+  const effect = (/** @type {boolean} */ isOn) =>
+    `A key that a command or a script adds without stating its rights ${isOn ? "is refused" : "can do everything"}.`;
+  const action = strict ? "Turn off" : "Turn on";
+  const change = () =>
+    confirm({ title: `${action} strict mode?`, action }, effect(!strict), async () => {
+      await native("PUT", "strict", { strict: !strict });
+      reload();
+    });
+  return card(
+    { title: "Strict mode", actions: session.admin && button(action, change, { about: "strict mode" }) },
+    facts([[strict ? "On" : "Off", effect(strict)]]),
+  );
 }
 
 /**

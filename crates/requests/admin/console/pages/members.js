@@ -1,19 +1,32 @@
 // Members, the links between them, and gateways.
 
-import { get, native } from "../api.js";
+import { get, native, unless } from "../api.js";
 import { activity, isFull, membersOf, pairsOf, status } from "../cluster.js";
-import { ask, confirm, labelled, select, show } from "../dialogs.js";
+import { ask, confirm, field, labelled, select, show } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, counted, duration, microseconds, offset, words } from "../format.js";
 import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
 
 /** @typedef {Members["nodes"][0]} DirectoryNode */
+/** @typedef {{ address: string, token: string, data_only?: boolean }} Gateway */
+
+/** The cluster version that knows data-only tokens. */
+const RESTRICTED_TOKENS = 8;
+/** @type {[string, string][]} */
+const LIFETIMES = [
+  ["900", "15 minutes"],
+  ["86400", "one day"],
+  ["604800", "seven days"],
+];
 
 /** @param {View} view */
 export function membersPage({ session, signal }) {
   const draw = async () => {
     /** @type {[Status, Members]} */
     const [now, directory] = await Promise.all([status(), get("members", signal)]);
+    // A member of an older release lacks the route, and knows no data-only tokens.
+    /** @type {{ gateways: Gateway[] } | undefined} */
+    const listed = now.mesh?.gateways?.length ? await unless(get("gateways", signal), 404) : undefined;
     const members = membersOf(now);
     const waiting = directory.nodes.filter(({ member, departed }) => !member && !departed);
     const memberRow = (/** @type {import("../cluster.js").Member} */ member) => {
@@ -103,9 +116,9 @@ export function membersPage({ session, signal }) {
           {
             title: "Gateways",
             note: "Stateless S3 front ends that are connected to this node",
-            actions: canIssue && button("Add a gateway", addGateway, { icon: "plus" }),
+            actions: canIssue && button("Add a gateway", () => addGateway(directory.logic), { icon: "plus" }),
           },
-          gateways(now, session),
+          gateways(listed?.gateways ?? now.mesh.gateways ?? [], session),
         ),
     ];
   };
@@ -133,11 +146,10 @@ function links(members) {
 }
 
 /**
- * @param {Status} now
+ * @param {Gateway[]} connected
  * @param {Session} session
  */
-function gateways(now, session) {
-  const connected = now.mesh?.gateways ?? [];
+function gateways(connected, session) {
   if (!connected.length)
     return empty(
       "members",
@@ -150,12 +162,13 @@ function gateways(now, session) {
       `Every gateway that uses the token ${token} is disconnected and exits.`,
       () => native("DELETE", `tokens/${token}`),
     );
-  const rows = connected.map(({ address, token }) => [
+  const rows = connected.map(({ address, token, data_only }) => [
     h("code", "", address),
     h("code", "", token),
+    data_only ? badge("good", "Data only") : badge("warn", "Data and administration"),
     session.admin && button("Revoke token", () => revoke(token), { style: "quiet caution", about: token }),
   ]);
-  return table([["Address", "wide"], ["Token ID"], ["Actions", "tools"]], rows);
+  return table([["Address", "wide"], ["Token ID"], ["Token allows"], ["Actions", "tools"]], rows);
 }
 
 /**
@@ -206,26 +219,49 @@ function addNode() {
     ["member", "Becomes an additional member"],
     ["node", "Waits, to replace a member"],
   ]);
-  ask({ title: "Add a node", action: "Create token" }, labelled("The new node", roles), (value) =>
-    issue(
-      value("role"),
-      "entangle serve --name NAME --region REGION --join @token",
-      "It admits one node and expires in seven days.",
+  const fields = [
+    labelled("The new node", roles),
+    labelled("The token expires in", select({ name: "valid" }, LIFETIMES)),
+    field(
+      "Fingerprint (optional)",
+      { name: "fingerprint" },
+      "Run “entangle cluster fingerprint” on the new machine. The token is then useless on any other.",
     ),
+  ];
+  ask({ title: "Add a node", action: "Create token" }, fields, (value) => {
+    const fingerprint = value("fingerprint").trim() || undefined;
+    const seconds = Number(value("valid"));
+    // A member of an older release knows only days.
+    const lifetime = seconds % 86400 ? { valid_s: seconds } : { days: seconds / 86400 };
+    return issue(
+      { role: value("role"), fingerprint, ...lifetime },
+      "entangle serve --name NAME --region REGION --join @token",
+      `It admits ${fingerprint ? "only that" : "one"} node and expires in ${new Map(LIFETIMES).get(value("valid"))}.`,
+    );
+  });
+}
+
+/** @param {number} clusterVersion */
+function addGateway(clusterVersion) {
+  const isDataOnly = clusterVersion >= RESTRICTED_TOKENS;
+  const scope = isDataOnly
+    ? "It allows no administration."
+    : "It allows administration, because data-only tokens need “entangle cluster upgrade”.";
+  return issue(
+    { role: "gateway", data_only: isDataOnly || undefined },
+    "entangle gateway --join @token",
+    `It admits any number of gateways until you revoke it. ${scope}`,
   );
 }
 
-const addGateway = () =>
-  issue("gateway", "entangle gateway --join @token", "It admits any number of gateways until you revoke it.");
-
 /**
- * @param {string} role
+ * @param {object} request
  * @param {string} command
  * @param {string} validity
  */
-async function issue(role, command, validity) {
+async function issue(request, command, validity) {
   /** @type {{ token: string }} */
-  const { token } = await native("POST", "tokens", { role });
+  const { token } = await native("POST", "tokens", request);
   const advice = h(
     "p",
     "",
