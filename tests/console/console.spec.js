@@ -295,6 +295,11 @@ test("manages vaults, scrubs, roles, gateways and the autopilot", async () => {
   await button("Create role").click();
   await submit("Create", { Name: "reader", "Bucket and prefix": "photos", "Trusted access keys": ADMIN.access_key });
   expect(await cluster.native("GET", "roles/reader")).toMatchObject({ rights: { allow: ["read:s3://photos"] } });
+  for (const action of ["Turn on", "Turn off"]) {
+    await button(`${action} strict mode`).click();
+    await submit(action);
+    expect(await cluster.native("GET", "strict")).toEqual({ strict: action === "Turn on" });
+  }
 
   await visit(page, "autopilot");
   await button("Change mode").click();
@@ -307,6 +312,7 @@ test("manages vaults, scrubs, roles, gateways and the autopilot", async () => {
   const token = await dialog().locator(".copyable code").first().textContent();
   await button("Done").click();
   const gateway = await cluster.spawn("gateway", "--join", token, "--s3", "127.0.0.1:0", "--admin", "off");
+  await expect(page.getByText("Data only", { exact: true })).toBeVisible();
   await button(`Revoke token ${gateway.token_id}`).click();
   await submit("Revoke");
   await expect(page.getByText("No gateways")).toBeVisible();

@@ -7,7 +7,9 @@ use api::audit::{LogPage, LogQuery};
 use api::autopilot::{Explanation, History, ModeSet, Overview, SetMode, Trace};
 use api::buckets::{Bucket, SetInlineLimit, SetLeadingSlash, SetQuota, Usage};
 use api::check::{AccessCheck, AccessResult};
-use api::cluster::{ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetStrict, SetZone, Strict, Token, TokenRequest, Zones};
+use api::cluster::{
+    ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetStrict, SetZone, Strict, Token, TokenRequest, Zones,
+};
 use api::disks::{DiskChange, Disks};
 use api::gateway::GatewayStatus;
 use api::identity::{

@@ -35,7 +35,8 @@ pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
 pub(crate) use cluster::{
     ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,
-    ClusterRescueArgs, ClusterRevokeArgs, ClusterSalvageArgs, ClusterStrictArgs, ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
+    ClusterRescueArgs, ClusterRevokeArgs, ClusterSalvageArgs, ClusterStrictArgs, ClusterTokenArgs, ClusterZoneArgs,
+    MaintenanceCommand,
 };
 pub(crate) use disks::{DiskArgs, DiskCommand};
 pub(crate) use erase::EraseArgs;

@@ -48,8 +48,8 @@ use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
 
 use crate::rows::{
-    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow, StrictRow,
-    RotationRow, Row, TokenRow, UploadRow, ZoneRow, key,
+    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow,
+    RotationRow, Row, StrictRow, TokenRow, UploadRow, ZoneRow, key,
 };
 use crate::{check, retry};
 use scan::all;

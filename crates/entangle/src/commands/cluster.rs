@@ -78,7 +78,8 @@ pub(super) fn run_token(args: &ClusterTokenArgs, console: Console) -> anyhow::Re
         (_, true) => TokenRole::Member,
         _ => TokenRole::Node,
     };
-    let mut new = NewToken::from(TokenRequest { role, days: args.days.and_then(NonZeroU16::new), address, group: None });
+    let mut new =
+        NewToken::from(TokenRequest { role, days: args.days.and_then(NonZeroU16::new), address, group: None });
     (new.valid_s, new.data_only) = (args.valid, args.data_only);
     new.fingerprint = args.fingerprint.map(|fingerprint| fingerprint.to_string());
     let token = issue_token_for(&keys, &new)?;
@@ -88,15 +89,22 @@ pub(super) fn run_token(args: &ClusterTokenArgs, console: Console) -> anyhow::Re
         return Ok(Report::done(json, text));
     }
     let note = if args.gateway {
-        let scope = if args.data_only { "It allows no administration" } else { "Without --data-only, it allows administration" };
+        let scope = if args.data_only {
+            "It allows no administration"
+        } else {
+            "Without --data-only, it allows administration"
+        };
         format!(
             "{scope}.\nAny number of gateways can use it. Revoke it with `entangle cluster revoke {:016x}`.\n  \
              ENTANGLE_JOIN=… entangle gateway --s3 ADDRESS",
             token.id()
         )
     } else {
-        format!("It admits one node until {}. On the new machine, with an empty data directory:\n  \
-         ENTANGLE_JOIN=… entangle serve --data DIR --region REGION --mesh-advertise HOST:PORT", crate::when::format(token.expires_s().saturating_mul(1000)))
+        format!(
+            "It admits one node until {}. On the new machine, with an empty data directory:\n  \
+         ENTANGLE_JOIN=… entangle serve --data DIR --region REGION --mesh-advertise HOST:PORT",
+            crate::when::format(token.expires_s().saturating_mul(1000))
+        )
     };
     Ok(Report::done(json, format!("{text}\n\n{}", console.style.dim(&note))))
 }

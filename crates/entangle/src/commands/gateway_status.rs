@@ -18,12 +18,17 @@ pub(super) async fn add_to_status(remote: &Remote, report: &mut Report) {
             }
             for ((is_data_only, token), count) in counts {
                 let scope = if is_data_only { "is data-only" } else { "allows administration" };
-                lines += &format!("  {} with the token {token}, which {scope}\n", counted(count, "gateway", "gateways"));
+                lines +=
+                    &format!("  {} with the token {token}, which {scope}\n", counted(count, "gateway", "gateways"));
             }
             report.json["gateways"] = json!(listed.gateways);
         }
-        Err(error) if is_unknown_route(&error) => lines += "  in this release, every gateway token allows administration\n",
-        Err(error) => lines += &format!("  the gateways' tokens could not be checked: {}\n", escaped(&error.to_string())),
+        Err(error) if is_unknown_route(&error) => {
+            lines += "  in this release, every gateway token allows administration\n"
+        }
+        Err(error) => {
+            lines += &format!("  the gateways' tokens could not be checked: {}\n", escaped(&error.to_string()))
+        }
     }
     report.text = format!("{}\n\n{lines}", report.text.trim_end());
 }

@@ -237,7 +237,12 @@ fn describe_losses(losses: &Losses) -> String {
 
 fn token_request(args: &TokenArgs, role: TokenRole) -> Result<NewToken, Failure> {
     let checked = |text: &String| reached(&Sourced { text: text.clone(), origin: Origin::Flag("address") });
-    let mut new = NewToken::from(TokenRequest { role, days: args.days, address: args.address.as_ref().map(checked).transpose()?, group: None });
+    let mut new = NewToken::from(TokenRequest {
+        role,
+        days: args.days,
+        address: args.address.as_ref().map(checked).transpose()?,
+        group: None,
+    });
     new.valid_s = args.valid;
     Ok(new)
 }

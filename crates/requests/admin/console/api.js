@@ -4,7 +4,8 @@ export const TOKEN = "entangle-csrf-token";
 /** A read that takes longer counts as failed. Changes have no limit: adding a member can take minutes. */
 const READ_TIMEOUT_MS = 20_000;
 /** The native routes that describe or change one group. The others span the cluster, or follow their bucket. */
-const OF_ONE_GROUP = /^(status|activity|jobs|gateways|members|tokens$|storage|scrub|autopilot|zones|checkpoint|policy|log)/;
+const OF_ONE_GROUP =
+  /^(status|activity|jobs|gateways|members|tokens$|storage|scrub|autopilot|zones|checkpoint|policy|log)/;
 // DOMParser needs a Trusted Types policy even for XML. No other code can use or create one.
 const xmlPolicy = globalThis.trustedTypes?.createPolicy("s3-xml", { createHTML: (text) => text });
 

@@ -38,6 +38,8 @@ fn requests_refuse_unknown_fields_and_responses_ignore_them() {
     assert!(refuses::<NewRole>(json!({ "rights": rights })));
     assert!(refuses::<StorageChange>(json!({ "drain": { "name": "a", "now": true } })));
     assert!(refuses::<TokenRequest>(json!({ "role": "witness" })));
+    assert!(refuses::<api::tokens::NewToken>(json!({ "role": "gateway", "read_only": true })));
+    assert!(!refuses::<api::tokens::NewToken>(json!({ "role": "gateway", "days": 1, "data_only": true })));
     assert!(!refuses::<Rights>(rights));
 }
 

@@ -90,9 +90,14 @@ async fn follow_upload(
             UploadCall::Probe(vault, token) => channel.send(node.has_probe(&vault, token).await).await?,
             UploadCall::Signatures(signatures) => {
                 let chain = chain.as_mut().ok_or(Broken)?;
-                signatures.iter().try_for_each(|claimed| chain.verify(claimed)).map_err(|fault| error::fault(&fault))?;
+                signatures
+                    .iter()
+                    .try_for_each(|claimed| chain.verify(claimed))
+                    .map_err(|fault| error::fault(&fault))?;
             }
-            UploadCall::Finish(_) if chain.as_ref().is_some_and(|chain| !chain.is_complete()) => return Err(Broken.into()),
+            UploadCall::Finish(_) if chain.as_ref().is_some_and(|chain| !chain.is_complete()) => {
+                return Err(Broken.into());
+            }
             UploadCall::Finish(received) if left == 0 && pending.is_empty() => return Ok(received),
             UploadCall::Finish(_) => return Err(Broken.into()),
             UploadCall::Fail(failure) => return Err(failure.into()),

@@ -60,10 +60,11 @@ impl Forwarded {
             client: words.next().and_then(|client| client.parse().ok()),
             is_secure: words.next() == Some("https"),
             allows_administration: words.next() == Some("all"),
-            offer: words
-                .next()
-                .and_then(|id| hex::FromHex::from_hex(id).ok())
-                .map(|id| Offer { id, has_vaults: words.next() == Some("vaults"), reports_signatures: words.next() == Some("signatures") }),
+            offer: words.next().and_then(|id| hex::FromHex::from_hex(id).ok()).map(|id| Offer {
+                id,
+                has_vaults: words.next() == Some("vaults"),
+                reports_signatures: words.next() == Some("signatures"),
+            }),
         }
     }
 }

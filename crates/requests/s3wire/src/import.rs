@@ -27,7 +27,10 @@ pub fn of_headers(headers: &HeaderMap) -> S3Result<Option<Attributes>> {
 pub fn refuse_through_gateway(headers: &HeaderMap, forwarded: Option<&Forwarded>) -> S3Result<()> {
     let is_data_only = forwarded.is_some_and(|forwarded| !forwarded.allows_administration);
     if is_data_only && find(headers, IMPORT_HEADER).is_some() {
-        return Err(s3_error!(AccessDenied, "Import through a member, or start the gateway with --allow-admin and a token that is not data-only."));
+        return Err(s3_error!(
+            AccessDenied,
+            "Import through a member, or start the gateway with --allow-admin and a token that is not data-only."
+        ));
     }
     Ok(())
 }

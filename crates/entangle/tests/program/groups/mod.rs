@@ -12,6 +12,7 @@ mod recovery;
 mod retention;
 mod rollback;
 pub(crate) mod routing;
+mod tokens;
 
 use std::collections::BTreeMap;
 use std::fs;

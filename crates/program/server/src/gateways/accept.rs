@@ -133,7 +133,8 @@ impl Acceptor {
         // A member of this group only passes on the requests of clients, so it does not reach what groups exchange.
         let peer = pass.node().filter(|peer| GroupId::of(*peer) != self.node.group_id());
         if pass.node().is_none() {
-            let connected = ConnectedGateway { address: link.address().to_string(), token: format!("{:016x}", pass.id()) };
+            let connected =
+                ConnectedGateway { address: link.address().to_string(), token: format!("{:016x}", pass.id()) };
             self.connected.tokens.lock().insert(link.address(), Gateway::new(connected, pass.is_data_only()));
         }
         let (mut confirmation, mut control) = tokio::io::split(control);

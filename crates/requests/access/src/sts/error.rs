@@ -54,7 +54,9 @@ impl StsError {
             Self::InvalidAction => ("InvalidAction", bad),
             Self::Unsigned => ("MissingAuthenticationToken", forbidden),
             Self::Validation(_) => ("ValidationError", bad),
-            Self::Denied(_) | Self::Forbidden(_) | Self::Distrusted(_) | Self::DataOnlyGateway => ("AccessDenied", forbidden),
+            Self::Denied(_) | Self::Forbidden(_) | Self::Distrusted(_) | Self::DataOnlyGateway => {
+                ("AccessDenied", forbidden)
+            }
             Self::PolicyTooLarge => ("PackedPolicyTooLarge", bad),
             Self::InvalidToken(_) | Self::OtherIssuer(_) | Self::OtherAudience(_) => ("InvalidIdentityToken", bad),
             Self::ExpiredToken => ("ExpiredTokenException", bad),

@@ -220,7 +220,11 @@ impl Sts {
 /// A gateway reads the credentials that it passes on, and could administer with them at a member.
 fn refuse_disclosure(head: &Parts, role: Option<&RoleRow>) -> Result<(), StsError> {
     let administers = role.is_some_and(|row| row.role.rights.cluster == ClusterRight::Administer);
-    if administers && head.extensions.get::<DataOnlyToken>().is_some() { Err(StsError::DataOnlyGateway) } else { Ok(()) }
+    if administers && head.extensions.get::<DataOnlyToken>().is_some() {
+        Err(StsError::DataOnlyGateway)
+    } else {
+        Ok(())
+    }
 }
 
 fn elements(pairs: &[(&str, &str)]) -> String {

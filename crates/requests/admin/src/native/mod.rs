@@ -202,7 +202,9 @@ impl NativeRoutes {
             (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context, is_forced(&request.uri))).await,
             (Method::GET, Route::Qkd) => Box::pin(self.qkd_policies()).await,
             (Method::POST, Route::Qkd) => Box::pin(self.set_qkd_policy(&context)).await,
-            (Method::GET, Route::Gateways) => json(StatusCode::OK, &self.links.as_ref().map(LinksReport::gateways).unwrap_or_default()),
+            (Method::GET, Route::Gateways) => {
+                json(StatusCode::OK, &self.links.as_ref().map(LinksReport::gateways).unwrap_or_default())
+            }
             (Method::POST, Route::Tokens) => Box::pin(self.issue_token(&context)).await,
             (Method::DELETE, Route::Token(id)) => Box::pin(self.revoke_token(&context, id)).await,
             (Method::POST, Route::Backup) => Box::pin(self.export(&context, keys::principal(&request))).await,

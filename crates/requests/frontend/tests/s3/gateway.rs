@@ -25,6 +25,11 @@ impl Link {
         Arc::new(Self { replica: 1, member: member.for_connection(), accepts_batches: false, streams: 0.into() })
     }
 
+    /// The gateway has a data-only token.
+    pub(crate) fn data_only(member: &ForwardedRequests, accepts_batches: bool) -> Arc<Self> {
+        Arc::new(Self { replica: 1, member: member.for_data_only_connection(), accepts_batches, streams: 0.into() })
+    }
+
     /// The streams that the gateway has opened so far.
     pub(crate) fn streams(&self) -> usize {
         self.streams.load(Ordering::Relaxed)

@@ -19,6 +19,7 @@ mod encryption;
 mod error_fields;
 mod forms;
 mod gateway;
+mod gateway_trust;
 mod group;
 mod habits;
 mod hosts;

@@ -40,7 +40,13 @@ impl SignatureChain {
 
     pub(super) fn with_signing_key(chunking: &Chunking, key: &[u8; 32]) -> Option<Self> {
         let (scope, key) = (chunking.signed.clone()?, hmac::Key::new(hmac::HMAC_SHA256, key));
-        Some(Self { key, previous: scope.seed.clone(), scope, has_last_chunk: false, awaits_trailers: chunking.trailer })
+        Some(Self {
+            key,
+            previous: scope.seed.clone(),
+            scope,
+            has_last_chunk: false,
+            awaits_trailers: chunking.trailer,
+        })
     }
 
     /// Verifies the next signature.
@@ -53,7 +59,8 @@ impl SignatureChain {
             format!("AWS4-HMAC-SHA256-PAYLOAD\n{date}\n{scope}\n{previous}\n{EMPTY_SHA256}\n{hash}")
         };
         let computed = hex::encode(hmac::sign(&self.key, text.as_bytes()).as_ref());
-        verify_slices_are_equal(computed.as_bytes(), claimed.signature.as_bytes()).map_err(|_| BodyFault::ChunkSignature)?;
+        verify_slices_are_equal(computed.as_bytes(), claimed.signature.as_bytes())
+            .map_err(|_| BodyFault::ChunkSignature)?;
         self.previous = computed;
         self.awaits_trailers &= !self.has_last_chunk;
         self.has_last_chunk |= hash == EMPTY_SHA256;

@@ -14,7 +14,9 @@ use super::join_key::Fingerprint;
 use super::keypair::{Key, PublicKey};
 use super::names::Subject;
 use super::node::Identity;
-use super::token::{Restriction, Role, Ticket, Token, bound_proof_key, check_address, gateway_proof_key, group_proof_key, proof_key};
+use super::token::{
+    Restriction, Role, Ticket, Token, bound_proof_key, check_address, gateway_proof_key, group_proof_key, proof_key,
+};
 use super::{Grant, IdentityError, files};
 use crate::links::clock::Clock;
 use crate::links::refusal::RefusalKind;
@@ -224,7 +226,8 @@ impl Authority {
         let granted = if ticket.is_of(&self.proofs, self.cluster) {
             Some(GroupId::ROOT)
         } else {
-            let is_proved = ticket.is_of(&group_proof_key(self.key.seed()), self.cluster) || ticket.is_of(&bound_proof_key(self.key.seed(), Fingerprint::of(key)), self.cluster);
+            let is_proved = ticket.is_of(&group_proof_key(self.key.seed()), self.cluster)
+                || ticket.is_of(&bound_proof_key(self.key.seed(), Fingerprint::of(key)), self.cluster);
             ticket.group_and_role().filter(|_| is_proved).map(|(group, _)| group)
         };
         let Some(granted) = granted else { return refuse(RefusalKind::TokenUnknown) };

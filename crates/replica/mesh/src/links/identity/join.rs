@@ -128,7 +128,13 @@ pub async fn join(token: &Token, name: &str, introduction: Bytes, clock: &Clock)
 
 /// Like [`join`], with the key that the token is bound to.
 #[boxed]
-pub async fn join_with_key(token: &Token, key: Option<JoinKey>, name: &str, introduction: Bytes, clock: &Clock) -> Result<Welcome, JoinError> {
+pub async fn join_with_key(
+    token: &Token,
+    key: Option<JoinKey>,
+    name: &str,
+    introduction: Bytes,
+    clock: &Clock,
+) -> Result<Welcome, JoinError> {
     if !names::is_name(name) {
         return Err(JoinError::Unusable(format!(
             "`{name}` cannot be a node's name: it has 1 to 63 lower-case letters, digits and hyphens"

@@ -72,7 +72,8 @@ impl FromStr for Fingerprint {
     type Err = IdentityError;
 
     fn from_str(text: &str) -> Result<Self, IdentityError> {
-        let rule = "a fingerprint has 32 hexadecimal digits; print it with `entangle cluster fingerprint` on the new node";
+        let rule =
+            "a fingerprint has 32 hexadecimal digits; print it with `entangle cluster fingerprint` on the new node";
         let mut bytes = [0; 16];
         let digits = text.trim_start_matches('\u{feff}').trim();
         hex::decode_to_slice(digits, &mut bytes).map_err(|_| IdentityError::Unusable(rule.to_owned()))?;

@@ -453,7 +453,8 @@ mod tests {
         let (keys, clock) = (tempfile::tempdir().unwrap(), Clock::system());
         let authority = Authority::init(keys.path(), ClusterId([1; 16]), &clock).unwrap();
         let grant = Grant { addresses: vec!["a.example:9700".to_owned()], valid_s: 60 };
-        let issue = |role, restriction| authority.issue_group_token(GroupId(2), role, Some(restriction), &grant, &clock);
+        let issue =
+            |role, restriction| authority.issue_group_token(GroupId(2), role, Some(restriction), &grant, &clock);
         let bound = Restriction::Node(Fingerprint::of(NODE));
         assert!(issue(Role::Gateway, bound).is_err() && issue(Role::Node, Restriction::DataOnly).is_err());
 
@@ -496,7 +497,10 @@ mod tests {
             assert_eq!((token.group(), token.role()), (GroupId(group), role));
             assert_eq!(authority.know(&token.ticket, NODE, "a", clock.now_s()), Ok(GroupId(group)));
             token.ticket.0[3] ^= 4;
-            assert_eq!(authority.know(&token.ticket, NODE, "a", clock.now_s()).unwrap_err().0, RefusalKind::TokenUnknown);
+            assert_eq!(
+                authority.know(&token.ticket, NODE, "a", clock.now_s()).unwrap_err().0,
+                RefusalKind::TokenUnknown
+            );
         }
     }
 }
