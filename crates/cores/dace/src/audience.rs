@@ -84,7 +84,7 @@ impl Core {
     /// Whether the coordinator needs this replica's ack, or the decisions that precede it in the journal.
     fn is_ack_awaited(&self, known: &Known, slots: &[Slot]) -> bool {
         let is_recent = |slot: &Slot| self.frontier.at(*slot).0.plus_ns(RECENT_NS) > known.t0;
-        known.quorum & (bit(self.me) | self.suspects) != 0 || slots.iter().any(is_recent)
+        known.quorum & (bit(self.me) | self.suspects | self.slow) != 0 || slots.iter().any(is_recent)
     }
 
     /// The other coordinators with a pending command in these slots. `None` if there are too many commands to look at.

@@ -138,6 +138,8 @@ pub(crate) struct Known {
     pub(crate) postponements: u8,
     /// How often its coordinator has waited another timeout for a slow quorum.
     pub(crate) quorum_waits: u8,
+    /// Whether its recovery was brought forward because a slow member led it.
+    pub(crate) is_taken_over: bool,
     /// The slots in which readers beside the loop wait for it.
     pub(crate) pended: Option<SlotSet>,
     /// How often it was asked for by its id.
@@ -178,6 +180,7 @@ impl Known {
             attempts: 0,
             postponements: 0,
             quorum_waits: 0,
+            is_taken_over: false,
             pended: None,
             fetches: 0,
             fetches_at: None,

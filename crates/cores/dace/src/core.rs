@@ -24,6 +24,7 @@ use crate::output::{Output, Record};
 use crate::read::Reads;
 use crate::readings::{Readings, Verdict};
 use crate::settled::{Answers, Settled};
+use crate::slow::Budget;
 use crate::status::{Counters, Phase};
 use crate::timer::{Timers, Timing};
 use crate::vouch::Vouched;
@@ -73,6 +74,9 @@ pub struct Core {
     pub(crate) echo_quorum: Option<u64>,
     /// Members under suspicion, as a mask.
     pub(crate) suspects: u64,
+    /// Slow and stalled members, as a mask. It may include this replica.
+    pub(crate) slow: u64,
+    pub(crate) budget: Budget,
     /// How far the promise stays behind the clock, in ns.
     pub(crate) promise_lag_ns: u64,
     /// How far ahead of the clock a proposal begins in slots that this replica has to itself, in ns.
@@ -194,6 +198,8 @@ impl Core {
             preference: (0..n).filter(|member| *member != me).collect(),
             echo_quorum: None,
             suspects: 0,
+            slow: 0,
+            budget: Budget::default(),
             promise_lag_ns: 0,
             ahead_ns: 0,
             held: BTreeSet::new(),
@@ -364,6 +370,7 @@ impl Core {
         self.clock.advance(now);
         if suspected {
             self.hasten(member);
+            self.take_over_all();
             self.fetch_from_others(member);
         }
         self.advance();

@@ -23,7 +23,8 @@ impl Core {
 
     /// Asks for a command once its coordinator's journal has had time to deliver it.
     pub(crate) fn fetch_soon(&mut self, id: CommandId) {
-        self.arm_fetch(if self.suspects_coordinator(id) { 0 } else { self.timing.fetch_ns }, id);
+        let is_urgent = self.suspects_coordinator(id) || self.is_slow(id.replica);
+        self.arm_fetch(if is_urgent { 0 } else { self.timing.fetch_ns }, id);
     }
 
     /// A member came under suspicion: asks at once for its commands that are unknown or undecided here.
@@ -60,7 +61,8 @@ impl Core {
     /// coordinator is suspected, every other request goes to the first of them that is not.
     pub(crate) fn fetch(&mut self, id: CommandId) {
         let (is_needed, is_urgent) = (self.needs_fetch(id), self.suspects_coordinator(id));
-        let is_on_its_way = self.is_proposal_on_its_way(id);
+        let is_hedged = is_needed && self.is_slow(id.replica) && self.budget.spend(0);
+        let is_on_its_way = !is_hedged && self.is_proposal_on_its_way(id);
         let Some(known) = self.commands.at_mut(id) else { return };
         known.fetches_at = None;
         if !is_needed {

@@ -59,6 +59,7 @@ mod replica;
 mod restore;
 mod settled;
 mod slot_table;
+mod slow;
 mod snapshot;
 mod status;
 mod stream;
@@ -81,6 +82,7 @@ pub use self::replica::{
     ReplicaOutput, SetUp, Standing, Stored, Vouch,
 };
 pub use self::restore::{RestoreError, RestoreFault};
+pub use self::slow::SlowMutant;
 pub use self::status::{Counters, Phase, Status};
 pub use self::stream::{Beat, Behind, Hello, PeerBase, Refused, StreamError};
 pub use self::timer::Timing;

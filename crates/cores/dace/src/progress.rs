@@ -32,6 +32,8 @@ pub(crate) struct Progress {
     /// When the writer's last ack and its last echo of a command of this replica became durable.
     acked_ns: Option<u64>,
     echoed_ns: Option<u64>,
+    /// When any of its records about a command last became durable.
+    durable_ns: Option<u64>,
 }
 
 impl Progress {
@@ -90,6 +92,7 @@ impl Core {
     /// A record of a member has become durable.
     pub(crate) fn note_vote(&mut self, member: Member, header: &RecordHeader) {
         let (progress, now_ns) = (&mut self.journals[member].progress, Some(self.clock.mono_ns()));
+        progress.durable_ns = now_ns;
         match header.kind {
             _ if header.id.replica != self.config.replica => {}
             RecordKind::Ack => progress.acked_ns = now_ns,
@@ -119,13 +122,12 @@ impl Core {
     /// Postpones the recovery of a command if the records that decide it are probably queued. Returns whether it did.
     pub(crate) fn postpones_recovery(&mut self, id: CommandId) -> bool {
         let Some((known, coordinator)) = self.commands.at(id).zip(self.config.member(id.replica)) else { return false };
-        let leader = known.joined.checked_sub(1).map_or(coordinator as u64, |ballot| ballot % self.config.n() as u64);
-        let Ok(leader) = Member::try_from(leader) else { return false };
+        let Some(leader) = self.leader_of(id, known) else { return false };
         let is_at_work = if leader == self.me {
             let advancing = self.others().filter(|member| self.is_advancing(*member)).count();
             known.lead != Lead::None && advancing + 1 >= self.config.recovery_size()
         } else {
-            self.is_advancing(leader)
+            self.is_advancing(leader) && !(known.is_taken_over && self.slow & bit(leader) != 0)
         };
         // Queues keep their order. If a later command is decided, this one waits for something else, unless it is on
         // the slow path, whose records pass through the same queues a second time.
@@ -139,10 +141,18 @@ impl Core {
         true
     }
 
+    /// Whether a member has recently acked a command of this replica durably.
+    pub(crate) fn has_acked_within(&self, member: Member, ns: u64) -> bool {
+        self.journals[member].progress.acked_ns.is_some_and(|at_ns| self.clock.mono_ns().saturating_sub(at_ns) < ns)
+    }
+
     fn is_advancing(&self, member: Member) -> bool {
         let is_recent = |at_ns: u64| self.clock.mono_ns().saturating_sub(at_ns) < self.timing.recover_ns;
         let is_trusted = self.heeds_progress && self.suspects & bit(member) == 0;
-        is_trusted && self.journals[member].progress.advanced_ns.is_some_and(is_recent)
+        let Progress { advanced_ns, durable_ns, .. } = self.journals[member].progress;
+        // A member with a hung disk keeps sending records that never count.
+        let is_hung = self.slow & bit(member) != 0 && !durable_ns.is_some_and(is_recent);
+        is_trusted && !is_hung && advanced_ns.is_some_and(is_recent)
     }
 
     fn others(&self) -> impl Iterator<Item = Member> + '_ {

@@ -183,6 +183,12 @@ impl Core {
     /// batch of the command that needs it.
     pub(crate) fn renew_ceiling(&mut self, timestamp: Timestamp) {
         if let Some(ceiling) = self.clock.ceiling_wanted(timestamp) {
+            self.append_ceiling(ceiling);
+        }
+        assert!(self.clock.ceiling() >= timestamp.tick_end(), "the ceiling covers the tick of every attach");
+    }
+
+    pub(crate) fn append_ceiling(&mut self, ceiling: Timestamp) {
             let position = self.next_position();
             let promise = self.clock.promised();
             let mut record =
@@ -190,8 +196,6 @@ impl Core {
             record.header.aux = ceiling.0;
             self.clock.ceiling_appended(position, ceiling);
             self.append(record);
-        }
-        assert!(self.clock.ceiling() >= timestamp.tick_end(), "the ceiling covers the tick of every attach");
     }
 }
 

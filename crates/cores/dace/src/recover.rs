@@ -172,6 +172,7 @@ impl Core {
         }
         self.yield_to(id);
         self.report(id, ballot);
+        self.take_over(id);
     }
 
     /// Says how the command stands here, attaching it if it is not: it will never be acked here.
@@ -338,6 +339,7 @@ impl Core {
         }
         self.yield_to(id);
         self.accept(id, header.ballot, header.timestamp);
+        self.take_over(id);
     }
 
     /// Accepts, and says so; a replica that has not attached the command attaches it first.

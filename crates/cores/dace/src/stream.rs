@@ -504,6 +504,7 @@ impl Core {
                 } else {
                     self.consider(id);
                     self.echo(id);
+                    self.take_over(id);
                 }
             }
             RecordKind::Ack => {

@@ -71,6 +71,8 @@ pub struct Timers {
     pub trim_ns: u64,
     /// How long a lost quorum, or missing clock readings, count as a brief interruption that requests wait out.
     pub grace_ns: u64,
+    /// How long a journal flush may be outstanding before the replica counts as stalled.
+    pub stall_ns: u64,
     /// How much network time an echo commit must save. It takes one more flush and more records than the fast path.
     pub echo_margin_ns: u64,
     /// How many flushes a busy replica starts at most within the round trip to its nearest majority. Zero means any number.
@@ -95,6 +97,7 @@ impl Timers {
         snapshot_ns: 500 * MS,
         trim_ns: 100 * MS,
         grace_ns: 1_000 * MS,
+        stall_ns: 5_000 * MS,
         echo_margin_ns: 2 * MS,
         flushes_per_round_trip: 32,
     };

@@ -40,7 +40,7 @@ impl RoundTrips {
         }
         let reachable = peers.by_id.iter().filter(|(id, peer)| membership.has(**id) && peer.health.is_reachable());
         let own: Vec<(ReplicaId, u64)> =
-            reachable.filter_map(|(id, peer)| Some((*id, peer.health.round_trip_ns?))).collect();
+            reachable.filter_map(|(id, peer)| Some((*id, peer.measure.rank_ns?))).collect();
         let others = self.choose(membership, &own, context.timers.echo_margin_ns);
         context.consensus.prefer_echo(&others);
 

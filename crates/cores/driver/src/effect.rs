@@ -146,6 +146,10 @@ pub enum Observation {
     Trusted { peer: ReplicaId, was_alive: bool },
     /// [`crate::Driver::peer_health`] and [`crate::Driver::clock_report`] have new values.
     HealthUpdated,
+    /// A member, which may be this replica, has become slow, stalled or healthy.
+    ConditionChanged { member: ReplicaId, measure: crate::Measure },
+    /// Commands of this replica take the slow path, because a vote is late.
+    VotesHedged { count: u64 },
     /// A peer's journal was rolled back, and its offer was refused.
     PeerRefused { peer: ReplicaId, reason: dace::Refused },
     /// The claims of a starting peer fall short of what was read here. They may only be late.

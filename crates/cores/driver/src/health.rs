@@ -70,8 +70,8 @@ impl Health {
 
     /// A frame arrived. `is_read`: a journal of the peer is read here. `is_heartbeat`: the frame is a heartbeat of it.
     pub(crate) fn heard(&mut self, frame: &Frame, is_read: bool, is_heartbeat: bool, timers: &Timers, now_ns: u64) {
-        // A member whose journal no longer arrives must be suspected, even if its clock probes do.
-        if matches!(frame, Frame::ClockProbe { .. } | Frame::ClockReply(_)) {
+        // A member whose journal no longer arrives must be suspected, even if its probes do.
+        if matches!(frame, Frame::ClockProbe { .. } | Frame::ClockReply(_) | Frame::Probe(_)) {
             return;
         }
         self.has_heartbeats &= is_read;

@@ -10,6 +10,9 @@ use crate::context::Context;
 use crate::effect::{Effect, Observation};
 use crate::frame::{Frame, Piece};
 use crate::health::{Health, Verdict};
+use crate::measure::Measure;
+use crate::measure::outliers::Outlier;
+use crate::measure::probes::Probes;
 use crate::sessions::{Outgoing, Session, Sessions};
 
 /// While every linked peer receives heartbeats, an unchanged notice is repeated at this multiple of its interval.
@@ -28,11 +31,16 @@ pub struct PeerHealth {
     pub timeout_ns: u64,
     /// How often it was suspected for its silence and then heard again on the same link.
     pub false_suspicions: u64,
+    /// How long it takes to respond durably.
+    pub measure: Measure,
 }
 
 pub(crate) struct Peer {
     pub(crate) health: Health,
     pub(crate) sessions: Sessions,
+    pub(crate) measure: Measure,
+    pub(crate) probes: Probes,
+    pub(crate) outlier: Outlier,
     /// Until when a quorum read of the peer may be waiting for any record.
     pub(crate) reads_until_ns: u64,
     /// Whether its last notice named other members than are known here.
@@ -42,6 +50,8 @@ pub(crate) struct Peer {
 /// Every node that has had a link since the start. Only nodes with a certificate of the cluster can have one.
 pub(crate) struct Peers {
     pub(crate) by_id: BTreeMap<ReplicaId, Peer>,
+    /// The measure of this replica itself.
+    pub(crate) own: Measure,
     /// When the suspicions were last updated.
     evaluated_ns: u64,
     /// The next turn comes within this time of that, unless the process is stalled.
@@ -56,6 +66,7 @@ impl Peers {
     pub(crate) fn new(now_ns: u64) -> Self {
         Self {
             by_id: BTreeMap::new(),
+own: Measure::default(),
             evaluated_ns: now_ns,
             turn_gap_ns: 0,
             notice: None,
@@ -68,6 +79,9 @@ impl Peers {
         self.by_id.entry(id).or_insert_with(|| Peer {
             health: Health::new(&context.timers, context.now.mono_ns),
             sessions: Sessions::default(),
+measure: Measure::default(),
+probes: Probes::default(),
+outlier: Outlier::default(),
             reads_until_ns: 0,
             disagrees: false,
         })
@@ -78,6 +92,7 @@ impl Peers {
         let peer = self.get(context, id);
         core::mem::take(&mut peer.sessions).by_epoch.into_values().for_each(|session| stop_feed(context, &session));
         peer.health.set_link(has_link, &context.timers, context.now.mono_ns);
+        (peer.probes, peer.outlier) = Default::default();
     }
 
     /// Ends the sessions of an epoch that is no longer served.
@@ -174,7 +189,7 @@ impl Peers {
     /// Whether a member may soon need the votes that nobody waits for so far, because it reads or has lost its quorum.
     pub(crate) fn may_need_any_vote<W, R>(&self, context: &Context<W, R>) -> bool {
         let mut members = self.by_id.iter().filter(|(id, _)| context.membership.has(**id));
-        members.any(|(_, peer)| peer.health.is_suspected || context.now.mono_ns < peer.reads_until_ns)
+        members.any(|(_, peer)| peer.health.is_suspected || peer.measure.is_slow() || context.now.mono_ns < peer.reads_until_ns)
     }
 
     pub(crate) fn announce_soon(&mut self) {
@@ -203,11 +218,16 @@ impl Peers {
         self.by_id.get(&id).is_some_and(|peer| peer.health.is_reachable())
     }
 
-    /// The peers with a link, nearest first and those of unknown distance last.
+    /// Whether a peer is slow or stalled.
+    pub(crate) fn is_slow(&self, id: ReplicaId) -> bool {
+        self.by_id.get(&id).is_some_and(|peer| peer.measure.is_slow())
+    }
+
+    /// The peers with a link, quickest first and those of unknown distance last.
     pub(crate) fn linked(&self) -> Vec<ReplicaId> {
         let linked = self.by_id.iter().filter(|(_, peer)| peer.health.has_link);
         let mut linked: Vec<_> =
-            linked.map(|(id, peer)| (peer.health.round_trip_ns.unwrap_or(u64::MAX), *id)).collect();
+            linked.map(|(id, peer)| (peer.measure.rank_ns.unwrap_or(u64::MAX), *id)).collect();
         linked.sort_unstable();
         linked.into_iter().map(|(_, id)| id).collect()
     }
@@ -217,10 +237,10 @@ impl Peers {
         self.by_id.iter().filter(|(_, peer)| peer.health.is_reachable()).map(|(id, _)| *id).collect()
     }
 
-    /// The longest silence after which a reachable member is suspected, which includes the round trip to it.
+    /// The longest silence after which a healthy member is suspected, which includes the round trip to it.
     pub(crate) fn slowest_response_ns<W, R>(&self, context: &Context<W, R>) -> u64 {
         let members = self.by_id.iter().filter(|(id, peer)| context.membership.has(**id) && peer.health.is_reachable());
-        members.map(|(_, peer)| peer.health.response_ns()).max().unwrap_or(0)
+        members.filter(|(_, peer)| !peer.measure.is_slow()).map(|(_, peer)| peer.health.response_ns()).max().unwrap_or(0)
     }
 
     /// Counts the members for which `test` holds, and `own` if it is a member.
@@ -230,12 +250,13 @@ impl Peers {
     }
 
     pub(crate) fn health(&self, timers: &Timers, now_ns: u64) -> Vec<PeerHealth> {
-        let describe = |(id, Peer { health, sessions, .. }): (&ReplicaId, &Peer)| PeerHealth {
+        let describe = |(id, Peer { health, sessions, measure, .. }): (&ReplicaId, &Peer)| PeerHealth {
             replica: *id,
             is_suspected: health.is_suspected,
             phi: health.phi(timers, now_ns),
             timeout_ns: health.timeout_ns(sessions.is_read(), timers),
             false_suspicions: health.false_suspicions,
+measure: *measure,
         };
         self.by_id.iter().map(describe).collect()
     }

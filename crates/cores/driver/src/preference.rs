@@ -1,4 +1,4 @@
-//! Quorum preference: tells the core which members are nearest, and how far away its quorums are.
+//! Quorum preference: tells the core which members respond soonest, and how far away its quorums are.
 
 use types::limits::AHEAD_NS_MAX;
 use types::{Epoch, ReplicaId, Timestamp};
@@ -56,11 +56,12 @@ pub(crate) fn update<W, R>(
     let reachable = members.clone().filter(|(_, peer)| peer.health.is_reachable());
     let longest_ns = reachable.filter_map(|(_, peer)| peer.health.round_trip_ns).max();
     consensus.set_timing_min(longest_ns.and_then(crate::tuning::timing_min));
-    let mut members: Vec<_> = members.map(|(id, peer)| (peer.health.round_trip_ns, *id)).collect();
-    members.sort_by_key(|(round_trip_ns, id)| (round_trip_ns.is_none(), *round_trip_ns, *id));
-    let (round_trips_ns, mut nearest_first): (Vec<_>, Vec<ReplicaId>) = members.into_iter().unzip();
-    // A near member behind a narrow link would delay every write.
-    nearest_first.sort_by_key(|id| deliveries.is_lagging(now.mono_ns, *id));
+    let mut members: Vec<_> = members.collect();
+    members.sort_by_key(|(id, peer)| (peer.measure.rank_ns.unwrap_or(u64::MAX), **id));
+    let (round_trips_ns, mut nearest_first): (Vec<_>, Vec<ReplicaId>) = members.into_iter().map(|(id, peer)| (peer.health.round_trip_ns, *id)).unzip();
+    // A near member behind a narrow link would delay every write. That must not move a slow member ahead of it.
+    let is_any_lagging = nearest_first.iter().any(|id| peers.is_reachable(*id) && deliveries.is_lagging(now.mono_ns, *id));
+    nearest_first.sort_by_key(|id| deliveries.is_lagging(now.mono_ns, *id) || (peers.is_slow(*id) && is_any_lagging));
     consensus.prefer(&nearest_first);
     let f = usize::try_from(membership.f).unwrap_or(0);
     let (ahead_ns, promise_lag_ns) = distances(membership.members.len(), f, &round_trips_ns, age.take());

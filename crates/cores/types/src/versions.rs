@@ -158,3 +158,5 @@ pub const LOGIC_WITH_MEMBER_FORWARDING: u32 = 8;
 pub const LOGIC_WITH_PINNED_SNAPSHOTS: u32 = 8;
 /// The cluster version whose members delay the handovers of moves for a backup.
 pub const LOGIC_WITH_DELAYS: u32 = 8;
+/// The first cluster version whose members measure each other with `Frame::Probe`, and work around a slow one.
+pub const LOGIC_WITH_MEASURES: u32 = 8;

@@ -374,6 +374,29 @@ impl Replica {
         }
     }
 
+    /// See [`Core::set_slow`]. Has no effect on an epoch that begins later.
+    pub fn set_slow(&mut self, now: Now, replica: ReplicaId, is_slow: bool) {
+        self.now = now;
+        self.served.values_mut().for_each(|served| served.core.set_slow(now, replica, is_slow));
+        self.settle();
+    }
+
+    /// See [`Core::hedge`].
+    pub fn hedge(&mut self, now: Now, limits_ns: &[(ReplicaId, u64)], mutant: Option<crate::SlowMutant>) -> u64 {
+        self.now = now;
+        let count = self.served.values_mut().map(|served| served.core.hedge(now, limits_ns, mutant)).sum();
+        self.settle();
+        count
+    }
+
+    /// See [`Core::probe_disk`].
+    pub fn probe_disk(&mut self) {
+        if let Some(newest) = self.served.values_mut().next_back() {
+            newest.core.probe_disk();
+        }
+        self.settle();
+    }
+
     /// See [`Core::suspect`].
     pub fn suspect(&mut self, now: Now, replica: ReplicaId, suspected: bool) {
         self.now = now;

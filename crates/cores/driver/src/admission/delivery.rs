@@ -147,7 +147,7 @@ impl Deliveries {
     pub(crate) fn free_len(&self, now_ns: u64, peers: &Peers) -> u64 {
         let free = |delivery: &Delivery| delivery.limit().saturating_sub(self.proposed - delivery.confirmed);
         let is_awaited = |(member, delivery): (&ReplicaId, &Delivery)| {
-            delivery.nearly_keeps_up(now_ns, self.proposed) && peers.is_reachable(*member)
+            delivery.nearly_keeps_up(now_ns, self.proposed) && peers.is_reachable(*member) && !peers.is_slow(*member)
         };
         if self.by_member.iter().any(is_awaited) {
             return 0;

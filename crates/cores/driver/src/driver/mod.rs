@@ -22,9 +22,11 @@ use crate::config::{Config, Timers};
 use crate::context::{Context, Entropy};
 use crate::echo::RoundTrips;
 use crate::effect::{Effect, Observation};
-use crate::frame::Frame;
+use crate::frame::{Frame, Piece};
 use crate::journals::Journals;
 use crate::leases::{Holding, LeaseChanges, Leases};
+use crate::measure::Measure;
+use crate::meter::Meter;
 use crate::peers::{PeerHealth, Peers};
 use crate::preference::ProposalAge;
 use crate::readiness::Tracker;
@@ -43,6 +45,7 @@ use turn::{TURN, Task};
 pub struct Driver<W, R> {
     context: Context<W, R>,
     peers: Peers,
+    meter: Meter,
     activity: Activity,
     round_trips: RoundTrips,
     proposal_age: ProposalAge,
@@ -94,6 +97,7 @@ impl<W, R> Driver<W, R> {
         let mut entropy = Entropy::new(config.seed);
         Self {
             peers: Peers::new(now.mono_ns),
+meter: Meter::default(),
             activity: Activity::new(now.mono_ns),
             round_trips: RoundTrips::default(),
             proposal_age: ProposalAge::default(),
@@ -243,12 +247,16 @@ impl<W, R> Driver<W, R> {
             Frame::Unvouched { life, reason } => rollback_check.handle_unvouched(context, from, life, reason),
             // The runtime checks the signed heads, off this thread.
             Frame::Notice(notice, _) => peers.handle_notice(context, from, &notice),
+            Frame::Hello { session, .. } | Frame::Piece(Piece { session, .. }) if self.meter.is_full() => {
+                Streams::stop_reading(context, peers, from, session);
+            }
             Frame::Hello { epoch, entry, session, hello } => {
                 let offer = Offer { entry, session, hello, has_gap: false };
                 streams.handle_hello(context, peers, (from, epoch, offer), snapshots.is_wanted());
             }
             Frame::Want { session, position } => Streams::handle_want(context, peers, from, session, position),
             Frame::Piece(piece) => {
+self.meter.handle_piece(&piece);
                 let epoch = peers.get(context, from).sessions.incoming_epoch(piece.session);
                 if let Some(receipt) = epoch.and_then(|epoch| self.deliveries.handle_piece(from, epoch, &piece)) {
                     peers.send(context, from, receipt);
@@ -268,6 +276,7 @@ impl<W, R> Driver<W, R> {
             }
             Frame::Message(..) | Frame::Hurry => {}
             Frame::RoundTrips(report) => self.round_trips.handle_report(&context.membership, from, report),
+Frame::Probe(probe) => peers.get(context, from).probes.handle_probe(now.mono_ns, probe),
             Frame::ClockProbe { sent_ns } => Clocks::handle_probe(context, peers, from, sent_ns),
             Frame::ClockReply(reply) => self.clocks.handle_reply(context, from, reply),
         }
@@ -281,6 +290,7 @@ impl<W, R> Driver<W, R> {
     /// The journal of an epoch is durable up to `position`.
     pub fn handle_durable(&mut self, now: Now, epoch: Epoch, position: u64) {
         self.context.now = now;
+self.meter.flushes.end(now.mono_ns, epoch, position);
         let consensus = &mut self.context.consensus;
         let could_offer = consensus.hello(epoch).is_some();
         consensus.handle_durable(now, epoch, position);
@@ -524,6 +534,22 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn peer_health(&self) -> Vec<PeerHealth> {
         self.peers.health(&self.context.timers, self.context.now.mono_ns)
+    }
+
+    /// How long this replica's own flushes take, and whether it is slow or stalled.
+    #[must_use]
+    pub fn own_measure(&self) -> Measure {
+        self.peers.own
+    }
+
+    /// Reports a stall that the journal may not show, or its end. May be called between two effects.
+    pub fn declare_stalled(&mut self, is_stalled: bool) {
+        self.meter.is_declared_stalled = is_stalled;
+    }
+
+    /// Removes a rule about slow members, for a simulation.
+    pub fn set_slow_mutant(&mut self, mutant: Option<dace::SlowMutant>) {
+        self.meter.mutant = mutant;
     }
 
     /// What this replica knew about the clocks at the last [`Observation::HealthUpdated`].

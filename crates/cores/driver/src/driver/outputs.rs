@@ -51,6 +51,7 @@ impl<W, R> Driver<W, R> {
                 self.reads.close_epoch(&mut self.context, epoch);
                 self.readiness.close_epoch(epoch);
                 self.intake.close_epoch(epoch);
+self.meter.flushes.close_epoch(epoch);
                 self.journals.by_epoch.remove(&epoch);
                 self.context.emit(Effect::CloseEpoch(epoch));
             }
@@ -110,6 +111,8 @@ impl<W, R> Driver<W, R> {
         let (context, header) = (&mut self.context, record.header);
         match header.kind {
             RecordKind::Propose => self.deliveries.handle_proposal(context.now.mono_ns, epoch, &record),
+            // Promises that waited for a slow coordinator would delay the cuts of all members.
+            RecordKind::Ack if self.peers.is_slow(header.id.replica) => {}
             RecordKind::Ack => self.proposal_age.handle_ack(context, epoch, header.timestamp),
             _ => {}
         }

@@ -62,7 +62,7 @@ impl<W, R> Driver<W, R> {
             }
             Task::Assess => self.assess(),
             Task::Flush => self.flush(),
-            Task::Write => context.emit(Effect::Flush),
+            Task::Write => self.write(),
             Task::Start => {
                 if self.rollback_check.try_start(context) {
                     self.bootstrap.started_ns = context.now.mono_ns;
@@ -95,6 +95,7 @@ impl<W, R> Driver<W, R> {
                 }
             }
             Task::Prefer => {
+self.meter.update(context, peers);
                 let distance_ns = preference::update(context, peers, &self.deliveries, &mut self.proposal_age);
                 self.intake.spacing.set_distance(distance_ns, context.timers.flushes_per_round_trip);
                 self.round_trips.update(context, peers);
@@ -174,6 +175,16 @@ impl<W, R> Driver<W, R> {
             self.agenda.push_front(Task::Write);
             self.journals.begin_flush(&mut self.context, |taken| self.agenda.push_front(Task::PublishHeartbeat(taken)));
         }
+    }
+
+    fn write(&mut self) {
+        for epoch in self.journals.by_epoch.keys() {
+            let status = self.context.consensus.core(*epoch).map(dace::Core::status);
+            if let Some(status) = status.filter(|status| status.appended > status.durable) {
+                self.meter.flushes.begin(self.context.now.mono_ns, *epoch, status.appended);
+            }
+        }
+        self.context.emit(Effect::Flush);
     }
 
     fn heartbeat(&mut self) {

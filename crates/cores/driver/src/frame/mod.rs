@@ -50,6 +50,28 @@ pub enum Frame {
     ClockReply(ClockReply),
     /// Somebody waits for the ledger at the sender. From cluster version 7 on.
     Hurry,
+    /// Measures how quickly two members respond to each other. From cluster version 8 on.
+    Probe(Probe),
+}
+
+/// The state of the sender's disk, and the times from which the receiver derives a round trip.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Probe {
+    /// The sender's monotonic time.
+    #[n(0)]
+    pub sent_ns: u64,
+    /// The sender's typical journal flush, or the age of its oldest unfinished one if that is more.
+    #[n(1)]
+    pub flush_ns: u64,
+    /// Whether the sender is stalled.
+    #[n(2)]
+    pub is_stalled: bool,
+    /// Whether the sender finds the receiver slow.
+    #[n(3)]
+    pub finds_slow: bool,
+    /// `sent_ns` of the newest probe from the receiver, and how long ago that arrived.
+    #[n(4)]
+    pub echo: Option<(u64, u64)>,
 }
 
 /// What a node's clocks showed when a probe arrived.

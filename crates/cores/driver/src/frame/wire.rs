@@ -11,7 +11,7 @@ use types::journal::{BatchHead, BodyHash, RecordHeader, body_hash};
 use types::limits::{MEMBERS_MAX, NARROW_SLOTS, PEER_FRAME_LEN_MAX};
 use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
-use super::{ClockReply, Frame, Piece, Receipt, Seal, SignedHead};
+use super::{ClockReply, Frame, Piece, Probe, Receipt, Seal, SignedHead};
 use crate::tail::len_of;
 
 /// The version byte that opens every frame.
@@ -65,6 +65,8 @@ enum Wire {
     ClockReply(#[n(0)] ClockReply),
     #[n(11)]
     Hurry,
+    #[n(12)]
+    Probe(#[n(0)] Probe),
 }
 
 #[derive(Encode, Decode)]
@@ -242,6 +244,7 @@ impl Frame {
             Self::ClockProbe { sent_ns } => Wire::ClockProbe(*sent_ns),
             Self::ClockReply(reply) => Wire::ClockReply(*reply),
             Self::Hurry => Wire::Hurry,
+Self::Probe(probe) => Wire::Probe(*probe),
             Self::Notice(notice, signed) => {
                 let epochs = notice.epochs.iter().cloned().map(Into::into).collect();
                 Wire::Notice(epochs, notice.over, (!signed.is_empty()).then(|| signed.clone()))
@@ -289,6 +292,7 @@ impl Frame {
             Wire::ClockProbe(sent_ns) => Self::ClockProbe { sent_ns },
             Wire::ClockReply(reply) => Self::ClockReply(reply),
             Wire::Hurry => Self::Hurry,
+Wire::Probe(probe) => Self::Probe(probe),
             Wire::Notice(epochs, over, signed) => {
                 let epochs = epochs.into_iter().map(Into::into).collect();
                 Self::Notice(Notice { epochs, over }, signed.unwrap_or_default())

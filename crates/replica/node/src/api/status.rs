@@ -110,6 +110,12 @@ pub struct SpaceStatus {
 }
 
 impl Node {
+    /// How long a member, which may be this node, takes to respond durably.
+    #[must_use]
+    pub fn measure_of(&self, member: types::ReplicaId) -> driver::Measure {
+        self.group().links.measure_of(member)
+    }
+
     /// The node's account of itself. Costs a few system calls.
     #[must_use]
     pub fn status(&self) -> NodeStatus {

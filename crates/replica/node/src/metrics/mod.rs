@@ -35,6 +35,7 @@ pub struct Metrics {
     taken_over_writes: AtomicU64,
     suspicions: AtomicU64,
     false_suspicions: AtomicU64,
+    hedged_votes: AtomicU64,
     expired_versions: AtomicU64,
     expired_uploads: AtomicU64,
     expiries_refused: AtomicU64,
@@ -138,6 +139,16 @@ impl Metrics {
 
     pub(crate) fn taken_over(&self) {
         self.taken_over_writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The commands that took the slow path because a vote was late.
+    #[must_use]
+    pub fn hedged_votes(&self) -> u64 {
+        self.hedged_votes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add_hedged_votes(&self, count: u64) {
+        self.hedged_votes.fetch_add(count, Ordering::Relaxed);
     }
 
     pub(crate) fn suspected(&self) {

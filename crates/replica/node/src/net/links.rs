@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
+use driver::Measure;
 use parking_lot::Mutex;
 use types::ReplicaId;
 
@@ -37,8 +38,11 @@ pub struct PeerAccount {
 pub(crate) struct Links {
     links: Mutex<BTreeMap<ReplicaId, Arc<dyn Link>>>,
     accounts: Mutex<Vec<PeerAccount>>,
+    /// The measure of this node, followed by those of its peers.
+    measures: Mutex<Vec<(ReplicaId, Measure)>>,
     /// The round trip to the nearest majority, in microseconds.
     nearest_us: AtomicU64,
+    is_declared_stalled: AtomicBool,
 }
 
 impl Links {
@@ -77,7 +81,7 @@ impl Links {
         self.links.lock().keys().copied().collect()
     }
 
-    /// The links that are up, those to the nearest nodes first, those to suspects last.
+    /// The links that are up, those to the quickest nodes first, and those to slow and suspected ones last.
     pub(crate) fn nearest_first(&self) -> Vec<Arc<dyn Link>> {
         self.links_where(|_| true)
     }
@@ -107,12 +111,46 @@ impl Links {
         let meant = links.iter().filter(|(node, _)| is_meant(**node));
         let mut links: Vec<_> = meant
             .map(|(node, link)| {
-                let delay = link.round_trip();
-                ((self.is_suspected(*node), delay.is_none(), delay), link.clone())
+                let measure = self.measure_of(*node);
+                let delay = measure.rank_ns.map(Duration::from_nanos).or_else(|| link.round_trip());
+                ((self.is_suspected(*node), measure.condition, delay.is_none(), delay), link.clone())
             })
             .collect();
         links.sort_by_key(|(rank, _)| *rank);
         links.into_iter().map(|(_, link)| link).collect()
+    }
+
+    /// Publishes the measures, that of this node first.
+    pub(crate) fn set_measures(&self, measures: Vec<(ReplicaId, Measure)>) {
+        *self.measures.lock() = measures;
+    }
+
+    /// How long a member, which may be this node, takes to respond durably.
+    pub(crate) fn measure_of(&self, member: ReplicaId) -> Measure {
+        self.measures.lock().iter().find(|(id, _)| *id == member).map(|(_, measure)| *measure).unwrap_or_default()
+    }
+
+    /// Tells the loop, and through it the peers, of a stall that the journal may not show, or of its end.
+    pub(crate) fn declare_stalled(&self, is_stalled: bool) {
+        self.is_declared_stalled.store(is_stalled, Relaxed);
+    }
+
+    pub(crate) fn is_declared_stalled(&self) -> bool {
+        self.is_declared_stalled.load(Relaxed)
+    }
+
+    pub(crate) fn own_measure(&self) -> Measure {
+        self.measures.lock().first().map(|(_, measure)| *measure).unwrap_or_default()
+    }
+
+    /// Whether a member, which may be this node, is slow or stalled.
+    pub(crate) fn is_slow(&self, member: ReplicaId) -> bool {
+        self.measure_of(member).is_slow()
+    }
+
+    /// How long a peer takes to respond durably, or else the round trip of its link.
+    pub(crate) fn response_time(&self, peer: ReplicaId) -> Option<Duration> {
+        self.measure_of(peer).response_ns.map(Duration::from_nanos).or_else(|| self.link_to(peer)?.round_trip())
     }
 
     /// What the loop thinks of the peers.

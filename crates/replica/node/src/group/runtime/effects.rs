@@ -109,6 +109,7 @@ impl Loop {
             Effect::MeasureLinks => {
                 self.transport.report(&mut self.driver);
                 self.group.links.measure();
+self.driver.declare_stalled(self.group.links.is_declared_stalled());
                 self.group.host.metrics.set_queued(self.driver.queued_writes());
             }
             Effect::PeerBatch { seal, headers } => self.waiting.vouched(&Arc::new(PeerBatch::new(seal, headers))),
@@ -238,7 +239,7 @@ impl Loop {
         report::log(&self.group.host.metrics, observation);
         match observation {
             Observation::HealthUpdated => {
-                report::publish_health(&self.group, &self.driver.peer_health());
+                report::publish_health(&self.group, self.driver.own_measure(), &self.driver.peer_health());
                 self.group.host.cluster_clock.publish(self.driver.clock_report());
             }
             Observation::ClockJumped { .. } => _ = self.group.autopilot.clock_jumps.fetch_add(1, Ordering::Relaxed),

@@ -1,7 +1,7 @@
 //! Turns the driver's observations into log lines, metrics and status.
 
 use dace::StreamError;
-use driver::{Observation, PeerHealth};
+use driver::{Condition, Measure, Observation, PeerHealth};
 
 use crate::group::handle::Group;
 use crate::metrics::Metrics;
@@ -31,6 +31,15 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
                 tracing::info!(%peer, was_there = false, "a peer is connected and responding");
             }
         }
+        Observation::ConditionChanged { member, measure } => {
+            let (delay_ms, flush_ms) = (measure.delay_ns / NS_PER_MS, measure.flush_ns / NS_PER_MS);
+            match measure.condition {
+                Condition::Healthy => tracing::info!(%member, "a member no longer counts as slow"),
+                Condition::Slow => tracing::info!(%member, delay_ms, flush_ms, "a member is much slower than the others"),
+                Condition::Stalled => tracing::warn!(%member, flush_ms, "a member is stalled; check its data disk"),
+            }
+        }
+        Observation::VotesHedged { count } => metrics.add_hedged_votes(*count),
         Observation::PeerRefused { peer, reason } => tracing::warn!(%peer, %reason, "a peer is refused"),
         Observation::StreamFailed { peer, error: StreamError::Behind(behind), .. } => {
             tracing::info!(%peer, cut = %behind.cut, "a peer has trimmed records that are missing here; a snapshot is needed");
@@ -77,8 +86,10 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
     }
 }
 
-/// Publishes the suspicions for request handlers and for the status.
-pub(super) fn publish_health(group: &Group, peers: &[PeerHealth]) {
+/// Publishes the suspicions and measures for request handlers and for the status.
+pub(super) fn publish_health(group: &Group, own: Measure, peers: &[PeerHealth]) {
+    let measures = peers.iter().map(|peer| (peer.replica, peer.measure));
+    group.links.set_measures([(group.identity.replica, own)].into_iter().chain(measures).collect());
     group.members.set_suspects(peers.iter().filter(|peer| peer.is_suspected).map(|peer| peer.replica).collect());
     let account = |peer: &PeerHealth| PeerAccount {
         replica: peer.replica.0,
