@@ -189,13 +189,12 @@ impl Core {
     }
 
     pub(crate) fn append_ceiling(&mut self, ceiling: Timestamp) {
-            let position = self.next_position();
-            let promise = self.clock.promised();
-            let mut record =
-                Record::bare(RecordKind::Clock, self.config.epoch, position, CommandId::default(), promise);
-            record.header.aux = ceiling.0;
-            self.clock.ceiling_appended(position, ceiling);
-            self.append(record);
+        let position = self.next_position();
+        let promise = self.clock.promised();
+        let mut record = Record::bare(RecordKind::Clock, self.config.epoch, position, CommandId::default(), promise);
+        record.header.aux = ceiling.0;
+        self.clock.ceiling_appended(position, ceiling);
+        self.append(record);
     }
 }
 

@@ -150,7 +150,8 @@ impl Core {
     /// Whether an own command lacks an overdue vote, although enough other members have voted for the slow path.
     fn is_vote_late(&self, known: &Known, limits_ns: &[(ReplicaId, u64)]) -> bool {
         let acked = known.acks(u64::MAX).fold(0_u64, |mask, (member, _)| mask | bit(member));
-        let has_substitutes = ((acked & !self.slow) | bit(self.me)).count_ones() as usize >= self.config.recovery_size();
+        let has_substitutes =
+            ((acked & !self.slow) | bit(self.me)).count_ones() as usize >= self.config.recovery_size();
         if known.lead != Lead::Collecting || known.gave_up || !has_substitutes {
             return false;
         }

@@ -52,7 +52,11 @@ impl Activity {
         match frame {
             Frame::Hurry => self.hurry(context),
             Frame::Piece(piece) if piece.records.is_empty() => {}
-            Frame::Notice(..) | Frame::RoundTrips(_) | Frame::ClockProbe { .. } | Frame::ClockReply(_) | Frame::Probe(_) => {}
+            Frame::Notice(..)
+            | Frame::RoundTrips(_)
+            | Frame::ClockProbe { .. }
+            | Frame::ClockReply(_)
+            | Frame::Probe(_) => {}
             _ => self.note(context.now.mono_ns),
         }
     }

@@ -54,7 +54,9 @@ pub use self::driver::{Driver, ReconfigRefused};
 pub use self::echo::nearest_echo_quorum;
 pub use self::effect::{Effect, Observation, Proposer, Rejection, Stop};
 pub use self::feed::{Feed, FeedBehind, FeedStep};
-pub use self::frame::{ClockReply, Frame, FrameError, Piece, Probe, Receipt, Seal, SignedHead, VERSION as PROTOCOL_VERSION};
+pub use self::frame::{
+    ClockReply, Frame, FrameError, Piece, Probe, Receipt, Seal, SignedHead, VERSION as PROTOCOL_VERSION,
+};
 pub use self::measure::{Condition, Measure};
 pub use self::peers::PeerHealth;
 pub use self::readiness::{Availability, Readiness};

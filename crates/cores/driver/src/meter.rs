@@ -7,12 +7,12 @@ use types::versions::LOGIC_WITH_MEASURES;
 use crate::context::Context;
 use crate::effect::{Effect, Observation};
 use crate::frame::{Frame, Piece, Probe};
-use crate::peers::{Peer, Peers};
-use crate::tail::len_of;
 use crate::measure::flushes::Flushes;
 use crate::measure::outliers::{Baseline, HOLD_NS, MARGIN_NS};
 use crate::measure::probes::Lag;
 use crate::measure::{Condition, Measure};
+use crate::peers::{Peer, Peers};
+use crate::tail::len_of;
 
 const MS: u64 = 1_000_000;
 
@@ -117,7 +117,8 @@ impl Meter {
         let mut spare = (able + usize::from(!peers.own.is_slow())).saturating_sub(membership.recovery_size());
         let mut is_troubled = self.usual_flush.excess_ns(peers.own.flush_ns) > 0;
         // If the group cannot spare all outliers, it does without the slowest.
-        found.sort_by_key(|(_, peer, ..)| core::cmp::Reverse(peer.measure.delay_ns << u8::from(peer.measure.is_slow())));
+        found
+            .sort_by_key(|(_, peer, ..)| core::cmp::Reverse(peer.measure.delay_ns << u8::from(peer.measure.is_slow())));
         for (id, peer, flush_ns, lag) in found {
             let mut measure = self.compare(now_ns, peer, flush_ns, lag);
             if report(peer).is_stalled {
@@ -161,7 +162,11 @@ impl Meter {
         if needs_flush && !self.mutates(SlowMutant::NoDiskProbe) {
             context.consensus.probe_disk();
         }
-        if !(is_troubled || is_blamed || own.is_slow() || now_ns >= self.probed_ns + context.timers.preference_ns * 5 / 2) {
+        if !(is_troubled
+            || is_blamed
+            || own.is_slow()
+            || now_ns >= self.probed_ns + context.timers.preference_ns * 5 / 2)
+        {
             return;
         }
         self.probed_ns = now_ns;
@@ -191,7 +196,8 @@ impl Meter {
             let expected_ns = peer.health.round_trip_ns?.saturating_add(usual_ns);
             Some(expected_ns.saturating_mul(2).saturating_add(*substitute_ns).saturating_add(HEDGE_NS_MIN))
         };
-        let limits_ns: Vec<_> = peers.by_id.iter().map(|(id, peer)| (*id, limit_ns(*id, peer).unwrap_or(u64::MAX))).collect();
+        let limits_ns: Vec<_> =
+            peers.by_id.iter().map(|(id, peer)| (*id, limit_ns(*id, peer).unwrap_or(u64::MAX))).collect();
         let count = context.consensus.hedge(context.now, &limits_ns, self.mutant);
         if count > 0 {
             context.observe(Observation::VotesHedged { count });
@@ -211,7 +217,10 @@ fn publish<W, R>(context: &mut Context<W, R>, member: ReplicaId, stored: &mut Me
     context.consensus.set_slow(context.now, member, measure.is_slow());
 }
 
-fn reachable<'a, W, R>(context: &'a Context<W, R>, peers: &'a Peers) -> impl Iterator<Item = (&'a ReplicaId, &'a Peer)> {
+fn reachable<'a, W, R>(
+    context: &'a Context<W, R>,
+    peers: &'a Peers,
+) -> impl Iterator<Item = (&'a ReplicaId, &'a Peer)> {
     peers.by_id.iter().filter(|(id, peer)| context.membership.has(**id) && peer.health.is_reachable())
 }
 

@@ -66,7 +66,7 @@ impl Peers {
     pub(crate) fn new(now_ns: u64) -> Self {
         Self {
             by_id: BTreeMap::new(),
-own: Measure::default(),
+            own: Measure::default(),
             evaluated_ns: now_ns,
             turn_gap_ns: 0,
             notice: None,
@@ -79,9 +79,9 @@ own: Measure::default(),
         self.by_id.entry(id).or_insert_with(|| Peer {
             health: Health::new(&context.timers, context.now.mono_ns),
             sessions: Sessions::default(),
-measure: Measure::default(),
-probes: Probes::default(),
-outlier: Outlier::default(),
+            measure: Measure::default(),
+            probes: Probes::default(),
+            outlier: Outlier::default(),
             reads_until_ns: 0,
             disagrees: false,
         })
@@ -189,7 +189,9 @@ outlier: Outlier::default(),
     /// Whether a member may soon need the votes that nobody waits for so far, because it reads or has lost its quorum.
     pub(crate) fn may_need_any_vote<W, R>(&self, context: &Context<W, R>) -> bool {
         let mut members = self.by_id.iter().filter(|(id, _)| context.membership.has(**id));
-        members.any(|(_, peer)| peer.health.is_suspected || peer.measure.is_slow() || context.now.mono_ns < peer.reads_until_ns)
+        members.any(|(_, peer)| {
+            peer.health.is_suspected || peer.measure.is_slow() || context.now.mono_ns < peer.reads_until_ns
+        })
     }
 
     pub(crate) fn announce_soon(&mut self) {
@@ -226,8 +228,7 @@ outlier: Outlier::default(),
     /// The peers with a link, quickest first and those of unknown distance last.
     pub(crate) fn linked(&self) -> Vec<ReplicaId> {
         let linked = self.by_id.iter().filter(|(_, peer)| peer.health.has_link);
-        let mut linked: Vec<_> =
-            linked.map(|(id, peer)| (peer.measure.rank_ns.unwrap_or(u64::MAX), *id)).collect();
+        let mut linked: Vec<_> = linked.map(|(id, peer)| (peer.measure.rank_ns.unwrap_or(u64::MAX), *id)).collect();
         linked.sort_unstable();
         linked.into_iter().map(|(_, id)| id).collect()
     }
@@ -240,7 +241,11 @@ outlier: Outlier::default(),
     /// The longest silence after which a healthy member is suspected, which includes the round trip to it.
     pub(crate) fn slowest_response_ns<W, R>(&self, context: &Context<W, R>) -> u64 {
         let members = self.by_id.iter().filter(|(id, peer)| context.membership.has(**id) && peer.health.is_reachable());
-        members.filter(|(_, peer)| !peer.measure.is_slow()).map(|(_, peer)| peer.health.response_ns()).max().unwrap_or(0)
+        members
+            .filter(|(_, peer)| !peer.measure.is_slow())
+            .map(|(_, peer)| peer.health.response_ns())
+            .max()
+            .unwrap_or(0)
     }
 
     /// Counts the members for which `test` holds, and `own` if it is a member.
@@ -256,7 +261,7 @@ outlier: Outlier::default(),
             phi: health.phi(timers, now_ns),
             timeout_ns: health.timeout_ns(sessions.is_read(), timers),
             false_suspicions: health.false_suspicions,
-measure: *measure,
+            measure: *measure,
         };
         self.by_id.iter().map(describe).collect()
     }

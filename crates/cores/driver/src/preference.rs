@@ -58,9 +58,11 @@ pub(crate) fn update<W, R>(
     consensus.set_timing_min(longest_ns.and_then(crate::tuning::timing_min));
     let mut members: Vec<_> = members.collect();
     members.sort_by_key(|(id, peer)| (peer.measure.rank_ns.unwrap_or(u64::MAX), **id));
-    let (round_trips_ns, mut nearest_first): (Vec<_>, Vec<ReplicaId>) = members.into_iter().map(|(id, peer)| (peer.health.round_trip_ns, *id)).unzip();
+    let (round_trips_ns, mut nearest_first): (Vec<_>, Vec<ReplicaId>) =
+        members.into_iter().map(|(id, peer)| (peer.health.round_trip_ns, *id)).unzip();
     // A near member behind a narrow link would delay every write. That must not move a slow member ahead of it.
-    let is_any_lagging = nearest_first.iter().any(|id| peers.is_reachable(*id) && deliveries.is_lagging(now.mono_ns, *id));
+    let is_any_lagging =
+        nearest_first.iter().any(|id| peers.is_reachable(*id) && deliveries.is_lagging(now.mono_ns, *id));
     nearest_first.sort_by_key(|id| deliveries.is_lagging(now.mono_ns, *id) || (peers.is_slow(*id) && is_any_lagging));
     consensus.prefer(&nearest_first);
     let f = usize::try_from(membership.f).unwrap_or(0);

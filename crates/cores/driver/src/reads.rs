@@ -125,7 +125,8 @@ impl<R> Reads<R> {
     /// Proposes one barrier for all listings that wait for one.
     fn propose_barrier<W>(&mut self, context: &mut Context<W, R>) {
         // A slow member's barrier delays the writes of all members for longer, so it has only one in flight.
-        let is_slow = context.consensus.core(context.membership.epoch).is_some_and(|core| core.is_slow(context.replica));
+        let is_slow =
+            context.consensus.core(context.membership.epoch).is_some_and(|core| core.is_slow(context.replica));
         let is_early = !self.barriers.is_empty() && (is_slow || context.now.mono_ns < self.barrier_due_ns);
         if self.unordered.is_empty() || is_early {
             return;

@@ -15,5 +15,6 @@ mod reconfigs;
 mod scenes;
 mod schedules;
 mod seeds;
+mod slow;
 mod traffic;
 mod witnesses;

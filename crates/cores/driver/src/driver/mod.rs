@@ -97,7 +97,7 @@ impl<W, R> Driver<W, R> {
         let mut entropy = Entropy::new(config.seed);
         Self {
             peers: Peers::new(now.mono_ns),
-meter: Meter::default(),
+            meter: Meter::default(),
             activity: Activity::new(now.mono_ns),
             round_trips: RoundTrips::default(),
             proposal_age: ProposalAge::default(),
@@ -256,7 +256,7 @@ meter: Meter::default(),
             }
             Frame::Want { session, position } => Streams::handle_want(context, peers, from, session, position),
             Frame::Piece(piece) => {
-self.meter.handle_piece(&piece);
+                self.meter.handle_piece(&piece);
                 let epoch = peers.get(context, from).sessions.incoming_epoch(piece.session);
                 if let Some(receipt) = epoch.and_then(|epoch| self.deliveries.handle_piece(from, epoch, &piece)) {
                     peers.send(context, from, receipt);
@@ -276,7 +276,7 @@ self.meter.handle_piece(&piece);
             }
             Frame::Message(..) | Frame::Hurry => {}
             Frame::RoundTrips(report) => self.round_trips.handle_report(&context.membership, from, report),
-Frame::Probe(probe) => peers.get(context, from).probes.handle_probe(now.mono_ns, probe),
+            Frame::Probe(probe) => peers.get(context, from).probes.handle_probe(now.mono_ns, probe),
             Frame::ClockProbe { sent_ns } => Clocks::handle_probe(context, peers, from, sent_ns),
             Frame::ClockReply(reply) => self.clocks.handle_reply(context, from, reply),
         }
@@ -290,7 +290,7 @@ Frame::Probe(probe) => peers.get(context, from).probes.handle_probe(now.mono_ns,
     /// The journal of an epoch is durable up to `position`.
     pub fn handle_durable(&mut self, now: Now, epoch: Epoch, position: u64) {
         self.context.now = now;
-self.meter.flushes.end(now.mono_ns, epoch, position);
+        self.meter.flushes.end(now.mono_ns, epoch, position);
         let consensus = &mut self.context.consensus;
         let could_offer = consensus.hello(epoch).is_some();
         consensus.handle_durable(now, epoch, position);

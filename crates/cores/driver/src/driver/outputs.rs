@@ -51,7 +51,7 @@ impl<W, R> Driver<W, R> {
                 self.reads.close_epoch(&mut self.context, epoch);
                 self.readiness.close_epoch(epoch);
                 self.intake.close_epoch(epoch);
-self.meter.flushes.close_epoch(epoch);
+                self.meter.flushes.close_epoch(epoch);
                 self.journals.by_epoch.remove(&epoch);
                 self.context.emit(Effect::CloseEpoch(epoch));
             }

@@ -95,7 +95,7 @@ impl<W, R> Driver<W, R> {
                 }
             }
             Task::Prefer => {
-self.meter.update(context, peers);
+                self.meter.update(context, peers);
                 let distance_ns = preference::update(context, peers, &self.deliveries, &mut self.proposal_age);
                 self.intake.spacing.set_distance(distance_ns, context.timers.flushes_per_round_trip);
                 self.round_trips.update(context, peers);

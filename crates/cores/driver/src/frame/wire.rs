@@ -244,7 +244,7 @@ impl Frame {
             Self::ClockProbe { sent_ns } => Wire::ClockProbe(*sent_ns),
             Self::ClockReply(reply) => Wire::ClockReply(*reply),
             Self::Hurry => Wire::Hurry,
-Self::Probe(probe) => Wire::Probe(*probe),
+            Self::Probe(probe) => Wire::Probe(*probe),
             Self::Notice(notice, signed) => {
                 let epochs = notice.epochs.iter().cloned().map(Into::into).collect();
                 Wire::Notice(epochs, notice.over, (!signed.is_empty()).then(|| signed.clone()))
@@ -292,7 +292,7 @@ Self::Probe(probe) => Wire::Probe(*probe),
             Wire::ClockProbe(sent_ns) => Self::ClockProbe { sent_ns },
             Wire::ClockReply(reply) => Self::ClockReply(reply),
             Wire::Hurry => Self::Hurry,
-Wire::Probe(probe) => Self::Probe(probe),
+            Wire::Probe(probe) => Self::Probe(probe),
             Wire::Notice(epochs, over, signed) => {
                 let epochs = epochs.into_iter().map(Into::into).collect();
                 Self::Notice(Notice { epochs, over }, signed.unwrap_or_default())

@@ -74,9 +74,11 @@ impl Probes {
         sorted.sort_unstable();
         let base_ns = sorted.first().copied().into_iter().chain(round_trip_ns).min();
         // Long paths have more jitter.
-        let beyond = |took_ns: u64| base_ns.map_or(0, |base_ns| took_ns.saturating_sub(base_ns).saturating_sub(base_ns / 16));
+        let beyond =
+            |took_ns: u64| base_ns.map_or(0, |base_ns| took_ns.saturating_sub(base_ns).saturating_sub(base_ns / 16));
         let largest = |rank: usize| sorted.iter().nth_back(rank - 1).copied().map_or(0, beyond);
-        let expected_ns = self.newest.map_or(0, |(_, arrived_ns)| arrived_ns.max(now_ns.saturating_sub(interval_ns_max)));
+        let expected_ns =
+            self.newest.map_or(0, |(_, arrived_ns)| arrived_ns.max(now_ns.saturating_sub(interval_ns_max)));
         let outstanding_ns = self.unanswered.front().map_or(0, |sent_ns| beyond(expected_ns.saturating_sub(*sent_ns)));
         Lag { base_ns, repeated_ns: largest(4), occasional_ns: largest(2), outstanding_ns }
     }

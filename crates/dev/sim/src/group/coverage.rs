@@ -109,6 +109,10 @@ coverage! {
     links_down,
     /// Peers that a driver began to suspect.
     suspicions,
+    /// Members that were found slow, stalled or healthy again.
+    conditions_changed,
+    /// Commands that took the slow path because a vote was late.
+    votes_hedged,
     /// Times that a ready replica lost its quorum to silence alone, and had it back within the grace period.
     brief_silences,
     /// Streams opened.

@@ -71,6 +71,10 @@ pub(crate) struct Disk {
     pub(crate) full_until: Instant,
     /// Flushes are slow until then.
     pub(crate) slow_until: Instant,
+    /// No flush ends until then.
+    pub(crate) hung_until: Instant,
+    /// What each flush takes in addition, in ns.
+    pub(crate) delay: u64,
 }
 
 impl Journal {
@@ -183,6 +187,8 @@ impl Disk {
             known: Known::default(),
             full_until: 0,
             slow_until: 0,
+            hung_until: 0,
+            delay: 0,
         }
     }
 

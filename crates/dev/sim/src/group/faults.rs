@@ -74,6 +74,8 @@ impl World {
                 let slowness = 2 + self.random.below(20);
                 self.net.slow(at, peer, until, slowness);
             }
+            // Long enough for the others to notice, however short the other faults are.
+            Fault::SlowDisk if until.is_multiple_of(3) => self.machines[at].disk.hung_until = until + 500 * MS,
             Fault::SlowDisk => self.machines[at].disk.slow_until = until,
             Fault::FullDisk => self.machines[at].disk.full_until = until,
             Fault::Jump => self.jump(at),
@@ -100,7 +102,11 @@ impl World {
                 let (clock, replica) = (self.clock(at), self.replica(peer));
                 let is_suspect = !self.random.one_in(4);
                 let Some(life) = self.life(at) else { return Ok(false) };
-                life.driver.consensus_mut().suspect(clock, replica, is_suspect);
+                if until.is_multiple_of(3) {
+                    life.driver.consensus_mut().set_slow(clock, replica, is_suspect);
+                } else {
+                    life.driver.consensus_mut().suspect(clock, replica, is_suspect);
+                }
                 self.drain(at)?;
             }
         }

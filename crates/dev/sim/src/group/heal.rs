@@ -169,6 +169,7 @@ impl World {
             let machine = &mut self.machines[at];
             machine.disk.full_until = machine.disk.full_until.min(now);
             machine.disk.slow_until = machine.disk.slow_until.min(now);
+            machine.disk.hung_until = machine.disk.hung_until.min(now);
             machine.clock.drift(now, 0);
             machine.clock.set_right(now, error_ns);
             if !machine.is_deaf_for_good() {

@@ -80,7 +80,9 @@ impl World {
             self.coverage.lost += 1;
             return;
         }
-        if matches!(frame, Frame::Hello { .. } | Frame::Want { .. } | Frame::Stop { .. } | Frame::Refused { .. }) {
+        if self.net.orders_urgent
+            || matches!(frame, Frame::Hello { .. } | Frame::Want { .. } | Frame::Stop { .. } | Frame::Refused { .. })
+        {
             return self.send_in_order(from, to, Lane::Urgent, frame);
         }
         if !self.hears(from, to) {

@@ -35,6 +35,7 @@ mod reconf;
 mod returns;
 mod sets;
 mod siege;
+pub mod slow;
 mod state;
 mod storage;
 mod trace;

@@ -43,6 +43,10 @@ pub(crate) struct Net {
     pub(crate) doubling: u64,
     /// The additional delay of the ordered lanes, in ns.
     pub(crate) backlog: u64,
+    /// Whether the urgent lanes keep the order of all frames, as the mesh does.
+    pub(crate) orders_urgent: bool,
+    /// A fifth of the packets to and from this machine is lost, and sent again after a timeout.
+    pub(crate) lossy: Option<usize>,
     /// The time of the current event.
     pub(crate) now: Instant,
 }
@@ -59,7 +63,7 @@ impl Net {
             last: [0; 2],
         };
         let links = delays.iter().map(|row| row.iter().map(link).collect()).collect();
-        Self { links, jitter, loss: 0, doubling: 0, backlog: 0, now: 0 }
+        Self { links, jitter, loss: 0, doubling: 0, backlog: 0, orders_urgent: false, lossy: None, now: 0 }
     }
 
     /// The usual one-way delay.
@@ -105,7 +109,10 @@ impl Net {
     fn flight(&self, from: usize, to: usize, now: Instant, random: &mut Random) -> u64 {
         let link = &self.links[from][to];
         let factor = if link.slow_until > now { link.slowness } else { 1 };
-        let delay = link.delay * factor;
+        let mut delay = link.delay * factor;
+        while self.lossy.is_some_and(|at| at == from || at == to) && random.one_in(5) {
+            delay += 2 * link.delay + 30 * MS;
+        }
         delay + random.below(delay * self.jitter / 1000 + 1)
     }
 

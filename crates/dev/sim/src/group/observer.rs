@@ -116,6 +116,8 @@ impl World {
         match *observation {
             Observation::Started { is_unanimous } => return self.started(at, is_unanimous),
             Observation::Suspected { .. } => self.coverage.suspicions += 1,
+            Observation::ConditionChanged { .. } => self.coverage.conditions_changed += 1,
+            Observation::VotesHedged { count } => self.coverage.votes_hedged += count,
             Observation::PeerRefused { peer, reason } => return self.check_refusal(at, self.index(peer), None, reason),
             Observation::ClaimsRefused { peer, life, reason } => {
                 return self.check_refusal(at, self.index(peer), Some(life), reason);

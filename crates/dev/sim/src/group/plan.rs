@@ -26,7 +26,7 @@ pub(crate) enum Fault {
     HalfDeaf,
     /// A link is slow.
     SlowLink,
-    /// A disk is slow.
+    /// A disk is slow, or hangs.
     SlowDisk,
     /// A disk is full: the next flush fails.
     FullDisk,
@@ -40,7 +40,7 @@ pub(crate) enum Fault {
     RollBack,
     /// The nearest quorum is another one.
     Prefer,
-    /// Someone is suspected wrongly.
+    /// Someone is wrongly suspected, or wrongly found slow.
     Suspect,
     /// Nothing reaches a machine for a moment, but its links stay up and lose nothing.
     Stall,

@@ -24,13 +24,17 @@ impl World {
         life.wants_flush = false;
         let (least, most) = self.plan.flush;
         let factor = if machine.disk.slow_until > now { 20 } else { 1 };
-        let latency = (least + self.random.below(most - least + 1)) * factor;
+        let latency = (least + self.random.below(most - least + 1)) * factor + machine.disk.delay;
         self.turn_after(at, latency, Turn::Flushed);
     }
 
     /// A flush has ended: everything that was queued when it began is durable, or the process ends.
     pub(crate) fn flushed(&mut self, at: usize) -> Checked {
         let (now, clock) = (self.queue.now(), self.clock(at));
+        if self.machines[at].disk.hung_until > now {
+            self.turn_after(at, 10 * MS, Turn::Flushed);
+            return Ok(());
+        }
         if self.machines[at].disk.full_until > now {
             self.coverage.failed_flushes += 1;
             self.trace.say(now, || format!("r{at} cannot flush: its disk is full", at = at + 1));

@@ -141,7 +141,7 @@ fn start(load: &Load) -> Result<World, Box<Violation>> {
 }
 
 /// Plays up to exactly this time. The event is for a turn that no client has, and only stops the queue there.
-fn play_to(world: &mut World, time: Instant) -> Checked {
+pub(super) fn play_to(world: &mut World, time: Instant) -> Checked {
     world.queue.at(time, Event::Client { client: 0, turn: u64::MAX });
     world.play_until(time, |_| false).map(drop)
 }

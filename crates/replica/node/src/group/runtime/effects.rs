@@ -109,7 +109,7 @@ impl Loop {
             Effect::MeasureLinks => {
                 self.transport.report(&mut self.driver);
                 self.group.links.measure();
-self.driver.declare_stalled(self.group.links.is_declared_stalled());
+                self.driver.declare_stalled(self.group.links.is_declared_stalled());
                 self.group.host.metrics.set_queued(self.driver.queued_writes());
             }
             Effect::PeerBatch { seal, headers } => self.waiting.vouched(&Arc::new(PeerBatch::new(seal, headers))),

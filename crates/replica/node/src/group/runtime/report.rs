@@ -35,7 +35,9 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
             let (delay_ms, flush_ms) = (measure.delay_ns / NS_PER_MS, measure.flush_ns / NS_PER_MS);
             match measure.condition {
                 Condition::Healthy => tracing::info!(%member, "a member no longer counts as slow"),
-                Condition::Slow => tracing::info!(%member, delay_ms, flush_ms, "a member is much slower than the others"),
+                Condition::Slow => {
+                    tracing::info!(%member, delay_ms, flush_ms, "a member is much slower than the others")
+                }
                 Condition::Stalled => tracing::warn!(%member, flush_ms, "a member is stalled; check its data disk"),
             }
         }
