@@ -11,6 +11,7 @@ const NEAR: Scenario = Scenario {
     member: 1,
     fault: Fault::Dead,
     rate: 20,
+    body_len: 1,
     shares_keys: false,
     duration_ms: 3_000,
     mutant: None,
@@ -70,8 +71,14 @@ fn ranking_by_round_trips_lets_a_slow_disk_slow_its_neighbour() {
 #[test]
 fn a_hung_disk_is_known_to_all_and_its_member_returns() {
     let [with, without] = mutate(Scenario { fault: Fault::HungDisk, ..NEAR }, SlowMutant::IgnoresOutstanding);
-    assert!(with.is_stalled && with.has_returned);
+    assert!(with.is_stalled && with.is_fed && with.has_returned);
     assert!(!without.is_stalled && !without.is_as_fast_as(&with));
+}
+
+#[test]
+fn a_stalled_member_stops_collecting_records_and_catches_up_later() {
+    let outcome = measure(Scenario { fault: Fault::HungDisk, rate: 110, body_len: 128 * 1024, ..NEAR });
+    assert!(!outcome.is_fed && outcome.has_returned);
 }
 
 #[test]

@@ -61,6 +61,8 @@ pub struct Scenario {
     pub fault: Fault,
     /// The requests per second at each member, the faulty one included. Half are puts, and the rest gets and listings.
     pub rate: u64,
+    /// The size of the objects.
+    pub body_len: usize,
     /// Whether all members use the same few keys. Otherwise requests do not conflict.
     pub shares_keys: bool,
     /// How long the fault lasts after its onset.
@@ -84,7 +86,9 @@ pub struct Outcome {
     pub recoveries: u64,
     /// Whether all members found the faulty one stalled at the end of the fault.
     pub is_stalled: bool,
-    /// Whether all found it healthy again after the fault, without any further request.
+    /// Whether any journal was still being sent to it then.
+    pub is_fed: bool,
+    /// Whether it caught up and all found it healthy again after the fault, without any further request.
     pub has_returned: bool,
 }
 
@@ -127,6 +131,8 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
         world.play_until(end + 30 * SECOND, |world| requests.iter().all(|at| latency(world, *at).is_some()))?;
     ensure(has_ended, "liveness", || format!("a request at a healthy member has not succeeded: {scenario:?}"))?;
     let is_stalled = all_find(&world, scenario.member, |measure| measure.is_stalled());
+    let mut lives = world.machines.iter().filter_map(|machine| machine.life.as_ref());
+    let is_fed = lives.any(|life| life.transport.feeds(scenario.member));
     let has_returned = !matches!(scenario.fault, Fault::Dead | Fault::Deaf) && heal(&mut world, scenario.member)?;
     world.judge.finish()?;
 
@@ -142,7 +148,7 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     };
     let onset_ms = early.iter().filter_map(|at| latency(&world, *at)).max().unwrap_or(0) / MS;
     let (put_us, read_us) = (quantiles_us(true), quantiles_us(false));
-    Ok(Outcome { put_us, read_us, onset_ms, changes, recoveries, is_stalled, has_returned })
+    Ok(Outcome { put_us, read_us, onset_ms, changes, recoveries, is_stalled, is_fed, has_returned })
 }
 
 fn start(scenario: &Scenario) -> Result<World, Box<Violation>> {
@@ -162,7 +168,7 @@ fn start(scenario: &Scenario) -> Result<World, Box<Violation>> {
 
 fn draw(world: &mut World, random: &mut Random, scenario: &Scenario, number: u64) -> Ask {
     let key = format!("k{}.", if scenario.shares_keys { random.below(8) } else { number });
-    let put = world.mix.sized_put(key, 1);
+    let put = world.mix.sized_put(key, scenario.body_len);
     match random.below(8) {
         0 => Ask::List { bucket: put.bucket, prefix: put.key },
         1..4 => Ask::Get { bucket: put.bucket, key: put.key },
@@ -190,14 +196,18 @@ fn inflict(world: &mut World, scenario: &Scenario, elapsed: u64) -> Checked {
     Ok(())
 }
 
-/// Lets the group become idle, and ends the fault. Returns whether the member is then taken back.
+/// Lets the group become idle, and ends the fault. Returns whether the member then catches up and is taken back.
 fn heal(world: &mut World, member: usize) -> Result<bool, Box<Violation>> {
     world.play_until(world.queue.now() + 3 * SECOND, |_| false)?;
     world.net.lossy = None;
     for machine in &mut world.machines {
         (machine.disk.delay, machine.disk.hung_until) = (0, 0);
     }
-    world.play_until(world.queue.now() + 20 * SECOND, |world| all_find(world, member, |measure| !measure.is_slow()))
+    let cut_of = |world: &World, at: usize| world.machines[at].life.as_ref().map(|life| life.image.cut);
+    world.play_until(world.queue.now() + 20 * SECOND, |world| {
+        let has_caught_up = (0..world.machines.len()).all(|at| cut_of(world, at) == cut_of(world, member));
+        has_caught_up && all_find(world, member, |measure| !measure.is_slow())
+    })
 }
 
 fn all_find(world: &World, member: usize, test: impl Fn(driver::Measure) -> bool) -> bool {
