@@ -32,6 +32,11 @@ use crate::tenants::crd::{EntangleAccessKey, EntangleBucket, Tenants};
 #[x_kube(validation = Rule::new("!has(self.join) || has(self.group) || !(has(self.vaults) || has(self.placement) || has(self.autopilot))").message("vaults, placement and autopilot apply to a whole group: set them in the resource that created it"))]
 #[x_kube(validation = Rule::new("!has(self.placement) || !has(self.vaults) || self.placement.data + self.placement.parity <= size(self.vaults)").message("placement needs at least data + parity vaults"))]
 #[x_kube(validation = Rule::new("!has(self.placement) || has(self.vaults) || (self.placement.data > 1 && self.placement.data + self.placement.parity <= 16)").message("a code on the members needs at least 2 data shards, and at most 16 shards in all"))]
+#[x_kube(validation = Rule::new("!has(self.join) || !has(self.strict)").message("strict applies to the whole store: set it in the resource that created it"))]
+#[x_kube(validation = Rule::new("!has(self.seal) || self.seal.key == 'off' || has(self.keyService)").message("seal needs keyService"))]
+#[x_kube(validation = Rule::new("!has(oldSelf.seal) || oldSelf.seal.key == 'off' || (has(self.seal) && (has(self.keyService) || has(self.seal.recoverySecret)))").message("to unseal, set seal.key to off, and wait for Settled before you remove seal or keyService"))]
+#[x_kube(validation = Rule::new("!has(self.keyService) || self.keyService.service != 'transit' || (has(self.keyService.url) && has(self.keyService.credentialsSecret))").message("the key service transit needs url and credentialsSecret"))]
+#[x_kube(validation = Rule::new("!has(self.keyService) || (self.keyService.service == 'command') == has(self.keyService.command)").message("keyService.command is required for the service command, and only for it"))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
     /// Voting members in this Kubernetes cluster. A store that has three members never shrinks below three.
@@ -94,6 +99,12 @@ pub struct ClusterSpec {
     #[schemars(length(max = 16))]
     #[x_kube(validation = Rule::new("self in ['off', 'optimizer', 'shadow', 'learned']").message("autopilot must be off, optimizer, shadow or learned"))]
     pub autopilot: Option<String>,
+    /// Whether the store refuses a new access key without stated rights. Without it, the operator leaves the mode alone.
+    pub strict: Option<bool>,
+    /// The key service for `seal` and for SSE-KMS.
+    pub key_service: Option<KeyService>,
+    /// Encrypts each member's keys directory, so that its volume is useless without `keyService`.
+    pub seal: Option<Seal>,
     /// Scheduled online backups.
     pub backup: Option<Backup>,
     /// The namespaces that may create buckets and access keys. The default is none.
@@ -101,6 +112,40 @@ pub struct ClusterSpec {
     /// Settings for the members' pods.
     #[serde(default)]
     pub pod: PodSettings,
+}
+
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct KeyService {
+    /// `aws`, `transit` (OpenBao and Vault) or `command`.
+    #[schemars(length(max = 16), pattern(r"^(aws|transit|command)$"))]
+    pub service: String,
+    /// For `transit`, the URL of the mount. For `aws`, an optional endpoint.
+    #[schemars(length(max = 1024), pattern(r"^https?://[^@?#\s]+$"))]
+    pub url: Option<String>,
+    /// A Secret with the token or the `AWS_` variables under `credentials`. `aws` can use workload identity instead.
+    #[schemars(length(max = 253))]
+    pub credentials_secret: Option<String>,
+    /// A Secret with the service's CA certificate under `ca.crt`.
+    #[schemars(length(max = 253))]
+    pub ca_secret: Option<String>,
+    /// For `command`, a program in the image and its arguments, separated by commas.
+    #[schemars(length(max = 1024), pattern(r"^/"))]
+    pub command: Option<String>,
+}
+
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Seal {
+    /// The name of a key in the key service, or `off` to unseal.
+    #[schemars(length(max = 512), pattern(r"^[A-Za-z0-9:/_.-]+$"))]
+    pub key: String,
+    /// The public recovery key, as `entangle seal recovery-key` prints it.
+    #[schemars(pattern(r"^entangle_recovery_[0-9a-f]{72}$"))]
+    pub recovery: String,
+    /// Only after the loss of the key service: a Secret with the private recovery key under `key`.
+    #[schemars(length(max = 253))]
+    pub recovery_secret: Option<String>,
 }
 
 #[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
@@ -187,6 +232,9 @@ pub struct Storage {
     /// Further volumes of each member, for large objects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disks: Option<Disks>,
+    /// A separate volume for the keys of each new member. Existing members keep their keys until they are replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<KeysVolume>,
 }
 
 #[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
@@ -203,9 +251,19 @@ pub struct Disks {
     pub class_name: Option<String>,
 }
 
+#[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct KeysVolume {
+    /// The default is `1Gi`. The keys need less than a megabyte.
+    #[schemars(pattern(r"^[1-9][0-9]*[MGTP]i?$"))]
+    pub size: Option<String>,
+    /// The storage class. The default is that of the Kubernetes cluster.
+    pub class_name: Option<String>,
+}
+
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: "10Gi".to_owned(), class_name: None, delete_with_cluster: false, disks: None }
+        Self { size: "10Gi".to_owned(), class_name: None, delete_with_cluster: false, disks: None, keys: None }
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::cluster::{TokenRequest, TokenRole};
+use api::tokens::NewToken;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
@@ -27,6 +28,8 @@ const INTERVAL: Duration = Duration::from_secs(15);
 pub const SUFFIX: &str = "-gateway";
 /// The component label of the Secrets with tokens.
 const TOKEN: &str = "gateway-token";
+/// The cluster version whose members accept data-only tokens.
+const VERSION_WITH_DATA_ONLY: u32 = 8;
 /// The annotation of the gateways' pods with the ID of their token.
 const TOKEN_ID: &str = "entangle.io/token";
 
@@ -83,8 +86,11 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
         Some(token) => token,
         None => {
             let address = Some(site.mesh_service());
-            let request = TokenRequest { role: TokenRole::Gateway, address, ..TokenRequest::default() };
-            let token = site.connect_any(None, SHORT).await?.api().issue_token(&request).await?;
+            let mut request =
+                NewToken::from(TokenRequest { role: TokenRole::Gateway, address, ..TokenRequest::default() });
+            let client = site.connect_any(None, SHORT).await?;
+            request.data_only = client.api().members().await?.logic >= VERSION_WITH_DATA_ONLY;
+            let token = client.api().issue_restricted_token(&request).await?.into_inner().issued;
             let data = json!({ "token": token.token, "id": token.id });
             // The Secret lasts as long as the store, so that the cluster's controller can revoke the token.
             let (labels, owners) = (pods::labels(TOKEN, &spec.cluster), data_owners(&cluster));

@@ -1,4 +1,4 @@
-//! The further volumes of a member, which hold its large bodies.
+//! The further volumes of a member, which hold its large bodies or its keys.
 //!
 //! The member's first claim owns their claims, so Kubernetes deletes them with it and the planner need not know them.
 
@@ -7,11 +7,12 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::site::Site;
-use crate::crd::Disks;
+use crate::crd::{Disks, Storage};
 use crate::error::Error;
 use crate::pods::{self, Mount, Template, variable};
 
 const COMPONENT: &str = "disk";
+const KEYS_SIZE_DEFAULT: &str = "1Gi";
 
 /// Mounts the member's disks, and names them to the node.
 pub fn mount(template: &mut Template<'_>, member: &str, disks: &Disks) {
@@ -25,10 +26,10 @@ pub fn mount(template: &mut Template<'_>, member: &str, disks: &Disks) {
 /// Creates the claims that the pod of a member needs. `claims` are the first claims of all members.
 pub async fn create_claims(site: &Site<'_>, member: &str, claims: &[PersistentVolumeClaim]) -> Result<(), Error> {
     let owner = claims.iter().find(|claim| claim.name_any() == member);
-    let (Some(disks), Some(owner)) = (&site.cluster.spec.storage.disks, owner) else { return Ok(()) };
+    let Some(owner) = owner else { return Ok(()) };
     let cluster = site.cluster.name_any();
     let existing = site.namespace.list(&pods::selector(COMPONENT, &cluster)).await?;
-    for manifest in missing_claims(&cluster, owner, disks, &existing)? {
+    for manifest in missing_claims(&cluster, owner, &site.cluster.spec.storage, &existing)? {
         site.namespace.create::<PersistentVolumeClaim>(manifest).await?;
     }
     Ok(())
@@ -37,19 +38,29 @@ pub async fn create_claims(site: &Site<'_>, member: &str, claims: &[PersistentVo
 fn missing_claims(
     cluster: &str,
     owner: &PersistentVolumeClaim,
-    disks: &Disks,
+    storage: &Storage,
     existing: &[PersistentVolumeClaim],
 ) -> Result<Vec<Value>, Error> {
-    let mut missing = Vec::new();
-    for name in (1..=disks.count).map(|number| claim_name(&owner.name_any(), number)) {
+    let (mut wanted, mut missing) = (Vec::new(), Vec::new());
+    if let Some(Disks { count, size, class_name }) = &storage.disks {
+        wanted.extend(
+            (1..=*count).map(|number| (claim_name(&owner.name_any(), number), size.as_str(), class_name.as_deref())),
+        );
+    }
+    if let Some(name) = super::keys::claim_name(owner) {
+        let keys = storage.keys.as_ref();
+        let size = keys.and_then(|keys| keys.size.as_deref()).unwrap_or(KEYS_SIZE_DEFAULT);
+        wanted.push((name, size, keys.and_then(|keys| keys.class_name.as_deref())));
+    }
+    for (name, size, class_name) in wanted {
         let Some(found) = existing.iter().find(|claim| claim.name_any() == name) else {
             let owner = json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": owner.name_any(), "uid": owner.uid() });
             missing.push(json!({
                 "metadata": { "name": name, "labels": pods::labels(COMPONENT, cluster), "ownerReferences": [owner] },
                 "spec": {
                     "accessModes": ["ReadWriteOnce"],
-                    "storageClassName": disks.class_name,
-                    "resources": { "requests": { "storage": disks.size } },
+                    "storageClassName": class_name,
+                    "resources": { "requests": { "storage": size } },
                 },
             }));
             continue;
@@ -77,7 +88,8 @@ mod tests {
         let claim = |value| serde_json::from_value::<PersistentVolumeClaim>(value).unwrap();
         let owner = |uid| claim(json!({ "metadata": { "name": "store-1", "uid": uid } }));
         let missing = |uid, count, existing: &[_]| {
-            missing_claims("store", &owner(uid), &Disks { count, size: "4Ti".to_owned(), class_name: None }, existing)
+            let disks = Some(Disks { count, size: "4Ti".to_owned(), class_name: None });
+            missing_claims("store", &owner(uid), &Storage { disks, ..Storage::default() }, existing)
         };
         let mut existing: Vec<_> = missing("a", 2, &[]).unwrap().into_iter().map(claim).collect();
         assert_eq!(existing[1].owner_references()[0].uid, "a");

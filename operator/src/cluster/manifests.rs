@@ -1,8 +1,10 @@
 //! The Kubernetes objects of an EntangleCluster.
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 
+use super::keys::{OWN_VOLUME_MARK, Protection};
 use super::site::{Site, data_owners};
 use crate::crd::Expose;
 use crate::kubernetes::with_hash;
@@ -28,18 +30,25 @@ fn labels(site: &Site<'_>) -> Value {
 
 pub fn claim(site: &Site<'_>, member: &str) -> Value {
     let storage = &site.cluster.spec.storage;
-    json!({
+    let mut claim = json!({
         "metadata": { "name": member, "labels": labels(site), "ownerReferences": data_owners(site.cluster) },
         "spec": {
             "accessModes": ["ReadWriteOnce"],
             "storageClassName": storage.class_name,
             "resources": { "requests": { "storage": storage.size } },
         },
-    })
+    });
+    if storage.keys.is_some() {
+        claim["metadata"]["annotations"][OWN_VOLUME_MARK] = json!("true");
+    }
+    claim
 }
 
-pub fn pod(site: &Site<'_>, member: &str) -> Value {
+/// `claims` are the first claims of all members.
+pub fn pod(site: &Site<'_>, member: &str, claims: &[PersistentVolumeClaim]) -> Value {
     let (spec, labels) = (&site.cluster.spec, labels(site));
+    let keys = Protection::new(spec, claims.iter().find(|claim| claim.name_any() == member));
+    let command: Vec<&str> = ["serve"].into_iter().chain(keys.flags.iter().map(String::as_str)).collect();
     let address = match &spec.expose {
         Some(expose) => expose.address.replace("{member}", member),
         None => format!("{member}.{}", site.mesh_service()),
@@ -47,7 +56,7 @@ pub fn pod(site: &Site<'_>, member: &str) -> Value {
     let from_ticket = |name| json!({ "name": name, "valueFrom": { "secretKeyRef": { "name": member, "key": name, "optional": true } } });
     let mut env = vec![
         variable("ENTANGLE_DATA", "/var/lib/entangle/data"),
-        variable("ENTANGLE_KEYS", "/var/lib/entangle/keys"),
+        variable("ENTANGLE_KEYS", keys.directory),
         variable("ENTANGLE_NAME", member),
         variable("ENTANGLE_REGION", &spec.region),
         variable("ENTANGLE_MESH", &site.platform.listen_address(MESH_PORT)),
@@ -57,7 +66,7 @@ pub fn pod(site: &Site<'_>, member: &str) -> Value {
     env.extend(TICKET_VARIABLES.map(from_ticket));
     let mut template = Template {
         image: site.image(),
-        command: &["serve"],
+        command: &command,
         labels: &labels,
         settings: &spec.pod,
         platform: &site.platform,
@@ -68,6 +77,8 @@ pub fn pod(site: &Site<'_>, member: &str) -> Value {
     if let Some(disks) = &spec.storage.disks {
         super::disks::mount(&mut template, member, disks);
     }
+    template.env.extend(keys.env);
+    template.mounts.extend(keys.mounts);
     template.add_vault_access(spec);
     let mut pod = json!({ "metadata": template.metadata(), "spec": template.server(spec.tls_secret.as_deref()) });
     (pod["spec"]["hostname"], pod["spec"]["subdomain"]) = (json!(member), json!(site.headless_service()));

@@ -5,6 +5,7 @@ mod deletion;
 mod disks;
 pub mod drain;
 mod groups;
+mod keys;
 mod links;
 mod manifests;
 mod observe;

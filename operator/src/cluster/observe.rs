@@ -52,7 +52,7 @@ pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
         seen.members.entry(serial).or_default().has_ticket = true;
     }
     for (serial, pod) in pods.iter().filter_map(|pod| Some((site.serial(&pod.name_any())?, pod))) {
-        let wanted = manifests::pod(site, &pod.name_any());
+        let wanted = manifests::pod(site, &pod.name_any(), &claims);
         let is_changed =
             pod.annotations().get(HASH).is_none_or(|hash| *hash != wanted["metadata"]["annotations"][HASH]);
         let is_outdated = is_changed || must_move(site, pod).await?;

@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use api::cluster::{Maintenance, MemberChange, TokenRequest, TokenRole};
-use api::identity::NewKey;
+use api::identity::{NewKey, NewRights};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
@@ -48,7 +48,7 @@ async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(),
         }
         Step::CreatePod(serial) => {
             super::disks::create_claims(site, &name(serial), &found.claims).await?;
-            site.namespace.create::<Pod>(manifests::pod(site, &name(serial))).await.map(drop)
+            site.namespace.create::<Pod>(manifests::pod(site, &name(serial), &found.claims)).await.map(drop)
         }
         Step::MarkInitialised => site.mark_initialised().await,
         Step::Add(new) => change(site, None, MemberChange::Add(name(new))).await,
@@ -162,7 +162,8 @@ pub async fn create_access(site: &Site<'_>) -> Result<(), Error> {
 
 async fn new_key(site: &Site<'_>, secret: &str) -> Result<Value, Error> {
     let description = format!("Secret {}/{secret} in {}", site.namespace.name, site.cluster.spec.region);
-    let request = NewKey { description, ..NewKey::default() };
+    let rights = Some(NewRights { admin: true, ..NewRights::default() });
+    let request = NewKey { description, rights, ..NewKey::default() };
     let added = site.connect_any(None, SHORT).await?.api().add_key(&request).await?;
     Ok(json!({ ACCESS_KEY: added.key.summary.access_key, SECRET_KEY: added.secret_key }))
 }

@@ -1,4 +1,4 @@
-//! Applies the settings that live in the store itself: vaults, the default placement and the autopilot's mode.
+//! Applies the settings that live in the store itself: vaults, the default placement, the autopilot's mode and strict mode.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
     let spec = &site.cluster.spec;
     let sets_storage = spec.vaults.is_some() || spec.placement.is_some();
-    if !sets_storage && spec.autopilot.is_none() {
+    if !sets_storage && spec.autopilot.is_none() && spec.strict.is_none() {
         return Ok(());
     }
     let client = site.connect_any(None, TIMEOUT).await?;
@@ -30,6 +30,12 @@ pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
     }
     if sets_storage {
         apply_storage(site, &client).await?;
+    }
+    if let Some(strict) = spec.strict
+        && client.api().strict().await?.strict != strict
+    {
+        client.api().set_strict(strict).await?;
+        note(site, if strict { "Turn strict mode on" } else { "Turn strict mode off" }).await;
     }
     Ok(())
 }
