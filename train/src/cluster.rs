@@ -217,7 +217,10 @@ impl World<'_> {
                 None => self.put(at, key, waiter),
             };
         }
-        member.leases.note_read();
+        match request.kind {
+            Kind::List => member.leases.note_listing(BUCKET, &key),
+            _ => member.leases.note_read(BUCKET, &key),
+        }
         let holds = |zone: &[u8]| catalog::zone::holds_key(zone, BUCKET, &key);
         let (slot, is_atomic) = (Slot::of(BUCKET, &key), request.kind == Kind::List);
         let (slots, zone) = if is_atomic {
@@ -323,6 +326,7 @@ impl World<'_> {
     }
 
     fn effects(&mut self, at: usize) {
+        let is_piloted = matches!(self.control, Control::Pilot(_));
         while let Some(effect) = self.members[at].driver.poll_effect(clocks(self.now_ns)) {
             let member = &mut self.members[at];
             match effect {
@@ -335,7 +339,7 @@ impl World<'_> {
                     member.proposed.remove(&id).into_iter().for_each(|waiter| self.answer(at, waiter))
                 }
                 Effect::Cut { cut, .. } => member.cut = cut,
-                Effect::LookUpZones => member.driver.handle_zones(member.follower.zones(&[])),
+                Effect::LookUpZones => member.driver.handle_planned_zones(member.follower.zones(&[]), &|_| is_piloted),
                 Effect::Send(to, frame) => self.send(at, to.0 as usize - 1, frame),
                 Effect::Announce(notice) => {
                     let others = (0..self.members.len()).filter(|to| *to != at);

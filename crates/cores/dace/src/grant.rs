@@ -11,9 +11,11 @@ use types::{CommandId, Timestamp};
 use crate::command::{Known, Stage, bit};
 use crate::config::Member;
 use crate::core::Core;
-use crate::lease::Zone;
+use crate::lease::RELEASE;
+use crate::zone::Zone;
 use crate::mutant::Mutant;
 use crate::output::Record;
+use crate::slow::SlowMutant;
 use crate::status::Phase;
 use crate::timer::Timer;
 
@@ -31,6 +33,9 @@ pub(crate) enum Withheld {
 struct Grant {
     /// Its end on this replica's monotonic clock, in ns.
     until: u64,
+    /// A release does not end it before this time. A restarted grantor reads old records again, and the holder may count on
+    /// a grant that followed such a release.
+    restored_until: u64,
     /// Its length in ns, for a base.
     len: u64,
     /// Hides the zone behind its hash, as in the holder's request.
@@ -44,7 +49,7 @@ struct Grant {
 impl Grant {
     /// A grant of no length.
     fn new(zone: &Zone, salt: [u8; 32]) -> Self {
-        Self { until: 0, len: 0, salt, is_old: true, renewal: zone.renewal() }
+        Self { until: 0, restored_until: 0, len: 0, salt, is_old: true, renewal: zone.renewal() }
     }
 }
 
@@ -78,6 +83,7 @@ impl Grants {
     pub(crate) fn restart(&mut self, mono_ns: u64) -> Option<u64> {
         for grant in self.given.values_mut() {
             grant.until = mono_ns.saturating_add(grant.len);
+            grant.restored_until = grant.until;
         }
         self.given.values().map(|grant| grant.until).max()
     }
@@ -89,7 +95,7 @@ impl Grants {
 }
 
 impl Core {
-    /// A durable `LeaseRequest` of a member: granted, unless something is held back on its account.
+    /// A durable `LeaseRequest` of a member: granted, unless the member is slow or something is held back on its account.
     pub(crate) fn handle_lease_request(&mut self, member: Member, record: &Record) {
         let header = &record.header;
         let fits = record.body.len() <= RANGE_SET_LEN_MAX;
@@ -100,7 +106,14 @@ impl Core {
         if header.id.incarnation != self.journals[member].incarnation {
             return;
         }
+        if header.aux == RELEASE {
+            return self.handle_lease_release(member, &record.body);
+        }
         if self.is_sealed() {
+            return;
+        }
+        if self.refused_holders() & bit(member) != 0 {
+            self.counters.grants_refused += 1;
             return;
         }
         let now = self.clock.mono_ns();
@@ -137,6 +150,25 @@ impl Core {
             said.salt = salt;
             said.body = body;
         });
+    }
+
+    /// A holder no longer counts on any grant that it has requested for a zone so far.
+    fn handle_lease_release(&mut self, member: Member, body: &Bytes) {
+        let zone = self.requested_zone(member, body).filter(|_| self.budget.mutant != Some(SlowMutant::IgnoresRelease));
+        let Some(zone) = zone else { return };
+        let (ends_restored, ends_all) =
+            (self.mutates(Mutant::ReleasesRestoredGrant), self.mutates(Mutant::ReleasesEveryGrant));
+        let is_released = |key: &(Member, Zone)| key.0 == member && (key.1 == zone || ends_all);
+        for (_, grant) in self.grants.given.iter_mut().filter(|(key, _)| is_released(key)) {
+            grant.until = if ends_restored { 0 } else { grant.restored_until };
+        }
+        self.grants.asked.retain(|key, _| !is_released(key));
+        self.grant_ends();
+    }
+
+    /// The members that get no grant, because every write to their zones would be as slow as they are.
+    fn refused_holders(&self) -> u64 {
+        if self.budget.mutant == Some(SlowMutant::GrantsToSlow) { 0 } else { self.slow }
     }
 
     /// The zone that a request asks for. A renewal names one only while its grant runs here: after that, a base may have
@@ -236,7 +268,7 @@ impl Core {
     }
 
     /// The members that a fast quorum must have for a command: those to whom an own grant runs, and those of
-    /// whom it is known that they hold the zone, as a mask. Suspects among the latter are left out.
+    /// whom it is known that they hold the zone, as a mask. Suspects and slow members among the latter are left out.
     pub(crate) fn quorum_holders(&self, known: &Known) -> u64 {
         let now = self.clock.mono_ns();
         let term = self.lease_timing.term_ns;
@@ -246,7 +278,7 @@ impl Core {
         let given = given.filter(|(_, grant)| !(grant.is_old && forgets_old));
         let given = given.map(|(key, _)| key);
         let asked = self.grants.asked.iter().filter(|((member, _), at)| {
-            now.saturating_sub(**at) < term && self.suspects & bit(*member) == 0 && !forgets
+            now.saturating_sub(**at) < term && (self.suspects | self.refused_holders()) & bit(*member) == 0 && !forgets
         });
         // To say whether it touches a zone, the command has to be read: once for each zone, whoever holds it.
         let mut zones: BTreeMap<&Zone, bool> = BTreeMap::new();

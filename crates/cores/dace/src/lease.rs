@@ -8,62 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::journal::{RANGE_SET, RENEWAL, RecordHeader, RecordKind, body_hash};
+use types::journal::{RecordHeader, RecordKind, body_hash};
 use types::limits::{LEASES_MAX, RANGE_SET_LEN_MAX, READS_MAX};
 use types::{CommandId, Incarnation, Now, SlotSet};
 
-use crate::command::{Known, Stage, bit};
+use crate::command::{Stage, bit};
 use crate::config::Member;
 use crate::core::Core;
 use crate::mutant::Mutant;
 use crate::output::Output;
 use crate::read::{BUSY_WRITES, LISTING_ROUNDS_MAX};
-use crate::reconfig::is_reconfig;
 use crate::status::Phase;
 use crate::timer::Timer;
+use crate::zone::{Zone, Zones};
 
-/// The keys that a lease covers: one key range or a set of them, as the driver writes it. The core compares zones only
-/// through [`Zones`].
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Zone(pub Bytes);
-
-impl Zone {
-    /// The short body that renews the lease of a set of key ranges. `None` for a single range, which older cluster versions
-    /// must be able to read.
-    pub(crate) fn renewal(&self) -> Option<Bytes> {
-        self.0.starts_with(&[RANGE_SET]).then(|| [&[RENEWAL][..], &body_hash(&[0; 32], &self.0)].concat().into())
-    }
-}
-
-/// Says which zones a command touches. Equal at all replicas.
-pub trait Zones: Send + Sync {
-    /// The part of a payload (behind its slots) that [`Zones::touches`] needs. The core asks once per command, however
-    /// many leases and listings it compares the command with.
-    fn summarize(&self, payload: &[u8]) -> Vec<u8> {
-        payload.to_vec()
-    }
-
-    /// Whether the command with this summary writes in `zone`. Every command is in the empty zone.
-    fn touches(&self, summary: &[u8], zone: &Zone) -> bool;
-
-    /// Whether the `*` command with this payload changes nothing, so that no read has to wait for it.
-    fn is_barrier(&self, _payload: &[u8]) -> bool {
-        false
-    }
-}
-
-/// Every command is in every zone: right, and slow.
-struct Everywhere;
-
-impl Zones for Everywhere {
-    fn touches(&self, _: &[u8], _: &Zone) -> bool {
-        true
-    }
-}
-
-pub(crate) fn everywhere() -> Arc<dyn Zones> {
-    Arc::new(Everywhere)
-}
+/// The `aux` of a `LeaseRequest` that releases its lease.
+pub(crate) const RELEASE: u64 = 1;
 
 /// How long leases are, and how far clocks are trusted. The term may differ between replicas and over time, because
 /// each grant states its length. The rate error must be equal at all replicas.
@@ -215,28 +175,6 @@ impl Core {
         self.publishes = true;
     }
 
-    /// Whether a known command touches a zone. One whose keys are not known may touch any.
-    pub(crate) fn touches(&self, known: &Known, zone: &Zone) -> bool {
-        let Some(payload) = &known.payload else { return true };
-        let Some(at) = slots_len(&payload.body) else { return true };
-        if self.mutates(Mutant::ReconfigInNoZone) && is_reconfig(&payload.body) {
-            return false;
-        }
-        let summary = || known.summary.get_or_init(|| self.zones.summarize(&payload.body[at..]).into());
-        *payload.slots == SlotSet::All || zone.0.is_empty() || self.zones.touches(summary(), zone)
-    }
-
-    /// Whether a command may change a key with the prefix `keys`. A barrier does not: if barriers spoiled other
-    /// listings, those would become barriers in turn.
-    pub(crate) fn may_change(&self, id: CommandId, keys: &Zone) -> bool {
-        let Some(known) = self.commands.at(id) else { return true };
-        let is_barrier = known.payload.as_ref().is_some_and(|payload| {
-            let command = slots_len(&payload.body).map(|at| &payload.body[at..]);
-            *payload.slots == SlotSet::All && command.is_some_and(|command| self.zones.is_barrier(command))
-        });
-        !is_barrier && self.touches(known, keys)
-    }
-
     /// Wants the lease of a zone from now on, and renews it, until [`Core::drop_lease`]. `salt` is fresh and random.
     pub fn want_lease(&mut self, now: Now, zone: &Zone, salt: [u8; 32]) -> Result<(), LeaseError> {
         if zone.0.len() > RANGE_SET_LEN_MAX {
@@ -264,6 +202,23 @@ impl Core {
     pub fn drop_lease(&mut self, now: Now, zone: &Zone) {
         self.clock.advance(now);
         self.leases.held.remove(zone);
+        self.advance();
+    }
+
+    /// Like [`Core::drop_lease`], and tells the grantors, so that writes need not wait for the grants to expire.
+    pub fn release_lease(&mut self, now: Now, zone: &Zone) {
+        self.clock.advance(now);
+        let Some(held) = self.leases.held.remove(zone) else { return };
+        // Readers beside the loop must have stopped before a grantor can read the release.
+        if self.leases.published.remove(zone).is_some() {
+            self.outputs.push_back(Output::Lease { zone: zone.clone(), until: 0 });
+        }
+        if self.phase == Phase::Running && !self.is_alone() {
+            self.append_request(held.renewal.clone().unwrap_or_else(|| zone.0.clone()), held.salt, RELEASE);
+        }
+        if self.mutates(Mutant::CountsReleasedGrants) {
+            self.leases.held.insert(zone.clone(), Held { is_renewed: false, ..held });
+        }
         self.advance();
     }
 
@@ -316,34 +271,40 @@ impl Core {
         }
         if self.phase == Phase::Running && !self.is_alone() {
             let sent = self.clock.mono_ns();
-            self.leases.number += 1;
-            let (number, body) = (self.leases.number, self.request_body(zone));
+            let (number, body) = (self.leases.number + 1, self.request_body(zone));
             let Some(held) = self.leases.held.get_mut(zone) else { return };
             held.requests.insert(number, sent);
             while held.requests.len() > REQUESTS_MAX {
                 held.requests.pop_first();
             }
             let salt = held.salt;
-            let id = CommandId { replica: self.config.replica, incarnation: self.incarnation, counter: number };
-            self.note_lease_mark();
-            self.say(RecordKind::LeaseRequest, id, self.clock.reading(), |said| {
-                said.header.body_len = u32::try_from(body.len()).expect("a zone is bounded");
-                said.header.body_hash = body_hash(&salt, &body);
-                said.salt = salt;
-                said.body = body;
-            });
+            self.append_request(body, salt, 0);
         }
         if !core::mem::replace(&mut self.leases.is_renewing, true) {
             self.arm(self.renewal_interval_ns(), Timer::Renew);
         }
     }
 
-    /// The short form, unless a member that is not suspected may have forgotten the zone.
+    /// Appends a `LeaseRequest` with the next number.
+    fn append_request(&mut self, body: Bytes, salt: [u8; 32], aux: u64) {
+        self.leases.number += 1;
+        let id = CommandId { replica: self.config.replica, incarnation: self.incarnation, counter: self.leases.number };
+        self.note_lease_mark();
+        self.say(RecordKind::LeaseRequest, id, self.clock.reading(), |said| {
+            said.header.aux = aux;
+            said.header.body_len = u32::try_from(body.len()).expect("a zone is bounded");
+            said.header.body_hash = body_hash(&salt, &body);
+            said.salt = salt;
+            said.body = body;
+        });
+    }
+
+    /// The short form, unless a member that is neither suspected nor slow may have forgotten the zone.
     fn request_body(&self, zone: &Zone) -> Bytes {
         let now = self.clock.mono_ns();
         let is_known = |held: &&Held| {
             let is_granting = |member| held.grants.get(&member).into_iter().flatten().any(|grant| grant.until > now);
-            let is_excused = |member| member == self.me || self.suspects & bit(member) != 0;
+            let is_excused = |member| member == self.me || (self.suspects | self.slow) & bit(member) != 0;
             self.lease_until(zone).is_some() && (0..self.config.n()).all(|it| is_excused(it) || is_granting(it))
         };
         let renewal = self.leases.held.get(zone).filter(is_known).and_then(|held| held.renewal.clone());
@@ -583,11 +544,4 @@ impl Core {
             self.outputs.push_back(Output::Settles { id, slots });
         }
     }
-}
-
-/// Bytes of the slots at the head of a proposal body.
-fn slots_len(body: &[u8]) -> Option<usize> {
-    let count = u16::from_be_bytes(*body.first_chunk::<2>()?);
-    let len = if count >= u16::MAX - 1 { 2 } else { 2 + 2 * usize::from(count) };
-    (len <= body.len()).then_some(len)
 }

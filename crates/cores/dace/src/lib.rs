@@ -65,13 +65,15 @@ mod status;
 mod stream;
 mod timer;
 mod vouch;
+mod zone;
 
 pub use self::base::{Base, BaseError, Predecessor};
 pub use self::config::{Config, ConfigError, Restore};
 pub use self::core::{Core, StartError};
 pub use self::echo::LOGIC_WITH_ECHO;
 pub use self::group_time::ClockState;
-pub use self::lease::{LeaseError, LeaseTiming, Zone, Zones};
+pub use self::lease::{LeaseError, LeaseTiming};
+pub use self::zone::{Zone, Zones};
 pub use self::message::{Fetched, Message, Watermark};
 pub use self::mutant::Mutant;
 pub use self::output::{Kept, Output, Record};

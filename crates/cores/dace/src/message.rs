@@ -11,7 +11,7 @@ use crate::clock::SAID_MAX;
 use crate::command::Stage;
 use crate::core::Core;
 use crate::index::Place;
-use crate::lease::Zone;
+use crate::zone::Zone;
 use crate::output::{Output, Record};
 use crate::reconfig::check_body;
 use crate::status::Phase;

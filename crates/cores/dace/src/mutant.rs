@@ -127,6 +127,12 @@ mutants! {
     RenewsAnySet = "renews_any_set",
     /// Read leases: a grant in the short form is longer than the one that a restart finds.
     RenewalHidesLongerTerm = "renewal_hides_longer_term",
+    /// Read leases: a release also ends a grant from before the grantor's restart.
+    ReleasesRestoredGrant = "releases_restored_grant",
+    /// Read leases: a holder that requests a released lease again counts on the old grants.
+    CountsReleasedGrants = "counts_released_grants",
+    /// Read leases: a release ends all grants of its holder.
+    ReleasesEveryGrant = "releases_every_grant",
     /// Quorum reads: a quorum read of too few replies.
     SmallReadQuorum = "small_read_quorum",
     /// Quorum reads: a quorum read waits for a fixed set of replies.
@@ -193,6 +199,9 @@ impl Mutant {
         Self::RenewsUnknownSet,
         Self::RenewsAnySet,
         Self::RenewalHidesLongerTerm,
+        Self::ReleasesRestoredGrant,
+        Self::CountsReleasedGrants,
+        Self::ReleasesEveryGrant,
     ];
 
     /// Those that take out a rule of reconfiguration: nothing shows where the epoch does not change.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use types::journal::{RecordHeader, RecordKind};
 use types::{CommandId, Epoch, ReplicaId, SlotSet, Timestamp};
 
-use crate::lease::Zone;
+use crate::zone::Zone;
 use crate::message::Message;
 use crate::reconfig::{Entry, Reconfig};
 

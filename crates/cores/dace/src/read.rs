@@ -22,7 +22,7 @@ use crate::config::Member;
 use crate::core::Core;
 use crate::index::Place;
 use crate::journal::Opened;
-use crate::lease::Zone;
+use crate::zone::Zone;
 use crate::message::{Message, Watermark};
 use crate::mutant::Mutant;
 use crate::output::Output;

@@ -12,7 +12,7 @@ use crate::clock::TIMESTAMP_MAX;
 use crate::command::{By, Decision, Payload, Said, bit};
 use crate::core::Core;
 use crate::journal::Opened;
-use crate::lease::Zone;
+use crate::zone::Zone;
 use crate::output::{Kept, Record};
 use crate::reconfig::check_body;
 use crate::status::Phase;

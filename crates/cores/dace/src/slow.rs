@@ -39,6 +39,16 @@ pub enum SlowMutant {
     NoTakeover,
     /// Hedges and takeovers are unlimited.
     NoBudget,
+    /// A slow member keeps requesting its leases.
+    KeepsAsking,
+    /// The same, and the others grant them.
+    GrantsToSlow,
+    /// Grantors ignore the release of a lease.
+    IgnoresRelease,
+    /// A holder keeps a lease of the autopilot that only delays writes.
+    NeverPauses,
+    /// A holder pauses again as readily after a pause that did not pay.
+    NoPauseBackoff,
 }
 
 /// The budget. It is empty until the driver calls [`Core::hedge`].
@@ -46,7 +56,7 @@ pub enum SlowMutant {
 pub(crate) struct Budget {
     saved_ns: u64,
     refilled_ns: Option<u64>,
-    mutant: Option<SlowMutant>,
+    pub(crate) mutant: Option<SlowMutant>,
 }
 
 impl Budget {

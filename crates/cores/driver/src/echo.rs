@@ -31,18 +31,31 @@ impl RoundTrips {
         self.reported.retain(|id, _| membership.has(*id));
     }
 
-    /// Reports this replica's round trips if that is due, and tells the core how to commit.
-    pub(crate) fn update<W, R>(&mut self, context: &mut Context<W, R>, peers: &Peers) {
+    /// How much farther `to` is from the member `from` than that member's nearest majority; zero if it has not reported.
+    pub(crate) fn beyond_majority_ns(&self, membership: &Membership, from: ReplicaId, to: ReplicaId) -> u64 {
+        let Some(report) = self.reported.get(&from) else { return 0 };
+        let trips = || report.iter().map(|(_, round_trip_ns)| *round_trip_ns);
+        let reaches_majority = |ns: &u64| trips().filter(|other| other <= ns).count() >= membership.members.len() / 2;
+        let majority_ns = trips().filter(reaches_majority).min().unwrap_or(u64::MAX);
+        report.iter().find(|(id, _)| *id == to).map_or(0, |(_, ns)| ns.saturating_sub(majority_ns))
+    }
+
+    /// Reports this replica's round trips if that is due, and tells the core how to commit. Without echoes, only the holders of
+    /// the autopilot's leases need the report.
+    pub(crate) fn update<W, R>(&mut self, context: &mut Context<W, R>, peers: &Peers, has_holders: bool) {
         let membership = &context.membership;
+        let is_needed = membership.f >= 2 || has_holders;
         // An older build closes the link on a frame that it does not know.
-        if membership.f < 2 || membership.logic < LOGIC_WITH_ECHO || !context.is_member() || !context.is_started {
+        if !is_needed || membership.logic < LOGIC_WITH_ECHO || !context.is_member() || !context.is_started {
             return;
         }
         let reachable = peers.by_id.iter().filter(|(id, peer)| membership.has(**id) && peer.health.is_reachable());
         let own: Vec<(ReplicaId, u64)> =
             reachable.filter_map(|(id, peer)| Some((*id, peer.measure.rank_ns?))).collect();
-        let others = self.choose(membership, &own, context.timers.echo_margin_ns);
-        context.consensus.prefer_echo(&others);
+        if membership.f >= 2 {
+            let others = self.choose(membership, &own, context.timers.echo_margin_ns);
+            context.consensus.prefer_echo(&others);
+        }
 
         let named: Vec<ReplicaId> = own.iter().map(|(id, _)| *id).collect();
         if context.is_due(&mut self.due_ns, NOTICES_PER_REPORT * context.timers.notice_ns) || named != self.named {

@@ -60,6 +60,29 @@ pub struct ZoneTable {
     /// First the leases that are renewed, and then those that they have replaced, which count until they expire.
     pub leases: Vec<Arc<Lease>>,
     renewed: usize,
+    /// For each zone, the reads since the driver last looked.
+    reads: Arc<[AtomicU32]>,
+}
+
+impl ZoneTable {
+    /// Whether all leases that are renewed are held.
+    pub(crate) fn is_granted(&self, now_ns: u64) -> bool {
+        self.leases[..self.renewed].iter().all(|lease| now_ns < lease.expiry_ns())
+    }
+
+    /// Whether a lease only waits for its successor.
+    pub(crate) fn has_replaced(&self) -> bool {
+        self.leases.len() > self.renewed
+    }
+
+    /// The reads in a zone since the last call.
+    pub(crate) fn take_reads(&self, index: usize) -> u32 {
+        self.reads[index].swap(0, Relaxed)
+    }
+
+    fn innermost(&self, bucket: &str, key: &str) -> Option<usize> {
+        self.zones.iter().rposition(|zone| catalog::zone::holds_key(zone.zone.as_bytes(), bucket, key))
+    }
 }
 
 /// Which leases a replica should hold.
@@ -239,8 +262,24 @@ impl Leases {
         held.map(|zone| zone.zone.clone()).collect()
     }
 
-    /// A client reads a key or lists a prefix, under a lease or not.
-    pub fn note_read(&self) {
+    /// A client lists a prefix, under a lease or not. That also needs the leases of the zones inside the prefix.
+    pub fn note_listing(&self, bucket: &str, prefix: &str) {
+        self.note_read(bucket, prefix);
+        let table = self.table.load();
+        for (zone, reads) in table.zones.iter().zip(table.reads.iter()) {
+            let inner = zone.zone.split_once('/').filter(|(of, keys)| *of == bucket && *keys != prefix);
+            if inner.is_some_and(|(_, keys)| keys.starts_with(prefix)) {
+                reads.fetch_add(1, Relaxed);
+            }
+        }
+    }
+
+    /// A client reads a key, under a lease or not.
+    pub fn note_read(&self, bucket: &str, key: &str) {
+        let table = self.table.load();
+        if let Some(index) = table.innermost(bucket, key) {
+            table.reads[index].fetch_add(1, Relaxed);
+        }
         // Nearly all readers only load the flag, so they do not contend for it.
         if !self.was_read.load(Relaxed) {
             self.was_read.store(true, Relaxed);
@@ -262,7 +301,7 @@ impl Leases {
 
     /// The index of the narrowest zone that contains a key. Keys with the same one lie in the same zones.
     pub(crate) fn innermost_zone(&self, bucket: &str, key: &str) -> Option<usize> {
-        self.table.load().zones.iter().rposition(|zone| catalog::zone::holds_key(zone.zone.as_bytes(), bucket, key))
+        self.table.load().innermost(bucket, key)
     }
 
     /// The current zones and leases.
@@ -346,10 +385,21 @@ impl Leases {
                 dropped.push(old);
             }
         }
-        self.table.store(Arc::new(ZoneTable { zones, leases, renewed: wanted.len() }));
+        let reads = zones.iter().map(|_| AtomicU32::new(0)).collect();
+        self.table.store(Arc::new(ZoneTable { zones, leases, renewed: wanted.len(), reads }));
         // A reader may still use the old table, whose leases nothing would revoke when their epoch ends.
         dropped.into_iter().for_each(|lease| lease.revoke());
         changes
+    }
+
+    /// Revokes the leases that others have replaced, and returns their zones.
+    pub(crate) fn drop_replaced(&self) -> Vec<Zone> {
+        let before = self.table.load_full();
+        let (kept, replaced) = before.leases.split_at(before.renewed);
+        let (zones, reads) = (before.zones.clone(), before.reads.clone());
+        self.table.store(Arc::new(ZoneTable { zones, leases: kept.to_vec(), renewed: kept.len(), reads }));
+        replaced.iter().for_each(|lease| lease.revoke());
+        replaced.iter().map(|lease| lease.zone.clone()).collect()
     }
 
     fn each_counter(&self, slots: &SlotSet, change: impl Fn(&AtomicU32) -> u32) {

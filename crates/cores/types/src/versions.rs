@@ -142,6 +142,8 @@ pub const LOGIC_WITH_KEPT_COPIES: u32 = 8;
 pub const LOGIC_WITH_RESTRICTED_TOKENS: u32 = 8;
 /// The version in which a cluster can refuse new access keys without stated rights.
 pub const LOGIC_WITH_STRICT_MODE: u32 = 8;
+/// The version in which a holder can release a lease before it expires, and members report each other's delays to the autopilot.
+pub const LOGIC_WITH_LEASE_RELEASE: u32 = 8;
 /// The version in which a group hands over its ledger when it is removed.
 pub const LOGIC_WITH_HEIRS: u32 = 8;
 /// The version in which the root records the beginning and the completion of each backup.

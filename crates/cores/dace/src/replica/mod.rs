@@ -24,7 +24,7 @@ use types::{Epoch, GroupId, Incarnation, Now, ReplicaId, Timestamp};
 use crate::config::{ConfigError, Restore};
 use crate::core::{Core, StartError};
 use crate::epoch::State;
-use crate::lease::Zone;
+use crate::zone::Zone;
 use crate::mutant::Mutant;
 use crate::output::{Kept, Output, Record};
 use crate::reconfig::{Entry, Membership, Reconfig};

@@ -11,7 +11,8 @@ use crate::base::Base;
 use crate::core::Core;
 use crate::echo::LOGIC_WITH_ECHO;
 use crate::group_time::ClockState;
-use crate::lease::{LeaseError, Zone};
+use crate::lease::LeaseError;
+use crate::zone::Zone;
 use crate::message::Message;
 use crate::mutant::Mutant;
 use crate::output::Record;
@@ -220,10 +221,11 @@ impl Replica {
         let _ = self.at_present(now, |core| core.let_lease_expire(zone));
     }
 
-    /// Does not want it any more ([`Core::drop_lease`]).
+    /// Does not want it any more ([`Core::release_lease`], or [`Core::drop_lease`] in an older cluster version).
     pub fn drop_lease(&mut self, now: Now, zone: &Zone) {
         self.zones.remove(zone);
-        let _ = self.at_present(now, |core| core.drop_lease(now, zone));
+        let releases = self.newest().is_some_and(|newest| newest.logic >= types::versions::LOGIC_WITH_LEASE_RELEASE);
+        let _ = self.at_present(now, |core| if releases { core.release_lease(now, zone) } else { core.drop_lease(now, zone) });
     }
 
     /// See [`Core::void_leases`].

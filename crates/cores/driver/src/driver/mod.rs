@@ -21,10 +21,11 @@ use crate::clocks::{ClockReport, Clocks};
 use crate::config::{Config, Timers};
 use crate::context::{Context, Entropy};
 use crate::echo::RoundTrips;
-use crate::effect::{Effect, Observation};
+use crate::effect::Effect;
 use crate::frame::{Frame, Piece};
 use crate::journals::Journals;
-use crate::leases::{Holding, LeaseChanges, Leases};
+use crate::holder::Holder;
+use crate::leases::Leases;
 use crate::measure::Measure;
 use crate::meter::Meter;
 use crate::peers::{PeerHealth, Peers};
@@ -66,7 +67,7 @@ pub struct Driver<W, R> {
     agenda: VecDeque<Task>,
     preference_due_ns: u64,
     zones_changed: bool,
-    may_hold_leases: bool,
+    holder: Holder,
     /// Whether records wait for the next piece to the members that do not need them at once.
     defers: bool,
     /// When the peers may next be asked to send their records at once.
@@ -117,7 +118,7 @@ impl<W, R> Driver<W, R> {
             agenda: VecDeque::new(),
             preference_due_ns: 0,
             zones_changed: true,
-            may_hold_leases: true,
+            holder: Holder::default(),
             defers: true,
             position_due_ns: 0,
             tuning: None,
@@ -370,24 +371,13 @@ impl<W, R> Driver<W, R> {
     /// The response to [`Effect::LookUpZones`]: all zones, in byte order. The narrowest zone of a key decides. The driver requests the leases that this
     /// replica should hold, and releases the others.
     pub fn handle_zones(&mut self, zones: Vec<PutZone>) {
-        let context = &mut self.context;
-        let holding = match (self.may_hold_leases, context.membership.logic >= catalog::LOGIC_WITH_RANGE_SETS) {
-            (false, _) => Holding::Nothing,
-            (true, false) => Holding::Separate(context.replica),
-            (true, true) => Holding::Combined(context.replica),
-        };
-        let LeaseChanges { requested, expiring, dropped } = self.leases.set_zones(zones, holding, context.now.mono_ns);
-        for zone in dropped {
-            context.consensus.drop_lease(context.now, &zone);
-        }
-        for zone in expiring {
-            context.consensus.let_lease_expire(context.now, &zone);
-        }
-        for zone in requested {
-            if let Err(error) = context.consensus.want_lease(context.now, &zone, context.entropy.salt()) {
-                context.observe(Observation::LeaseRefused { zone, error });
-            }
-        }
+        self.handle_planned_zones(zones, &|_| false);
+    }
+
+    /// The same if the autopilot has chosen the zones that pass `is_planned`. The driver pauses the lease of such a zone while
+    /// other members write there and no client reads here.
+    pub fn handle_planned_zones(&mut self, zones: Vec<PutZone>, is_planned: &dyn Fn(&str) -> bool) {
+        self.holder.set_zones(&mut self.context, &self.leases, zones, is_planned);
     }
 
     /// Gives up all leases for good. Returns when their grants will have expired, on the monotonic clock. Writes wait
@@ -395,8 +385,7 @@ impl<W, R> Driver<W, R> {
     pub fn release_leases(&mut self, now: Now) -> u64 {
         self.context.now = now;
         let table = self.leases.table();
-        self.may_hold_leases = false;
-        self.handle_zones(table.zones.clone());
+        self.holder.retire(&mut self.context, &self.leases);
         if table.leases.is_empty() || self.peers.reachable().is_empty() {
             return now.mono_ns;
         }
@@ -549,10 +538,10 @@ impl<W, R> Driver<W, R> {
 
     /// Removes a rule about slow members, for a simulation.
     pub fn set_slow_mutant(&mut self, mutant: Option<dace::SlowMutant>) {
-        self.meter.mutant = mutant;
+        (self.meter.mutant, self.holder.mutant) = (mutant, mutant);
     }
 
-    /// What this replica knew about the clocks at the last [`Observation::HealthUpdated`].
+    /// What this replica knew about the clocks at the last [`crate::Observation::HealthUpdated`].
     #[must_use]
     pub fn clock_report(&self) -> &ClockReport {
         &self.clocks.report

@@ -63,7 +63,10 @@ impl<W, R> Driver<W, R> {
         let context = &mut self.context;
         match output {
             Output::Append(record) => self.append(epoch, record),
-            Output::Keep(kept) => context.emit(Effect::Keep(epoch, kept)),
+            Output::Keep(kept) => {
+                self.holder.handle_vote(context, &self.round_trips, (epoch, kept.header.id));
+                context.emit(Effect::Keep(epoch, kept));
+            }
             Output::Send { to, message } => self.send_message(to, epoch, message),
             Output::Execute { timestamp, id, body, .. } => self.execute(epoch, timestamp, id, body),
             Output::Cut { timestamp: cut } => {

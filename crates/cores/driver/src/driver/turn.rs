@@ -11,6 +11,7 @@ use crate::tail::Heartbeat;
 /// One step of a turn. The effects of a task, and the outputs of the core that it causes, come before the next task.
 pub(super) enum Task {
     Admit,
+    Leases,
     Assess,
     Flush,
     Write,
@@ -30,8 +31,9 @@ pub(super) enum Task {
 }
 
 /// The tasks of a tick. The first flush comes early, so that the disk works while the others run.
-pub(super) const TURN: [Task; 14] = [
+pub(super) const TURN: [Task; 15] = [
     Task::Admit,
+    Task::Leases,
     Task::Assess,
     Task::Flush,
     Task::Start,
@@ -60,6 +62,7 @@ impl<W, R> Driver<W, R> {
                 let free_len = free_len.saturating_sub(self.writes.waiting_len());
                 self.intake.advance(context, free_len, self.deliveries.are_links_the_limit());
             }
+            Task::Leases => self.holder.update(context, &self.leases, peers.own.is_slow()),
             Task::Assess => self.assess(),
             Task::Flush => self.flush(),
             Task::Write => self.write(),
@@ -98,7 +101,8 @@ impl<W, R> Driver<W, R> {
                 self.meter.update(context, peers);
                 let distance_ns = preference::update(context, peers, &self.deliveries, &mut self.proposal_age);
                 self.intake.spacing.set_distance(distance_ns, context.timers.flushes_per_round_trip);
-                self.round_trips.update(context, peers);
+                self.holder.quorum_read_ns = distance_ns;
+                self.round_trips.update(context, peers, self.holder.has_planned_leases);
                 self.clocks.update(context, peers, self.activity.is_hurried);
                 if let Some(limits) = &self.tuning {
                     let (timing, term_ns) = limits.tune(peers.slowest_response_ns(context));

@@ -31,7 +31,7 @@ impl Reads {
         let holds = |zone: &[u8]| key.is_empty() || catalog::zone::holds_key(zone, bucket, key);
         let began_ns = (!key.is_empty() && self.observer.is_counting()).then(|| {
             self.observer.count(Access::Read, bucket, key);
-            self.leased.note_read();
+            self.leased.note_read(bucket, key);
             clock::now().mono_ns
         });
         self.catch_up_slot(Slot::of(bucket, key), holds, || (!key.is_empty()).then(|| prefix(bucket, key))).await?;
@@ -102,7 +102,7 @@ impl Reads {
         let holds = |zone: &[u8]| range.is_none_or(|(bucket, keys)| catalog::zone::holds_prefix(zone, bucket, keys));
         if let Some((bucket, keys)) = range {
             self.observer.count_listing(bucket, keys);
-            self.leased.note_read();
+            self.leased.note_listing(bucket, keys);
         }
         let began_ns = clock::now().mono_ns;
         let lease = (self.leased.held(holds, began_ns), range.map(|(bucket, keys)| prefix(bucket, keys)));

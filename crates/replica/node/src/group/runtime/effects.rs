@@ -192,7 +192,8 @@ impl Loop {
             state.read_now(|rows| catalog::autopilot::mode(rows)).map_err(StopReason::state)?.unwrap_or_default();
         self.driver.set_tuning((mode != AutopilotMode::Off).then_some(TuningLimits::DEFAULT));
         let manual: Vec<_> = rows.into_iter().map(|row| row.zone).collect();
-        self.driver.handle_zones(self.group.autopilot.zones(mode, &manual));
+        let is_planned = |zone: &str| manual.iter().all(|set| set.zone != zone);
+        self.driver.handle_planned_zones(self.group.autopilot.zones(mode, &manual), &is_planned);
         Ok(())
     }
 
