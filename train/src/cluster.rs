@@ -267,7 +267,7 @@ impl World<'_> {
                 let report = |at: usize| {
                     let round_trips_us = (0..n).map(|to| (id(to), (self.one_way_ns(at, to) / 500) as u32)).collect();
                     let counted = self.members[at].observer.take(self.now_ns, self.members[at].follower.plan());
-                    (id(at), Report { round_trips_us, may_hold: true, ..counted })
+                    (id(at), Report { round_trips_us, may_hold: true, responses: Some(Vec::new()), ..counted })
                 };
                 let (members, reports): (Vec<ReplicaId>, _) = ((0..n).map(id).collect(), (0..n).map(report).collect());
                 let (faults, time_ms) = (self.trace.faults as u32, self.now_ns / MS);

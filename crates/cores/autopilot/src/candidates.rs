@@ -21,7 +21,7 @@ impl Candidates {
     /// The available members that pass `is_reader` may hold leases. `reads` ranks them. With `has_homes`, every available
     /// member may be the home.
     pub(crate) fn new(network: &Network, reads: &[f64], is_reader: impl Fn(usize) -> bool, has_homes: bool) -> Self {
-        let up = || (0..network.size()).filter(|member| network.members[*member].is_up);
+        let up = || (0..network.size()).filter(|member| network.members[*member].is_available());
         let mut readers: Vec<usize> = up().filter(|it| network.members[*it].may_hold && is_reader(*it)).collect();
         readers.sort_by(|a, b| reads[*b].total_cmp(&reads[*a]));
         Self {

@@ -1,9 +1,10 @@
 //! What the pilot tells operators about its key ranges. Field names are part of the API (`docs/native.md`).
 
 use serde::Serialize;
+use types::ReplicaId;
 
 use crate::decisions::predict;
-use crate::latency::{Choice, Load, ratio};
+use crate::latency::{Choice, Load, Member, members_of, ratio};
 use crate::learner::{Learner, Saving};
 use crate::pilot::Pilot;
 use crate::ranges::Range;
@@ -81,6 +82,21 @@ pub struct Explanation {
     pub parts: Vec<RangeSummary>,
     /// What the learned policy knows of it, if it has a choice of its own.
     pub learning: Option<Learning>,
+    /// The members that get no lease, whatever they read.
+    pub avoided: Vec<Avoided>,
+    /// The holders that have their lease because they read between the writes of the others.
+    pub burst_readers: Vec<u32>,
+}
+
+/// A member that gets no lease. Unless it only declines leases, it is no home either.
+#[derive(Clone, Copy, PartialEq, Debug, Serialize)]
+pub struct Avoided {
+    /// The member.
+    pub replica: u32,
+    /// `slow`, `down` or `declines`.
+    pub reason: &'static str,
+    /// How much longer than a typical member it takes to respond durably, if that is measurable.
+    pub delay_ms: Option<f64>,
 }
 
 /// What the learned policy knows of a key range.
@@ -155,7 +171,10 @@ impl Pilot {
         let is_part =
             |(inner, part): &(&String, &Range)| part.is_selected && *inner != prefix && inner.starts_with(prefix);
         let parts = self.ranges.by_prefix.iter().filter(is_part);
+        let burst_readers = learner.map_or(0, |learner| learner.burst_readers()) & range.position.choice.holders;
         Some(Explanation {
+            avoided: self.avoided(),
+            burst_readers: members_of(burst_readers).map(|member| self.members[member].0).collect(),
             range: self.summary(prefix, range),
             members: self.by_member(&range.record.recent),
             runner_up: runner_up.map(|other| self.alternative(range, other)),
@@ -163,6 +182,17 @@ impl Pilot {
             parts: parts.map(|(inner, part)| self.summary(inner, part)).collect(),
             learning: learner.map(|learner| self.learning(range, learner)),
         })
+    }
+
+    /// The members that get no lease of any range.
+    #[must_use]
+    pub fn avoided(&self) -> Vec<Avoided> {
+        let avoided = |(id, member): (&ReplicaId, &Member)| {
+            let reasons = [("slow", member.is_slow), ("down", !member.is_up), ("declines", !member.may_hold)];
+            let (reason, _) = reasons.into_iter().find(|(_, applies)| *applies)?;
+            Some(Avoided { replica: id.0, reason, delay_ms: Some(member.delay_ms).filter(|ms| *ms > 0.0) })
+        };
+        self.members.iter().zip(&self.delays.network.members).filter_map(avoided).collect()
     }
 
     fn learning(&self, range: &Range, learner: &Learner) -> Learning {

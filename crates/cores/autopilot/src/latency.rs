@@ -95,11 +95,25 @@ pub struct Member {
     pub may_hold: bool,
     /// How often it is expected to fail.
     pub failures_per_hour: f64,
+    /// How much longer than a typical member it takes to respond durably, apart from the distance.
+    #[serde(default)]
+    pub delay_ms: f64,
+    /// Whether it is slow or stalled, so that quorums leave it out and grantors refuse it.
+    #[serde(default)]
+    pub is_slow: bool,
+    /// Whether it pauses a lease that only delays writes, as members do from cluster version 8 on.
+    #[serde(default)]
+    pub pauses_leases: bool,
 }
 
 impl Member {
     /// A member that has not failed recently.
-    pub const HEALTHY: Self = Self { is_up: true, may_hold: true, failures_per_hour: 1.0 };
+    pub const HEALTHY: Self = Self { is_up: true, may_hold: true, failures_per_hour: 1.0, delay_ms: 0.0, is_slow: false, pauses_leases: false };
+
+    /// Whether writes can wait for it: in a quorum, as a holder or as a home.
+    pub(crate) fn is_available(&self) -> bool {
+        self.is_up && !self.is_slow
+    }
 }
 
 /// The cost of a load under one choice.
@@ -172,6 +186,8 @@ pub struct Network {
     pub(crate) members: Vec<Member>,
     pub(crate) faults: usize,
     pub(crate) round_trips_ms: Vec<Vec<f64>>,
+    /// From each member, the time to a durable response of each other one.
+    votes_ms: Vec<Vec<f64>>,
     /// For each member, the round trip to its nearest majority.
     majority_ms: Vec<f64>,
     /// For each member, the time to commit a write without echoes that waits for no holder.
@@ -192,7 +208,7 @@ impl Echo {
     /// trip through two members least.
     fn nearest(from: usize, members: &[Member], round_trips_ms: &[Vec<f64>]) -> Option<Self> {
         let own_ms = &round_trips_ms[from];
-        let others = |taken: u32| (0..members.len()).filter(move |to| taken >> to & 1 == 0 && members[*to].is_up);
+        let others = |taken: u32| (0..members.len()).filter(move |to| taken >> to & 1 == 0 && members[*to].is_available());
         let grow = |first: usize| {
             let (mut echo, mut next) = (Self { members: 1 << from, commit_ms: 0.0 }, first);
             let mut trips_ms = own_ms.clone();
@@ -217,22 +233,29 @@ impl Network {
     pub fn new(members: Vec<Member>, faults: usize, round_trips_ms: Vec<Vec<f64>>) -> Self {
         let n = members.len();
         let (majority, fast) = (n / 2 + 1, (n / 2 + 1).max(n / 2 + faults));
+        let durable = |row: &Vec<f64>| -> Vec<f64> { row.iter().zip(&members).map(|(ms, to)| ms + to.delay_ms).collect() };
+        let mut votes_ms: Vec<Vec<f64>> = round_trips_ms.iter().map(durable).collect();
+        votes_ms.iter_mut().enumerate().for_each(|(member, row)| row[member] = 0.0);
         let quorums = |from: usize| {
-            let others = (0..n).filter(|to| *to != from && members[*to].is_up).map(|to| round_trips_ms[from][to]);
-            let mut nearest: Vec<f64> = others.chain([0.0]).collect();
-            nearest.sort_by(f64::total_cmp);
-            let majority_ms = nearest[majority.min(nearest.len()) - 1];
+            // A quorum read waits for no flush.
+            let [reads, votes] = [&round_trips_ms, &votes_ms].map(|times_ms| {
+                let others = (0..n).filter(|to| *to != from && members[*to].is_available());
+                let mut nearest: Vec<f64> = others.map(|to| times_ms[from][to]).chain([0.0]).collect();
+                nearest.sort_by(f64::total_cmp);
+                nearest
+            });
+            let last = majority.min(reads.len()) - 1;
             // Without a fast quorum, a write takes two round trips.
-            (majority_ms, nearest.get(fast - 1).copied().unwrap_or(2.0 * majority_ms))
+            (reads[last], votes.get(fast - 1).copied().unwrap_or(2.0 * votes[last]))
         };
         let (majority_ms, commit_ms): (Vec<f64>, Vec<f64>) = (0..n).map(quorums).unzip();
         let echo = |from: usize| {
-            let echo = (fast > majority).then(|| Echo::nearest(from, &members, &round_trips_ms)).flatten()?;
+            let echo = (fast > majority).then(|| Echo::nearest(from, &members, &votes_ms)).flatten()?;
             (echo.commit_ms + ECHO_MARGIN_MS <= commit_ms[from])
                 .then_some(Echo { commit_ms: echo.commit_ms + ECHO_MS, ..echo })
         };
         let echoes = (0..n).map(echo).collect();
-        Self { members, faults, round_trips_ms, majority_ms, commit_ms, echoes }
+        Self { members, faults, round_trips_ms, votes_ms, majority_ms, commit_ms, echoes }
     }
 
     /// The number of members.
@@ -286,8 +309,8 @@ impl Network {
         leased.commit_ms[..self.size()].copy_from_slice(&self.commit_ms);
         for holder in members_of(holders) {
             leased.stall_ms += self.stall_ms(holder);
-            for (commit_ms, round_trips_ms) in leased.commit_ms.iter_mut().zip(&self.round_trips_ms) {
-                *commit_ms = commit_ms.max(round_trips_ms[holder]);
+            for (commit_ms, votes_ms) in leased.commit_ms.iter_mut().zip(&self.votes_ms) {
+                *commit_ms = commit_ms.max(votes_ms[holder]);
             }
         }
         for (coordinator, echo) in self.echoes.iter().enumerate() {
@@ -347,6 +370,8 @@ impl<'a> Demand<'a> {
         for (member, (own, round_trips_ms)) in load.writes.iter().zip(&network.round_trips_ms).enumerate() {
             forwarding[member] = dot(&load.writes, round_trips_ms);
             trips += own * ratio(forwarding[member], writes - own);
+            // A home flushes twice for a write: the proposal and the decision.
+            forwarding[member] += 2.0 * network.members[member].delay_ms * (writes - own);
         }
         let rivals = ratio(load.write_pairs.max(0.0), writes) * CONFLICT_WINDOW_TRIPS * ratio(trips, writes) / 1000.0;
         let overwrites = ratio(load.read_pairs.max(0.0), reads);

@@ -42,10 +42,10 @@ use types::command::AutopilotMode;
 
 pub use self::candidates::DECISION_MS;
 pub use self::decisions::Change;
-pub use self::explain::{Alternative, Explanation, LastChange, Learning, MemberLoad, RangeSummary, Scope, Weight};
+pub use self::explain::{Alternative, Avoided, Explanation, LastChange, Learning, MemberLoad, RangeSummary, Scope, Weight};
 pub use self::latency::{Choice, Cost, Load, Member, Network, Position, SWITCH_LAG};
 pub use self::learner::{LESSONS_MAX, Lesson, learner_hash};
-pub use self::observer::{Access, Counts, Observer, Report, Timed};
+pub use self::observer::{Access, Counts, Observer, Report, Response, Timed};
 pub use self::pilot::{Pilot, Round, Statistics};
 pub use self::plan::{Follower, Placement, Plan};
 pub use self::trace::{Frame, FrameError, Policy, RangeLoad, Replay};

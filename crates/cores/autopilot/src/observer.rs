@@ -58,6 +58,23 @@ pub struct Report {
     /// The plan that it follows, if the pilot has none yet.
     #[n(4)]
     pub plan: Option<Plan>,
+    /// How each member responds, including itself. From cluster version 8 on.
+    #[n(5)]
+    pub responses: Option<Vec<Response>>,
+}
+
+/// How long a member takes to respond durably, as one member has measured it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Response {
+    /// The member that responds.
+    #[n(0)]
+    pub member: ReplicaId,
+    /// The time beyond the link's round trip, in microseconds.
+    #[n(1)]
+    pub delay_us: u32,
+    /// Whether the member is slow or stalled.
+    #[n(2)]
+    pub is_slow: bool,
 }
 
 impl Report {

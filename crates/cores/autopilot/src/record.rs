@@ -14,7 +14,7 @@ const UNREAD_ROUNDS: u32 = 600;
 /// After this many rounds without a write, earlier writes no longer count, so that loaded data can be leased soon.
 const UNWRITTEN_ROUNDS: u32 = 120;
 /// Two reads, of which the first has faded a little.
-const READS_MIN: f64 = 1.5;
+pub(crate) const READS_MIN: f64 = 1.5;
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Record {

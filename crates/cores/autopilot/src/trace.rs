@@ -81,7 +81,7 @@ impl Frame {
         if !fits || self.round_trips_ms.len() != n || lists().any(|list| list.len() != n) {
             return Err(FrameError::Shape);
         }
-        let failures = self.members.iter().map(|member| member.failures_per_hour);
+        let failures = self.members.iter().flat_map(|member| [member.failures_per_hour, member.delay_ms]);
         let pairs = loads().flat_map(|load| [load.write_pairs.abs(), load.read_pairs.abs()]);
         if !lists().flatten().copied().chain(failures).chain(pairs).all(|number| (0.0..=NUMBER_MAX).contains(&number)) {
             return Err(FrameError::Number);
@@ -139,7 +139,7 @@ impl Replay {
             let (members, off) = (network.size(), Choice::default());
             let new = || (Contention::default(), Record::new(members), Learner::new(members, off), Position::default());
             let (mut contention, mut record, mut learner, mut position) = before.remove(id).unwrap_or_else(new);
-            self.cost += network.round_cost(load, position);
+            self.cost += network.round_cost(load, learner.unpaused(load, position));
             self.requests += load.requests();
             if self.policy == Policy::Learned {
                 // The traces of older releases have the noise of the sketches.

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::latency::Network;
+use crate::latency::{Member, Network};
 
 const KEPT_ROUNDS: usize = 5;
 /// The time constant with which a jump in the estimates is forgotten.
@@ -51,7 +51,7 @@ impl Delays {
         let (now, then) = (&self.network, &self.reference);
         let mut round_trips = now.round_trips_ms.iter().flatten().zip(then.round_trips_ms.iter().flatten());
         self.has_changed = round_trips.any(|(now, then)| (now - then).abs() > 10.0 + 0.3 * then)
-            || !now.members.iter().map(|member| member.is_up).eq(then.members.iter().map(|member| member.is_up));
+            || !now.members.iter().map(Member::is_available).eq(then.members.iter().map(Member::is_available));
         if self.has_changed {
             self.reference = self.network.clone();
         }

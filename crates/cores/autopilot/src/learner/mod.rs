@@ -6,10 +6,12 @@
 //! | `delays` | removes the noise from the round trips |
 //! | `meter` | corrects the latency model, and measures what a change has saved |
 //! | `switching` | takes the best fixed choice, or the forecast's while that has paid |
+//! | `bursts` | adds the members that read between the writes of the others |
 //! | `budget` | bars all choices while they have cost more than none |
 //! | `lesson` | what another pilot needs to continue |
 
 mod budget;
+mod bursts;
 mod delays;
 mod lesson;
 mod level;
@@ -23,6 +25,7 @@ use sha2::{Digest as _, Sha256};
 use types::command::DecisionReason;
 
 use self::budget::Budget;
+use self::bursts::Bursts;
 pub(crate) use self::delays::Delays;
 pub use self::lesson::{LESSONS_MAX, Lesson};
 use self::meter::{Meter, Outcome};
@@ -35,7 +38,7 @@ use crate::observer::Timings;
 use crate::record::Record;
 
 /// Identifies the policy in the ledger. It changes whenever the same load could lead to other decisions.
-const NAME: &str = "entangle/autopilot-learner/v2";
+const NAME: &str = "entangle/autopilot-learner/v3";
 /// A range with this many requests is remembered while it is idle, for longer than the longest period.
 const MEMORABLE_REQUESTS: f64 = 100.0;
 const MEMORY_ROUNDS: u32 = 26 * 3600;
@@ -54,6 +57,7 @@ pub(crate) struct Learner {
     meter: Meter,
     budget: Budget,
     switching: Switching,
+    bursts: Bursts,
     /// The near and the far forecast, with their contention.
     forecasts: [Load; 2],
     quiet_rounds: u32,
@@ -91,6 +95,7 @@ impl Learner {
             meter: Meter::default(),
             budget: Budget::default(),
             switching: Switching::new(choice),
+            bursts: Bursts::new(members),
             forecasts: core::array::from_fn(|_| Load::idle(members)),
             quiet_rounds: 0,
             idle_rounds: 0,
@@ -113,10 +118,10 @@ impl Learner {
         self.shares.update(load);
         self.forecasts = self.predictor.outlook.each_ref().map(|load| self.shares.apply(load));
         self.meter.update(network, load, timings, in_effect);
-        let [off, predicted] = [Position::default(), in_effect].map(|at| self.round_cost(network, load, at));
+        let [off, predicted] = [Position::default(), in_effect].map(|at| network.corrected_round_cost(load, at, self.correction()).total());
         let paid = match self.meter.excess {
             Some(excess) => predicted + excess + if choice == previous { 0.0 } else { DECISION_MS },
-            None => switching::charge(network, load, in_effect, self.correction()),
+            None => switching::charge(network, load, self.unpaused(load, in_effect), self.correction()),
         };
         self.budget.update(paid, off, load.requests());
     }
@@ -128,7 +133,13 @@ impl Learner {
 
     /// The predicted cost of a round that began at `position`.
     pub(crate) fn round_cost(&self, network: &Network, load: &Load, position: Position) -> f64 {
-        network.corrected_round_cost(load, position, self.correction()).total()
+        network.corrected_round_cost(load, self.unpaused(load, position), self.correction()).total()
+    }
+
+    /// A position without the holders that are expected to pause their leases under this load.
+    pub(crate) fn unpaused(&self, load: &Load, position: Position) -> Position {
+        let active = |choice: Choice| Choice { holders: choice.holders & !self.bursts.idle(load), ..choice };
+        Position { choice: active(position.choice), previous: active(position.previous), ..position }
     }
 
     /// The choice for the next round, and the reason for leaving the `current` one.
@@ -141,8 +152,8 @@ impl Learner {
     ) -> (Choice, DecisionReason) {
         let (network, members) = (&delays.network, &delays.network.members);
         let candidates = self.candidates(network, record, current);
-        let is_available = members_of(current.holders).all(|it| members[it].is_up && members[it].may_hold)
-            && current.home.is_none_or(|home| members[home].is_up);
+        let is_available = members_of(current.holders).all(|it| members[it].is_available() && members[it].may_hold)
+            && current.home.is_none_or(|home| members[home].is_available());
         let reason = match (is_available, candidates.restrict(current) == current) {
             (false, _) => DecisionReason::Unavailable,
             (true, false) => DecisionReason::Idle,
@@ -152,6 +163,7 @@ impl Learner {
         let forecasts = uses_forecasts.then(|| self.forecasts.each_ref());
         let situation = Situation { network, correction, candidates, record, forecasts, quiet_rounds };
         let choice = self.switching.choose(&situation);
+        let choice = self.bursts.extend(choice, &record.last, &situation.candidates, (network, correction));
         (if self.is_barred() { Choice::default() } else { choice }, reason)
     }
 
@@ -169,8 +181,16 @@ impl Learner {
         self.switching.is_tracking
     }
 
+    /// The holders that have their lease because they read between the writes of the others.
+    pub(crate) fn burst_readers(&self) -> u32 {
+        self.bursts.added
+    }
+
     /// The load for which the choice is made. Only its proportions matter.
     pub(crate) fn basis<'a>(&'a self, record: &'a Record) -> &'a Load {
+        if self.bursts.added != 0 {
+            return &self.bursts.load;
+        }
         if self.follows_forecast() && self.outlook().requests() > 0.1 { self.outlook() } else { &record.total }
     }
 

@@ -4,7 +4,7 @@
 //! A run is far shorter than the autopilot's time scales. So a round stands for a second whatever its length, and the
 //! reported round trips are scaled to those between continents.
 
-use autopilot::{Access, Change, Follower, Observer, Pilot, Placement, Plan, Report, Round};
+use autopilot::{Access, Change, Follower, Observer, Pilot, Placement, Plan, Report, Response, Round};
 use dace::Zone;
 use driver::TuningLimits;
 use types::command::{Autopilot, Decision, DecisionReason};
@@ -194,7 +194,13 @@ impl World {
         let exists = |bucket: &str| matches!(catalog::query::bucket(rows, bucket), Ok(Some(_)));
         report.prefixes.retain(|counts| counts.prefix.split('/').next().is_some_and(exists));
         let plan = plan.is_none().then(|| cockpit.follower.plan().clone());
-        Some(Report { round_trips_us, may_hold: true, plan, ..report })
+        let response = |peer: &driver::PeerHealth| Response {
+            member: peer.replica,
+            delay_us: u32::try_from(peer.measure.delay_ns / 1000).unwrap_or(u32::MAX),
+            is_slow: peer.measure.is_slow(),
+        };
+        let responses = Some(self.machines[at].life.as_ref()?.driver.peer_health().iter().map(response).collect());
+        Some(Report { round_trips_us, may_hold: true, plan, responses, ..report })
     }
 
     /// Plans may overtake each other.

@@ -88,7 +88,7 @@ impl Node {
         }
     }
 
-    /// The pilot's own status and its key ranges: `{"status", "ranges"}`.
+    /// The pilot's own status and its key ranges: `{"status", "ranges", "avoided"}`.
     #[boxed]
     pub async fn autopilot_overview(&self) -> Result<Value, AutopilotError> {
         self.ask_pilot(PilotQuestion::Overview).await
@@ -152,7 +152,9 @@ pub(super) async fn answer(group: &Group, question: PilotQuestion) -> Option<Str
         let pilot = pilot.as_mut()?;
         pilot.forget(|prefix| autopilot.follower.lock().is_erased(prefix));
         let document = match question {
-            PilotQuestion::Overview => json!({ "status": autopilot.status(), "ranges": pilot.summaries() }),
+            PilotQuestion::Overview => {
+                json!({ "status": autopilot.status(), "ranges": pilot.summaries(), "avoided": pilot.avoided() })
+            }
             PilotQuestion::Explain(prefix) => json!(pilot.explain(&prefix)),
             PilotQuestion::Trace(after_ms) => json!(pilot.frames_after(after_ms).collect::<Vec<_>>()),
         };

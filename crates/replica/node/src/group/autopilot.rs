@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use autopilot::{Access, Follower, Lesson, Observer, Pilot, Plan, Report};
+use autopilot::{Access, Follower, Lesson, Observer, Pilot, Plan, Report, Response};
 use catalog::LOGIC_WITH_RANGE_SETS;
 use catalog::autopilot::LOGIC_WITH_LESSONS;
 use driver::leases::Leases;
 use parking_lot::Mutex;
 use serde::Serialize;
 use types::command::{AutopilotMode, PutZone};
+use types::versions::LOGIC_WITH_LEASE_RELEASE;
 use types::{Op, ReplicaId};
 
 use crate::config::NodeConfig;
@@ -172,8 +173,16 @@ impl Autopilot {
         if self.members.current().logic < LOGIC_WITH_RANGE_SETS {
             counted.prefixes.iter_mut().for_each(|counts| counts.listings = None);
         }
+        let response = |member: &ReplicaId| {
+            let measure = self.links.measure_of(*member);
+            let delay_us = u32::try_from(measure.delay_ns / 1000).unwrap_or(u32::MAX);
+            Response { member: *member, delay_us, is_slow: measure.is_slow() }
+        };
+        let membership = self.members.current();
+        let has_responses = membership.logic >= LOGIC_WITH_LEASE_RELEASE;
         Some(Report {
-            round_trips_us: self.members.current().members.iter().filter_map(round_trip).collect(),
+            responses: has_responses.then(|| membership.members.iter().map(response).collect()),
+            round_trips_us: membership.members.iter().filter_map(round_trip).collect(),
             may_hold: self.may_hold.load(Relaxed),
             plan: wants_plan.then_some(plan),
             ..counted

@@ -36,7 +36,8 @@ impl NativeRoutes {
             (Method::GET, "") => {
                 let pilot = node.autopilot_overview().await.unwrap_or_default();
                 let ranges = pilot.get("ranges").cloned().unwrap_or_else(|| json!([]));
-                json!({ "local": documents::autopilot_status(node.autopilot()), "pilot": pilot["status"], "ranges": ranges })
+                let local = documents::autopilot_status(node.autopilot());
+                json!({ "local": local, "pilot": pilot["status"], "ranges": ranges, "avoided": pilot["avoided"] })
             }
             (Method::POST, "") => {
                 let SetMode { mode } = document(context, ("setting of the autopilot", SMALL_DOCUMENT_LEN_MAX))?;
