@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use autopilot::{Access, Follower, Observer, Pilot, Report, Round};
+use autopilot::{Access, Follower, Observer, Pilot, Report, Response, Round};
 use types::ReplicaId;
 use types::command::{Decision, PutZone};
 
@@ -14,12 +14,19 @@ pub(crate) struct Node {
     pub(crate) follower: Follower,
     pub(crate) is_up: bool,
     pub(crate) may_hold: bool,
+    /// What all members measure of it.
+    pub(crate) delay_ms: u32,
+    pub(crate) is_slow: bool,
+    /// Whether it takes all other members for slow.
+    pub(crate) accuses: bool,
 }
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) pilot: Pilot,
     pub(crate) has_exceptions: bool,
+    /// Whether the cluster version lets holders pause, and members report their delays.
+    pub(crate) has_pauses: bool,
     pub(crate) manual: Vec<PutZone>,
     pub(crate) ledger: Vec<Decision>,
     /// Whether decisions fail to be recorded.
@@ -38,11 +45,12 @@ impl Cluster {
 
     pub(crate) fn new(round_trips_ms: Vec<Vec<u32>>) -> Self {
         let node =
-            |_| Node { observer: Observer::default(), follower: Follower::default(), is_up: true, may_hold: true };
+            |_| Node { observer: Observer::default(), follower: Follower::default(), is_up: true, may_hold: true, delay_ms: 2, is_slow: false, accuses: false };
         let mut cluster = Self {
             nodes: round_trips_ms.iter().map(node).collect(),
             pilot: Pilot::new(1),
             has_exceptions: true,
+            has_pauses: true,
             manual: Vec::new(),
             ledger: Vec::new(),
             is_ledger_down: false,
@@ -85,11 +93,15 @@ impl Cluster {
         self.pilot.forget(|prefix| self.nodes[0].follower.is_erased(prefix));
         let plan = self.pilot.plan();
         let mut reports = Vec::new();
+        let response = |(member, node): (&ReplicaId, &Node)| Response { member: *member, delay_us: node.delay_ms * 1000, is_slow: node.is_slow };
+        let responses: Vec<Response> = members.iter().zip(&self.nodes).map(response).collect();
         for ((id, node), round_trips_ms) in members.iter().zip(&mut self.nodes).zip(&self.round_trips_ms) {
             node.follower.tick(true);
             if node.is_up {
                 node.follower.follow(plan.clone());
+                let view = |of: &Response| Response { is_slow: of.is_slow || (node.accuses && of.member != *id), ..*of };
                 let report = Report {
+                    responses: self.has_pauses.then(|| responses.iter().map(view).collect()),
                     round_trips_us: members.iter().zip(round_trips_ms).map(|(to, ms)| (*to, ms * 1000)).collect(),
                     may_hold: node.may_hold,
                     plan: plan.is_none().then(|| node.follower.plan().clone()),

@@ -423,3 +423,86 @@ fn a_renewal_that_comes_after_the_end_of_its_grant_is_not_granted() {
     #[cfg(any(debug_assertions, feature = "mutants"))]
     assert!(is_deceived_by_a_late_renewal(|group| group.core(1).set_mutant(dace::Mutant::RenewsUnknownSet)));
 }
+
+fn release(group: &mut Group, zone: &Zone) {
+    let now = group.node(3).now;
+    group.core(3).release_lease(now, zone);
+    group.drain(3);
+}
+
+/// Whether member 1 waits for member 3 in its next write.
+fn waits_for_holder(group: &mut Group) -> bool {
+    group.core(1).prefer(&[ReplicaId(2)]);
+    group.submit(1, &SlotSet::of(vec![Slot(1)]), b"x").0.unwrap();
+    said(group, 1, RecordKind::Propose).last().unwrap().aux & 0b100 != 0
+}
+
+#[test]
+fn a_release_frees_the_writers_and_the_next_request_needs_new_grants() {
+    let mut group = leased();
+    group.exchange();
+    assert!(waits_for_holder(&mut group));
+    release(&mut group, &zone());
+    group.exchange();
+    assert!(!waits_for_holder(&mut group));
+    want(&mut group);
+    assert_eq!(group.core(3).lease_until(&zone()), None);
+    group.exchange();
+    assert!(group.core(3).lease_until(&zone()).is_some() && waits_for_holder(&mut group));
+}
+
+#[test]
+fn a_grant_that_crosses_a_release_does_not_count_for_the_next_request() {
+    let mut group = leased();
+    group.deliver(3, 1).unwrap();
+    group.flush(1, None);
+    release(&mut group, &zone());
+    want(&mut group);
+    group.deliver(1, 3).unwrap();
+    assert_eq!(group.core(3).lease_until(&zone()), None);
+}
+
+/// Whether member 1 waits for the holder after a restart in which it has read an old release again. It refuses the request
+/// that followed, as it does if the holder has become slow.
+fn honours_a_grant_after_an_old_release(prepare: impl FnOnce(&mut Group)) -> bool {
+    let mut group = leased();
+    group.exchange();
+    release(&mut group, &zone());
+    want(&mut group);
+    group.exchange();
+    group.crash(1);
+    group.restore(1).unwrap();
+    prepare(&mut group);
+    group.start(1);
+    group.flush(1, None);
+    let now = group.node(1).now;
+    group.core(1).set_slow(now, ReplicaId(3), true);
+    group.exchange();
+    assert!(group.core(3).lease_until(&zone()).is_some());
+    waits_for_holder(&mut group)
+}
+
+#[test]
+fn an_old_release_does_not_end_a_restored_grant() {
+    assert!(honours_a_grant_after_an_old_release(|_| {}));
+    #[cfg(any(debug_assertions, feature = "mutants"))]
+    assert!(!honours_a_grant_after_an_old_release(|group| group.core(1).set_mutant(dace::Mutant::ReleasesRestoredGrant)));
+}
+
+#[test]
+fn a_slow_holder_gets_no_renewal_and_is_awaited_until_its_grant_expires() {
+    let mut group = renewed(200, |_| {});
+    let pass = |group: &mut Group, is_slow: bool, steps: u32| {
+        let now = group.node(1).now;
+        [1, 2].into_iter().for_each(|r| group.core(r).set_slow(now, ReplicaId(3), is_slow));
+        for _ in 0..steps {
+            group.advance(40 * MS);
+            group.tick(3);
+            group.exchange();
+        }
+        (group.core(3).lease_until(&set(&[7; 500])).is_some(), waits_for_holder(group))
+    };
+    assert_eq!(pass(&mut group, true, 1), (true, true));
+    assert_eq!(pass(&mut group, true, 6), (false, false));
+    assert_eq!(pass(&mut group, false, 3), (true, true));
+}

@@ -61,6 +61,8 @@ async fn a_new_cluster_has_it_on_and_shows_records_and_replays_what_it_sees() {
         ],
     );
     blocking(|| run(&["autopilot", "status"]).provided(|ended| ended.out.contains("measured")));
+    blocking(|| explain().provided(|ended| ended.out.contains("second holds no lease")));
+    blocking(|| run(&["autopilot", "status"]).provided(|ended| ended.out.contains("second holds no lease")));
     let recorded = run(&["autopilot", "record", "trace", "--seconds", "3"]);
     reader.abort();
     assert_eq!(recorded.code, 0, "{recorded:?}");

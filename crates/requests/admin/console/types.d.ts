@@ -399,6 +399,14 @@ interface Explanation extends KeyRange {
   runner_up: Alternative | null;
   without: Alternative;
   learning?: Learning | null;
+  avoided?: Avoided[];
+  burst_readers?: number[];
+}
+
+interface Avoided {
+  replica: number;
+  reason: string;
+  delay_ms: number | null;
 }
 
 interface Learning {
@@ -436,6 +444,7 @@ interface AutopilotStatus {
 interface Autopilot {
   local: AutopilotStatus;
   pilot: AutopilotStatus | null;
+  avoided?: Avoided[] | null;
   ranges: KeyRange[];
   names: Record<string, string>;
 }

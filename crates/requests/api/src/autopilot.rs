@@ -168,6 +168,48 @@ pub struct Explanation {
     pub names: Names,
 }
 
+/// The members that the pilot treats specially. Parse it from the same JSON as [`Overview`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberNotes {
+    /// The members that get no lease, whatever they read; `null` if the pilot does not respond. Since 0.5.0.
+    pub avoided: Option<Vec<Avoided>>,
+    /// In an explanation, the holders that have their lease because they read between the writes of the others. Since 0.5.0.
+    pub burst_readers: Option<Vec<u32>>,
+}
+
+/// The same for one key range. Parse it from the same JSON as [`Explanation`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RangeNotes {
+    /// The notes on the explained range.
+    pub range: MemberNotes,
+}
+
+/// A member to which the autopilot gives no lease.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Avoided {
+    /// The member.
+    pub replica: u32,
+    /// Why it is avoided.
+    pub reason: AvoidedReason,
+    /// How much longer than a typical member it takes to respond durably, if that is measurable.
+    pub delay_ms: Option<f64>,
+}
+
+open_enum! {
+    /// Why the autopilot avoids a member.
+    AvoidedReason {
+        /// It is slow or stalled. It is no home either.
+        Slow = "slow",
+        /// It sends the pilot no reports. It is no home either.
+        Down = "down",
+        /// It runs with `--leases-hold=false`, or is stopping.
+        Declines = "declines",
+    }
+}
+
 /// A key range, with the alternatives to its choice.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ExplainedRange {

@@ -5,7 +5,7 @@ mod trace;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::autopilot::{AutopilotStatus, Decision, Explanation, Fallback, History, Mode, ModeSet, Names, Overview};
-use api::autopilot::{LastChange, Learning, Piloting, Range, Scope, SetMode};
+use api::autopilot::{Avoided, AvoidedReason, LastChange, Learning, MemberNotes, Piloting, Range, RangeNotes, Scope, SetMode};
 use api::status::Status;
 use client::Parsed;
 
@@ -35,12 +35,19 @@ pub(super) async fn run(
                 Some(node) => (remote.at_replica(node.replica), format!("As seen by node {}\n\n", node_name(&node))),
                 None => (remote, String::new()),
             };
-            let report = report(remote.request(|api| api.autopilot()).await?, status, style);
-            Report { text: head + &report.text, ..report }
+            let response = remote.request(|api| api.autopilot()).await?;
+            let overview = Overview::clone(&response);
+            let notes = Parsed::<MemberNotes>::from_json(response.into_json())?;
+            let text = head + &status(&overview, &notes, style);
+            Report::done(notes.into_json(), text)
         }
         AutopilotCommand::Explain(args) => {
             let prefix = zone_of(&args.range)?;
-            report(open(&args.remote)?.request(|api| api.autopilot_explanation(&prefix)).await?, explanation, style)
+            let response = open(&args.remote)?.request(|api| api.autopilot_explanation(&prefix)).await?;
+            let explained = Explanation::clone(&response);
+            let notes = Parsed::<RangeNotes>::from_json(response.into_json())?;
+            let text = explanation(&explained, &notes.range, style);
+            Report::done(notes.into_json(), text)
         }
         AutopilotCommand::History(args) => {
             report(open(args)?.request(|api| api.autopilot_history()).await?, history, style)
@@ -92,7 +99,7 @@ fn mode(response: &ModeSet, style: Style) -> String {
     format!("The autopilot's mode is {}{alias}.\n{note}", response.mode)
 }
 
-fn status(response: &Overview, style: Style) -> String {
+fn status(response: &Overview, notes: &MemberNotes, style: Style) -> String {
     let Overview { local, pilot, names, .. } = response;
     let meaning = match local.mode {
         Mode::Off => "only zones set by hand have leases and homes",
@@ -109,11 +116,30 @@ fn status(response: &Overview, style: Style) -> String {
     } else if local.mode != Mode::Off {
         rows.push(("pilot", "none; a single member has nothing to decide".to_owned()));
     }
+    rows.extend(member_rows(notes, names, style));
     let shown = response.ranges.iter().filter(|range| {
         let is_placed = !range.choice.leases.is_empty() || range.choice.home.is_some();
         range.scope == Scope::Whole && (is_placed || range.reads + range.writes >= 0.1)
     });
     format!("{}\n{}{}", columns(style, &rows), ranges(shown, names, style), clock_note(local, style))
+}
+
+fn member_rows(notes: &MemberNotes, names: &Names, style: Style) -> Vec<(&'static str, String)> {
+    let avoided = |member: &Avoided| {
+        let name = name(member.replica, names);
+        let delay = member.delay_ms.map(|delay| format!(" by {delay:.0} ms")).unwrap_or_default();
+        let text = match &member.reason {
+            AvoidedReason::Slow => style.bad(&format!("{name} is slow{delay}, so it holds no lease and is no home")),
+            AvoidedReason::Down => style.bad(&format!("{name} does not respond, so it holds no lease and is no home")),
+            AvoidedReason::Declines => format!("{name} holds no lease: it has --leases-hold=false or is stopping"),
+            AvoidedReason::Other(reason) => format!("{name}: {}", escaped(reason)),
+        };
+        ("avoids", text)
+    };
+    let reader = |member: &u32| {
+        ("bursts", format!("{} reads between the others' writes, and pauses its lease for them", name(*member, names)))
+    };
+    notes.avoided.iter().flatten().map(avoided).chain(notes.burst_readers.iter().flatten().map(reader)).collect()
 }
 
 fn pilot_rows(pilot: &AutopilotStatus, piloting: &Piloting, style: Style) -> Vec<(&'static str, String)> {
@@ -145,7 +171,7 @@ fn ranges<'a>(ranges: impl Iterator<Item = &'a Range>, names: &Names, style: Sty
     columns(style, &rows) + if rows.is_empty() { "" } else { "\n" }
 }
 
-fn explanation(response: &Explanation, style: Style) -> String {
+fn explanation(response: &Explanation, notes: &MemberNotes, style: Style) -> String {
     let (range, summary, names) = (&response.range, &response.range.summary, &response.names);
     let scope = match summary.scope {
         Scope::Whole if summary.prefix.is_empty() => "are decided as one key range",
@@ -173,6 +199,7 @@ fn explanation(response: &Explanation, style: Style) -> String {
             rows.push((label.to_owned(), format!("{chosen}: {mean} (reads {read}, writes {write})")));
         }
     }
+    rows.extend(member_rows(notes, names, style).into_iter().map(|(label, text)| (label.to_owned(), text)));
     let learned = learning.map(|learning| learning_rows(learning, names, style)).unwrap_or_default();
     rows.extend(learned.into_iter().map(|(label, text)| (label.to_owned(), text)));
     let head = style.bold(&range_name(&summary.prefix));

@@ -20,7 +20,7 @@ const MODES = {
 const REASONS = {
   load: "It suits the load better",
   idle: "The range became idle",
-  unavailable: "A member became unavailable",
+  unavailable: "A member became slow or unavailable",
   regrouped: "It became part of a larger range",
   manual: "A zone set by hand overlaps it",
   erased: "A key in the range was erased",
@@ -32,7 +32,7 @@ const REASONS = {
 export function autopilotPage({ signal }) {
   const draw = async () => {
     /** @type {[Autopilot, { decisions: Decision[] }, { zones: Zone[] }]} */
-    const [{ local, pilot, ranges, names }, { decisions }, { zones }] = await Promise.all([
+    const [{ local, pilot, ranges, avoided, names }, { decisions }, { zones }] = await Promise.all([
       get("autopilot", signal),
       get("autopilot/history", signal),
       get("zones", signal),
@@ -48,6 +48,7 @@ export function autopilotPage({ signal }) {
           "A single node has nothing to decide",
           "The autopilot starts when the cluster has a second member.",
         ),
+      avoidedNotices(avoided ?? [], names),
       h(
         "div",
         "stats",
@@ -87,6 +88,24 @@ export function autopilotPage({ signal }) {
     heading("Autopilot", "Places read leases and write homes where the load is.", button("Change mode", changeMode)),
     live(signal, 4000, draw),
   ];
+}
+
+/**
+ * @param {Avoided[]} avoided
+ * @param {Names} names
+ */
+function avoidedNotices(avoided, names) {
+  return avoided.map(({ replica, reason, delay_ms }) => {
+    const delay = delay_ms == null ? "" : ` by ${milliseconds(delay_ms)}`;
+    /** @type {Record<string, string>} */
+    const reasons = {
+      slow: `It is slow${delay}. Until it recovers, it holds no lease and is no home.`,
+      down: "It does not respond. Until it returns, it holds no lease and is no home.",
+      declines: "It holds no lease, because it runs with --leases-hold=false or is stopping.",
+    };
+    const title = `The autopilot avoids ${names[replica] ?? `node ${replica}`}`;
+    return notice(reason === "declines" ? "info" : "warn", title, reasons[reason] ?? reason);
+  });
 }
 
 /**
@@ -212,6 +231,7 @@ async function explainRange(prefix) {
     ...option("Without autopilot", range.without),
   ];
   const { learning } = range;
+  const bursts = (range.burst_readers ?? []).map((replica) => names[replica] ?? `node ${replica}`);
   const load = range.members.map(({ replica, reads, writes }) => {
     const expected = learning?.forecast.find((member) => member.replica === replica);
     const rates = [reads, writes, ...(expected ? [expected.reads, expected.writes] : [])];
@@ -225,6 +245,7 @@ async function explainRange(prefix) {
   show(
     "Why this choice",
     h("p", "", name(range.prefix || "All buckets that are not decided separately")),
+    avoidedNotices(range.avoided ?? [], names),
     table(
       [
         ["Option", "wide"],
@@ -235,6 +256,7 @@ async function explainRange(prefix) {
       options,
     ),
     table([["Member", "wide"], ["Reads/s", "number"], ["Writes/s", "number"], ...(learning ? forecast : [])], load),
+    bursts.map((reader) => h("p", "", name(reader), " reads between the others' writes, and pauses its lease then.")),
     learning && learned(learning),
   );
 }
