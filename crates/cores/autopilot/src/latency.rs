@@ -108,7 +108,14 @@ pub struct Member {
 
 impl Member {
     /// A member that has not failed recently.
-    pub const HEALTHY: Self = Self { is_up: true, may_hold: true, failures_per_hour: 1.0, delay_ms: 0.0, is_slow: false, pauses_leases: false };
+    pub const HEALTHY: Self = Self {
+        is_up: true,
+        may_hold: true,
+        failures_per_hour: 1.0,
+        delay_ms: 0.0,
+        is_slow: false,
+        pauses_leases: false,
+    };
 
     /// Whether writes can wait for it: in a quorum, as a holder or as a home.
     pub(crate) fn is_available(&self) -> bool {
@@ -208,7 +215,8 @@ impl Echo {
     /// trip through two members least.
     fn nearest(from: usize, members: &[Member], round_trips_ms: &[Vec<f64>]) -> Option<Self> {
         let own_ms = &round_trips_ms[from];
-        let others = |taken: u32| (0..members.len()).filter(move |to| taken >> to & 1 == 0 && members[*to].is_available());
+        let others =
+            |taken: u32| (0..members.len()).filter(move |to| taken >> to & 1 == 0 && members[*to].is_available());
         let grow = |first: usize| {
             let (mut echo, mut next) = (Self { members: 1 << from, commit_ms: 0.0 }, first);
             let mut trips_ms = own_ms.clone();
@@ -233,7 +241,8 @@ impl Network {
     pub fn new(members: Vec<Member>, faults: usize, round_trips_ms: Vec<Vec<f64>>) -> Self {
         let n = members.len();
         let (majority, fast) = (n / 2 + 1, (n / 2 + 1).max(n / 2 + faults));
-        let durable = |row: &Vec<f64>| -> Vec<f64> { row.iter().zip(&members).map(|(ms, to)| ms + to.delay_ms).collect() };
+        let durable =
+            |row: &Vec<f64>| -> Vec<f64> { row.iter().zip(&members).map(|(ms, to)| ms + to.delay_ms).collect() };
         let mut votes_ms: Vec<Vec<f64>> = round_trips_ms.iter().map(durable).collect();
         votes_ms.iter_mut().enumerate().for_each(|(member, row)| row[member] = 0.0);
         let quorums = |from: usize| {

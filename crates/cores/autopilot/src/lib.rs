@@ -42,7 +42,9 @@ use types::command::AutopilotMode;
 
 pub use self::candidates::DECISION_MS;
 pub use self::decisions::Change;
-pub use self::explain::{Alternative, Avoided, Explanation, LastChange, Learning, MemberLoad, RangeSummary, Scope, Weight};
+pub use self::explain::{
+    Alternative, Avoided, Explanation, LastChange, Learning, MemberLoad, RangeSummary, Scope, Weight,
+};
 pub use self::latency::{Choice, Cost, Load, Member, Network, Position, SWITCH_LAG};
 pub use self::learner::{LESSONS_MAX, Lesson, learner_hash};
 pub use self::observer::{Access, Counts, Observer, Report, Response, Timed};

@@ -44,8 +44,15 @@ impl Cluster {
     }
 
     pub(crate) fn new(round_trips_ms: Vec<Vec<u32>>) -> Self {
-        let node =
-            |_| Node { observer: Observer::default(), follower: Follower::default(), is_up: true, may_hold: true, delay_ms: 2, is_slow: false, accuses: false };
+        let node = |_| Node {
+            observer: Observer::default(),
+            follower: Follower::default(),
+            is_up: true,
+            may_hold: true,
+            delay_ms: 2,
+            is_slow: false,
+            accuses: false,
+        };
         let mut cluster = Self {
             nodes: round_trips_ms.iter().map(node).collect(),
             pilot: Pilot::new(1),
@@ -93,13 +100,18 @@ impl Cluster {
         self.pilot.forget(|prefix| self.nodes[0].follower.is_erased(prefix));
         let plan = self.pilot.plan();
         let mut reports = Vec::new();
-        let response = |(member, node): (&ReplicaId, &Node)| Response { member: *member, delay_us: node.delay_ms * 1000, is_slow: node.is_slow };
+        let response = |(member, node): (&ReplicaId, &Node)| Response {
+            member: *member,
+            delay_us: node.delay_ms * 1000,
+            is_slow: node.is_slow,
+        };
         let responses: Vec<Response> = members.iter().zip(&self.nodes).map(response).collect();
         for ((id, node), round_trips_ms) in members.iter().zip(&mut self.nodes).zip(&self.round_trips_ms) {
             node.follower.tick(true);
             if node.is_up {
                 node.follower.follow(plan.clone());
-                let view = |of: &Response| Response { is_slow: of.is_slow || (node.accuses && of.member != *id), ..*of };
+                let view =
+                    |of: &Response| Response { is_slow: of.is_slow || (node.accuses && of.member != *id), ..*of };
                 let report = Report {
                     responses: self.has_pauses.then(|| responses.iter().map(view).collect()),
                     round_trips_us: members.iter().zip(round_trips_ms).map(|(to, ms)| (*to, ms * 1000)).collect(),

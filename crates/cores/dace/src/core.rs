@@ -19,7 +19,6 @@ use crate::grant::Grants;
 use crate::index::{Place, SlotIndex};
 use crate::journal::{Journal, Opened, Stream};
 use crate::lease::{LeaseTiming, Leases};
-use crate::zone::{Zones, everywhere};
 use crate::message::Message;
 use crate::output::{Output, Record};
 use crate::read::Reads;
@@ -29,6 +28,7 @@ use crate::slow::Budget;
 use crate::status::{Counters, Phase};
 use crate::timer::{Timers, Timing};
 use crate::vouch::Vouched;
+use crate::zone::{Zones, everywhere};
 
 /// The consensus core of one replica of one group.
 #[derive(Clone)]

@@ -12,12 +12,12 @@ use crate::command::{Known, Stage, bit};
 use crate::config::Member;
 use crate::core::Core;
 use crate::lease::RELEASE;
-use crate::zone::Zone;
 use crate::mutant::Mutant;
 use crate::output::Record;
 use crate::slow::SlowMutant;
 use crate::status::Phase;
 use crate::timer::Timer;
+use crate::zone::Zone;
 
 /// What waits for a holder's attach, or for the end of its grant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,11 +11,11 @@ use crate::clock::SAID_MAX;
 use crate::command::Stage;
 use crate::core::Core;
 use crate::index::Place;
-use crate::zone::Zone;
 use crate::output::{Output, Record};
 use crate::reconfig::check_body;
 use crate::status::Phase;
 use crate::stream::Hello;
+use crate::zone::Zone;
 
 /// See the file's documentation.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use types::journal::{RecordHeader, RecordKind};
 use types::{CommandId, Epoch, ReplicaId, SlotSet, Timestamp};
 
-use crate::zone::Zone;
 use crate::message::Message;
 use crate::reconfig::{Entry, Reconfig};
+use crate::zone::Zone;
 
 /// A said record, as it goes to the journal and comes back from it.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -22,7 +22,6 @@ use crate::config::Member;
 use crate::core::Core;
 use crate::index::Place;
 use crate::journal::Opened;
-use crate::zone::Zone;
 use crate::message::{Message, Watermark};
 use crate::mutant::Mutant;
 use crate::output::Output;
@@ -30,6 +29,7 @@ use crate::propose::SubmitError;
 use crate::status::Phase;
 use crate::stream::Hello;
 use crate::timer::Timer;
+use crate::zone::Zone;
 
 /// Rounds of replies that a read of several slots tries.
 const ROUNDS_MAX: u32 = 4;

@@ -12,11 +12,11 @@ use crate::clock::TIMESTAMP_MAX;
 use crate::command::{By, Decision, Payload, Said, bit};
 use crate::core::Core;
 use crate::journal::Opened;
-use crate::zone::Zone;
 use crate::output::{Kept, Record};
 use crate::reconfig::check_body;
 use crate::status::Phase;
 use crate::stream::said;
+use crate::zone::Zone;
 
 /// A record of the journal contradicts what a replica like this one can have said.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -486,7 +486,9 @@ fn honours_a_grant_after_an_old_release(prepare: impl FnOnce(&mut Group)) -> boo
 fn an_old_release_does_not_end_a_restored_grant() {
     assert!(honours_a_grant_after_an_old_release(|_| {}));
     #[cfg(any(debug_assertions, feature = "mutants"))]
-    assert!(!honours_a_grant_after_an_old_release(|group| group.core(1).set_mutant(dace::Mutant::ReleasesRestoredGrant)));
+    assert!(!honours_a_grant_after_an_old_release(|group| group
+        .core(1)
+        .set_mutant(dace::Mutant::ReleasesRestoredGrant)));
 }
 
 #[test]

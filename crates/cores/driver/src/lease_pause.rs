@@ -25,7 +25,10 @@ enum Phase {
     Holding,
     Paused,
     /// A read has ended the pause, and the lease is not back yet.
-    Resuming { saved_ns: u64, lost_ns: u64 },
+    Resuming {
+        saved_ns: u64,
+        lost_ns: u64,
+    },
 }
 
 impl Pause {

@@ -7,6 +7,7 @@ mod clocks;
 mod clones;
 mod exchange;
 mod group;
+mod holders;
 mod latency;
 mod leases;
 mod mutants;

@@ -118,7 +118,8 @@ impl Learner {
         self.shares.update(load);
         self.forecasts = self.predictor.outlook.each_ref().map(|load| self.shares.apply(load));
         self.meter.update(network, load, timings, in_effect);
-        let [off, predicted] = [Position::default(), in_effect].map(|at| network.corrected_round_cost(load, at, self.correction()).total());
+        let [off, predicted] = [Position::default(), in_effect]
+            .map(|at| network.corrected_round_cost(load, at, self.correction()).total());
         let paid = match self.meter.excess {
             Some(excess) => predicted + excess + if choice == previous { 0.0 } else { DECISION_MS },
             None => switching::charge(network, load, self.unpaused(load, in_effect), self.correction()),

@@ -24,13 +24,13 @@ use types::{Epoch, GroupId, Incarnation, Now, ReplicaId, Timestamp};
 use crate::config::{ConfigError, Restore};
 use crate::core::{Core, StartError};
 use crate::epoch::State;
-use crate::zone::Zone;
 use crate::mutant::Mutant;
 use crate::output::{Kept, Output, Record};
 use crate::reconfig::{Entry, Membership, Reconfig};
 use crate::restore::RestoreError;
 use crate::status::Phase;
 use crate::timer::Timing;
+use crate::zone::Zone;
 
 pub use self::notice::{Notice, Standing};
 pub use self::route::{HelloError, LOGIC_WITH_WIDE_SLOTS, ReconfigError};

@@ -12,7 +12,6 @@ use crate::core::Core;
 use crate::echo::LOGIC_WITH_ECHO;
 use crate::group_time::ClockState;
 use crate::lease::LeaseError;
-use crate::zone::Zone;
 use crate::message::Message;
 use crate::mutant::Mutant;
 use crate::output::Record;
@@ -21,6 +20,7 @@ use crate::reconfig::{Entry, Membership, Reconfig};
 use crate::status::Phase;
 use crate::stream::{Beat, Hello, PeerBase, Refused, StreamError};
 use crate::timer::Timing;
+use crate::zone::Zone;
 
 /// Why the stream of a peer's epoch is not taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -225,7 +225,8 @@ impl Replica {
     pub fn drop_lease(&mut self, now: Now, zone: &Zone) {
         self.zones.remove(zone);
         let releases = self.newest().is_some_and(|newest| newest.logic >= types::versions::LOGIC_WITH_LEASE_RELEASE);
-        let _ = self.at_present(now, |core| if releases { core.release_lease(now, zone) } else { core.drop_lease(now, zone) });
+        let _ = self
+            .at_present(now, |core| if releases { core.release_lease(now, zone) } else { core.drop_lease(now, zone) });
     }
 
     /// See [`Core::void_leases`].

@@ -64,7 +64,8 @@ fn a_jump_of_the_wall_clock_is_noticed_once_and_elapsed_time_is_not() {
     let mut jumps = |mono_ns: u64, wall_ns: u64| {
         let now = Now { mono_ns, wall_ns };
         driver.handle_tick(now);
-        let is_jump = |effect: &Effect<(), ()>| matches!(effect, Effect::Observed(crate::Observation::ClockJumped { .. }));
+        let is_jump =
+            |effect: &Effect<(), ()>| matches!(effect, Effect::Observed(crate::Observation::ClockJumped { .. }));
         core::iter::from_fn(|| driver.poll_effect(now)).filter(is_jump).count()
     };
     assert_eq!(jumps(SECOND, SECOND), 0);

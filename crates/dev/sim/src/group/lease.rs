@@ -40,6 +40,8 @@ pub(crate) struct Leases {
     pub(crate) random: Random,
     /// Whether anybody wants any.
     pub(crate) is_on: bool,
+    /// Whether the zones count as the autopilot's, whose leases a holder may pause.
+    pub(super) is_planned: bool,
     timing: LeaseTiming,
     zones: Vec<Zone>,
     /// Mean time between two changes of mind, in ns.
@@ -92,6 +94,7 @@ impl Leases {
             excepted: vec![Vec::new(); nodes],
             exceptions: has_exceptions.then_some(exceptions),
             is_on,
+            is_planned: options.autopilot.is_some(),
             timing: LeaseTiming { term_ns, rate_error_ppm },
             zones,
             gap: term_ns * *random.pick(&[1, 2, 6]) / 2,
@@ -329,10 +332,13 @@ impl World {
         let excepted = self.leases.excepted[at].iter().map(|zone| (zone.clone(), Holders::Nobody));
         let wanted =
             self.leases.wanted[at].iter().map(|zone| (String::from_utf8_lossy(&zone.0).into(), Holders::Everyone));
-        let rows: BTreeMap<String, Holders> = excepted.chain(wanted).collect();
+        let is_planned = self.leases.is_planned;
+        // A member reports its round trips only if it knows that somebody holds a planned lease. No key is in this zone.
+        let foreign = is_planned.then(|| ("~/".to_owned(), Holders::These(Vec::new())));
+        let rows: BTreeMap<String, Holders> = excepted.chain(wanted).chain(foreign).collect();
         let zones = rows.into_iter().map(|(zone, holders)| PutZone { zone, holders, home: None }).collect();
         if let Some(life) = self.life(at) {
-            life.driver.handle_zones(zones);
+            life.driver.handle_planned_zones(zones, &|_| is_planned);
         }
     }
 
@@ -392,6 +398,13 @@ impl World {
     /// Begins a read: under a lease if one is wanted here, and then often without the driver.
     pub(crate) fn begin_read(&mut self, at: usize, reader: Asker) {
         let ask = &self.judge.history.operations[reader.1].ask;
+        match (ask, &self.machines[at].life) {
+            (Ask::Get { bucket, key }, Some(life)) if self.leases.is_planned => life.leases.note_read(bucket, key),
+            (Ask::List { bucket, prefix }, Some(life)) if self.leases.is_planned => {
+                life.leases.note_listing(bucket, prefix)
+            }
+            _ => {}
+        }
         let covers = |lease: &&Arc<Lease>| match (ask, self.options.defect) {
             (Ask::List { bucket, prefix }, Some(Defect::ListsAcrossExceptions)) => {
                 catalog::zone::holds_key(&lease.zone.0, bucket, prefix)

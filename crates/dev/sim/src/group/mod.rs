@@ -19,6 +19,7 @@ mod event;
 mod execution;
 mod faults;
 mod heal;
+mod holder_scene;
 mod lease;
 mod links;
 mod loss;
@@ -47,6 +48,7 @@ pub use check::Violation;
 pub use clock_scene::{ClockScene, SceneWrite};
 pub use coverage::Coverage;
 pub use defect::Defect;
+pub use holder_scene::HolderScene;
 
 /// How far clocks go astray where there are leases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

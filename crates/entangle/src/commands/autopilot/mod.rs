@@ -5,7 +5,9 @@ mod trace;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::autopilot::{AutopilotStatus, Decision, Explanation, Fallback, History, Mode, ModeSet, Names, Overview};
-use api::autopilot::{Avoided, AvoidedReason, LastChange, Learning, MemberNotes, Piloting, Range, RangeNotes, Scope, SetMode};
+use api::autopilot::{
+    Avoided, AvoidedReason, LastChange, Learning, MemberNotes, Piloting, Range, RangeNotes, Scope, SetMode,
+};
 use api::status::Status;
 use client::Parsed;
 
