@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::cluster::{TokenRequest, TokenRole};
+use api::cluster::{Token, TokenRequest, TokenRole};
 use api::tokens::NewToken;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
@@ -28,8 +28,6 @@ const INTERVAL: Duration = Duration::from_secs(15);
 pub const SUFFIX: &str = "-gateway";
 /// The component label of the Secrets with tokens.
 const TOKEN: &str = "gateway-token";
-/// The cluster version whose members accept data-only tokens.
-const VERSION_WITH_DATA_ONLY: u32 = 8;
 /// The annotation of the gateways' pods with the ID of their token.
 const TOKEN_ID: &str = "entangle.io/token";
 
@@ -85,12 +83,7 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
     let token = match token {
         Some(token) => token,
         None => {
-            let address = Some(site.mesh_service());
-            let mut request =
-                NewToken::from(TokenRequest { role: TokenRole::Gateway, address, ..TokenRequest::default() });
-            let client = site.connect_any(None, SHORT).await?;
-            request.data_only = client.api().members().await?.logic >= VERSION_WITH_DATA_ONLY;
-            let token = client.api().issue_restricted_token(&request).await?.into_inner().issued;
+            let token = issue_token(&site).await?;
             let data = json!({ "token": token.token, "id": token.id });
             // The Secret lasts as long as the store, so that the cluster's controller can revoke the token.
             let (labels, owners) = (pods::labels(TOKEN, &spec.cluster), data_owners(&cluster));
@@ -155,6 +148,21 @@ async fn apply(context: &Context, pool: &EntangleGatewayPool) -> Result<Deployme
         None => namespace.withdraw::<HorizontalPodAutoscaler>(&name).await?,
     }
     Ok(deployment)
+}
+
+/// The token is data-only, unless the store's cluster version is too old for that.
+async fn issue_token(site: &Site<'_>) -> Result<Token, Error> {
+    let address = Some(site.mesh_service());
+    let mut new = NewToken::from(TokenRequest { role: TokenRole::Gateway, address, ..TokenRequest::default() });
+    new.data_only = true;
+    let client = site.connect_any(None, SHORT).await?;
+    match client.api().issue_restricted_token(&new).await.map_err(Error::from) {
+        // A member before 0.5.0 does not know the field.
+        Err(error) if error.is_refusal("OperationRefused") || error.is_refusal("InvalidArgument") => {
+            Ok(client.api().issue_token(&new.request).await?.into_inner())
+        }
+        issued => Ok(issued?.into_inner().issued),
+    }
 }
 
 fn image(deployment: &Deployment) -> Option<String> {

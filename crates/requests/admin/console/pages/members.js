@@ -10,8 +10,6 @@ import { badge, button, card, copyable, empty, heading, live, name, notice, tabl
 /** @typedef {Members["nodes"][0]} DirectoryNode */
 /** @typedef {{ address: string, token: string, data_only?: boolean }} Gateway */
 
-/** The cluster version that knows data-only tokens. */
-const RESTRICTED_TOKENS = 8;
 /** @type {[string, string][]} */
 const LIFETIMES = [
   ["900", "15 minutes"],
@@ -116,7 +114,7 @@ export function membersPage({ session, signal }) {
           {
             title: "Gateways",
             note: "Stateless S3 front ends that are connected to this node",
-            actions: canIssue && button("Add a gateway", () => addGateway(directory.logic), { icon: "plus" }),
+            actions: canIssue && button("Add a gateway", addGateway, { icon: "plus" }),
           },
           gateways(listed?.gateways ?? now.mesh.gateways ?? [], session),
         ),
@@ -228,40 +226,38 @@ function addNode() {
       "Run “entangle cluster fingerprint” on the new machine. The token is then useless on any other.",
     ),
   ];
-  ask({ title: "Add a node", action: "Create token" }, fields, (value) => {
+  ask({ title: "Add a node", action: "Create token" }, fields, async (value) => {
     const fingerprint = value("fingerprint").trim() || undefined;
     const seconds = Number(value("valid"));
     // A member of an older release knows only days.
     const lifetime = seconds % 86400 ? { valid_s: seconds } : { days: seconds / 86400 };
-    return issue(
-      { role: value("role"), fingerprint, ...lifetime },
+    showToken(
+      await native("POST", "tokens", { role: value("role"), fingerprint, ...lifetime }),
       "entangle serve --name NAME --region REGION --join @token",
       `It admits ${fingerprint ? "only that" : "one"} node and expires in ${new Map(LIFETIMES).get(value("valid"))}.`,
     );
   });
 }
 
-/** @param {number} clusterVersion */
-function addGateway(clusterVersion) {
-  const isDataOnly = clusterVersion >= RESTRICTED_TOKENS;
-  const scope = isDataOnly
+async function addGateway() {
+  // An older release or cluster version refuses a data-only token.
+  const restricted = await unless(native("POST", "tokens", { role: "gateway", data_only: true }), 400, 409);
+  const scope = restricted
     ? "It allows no administration."
     : "It allows administration, because data-only tokens need “entangle cluster upgrade”.";
-  return issue(
-    { role: "gateway", data_only: isDataOnly || undefined },
+  showToken(
+    restricted ?? (await native("POST", "tokens", { role: "gateway" })),
     "entangle gateway --join @token",
     `It admits any number of gateways until you revoke it. ${scope}`,
   );
 }
 
 /**
- * @param {object} request
+ * @param {{ token: string }} issued
  * @param {string} command
  * @param {string} validity
  */
-async function issue(request, command, validity) {
-  /** @type {{ token: string }} */
-  const { token } = await native("POST", "tokens", request);
+function showToken({ token }, command, validity) {
   const advice = h(
     "p",
     "",
