@@ -474,6 +474,17 @@ mod tests {
     }
 
     #[test]
+    fn restricted_tickets_have_the_documented_bytes() {
+        let (seed, cluster) = (core::array::from_fn(|at| at as u8), ClusterId(core::array::from_fn(|at| at as u8)));
+        let bound = (bound_proof_key(&seed, Fingerprint::of(NODE)), &[0, 0, 0, 2, 1][..]);
+        for (key, start) in [bound, (gateway_proof_key(&seed, true), &DATA_ONLY_MARK[..])] {
+            let nonce = core::array::from_fn(|at| start.get(at).copied().unwrap_or(0xa0 + at as u8));
+            let ticket = hex::encode(Ticket::with_nonce(&key, cluster, nonce, 1_800_003_600).as_bytes());
+            assert!(include_str!("../../../../../../docs/formats/mesh.md").contains(&ticket), "{ticket}");
+        }
+    }
+
+    #[test]
     fn the_ticket_of_a_group_has_the_documented_bytes() {
         let counting = |first: u8| core::array::from_fn::<u8, 16, _>(|at| first + at as u8);
         let mut nonce = counting(0xa0);
