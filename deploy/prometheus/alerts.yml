@@ -166,6 +166,33 @@ groups:
           summary: Journal flushes at {{ $labels.instance }} take over 100 ms
           runbook_url: docs/troubleshooting.md#entangleslowdisk
 
+      - alert: EntangleDiskStalled
+        expr: entangle_disk_stalled == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The data disk {{ $labels.disk }} of {{ $labels.instance }} has stalled
+          runbook_url: docs/troubleshooting.md#entanglediskstalled
+
+      - alert: EntangleSlowDiskOperations
+        expr: max without (part) (entangle_disk_oldest_operation_seconds) > 2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Operations on {{ $labels.disk }} at {{ $labels.instance }} take over 2 s
+          runbook_url: docs/troubleshooting.md#entangleslowdiskoperations
+
+      - alert: EntangleSlowMember
+        expr: avg_over_time(entangle_peer_slow[5m]) > 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Member {{ $labels.peer }} responds slowly to {{ $labels.instance }}
+          runbook_url: docs/troubleshooting.md#entangleslowmember
+
       - alert: EntangleOverloaded
         expr: histogram_quantile(0.9, rate(entangle_write_step_duration_seconds_bucket{step="propose"}[5m])) > 0.1
         for: 10m

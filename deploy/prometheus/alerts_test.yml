@@ -271,6 +271,48 @@ tests:
               summary: Journal flushes at bad take over 100 ms
               runbook_url: docs/troubleshooting.md#entangleslowdisk
 
+  - name: EntangleDiskStalled
+    interval: 1m
+    input_series:
+      - { series: 'entangle_disk_stalled{instance="bad",disk="/data"}', values: 1x90 }
+      - { series: 'entangle_disk_stalled{instance="good",disk="/data"}', values: 0x90 }
+    alert_rule_test:
+      - alertname: EntangleDiskStalled
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad, disk: /data }
+            exp_annotations:
+              summary: The data disk /data of bad has stalled
+              runbook_url: docs/troubleshooting.md#entanglediskstalled
+
+  - name: EntangleSlowDiskOperations
+    interval: 1m
+    input_series:
+      - { series: 'entangle_disk_oldest_operation_seconds{instance="bad",disk="/data",part="body"}', values: 0+60x90 }
+      - { series: 'entangle_disk_oldest_operation_seconds{instance="good",disk="/data",part="body"}', values: 0x88 9 0 }
+    alert_rule_test:
+      - alertname: EntangleSlowDiskOperations
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, disk: /data }
+            exp_annotations:
+              summary: Operations on /data at bad take over 2 s
+              runbook_url: docs/troubleshooting.md#entangleslowdiskoperations
+
+  - name: EntangleSlowMember
+    interval: 1m
+    input_series:
+      - { series: 'entangle_peer_slow{instance="bad",peer="2"}', values: 1x90 }
+      - { series: 'entangle_peer_slow{instance="good",peer="2"}', values: 0x88 1 0 }
+    alert_rule_test:
+      - alertname: EntangleSlowMember
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, peer: "2" }
+            exp_annotations:
+              summary: Member 2 responds slowly to bad
+              runbook_url: docs/troubleshooting.md#entangleslowmember
+
   - name: EntangleOverloaded
     interval: 1m
     input_series:
