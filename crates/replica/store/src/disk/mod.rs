@@ -8,11 +8,13 @@ use std::io;
 use std::sync::Arc;
 
 pub mod mem;
+mod outstanding;
 mod real;
 
 pub use files::try_lock;
 pub use mem::MemDisk;
-pub use real::{RealDisk, usable_len};
+pub use outstanding::{Operation, Outstanding};
+pub use real::{RealDisk, probe, usable_len};
 pub(crate) use real::{evict, free_len};
 
 /// Bytes that a disk writes in one piece, as far as this crate relies on it.

@@ -105,6 +105,13 @@ pub fn usable_len(directory: &Path) -> io::Result<u64> {
     Ok(if lacks_inodes { 0 } else { stat.f_bavail.saturating_mul(stat.f_frsize) })
 }
 
+/// Writes and flushes an unnamed file in a directory. Blocks for as long as the disk does.
+pub fn probe(directory: &Path) -> io::Result<()> {
+    let file = tempfile::tempfile_in(directory)?;
+    file.write_all_at(b"entangle\n", 0)?;
+    file.sync_data()
+}
+
 /// See [`DiskFile::evict`]. It is only advice, and only Linux takes it.
 pub(crate) fn evict(file: &File) {
     #[cfg(target_os = "linux")]

@@ -55,9 +55,24 @@ impl SpareTask {
         let made = make(self.disk.as_ref(), SPARE, self.len, &|| self.fill && goes_on());
         SpareMade(made.map(|file| SpareFile { name: SPARE, file, is_filled: self.fill }))
     }
+
+    /// The same, unless the spare would take the last bytes of the disk, which the state needs. Even an attempt that
+    /// fails takes them for a moment.
+    pub(super) fn run_if_space(self, goes_on: &dyn Fn() -> bool) -> SpareMade {
+        if self.disk.free_len().is_ok_and(|free| free < self.len + self.len / 2) {
+            return SpareMade(Err(io::ErrorKind::StorageFull.into()));
+        }
+        self.run(goes_on)
+    }
 }
 
 impl Journal {
+    /// Deletes the spare segment of a journal that is not open, to free its space. A spare holds no record.
+    pub fn remove_spare(disk: &dyn Disk) -> io::Result<()> {
+        disk.remove(SPARE)?;
+        disk.sync_dir()
+    }
+
     /// What to run to have a spare segment, if one is wanted. [`Writer`](super::Writer) sees to it by itself.
     pub fn spare_task(&mut self) -> Option<SpareTask> {
         if self.poisoned || matches!(self.spare, Spare::Making | Spare::Ready(_)) {

@@ -17,6 +17,7 @@ use super::queue::{Control, Queue, Work};
 use super::read::Reader;
 use super::spare::SpareMade;
 use super::{Base, Batch, Flushed, Kept, Record};
+use crate::disk::Outstanding;
 use crate::faults;
 
 /// How long a writer waits before it tries again to make room on a full disk.
@@ -120,6 +121,7 @@ pub struct Statistics {
 pub struct Writer {
     queue: Arc<Queue>,
     reader: Reader,
+    running: Outstanding,
     append_len_max: usize,
     thread: Option<JoinHandle<Journal>>,
 }
@@ -138,6 +140,7 @@ impl Writer {
             journal,
             options,
             queue: Arc::clone(&queue),
+running: Outstanding::default(),
             notify: Box::new(notify),
             records: Vec::new(),
             kept: Vec::new(),
@@ -147,8 +150,9 @@ impl Writer {
             spare_thread: None,
             has_answered: false,
         };
+let running = worker.running.clone();
         let thread = std::thread::Builder::new().name("journal".to_owned()).spawn(move || worker.run())?;
-        Ok(Self { queue, reader, append_len_max, thread: Some(thread) })
+        Ok(Self { queue, reader, running, append_len_max, thread: Some(thread) })
     }
 
     /// Queues an append; never waits. Appends become durable in the order in which they are queued.
@@ -198,6 +202,12 @@ impl Writer {
         self.queue.is_low()
     }
 
+    /// For how long the current flush or trim has been running; zero if the writer is idle.
+    #[must_use]
+    pub fn oldest_operation(&self) -> Duration {
+        self.running.oldest()
+    }
+
     /// What it has done so far.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
@@ -234,6 +244,7 @@ struct Worker {
     journal: Journal,
     options: WriterOptions,
     queue: Arc<Queue>,
+    running: Outstanding,
     notify: Box<dyn FnMut(Event) + Send>,
     records: Vec<Record>,
     kept: Vec<Kept>,
@@ -250,7 +261,9 @@ impl Worker {
     fn run(mut self) -> Journal {
         loop {
             self.see_to_spare();
-            match self.queue.next(self.append_len_max, self.spare_retry) {
+let work = self.queue.next(self.append_len_max, self.spare_retry);
+let _running = self.running.begin();
+match work {
                 Work::Batch { appends, oldest } => {
                     if !self.flush(appends, oldest) {
                         break;
@@ -379,7 +392,7 @@ impl Worker {
         let Some(task) = self.journal.spare_task() else { return };
         let queue = Arc::clone(&self.queue);
         let spawned = std::thread::Builder::new().name("journal-spare".to_owned()).spawn(move || {
-            let made = task.run(&|| !queue.is_stopping());
+            let made = task.run_if_space(&|| !queue.is_stopping());
             queue.control(Control::SpareMade);
             made
         });

@@ -128,6 +128,8 @@ pub struct LogFiles {
     /// `hash-1` and on.
     levels: RwLock<Vec<Named>>,
     len: AtomicU64,
+    /// The length in the mark. It is copied here because a flush holds `writer` for as long as the disk takes.
+    durable_len: AtomicU64,
     writer: Mutex<WriterState>,
     /// Held by a rewrite and by a replacement of side records, which the rewrite would otherwise undo. Taken before `writer`.
     maintenance: Mutex<()>,
@@ -182,7 +184,7 @@ impl LogFiles {
     /// shrinks: a log that does not come back to it was made from an older copy.
     #[must_use]
     pub fn durable_len(&self) -> u64 {
-        self.writer.lock().mark.current.len
+        self.durable_len.load(Ordering::Acquire)
     }
 
     /// Whether one of the two slots of the mark did not check at the opening: a crash cut its write short, or it was
@@ -353,7 +355,9 @@ impl LogFiles {
         self.row_files().sync()?;
         self.sync_levels(writer)?;
         let current = writer.mark.current;
-        writer.mark.write(Mark { generation: current.generation + 1, len, side_len, ..current })
+        writer.mark.write(Mark { generation: current.generation + 1, len, side_len, ..current })?;
+self.durable_len.store(len, Ordering::Release);
+Ok(())
     }
 
     fn sync_levels(&self, writer: &mut WriterState) -> Result<(), LogError> {

@@ -440,7 +440,10 @@ impl State for FjallState {
     }
 
     fn disk_len(&self) -> Result<u64, StateError> {
-        self.database.disk_space().map_err(|error| self.failed(error))
+        // `Database::disk_space` waits for a running flush, so the status of a node would hang with its disk.
+        let logs = wal::disk_len(Path::new(&*self.folder));
+        let logs = logs.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
+        Ok(logs + self.tables.iter().chain([&self.meta]).map(Keyspace::disk_space).sum::<u64>())
     }
 }
 

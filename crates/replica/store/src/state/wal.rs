@@ -51,6 +51,12 @@ pub(super) fn read_synced(directory: &Path) -> Option<u64> {
     (checksum == xxh3_64(seqno).to_be_bytes()).then(|| u64::from_be_bytes(*seqno))
 }
 
+/// The bytes of all logs. A log that fjall removes meanwhile does not count.
+pub(super) fn disk_len(directory: &Path) -> io::Result<u64> {
+    let logs = fs::read_dir(directory)?.flatten().filter(|entry| entry.file_name().as_encoded_bytes().ends_with(b".jnl"));
+    Ok(logs.filter_map(|log| log.metadata().ok()).map(|metadata| metadata.len()).sum())
+}
+
 /// fjall cannot finish creating a database if a crash or a full disk interrupted its first attempt.
 fn undo_creation(directory: &Path) -> io::Result<()> {
     if fs::read_dir(directory.join("keyspaces")).is_ok_and(|mut entries| entries.next().is_some()) {

@@ -1,15 +1,17 @@
 //! Blocking calls on a disk that may hang. A system call cannot be cancelled, so each disk has a fixed number of permits, and
 //! a call keeps its permits until it returns. The threads are not tokio's: its runtime waits for those when it shuts down.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Sender};
 use std::thread::{self, ThreadId};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+pub(super) use crate::disk::Operation as Call;
+use crate::disk::Outstanding;
 
 /// A read or write takes one permit for this many bytes, so a hung disk holds about 16 MiB of each. Writes hold up to twice
 /// that, because a data shard keeps its whole chunk in memory.
@@ -56,49 +58,20 @@ pub(super) enum CallError {
 /// The calls of one disk.
 pub(super) struct Calls {
     lanes: [Arc<Semaphore>; 5],
-    running: Arc<Mutex<Running>>,
+    pub(super) running: Outstanding,
     threads: Threads,
     timeout: Duration,
-}
-
-#[derive(Default)]
-struct Running {
-    next: u64,
-    /// When each call last made progress.
-    progress: BTreeMap<u64, Instant>,
-}
-
-/// A call that is running. The default is one that nobody watches.
-#[derive(Default)]
-pub(super) struct Call(Option<(Arc<Mutex<Running>>, u64, OwnedSemaphorePermit)>);
-
-impl Call {
-    /// Restarts the timeout, between the system calls of a long operation.
-    pub(super) fn progress(&self) {
-        if let Some((running, id, _)) = &self.0 {
-            running.lock().progress.insert(*id, Instant::now());
-        }
-    }
-}
-
-impl Drop for Call {
-    fn drop(&mut self) {
-        if let Some((running, id, _)) = &self.0 {
-            running.lock().progress.remove(id);
-        }
-    }
 }
 
 impl Calls {
     pub(super) fn new(threads: Threads, timeout: Duration) -> Self {
         let lanes = PERMITS.map(|permits| Arc::new(Semaphore::new(permits as usize)));
-        Self { lanes, running: Arc::default(), threads, timeout }
+        Self { lanes, running: Outstanding::default(), threads, timeout }
     }
 
     /// Fails while any call has exceeded the timeout. Time spent waiting for permits does not count.
     pub(super) fn check(&self) -> Result<(), CallError> {
-        let oldest = self.running.lock().progress.values().min().copied();
-        if oldest.is_some_and(|at| at.elapsed() >= self.timeout) { Err(CallError::Hung(self.timeout)) } else { Ok(()) }
+        if self.running.oldest() > self.timeout { Err(CallError::Hung(self.timeout)) } else { Ok(()) }
     }
 
     /// Runs `act` on a thread. Gives up as soon as this or any other call of the disk hangs.
@@ -157,16 +130,10 @@ impl Calls {
         act: impl FnOnce(&Call) -> T + Send + 'static,
         reply: impl FnOnce(T) + Send + 'static,
     ) -> io::Result<()> {
-        let id = {
-            let mut running = self.running.lock();
-            running.next += 1;
-            running.next
-        };
-        let call = Call(Some((self.running.clone(), id, permit)));
+        let running = self.running.clone();
         self.threads.spawn(Box::new(move || {
-            call.progress();
-            let value = act(&call);
-            drop(call);
+            let value = act(&running.begin());
+            drop(permit);
             reply(value);
         }))
     }

@@ -140,6 +140,12 @@ impl Vault {
         Self { reserve_len: len, ..self }
     }
 
+    /// The age of the oldest unfinished operation on the bodies in the data directory.
+    #[must_use]
+    pub fn oldest_operation(&self) -> Duration {
+        self.volumes.data_directory.running.oldest()
+    }
+
     /// Tags files with this secret from now on, for [`Vault::get_tagged`] and [`Vault::get_data_shard`]. Only the first call
     /// has an effect.
     pub fn set_tag_secret(&self, secret: &[u8; 32]) {

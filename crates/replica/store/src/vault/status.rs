@@ -1,6 +1,7 @@
 //! What a vault reports about its disks.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The health of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,4 +80,6 @@ pub struct DiskStatus {
     pub written_len: u64,
     /// Failed operations and damaged files since then.
     pub errors: u64,
+    /// The age of its oldest unfinished operation.
+    pub oldest_operation: Duration,
 }

@@ -19,6 +19,7 @@ use super::name::Name;
 use super::status::DrainStatus;
 use super::tag::TagKey;
 use super::{VaultError, blocking, directory, io_failed, prepare};
+use crate::disk::Outstanding;
 use crate::external::PieceName;
 
 pub(super) struct Volume {
@@ -29,6 +30,7 @@ pub(super) struct Volume {
     pub(super) drain: Mutex<Option<DrainStatus>>,
     /// The hash of the path, for ranking.
     pub(super) seed: u64,
+    pub(super) running: Outstanding,
     flushes: Arc<SharedFlushes>,
     changes: Arc<Changes>,
 }
@@ -48,6 +50,7 @@ impl Volume {
             disk: None,
             drain: Mutex::default(),
             seed: 0,
+running: Outstanding::default(),
             flushes: Arc::default(),
             changes: Arc::default(),
         })
@@ -57,6 +60,7 @@ impl Volume {
         Arc::new(Self {
             folder: disk.path.join(VAULT).into(),
             seed: xxhash_rust::xxh3::xxh3_64(disk.path.as_os_str().as_encoded_bytes()),
+running: disk.calls.running.clone(),
             disk: Some(disk),
             drain: Mutex::new(is_draining.then(DrainStatus::default)),
             flushes: Arc::default(),
@@ -220,7 +224,8 @@ impl Volume {
     ) -> Result<T, VaultError> {
         let folder = self.folder.clone();
         let Some(disk) = &self.disk else {
-            return blocking(&self.folder, move || act(&folder, None, &Call::default())).await;
+let running = self.running.clone();
+            return blocking(&self.folder, move || act(&folder, None, &running.begin())).await;
         };
         let shared = disk.clone();
         let result = Box::pin(disk.calls.run(kind, move |call| act(&folder, Some(&shared), call))).await;
