@@ -130,13 +130,18 @@ impl Tracker {
             let is_linked = peers.count(context.replica, &context.membership, |health| health.has_link) >= needed;
             let is_recent = self.quorum_lost_ns.is_some_and(|at| context.now.mono_ns < at + context.timers.grace_ns);
             if !(is_linked && is_recent) {
-                self.is_caught_up = false;
-                self.catch_up = None;
+self.fall_behind();
             }
         } else if !self.is_caught_up && self.catch_up.is_none() {
             // The core refuses while an epoch opens. The next turn tries again.
             self.catch_up = context.consensus.handle_catch_up(context.now).ok();
         }
+    }
+
+    /// This replica may have missed writes, so it must catch up again.
+    pub(crate) fn fall_behind(&mut self) {
+        self.is_caught_up = false;
+        self.catch_up = None;
     }
 
     /// A read has completed. Returns whether it is the catch-up read.

@@ -16,6 +16,8 @@ pub(crate) struct Streams {
     last_session: u64,
     /// When to offer journals next, or to repeat the rollback check.
     pub(crate) connect_due_ns: u64,
+    /// Whether this replica declines the journals of its peers.
+    pub(crate) is_paused: bool,
     /// The piece being read. The core gets one record at a time, so that its effects are performed in between.
     reading: Option<Reading>,
 }
@@ -114,7 +116,7 @@ impl Streams {
         let Offer { entry, session, hello, has_gap } = offer;
         // Until the snapshot is here, the peer would send the same unusable megabytes after every offer.
         let is_useless = awaits_snapshot && sessions.by_epoch.get(&epoch).is_some_and(|known| known.is_trimmed);
-        if has_gap || is_useless {
+        if has_gap || is_useless || self.is_paused {
             return peers.send(context, from, Frame::Stop { session });
         }
         let response = match context.consensus.handle_hello(context.now, from, epoch, entry, hello) {
@@ -181,6 +183,10 @@ impl Streams {
             }
             return;
         };
+        if self.is_paused {
+            open.incoming = None;
+            return peers.send(context, from, Frame::Stop { session });
+        }
         // The batches go first: the heartbeat may commit a command, and its receipt is made at once.
         records.iter().for_each(|record| open.unsealed.push(&record.header));
         for seal in seals {

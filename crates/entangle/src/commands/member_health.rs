@@ -33,6 +33,7 @@ fn members_table(members: &[MemberHealth], name: impl Fn(u32) -> String, style: 
         let state = match member.ready {
             _ if !member.responding => "not responding",
             None => "unknown",
+            _ if member.disk_states.iter().flatten().any(|(_, state)| state == "stalled") => "stalled",
             Some(false) => "not ready",
             Some(true) if is_full => "disk full",
             Some(true) => "ready",
@@ -47,6 +48,10 @@ fn members_table(members: &[MemberHealth], name: impl Fn(u32) -> String, style: 
             note("its disk is full, so it refuses writes; add space or delete objects");
         }
         for (path, state) in member.disk_states.iter().flatten() {
+// The reason has named that disk.
+if state == "stalled" && member.reason.is_some() {
+continue;
+}
             note(&escaped(&format!("its disk {path} is {state}")));
         }
         let [version, free, clock] =

@@ -50,6 +50,7 @@ mod salvage;
 mod scrub;
 mod serving;
 mod snapshots;
+mod stalls;
 mod tcp_fallback;
 mod variables;
 mod watch;

@@ -135,6 +135,15 @@ export function limitOf(member, members) {
 }
 
 /**
+ * The data directory of a member, if its disk has stalled.
+ * @param {number} replica
+ */
+export function stalledDiskOf(replica) {
+  const states = activity.members.find((report) => report.replica === replica)?.disk_states ?? {};
+  return Object.keys(states).find((path) => states[path] === "stalled");
+}
+
+/**
  * What needs an operator's attention, the worst first.
  * @param {Status} status
  */
@@ -146,11 +155,18 @@ export function problemsOf(status) {
     problems.push({ tone, title, advice: `${advice.replace(/\.$/, "")}; see docs/${page}.md.` });
   const { health, space, mesh } = status;
   const members = membersOf(status);
-  if (!status.ready) {
+  const stalled = members.filter(({ replica }) => stalledDiskOf(replica));
+  for (const { name, replica, own } of stalled) {
+    const advice = "Check that device. The member returns by itself once the disk works.";
+    const title = `The data disk ${stalledDiskOf(replica)} of ${name} has stalled`;
+    add(own && !status.ready ? "bad" : "warn", title, advice, "runbooks/slow-disk");
+  }
+  if (!status.ready && !stalled.some(({ own }) => own)) {
     const hasQuorum = health.reachable > members.length / 2;
     let advice = hasQuorum
       ? "A member that has just started becomes ready by itself. A node that has only joined must be added as a member."
       : "Start the other members or repair the network. If they are lost for good, rebuild the cluster with “entangle cluster rescue”.";
+    if (hasQuorum && isFull(space)) advice = "Enlarge the volume of its data directory.";
     if (status.clock.wrong) advice = "Correct its clock. It then resumes by itself.";
     add("bad", `This node refuses requests: ${status.reason}`, advice, hasQuorum ? undefined : "runbooks/lost-quorum");
   }
@@ -175,8 +191,10 @@ export function problemsOf(status) {
     if (!report) continue;
     if (Math.abs(report.clock_offset_ms ?? 0) > CLOCK_OFFSET_MS_MAX)
       add("warn", `The clock of ${name} is off by ${offset(report.clock_offset_ms)}`, "Check NTP on that machine.");
-    else if (report.reason && !own) add("warn", `${name} is not ready`, `It reports: ${report.reason}`);
-    for (const [path, state] of own ? [] : Object.entries(report.disk_states ?? {}))
+    else if (report.reason && !own && !stalledDiskOf(replica))
+      add("warn", `${name} is not ready`, `It reports: ${report.reason}`);
+    const bodyDisks = Object.entries(report.disk_states ?? {}).filter(([, state]) => state !== "stalled");
+    for (const [path, state] of own ? [] : bodyDisks)
       add(
         "warn",
         `The disk ${path} of ${name} is ${state}`,

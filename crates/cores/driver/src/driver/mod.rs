@@ -283,6 +283,14 @@ impl<W, R> Driver<W, R> {
         }
     }
 
+    /// Stops or resumes reading the journals of peers, for a replica that cannot store what it reads. The peers keep
+    /// offering their journals, as they do after a failed stream.
+    pub fn pause_reading(&mut self, is_paused: bool) {
+        if core::mem::replace(&mut self.streams.is_paused, is_paused) != is_paused {
+            self.readiness.fall_behind();
+        }
+    }
+
     /// The feed of a session has failed. May be called between two effects.
     pub fn handle_feed_ended(&mut self, to: ReplicaId, session: u64) {
         Streams::close(&mut self.context, &mut self.peers, to, session);

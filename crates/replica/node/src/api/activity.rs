@@ -40,13 +40,7 @@ impl Node {
     /// One document for each member that responds in time (`docs/native.md`). Needs no quorum.
     #[boxed]
     pub async fn activity(&self) -> Vec<Value> {
-        let mut reports: Vec<Value> =
-            self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect();
-        // The released type of this response cannot gain a field. Clients find the faults in health and in the route `jobs`.
-        for report in reports.iter_mut().filter_map(Value::as_object_mut) {
-            report.remove("job_faults");
-        }
-        reports
+self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect()
     }
 
     /// The health of every member, including those that do not respond. Needs no quorum.
@@ -90,12 +84,25 @@ pub(super) fn report(group: &Group) -> Value {
         "disk_losses": pulse.disk_losses,
         "suspect_chunks": pulse.suspect_chunks,
         "job_faults": pulse.job_faults,
+        "stalled_disk": pulse.stalled_disk,
+        "disk_wait_ms": pulse.disk_wait_ms,
         "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),
     })
 }
 
+/// A member's document as clients get it.
 async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
-    if member == group.identity.replica { Some(report(group)) } else { pulse::ask(group, member).await }
+    let mut report = if member == group.identity.replica { report(group) } else { pulse::ask(group, member).await? };
+    // The released type of this document cannot gain a field. Clients find the faults of jobs in health and in the route `jobs`.
+    let fields = report.as_object_mut()?;
+    fields.remove("job_faults");
+    fields.remove("disk_wait_ms");
+    if let Some(Value::String(path)) = fields.remove("stalled_disk")
+        && let Some(Value::Object(states)) = fields.get_mut("disk_states")
+    {
+        states.insert(path, "stalled".into());
+    }
+    Some(report)
 }

@@ -1,6 +1,7 @@
 //! The methods of [`Node`] for its own disks.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use serde::Serialize;
@@ -9,6 +10,7 @@ use store::vault::{DiskError, Vault};
 use super::Node;
 use crate::error::WriteError;
 use crate::group::handle::Group;
+use crate::group::repair::pulse;
 use crate::host::disks::may_have_disks;
 use crate::host::lifetime::blocking;
 use crate::jobs::background::Background;
@@ -80,6 +82,22 @@ pub enum DiskChangeError {
 }
 
 impl Node {
+    /// The path, the part and the age of the oldest unfinished operation, for each part of the data directory and each disk.
+    #[must_use]
+    pub fn oldest_disk_operations(&self) -> Vec<(String, &'static str, Duration)> {
+        let group = self.group();
+        let parts = pulse::disk_waits(group).by_part().map(|(part, age)| (group.host.data_path(), part, age));
+        let disks = group.blobs.vault.disks().into_iter();
+        disks.map(|disk| (disk.path.display().to_string(), "body", disk.oldest_operation)).chain(parts).collect()
+    }
+
+    /// The data directory, and whether its disk has stalled.
+    #[must_use]
+    pub fn data_disk_stall(&self) -> (String, bool) {
+        let host = &self.group().host;
+        (host.data_path(), host.stall.decision().is_stalled)
+    }
+
     /// The disks of this node; empty if it keeps bodies in its data directory.
     #[must_use]
     pub fn disks(&self) -> Vec<DiskStatus> {

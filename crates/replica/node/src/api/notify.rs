@@ -57,7 +57,7 @@ impl Node {
             return Some("this restored copy is in quarantine, and sends no events until `entangle cluster release`");
         }
         match group.duty.holder().map(|holder| group.duty.fitness_of(holder)) {
-            Some(Fitness::Ready) => None,
+            Some(Fitness::Ready | Fitness::Slow) => None,
             Some(Fitness::DiskFull) => Some("the member that sends events has no free space to record its progress"),
             _ => Some("no member is ready to send events"),
         }

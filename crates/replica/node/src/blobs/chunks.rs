@@ -41,7 +41,7 @@ impl Blobs {
 
     /// Stores a chunk that another member pushed.
     pub(crate) async fn take_chunk(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), ChunkError> {
-        self.host.has_space()?;
+        self.host.can_store()?;
         self.put_chunk(chunk, bytes).await
     }
 
@@ -63,7 +63,7 @@ impl Blobs {
 
     /// Fetches a chunk from the asker and places it, durably.
     pub(crate) async fn keep_chunk(&self, link: &dyn Link, chunk: WireChunk) -> Result<(), ChunkError> {
-        self.host.has_space()?;
+        self.host.can_store()?;
         let bytes = fetch(link, chunk).await?;
         self.put_chunk(chunk, bytes).await
     }
@@ -73,7 +73,7 @@ impl Blobs {
         if self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok() {
             return Ok(true);
         }
-        self.host.has_space()?;
+        self.host.can_store()?;
         let Some(bytes) = self.fetch_from_any(chunk).await else { return Ok(false) };
         self.rewrite_chunk(chunk, bytes).await
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -11,6 +11,7 @@ use store::vault::{DiskCondition, Vault};
 use types::ReplicaId;
 use types::storage::Rule;
 
+use crate::host::space::floor;
 use crate::net::health::{DiskMark, GroupVerdict};
 use crate::net::repair::Report;
 use crate::replica::gate::SharedGeneration;
@@ -75,9 +76,27 @@ pub(crate) struct Pulse {
     pub(crate) suspect_chunks: u32,
     /// The state of each faulty job, by name. Absent before release 0.5.0.
     pub(crate) job_faults: BTreeMap<String, String>,
+    /// Its data directory, while the disk of that has stalled. Absent before release 0.5.0, like the next field.
+    pub(crate) stalled_disk: Option<String>,
+    /// The age of the oldest unfinished operation in its data directory.
+    pub(crate) disk_wait_ms: u64,
 }
 
 impl Pulse {
+    /// Whether the group must do without the member.
+    pub(crate) fn is_down(&self) -> bool {
+        self.reason.is_some() || self.stalled_disk.is_some()
+    }
+
+    /// Whether the member refuses requests because of its data disk. It is then no use to a quorum, although it is reachable.
+    pub(crate) fn is_disabled(&self) -> bool {
+        self.reason.is_some() && (self.stalled_disk.is_some() || self.disk_free < floor(self.disk_reserve))
+    }
+
+    pub(crate) fn disk_wait(&self) -> Duration {
+        Duration::from_millis(self.disk_wait_ms)
+    }
+
     /// Whether its data directory has free space, and so has one of its disks for bodies, if it has any.
     pub(crate) fn takes_writes(&self) -> bool {
         let has_disk = self.disks.is_none_or(|disks| disks == 0 || self.disk_states.len() < disks as usize);

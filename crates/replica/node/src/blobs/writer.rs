@@ -69,7 +69,7 @@ pub struct BodyWriter {
 impl BodyWriter {
     pub(crate) fn new(blobs: Arc<Blobs>, is_encrypted: bool) -> Result<Self, WriteError> {
         blobs.host.running()?;
-        blobs.host.has_space()?;
+        blobs.host.can_store()?;
         let permit = blobs
             .bodies
             .clone()
@@ -284,7 +284,7 @@ impl BodyWriter {
     async fn launch(&mut self) -> Result<(), WriteError> {
         let ahead = self.room().await?;
         let admitted = Box::pin(self.admit()).await?;
-        self.blobs.host.has_space()?;
+        self.blobs.host.can_store()?;
         let index = self.launched;
         if index == 0 && !self.is_delegated && !self.is_internal {
             self.begin()?;

@@ -49,6 +49,7 @@ impl PublishedReadiness {
     /// Succeeds if the replica serves requests now.
     pub(crate) fn check(&self) -> Result<(), WriteError> {
         self.host.running()?;
+        self.host.stall.check()?;
         refusal(self.load().0).map_or(Ok(()), Err)
     }
 

@@ -16,7 +16,8 @@ pub(crate) mod lifetime;
 pub mod memory;
 pub mod pacing;
 pub(crate) mod progress;
-mod space;
+pub(crate) mod space;
+pub(crate) mod stall;
 mod state_folder;
 mod writers;
 
@@ -36,6 +37,7 @@ use last_backup::LastBackup;
 use lifetime::Lifetime;
 use memory::Memory;
 use space::Space;
+use stall::Stall;
 use writers::Writers;
 
 /// The state that exists once per process, however many groups the process serves.
@@ -47,6 +49,7 @@ pub(crate) struct Host {
     pub(crate) metrics: Metrics,
     pub(crate) memory: Memory,
     pub(crate) space: Space,
+    pub(crate) stall: Stall,
     pub(crate) cluster_clock: ClusterClock,
     pub(crate) writers: Mutex<Writers>,
     pub(crate) lifetime: Lifetime,
@@ -67,6 +70,7 @@ impl Host {
             last_backup: LastBackup::load(&config.data),
             config,
             keys,
+stall: Stall::default(),
             metrics: Metrics::default(),
             cluster_clock: ClusterClock::default(),
             writers: Mutex::default(),
@@ -106,6 +110,18 @@ impl Host {
             return Err(self.disk_full());
         }
         Ok(())
+    }
+
+    /// Checks that the disk has free space and has not stalled, before a body is stored.
+    pub(crate) fn can_store(&self) -> Result<(), WriteError> {
+        self.stall.check()?;
+        self.has_space()
+    }
+
+    /// The data directory, for messages that other machines show.
+    pub(crate) fn data_path(&self) -> String {
+        let data = &self.config.data;
+        std::path::absolute(data).as_ref().unwrap_or(data).display().to_string()
     }
 
     /// The error for a full disk, with a fresh measurement.

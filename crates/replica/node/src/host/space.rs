@@ -4,7 +4,14 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use types::limits::RESERVE_LEN;
+
 use crate::error::WriteError;
+
+/// The free bytes below which a member also stops storing the writes of other members. The rest is for its next start.
+pub(crate) fn floor(reserve: u64) -> u64 {
+    reserve.min(RESERVE_LEN) / 2
+}
 
 /// The free space of the data folder's file system.
 pub(crate) struct Space {

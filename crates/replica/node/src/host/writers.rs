@@ -1,6 +1,7 @@
 //! The registry of running journal writers, for statistics and the free-space check.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use store::journal::{Statistics, Writer};
 
@@ -29,6 +30,10 @@ impl Writers {
     /// Those of journals that are written to.
     pub(crate) fn live(&self) -> Vec<Arc<Writer>> {
         self.live.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(crate) fn oldest_operation(&self) -> Duration {
+        self.live.iter().filter_map(Weak::upgrade).map(|writer| writer.oldest_operation()).max().unwrap_or_default()
     }
 
     pub(crate) fn is_low(&self) -> bool {

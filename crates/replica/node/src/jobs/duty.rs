@@ -21,12 +21,16 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves [`Request::Fitness`].
 pub(crate) fn own_fitness(group: &Group) -> Fitness {
-    if group.readiness.check().is_err() || group.host.cluster_clock.check().is_err() {
+    let is_stalled = group.links.own_measure().is_stalled();
+    if is_stalled || group.readiness.check().is_err() || group.host.cluster_clock.check().is_err() {
         Fitness::CannotWrite
     } else if group.ready().is_err() {
         Fitness::NotServing
     } else if group.host.has_space().is_err() {
         Fitness::DiskFull
+    } else if group.host.stall.decision().is_lagging && group.members.current().logic > LOGIC_WITH_FITNESS {
+        // The release that introduced the request does not know this response.
+        Fitness::Slow
     } else {
         Fitness::Ready
     }

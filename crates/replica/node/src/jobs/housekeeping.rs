@@ -28,8 +28,8 @@ const FULL_PAUSE_FACTOR: u32 = 10;
 /// Starts the housekeeping tasks; they end with the node.
 pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
     runner::repeat(group, "free-space", Schedule::every(MEASURE_EVERY).fixed_rate(), |group| async move {
-        group.host.space.measure();
         group.transfer.snapshots.expire();
+        blocking(move || group.host.space.measure()).await?;
         Ok(Next::Done)
     });
     let saved = std::fs::read(group.host.config.data.join(RELEASED)).unwrap_or_default();

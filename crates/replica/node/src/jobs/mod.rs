@@ -32,6 +32,7 @@ pub(crate) mod rotation;
 pub(crate) mod runner;
 pub(crate) mod scrub;
 pub(crate) mod seal;
+mod stall;
 pub(crate) mod timeline;
 mod usage;
 
@@ -47,6 +48,7 @@ use erase::Progress;
 pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     let erasure = Arc::default();
     runner::start_watchdog(group);
+    stall::spawn(group);
     duty::spawn(group);
     housekeeping::spawn(group, &erasure);
     disks::spawn(group);

@@ -92,13 +92,16 @@ pub(crate) enum Forwarded {
 pub(crate) enum Fitness {
     #[n(0)]
     Ready,
+    /// It has been slower than the other members for a long time. Only from cluster version 8 on.
+    #[n(4)]
+    Slow,
     /// It accepts only writes that free space.
     #[n(1)]
     DiskFull,
     /// It refuses clients, because it is being removed or lacks contact with the root.
     #[n(2)]
     NotServing,
-    /// It has no quorum, is catching up, has a wrong clock, or does not respond.
+    /// It has no quorum, is catching up, has a wrong clock or a stalled disk, or does not respond.
     #[n(3)]
     CannotWrite,
 }

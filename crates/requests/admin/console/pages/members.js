@@ -1,7 +1,7 @@
 // Members, the links between them, and gateways.
 
 import { get, native, unless } from "../api.js";
-import { activity, isFull, membersOf, pairsOf, status } from "../cluster.js";
+import { activity, isFull, membersOf, pairsOf, stalledDiskOf, status } from "../cluster.js";
 import { ask, confirm, field, labelled, select, show } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, counted, duration, microseconds, offset, words } from "../format.js";
@@ -45,6 +45,7 @@ export function membersPage({ session, signal }) {
             "div",
             "inline",
             state,
+            stalledDiskOf(member.replica) && badge("bad", "Disk stalled"),
             report && isFull(report) && badge("bad", "Disk full"),
             isInMaintenance && badge("info", "Maintenance"),
           ),

@@ -7,6 +7,7 @@ mod jobs;
 mod links;
 mod peers;
 mod redundancy;
+mod stalls;
 mod targets;
 mod time;
 mod usage;
@@ -79,6 +80,7 @@ impl Collector for NodeCollector {
         jobs::encode(&self.0.jobs(), &mut encoder)?;
         peers::encode(&self.0, &status, &mut encoder)?;
         redundancy::encode(&self.0, &status, &mut encoder)?;
+        stalls::encode(&self.0, &mut encoder)?;
         targets::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {

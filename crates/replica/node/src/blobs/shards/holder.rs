@@ -42,7 +42,7 @@ impl Blobs {
         shards: Vec<(Shape, Contents)>,
         is_repair: bool,
     ) -> Result<Vec<Result<(), VaultError>>, ChunkError> {
-        self.host.has_space()?;
+        self.host.can_store()?;
         if shards.iter().any(|(shape, shard)| shard.total_len() != stored_len(chunk.chunk, *shape)) {
             return Err(ChunkError::Mismatch);
         }
@@ -103,7 +103,7 @@ impl Blobs {
             let found = self.vault.find_shards(shapes(code).map(|shape| chunk.piece(shape)).collect()).await;
             shapes_found.extend(found.into_iter().map(|name| WireShape::from(name.shape)));
         }
-        let disks = if self.host.has_space().is_ok() { self.vault.disks_with_space() as u64 } else { 0 };
+        let disks = if self.host.can_store().is_ok() { self.vault.disks_with_space() as u64 } else { 0 };
         Located { shapes: shapes_found, outage: self.vault.outage(), disks_with_space: Some(disks) }
     }
 }

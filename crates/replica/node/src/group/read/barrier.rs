@@ -68,6 +68,7 @@ impl Reads {
         if let Some(leader) = self.leader.get() {
             return self.ask_leader(leader).await;
         }
+        self.host.stall.check()?;
         let lease = match self.check_lease(slot, holds) {
             Check::Ready => {
                 self.host.metrics.read(true);
@@ -129,16 +130,20 @@ impl Reads {
         (zone, keys): (Option<Zone>, Option<Zone>),
         whole: bool,
     ) -> Result<Option<View>, WriteError> {
+        self.host.stall.check()?;
         // Who holds a lease needs nobody.
         if zone.is_some() { self.host.running() } else { self.readiness.check_soon().await }?;
         let (answer, answered) = oneshot::channel();
         let reading = Reading { slots, zone, keys, whole, since_ns: clock::now().mono_ns, answer };
         self.inbox.request(&self.host, Submitted::Read(reading))?;
-        match tokio::time::timeout(self.host.config.write_timeout, answered).await {
-            Ok(Ok(answer)) => answer,
+        match self.host.stall.wait(self.host.config.write_timeout, answered).await {
+            Some(Ok(answer)) => answer,
             // The loop dropped the sender: it ended before it could answer.
-            Ok(Err(_)) => Err(self.host.stop_error()),
-            Err(_) => Err(WriteError::NotReady("a majority of the members did not respond in time".to_owned())),
+            Some(Err(_)) => Err(self.host.stop_error()),
+            None => {
+self.host.stall.check()?;
+Err(WriteError::NotReady("a majority of the members did not respond in time".to_owned()))
+}
         }
     }
 }

@@ -276,7 +276,7 @@ async fn logic_of(
             }
             answer = ask().await;
         }
-        silent += usize::from(must_answer && answer.is_err());
+        silent += usize::from(must_answer && (answer.is_err() || group.links.measure_of(node).is_stalled()));
         // Builds that do not know the question have the first. A member has what the group goes by, whatever became of it.
         let otherwise = if group.members.current().has(node) { present } else { 1 };
         let has = answer.unwrap_or(otherwise);

@@ -42,8 +42,41 @@ pub(crate) fn own(group: &Group) -> Pulse {
         disk_losses: Some(blobs.health.observed.disk_losses(&blobs.vault)),
         last_backup_ms: host.last_backup.unix_ms(),
         suspect_chunks,
+        stalled_disk: host.stall.decision().is_stalled.then(|| host.data_path()),
+        disk_wait_ms: disk_waits(group).longest().1.as_millis() as u64,
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),
     }
+}
+
+/// The age of the oldest unfinished operation on each part of the data directory.
+pub(crate) struct DiskWaits {
+    pub(crate) journal: Duration,
+    pub(crate) probe: Duration,
+    state: Duration,
+    bodies: Duration,
+}
+
+impl DiskWaits {
+    pub(crate) fn by_part(&self) -> [(&'static str, Duration); 4] {
+        [("journal", self.journal), ("probe", self.probe), ("state", self.state), ("body", self.bodies)]
+    }
+
+    pub(crate) fn longest(&self) -> (&'static str, Duration) {
+        self.by_part().into_iter().max_by_key(|(_, age)| *age).unwrap_or_default()
+    }
+}
+
+pub(crate) fn disk_waits(group: &Group) -> DiskWaits {
+    let (stall, journal) = (&group.host.stall, group.host.writers.lock().oldest_operation());
+    let bodies = group.blobs.vault.oldest_operation();
+    DiskWaits { journal, probe: stall.probing.oldest(), state: stall.sealing.oldest(), bodies }
+}
+
+/// What the other members have reported lately, even if they are suspected now. Does no IO.
+pub(crate) fn of_peers(group: &Group) -> Pulses {
+    let (membership, known) = (group.members.current(), group.blobs.health.observed.members.lock());
+    let recent = known.iter().filter(|(member, (at, _))| membership.has(**member) && at.elapsed() <= AGE_MAX);
+    recent.map(|(member, (_, pulse))| (*member, pulse.clone())).collect()
 }
 
 /// Leaves out the chunks whose loss is accepted, which every download and backup finds damaged again.

@@ -125,6 +125,7 @@ impl Loop {
         if self.group.ledger.demand.is_awaited() {
             self.driver.handle_ledger_awaited(clock::now());
         }
+        self.driver.pause_reading(self.group.host.stall.is_paused());
         self.driver.handle_tick(clock::now());
         self.drain(None)?;
         self.followers.wake(&self.driver);

@@ -35,8 +35,15 @@ use crate::replica::Replica;
 use crate::replica::overlay::Layered;
 use crate::replica::seal::{Head, Sealer};
 
+/// With less free space, a start deletes the spare journal segments.
+const START_LEN: u64 = 32 << 20;
+
 /// Opens the data directory, recovers, and starts the loop and the sealer.
 pub(crate) fn start(config: &NodeConfig) -> Result<Arc<Group>, StartError> {
+    if store::disk::usable_len(&config.data).is_ok_and(|free| free < START_LEN) {
+        // The start itself reports what is wrong with the directory.
+        let _ = remove_spares(config);
+    }
     let check_and_open = || {
         let was_suspect = damage::check_if_suspect(config)?;
         let group = open(config.clone())?;
@@ -57,6 +64,19 @@ pub(crate) fn start(config: &NodeConfig) -> Result<Arc<Group>, StartError> {
         Ok(started) => started,
         Err(panic) => Err(damage::find(config, true).map_or_else(|| resume_unwind(panic), StartError::Damaged)),
     }
+}
+
+/// Recovery writes to the state and the ledger, so a node on a full disk could never start and delete objects.
+fn remove_spares(config: &NodeConfig) -> Result<(), StartError> {
+    let (folder, _) = DataFolder::open(&config.data, false)?;
+    let folders = EpochFolders::new(folder.root());
+    for epoch in folders.list()?.into_iter().map(|membership| membership.epoch).chain([FIRST]) {
+        let path = folders.journal(epoch);
+        if path.exists() && Journal::remove_spare(open_disk(path)?.as_ref()).is_ok() {
+            tracing::warn!("the disk is full, so a spare journal segment was deleted; delete objects or add space");
+        }
+    }
+    Ok(())
 }
 
 fn open(config: NodeConfig) -> Result<Arc<Group>, StartError> {

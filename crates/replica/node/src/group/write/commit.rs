@@ -11,15 +11,15 @@ impl Writes {
         &self,
         answered: oneshot::Receiver<Result<Answer, WriteError>>,
     ) -> Result<Answer, WriteError> {
-        match tokio::time::timeout(self.host.config.write_timeout, answered).await {
-            Ok(Ok(answer)) => answer,
+        match self.host.stall.wait(self.host.config.write_timeout, answered).await {
+            Some(Ok(answer)) => answer,
             // The loop dropped the sender: it ended before it could answer.
-            Ok(Err(_)) => Err(match self.host.running() {
+            Some(Err(_)) => Err(match self.host.running() {
                 Err(WriteError::Failed(reason)) => WriteError::Failed(reason),
                 // A shutdown is no failure, but the outcome is unknown.
                 _ => WriteError::TimedOut,
             }),
-            Err(_) => Err(WriteError::TimedOut),
+None => Err(WriteError::TimedOut),
         }
     }
 }

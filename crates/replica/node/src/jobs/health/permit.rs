@@ -20,6 +20,8 @@ const LISTING_WAIT: Duration = Duration::from_secs(5);
 const REUSE_FOR: Duration = Duration::from_secs(300);
 /// Between two listings, if a member or a disk has changed during the first.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// A younger operation on a disk delays no permit.
+const WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// Why a member may not be stopped.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +29,9 @@ pub enum StopRefusal {
     /// The others would have no quorum.
     #[error("{0} is unreachable or not ready; bring it back or replace it first")]
     Quorum(String),
+    /// The others would have no quorum with working disks.
+    #[error("the data disk of {0} has stalled; repair the disk or replace that member first")]
+    Stalled(String),
     /// Objects depend on the member.
     #[error("some objects cannot be read without {0}; run `entangle scrub` and correct what it shows, or use --force")]
     Indispensable(String),
@@ -50,10 +55,16 @@ pub enum StopRefusal {
 /// With `force`, only the quorum is checked.
 pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
     let (deadline, mut report) = (tokio::time::Instant::now() + LISTING_WAIT, None);
+    let began = Instant::now();
     loop {
+        let waited = began.elapsed().max(WAIT_MIN);
         let is_last = tokio::time::Instant::now() >= deadline;
         let facts = Facts::read(group, pulse::refresh(group).await, report.take())?;
-        match decide(group, &facts, member, force) {
+        match check_disks(group, &facts, member, waited).and_then(|()| decide(group, &facts, member, force)) {
+            Err(StopRefusal::Stalled(_)) if !is_last => {
+                tokio::time::sleep(RETRY_AFTER).await;
+                continue;
+            }
             Err(StopRefusal::Unknown(_)) if !is_last => {}
             decision => return decision,
         }
@@ -74,10 +85,29 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
     }
 }
 
+/// A disk that has just begun to hang is not reported as stalled yet. So a member counts only once it has finished the
+/// operations that were running when the request arrived, `waited` ago.
+fn check_disks(group: &Group, facts: &Facts, member: ReplicaId, waited: Duration) -> Result<(), StopRefusal> {
+    let (mut lacking, mut refusal) = (0, None);
+    for &other in facts.membership.members.iter().filter(|other| **other != member) {
+        match facts.pulses.get(&other) {
+            Some(pulse) if pulse.stalled_disk.is_some() || pulse.disk_wait() >= waited => {
+                let path = pulse.stalled_disk.as_ref().map(|path| format!(" ({path})")).unwrap_or_default();
+                refusal = Some(StopRefusal::Stalled(facts.label(other) + &path));
+            }
+            None if !group.links.is_up(other) => {}
+            _ => continue,
+        }
+        lacking += 1;
+    }
+    refusal.filter(|_| lacking >= facts.membership.f.max(1)).map_or(Ok(()), Err)
+}
+
 fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
     let is_reachable = |member: ReplicaId| member == group.identity.replica || group.links.is_up(member);
     let mut down = facts.down();
-    down.retain(|other| *other != member && !(force && is_reachable(*other)));
+    let is_disabled = |member: &ReplicaId| facts.pulses.get(member).is_some_and(|pulse| pulse.is_disabled());
+    down.retain(|other| *other != member && (!force || !is_reachable(*other) || is_disabled(other)));
     // A cluster that tolerates no failure still has to be upgraded.
     if let Some(first) = down.first().filter(|_| down.len() >= facts.membership.f.max(1) as usize) {
         return Err(StopRefusal::Quorum(facts.label(*first)));

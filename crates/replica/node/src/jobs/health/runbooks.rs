@@ -25,6 +25,7 @@ pub(super) const LOST_QUORUM: Runbook = Runbook("docs/runbooks/lost-quorum.md");
 pub(super) const MOVING: Runbook = Runbook("docs/moves.md#move-a-bucket");
 pub(super) const NOT_READY: Runbook = Runbook("docs/troubleshooting.md#requests-fail-with-503");
 pub(super) const RESTORED_MOVES: Runbook = Runbook("docs/moves.md#backups-and-restores");
+pub(super) const SLOW_DISK: Runbook = Runbook("docs/runbooks/slow-disk.md");
 pub(super) const UNKNOWN_HEALTH: Runbook = Runbook("docs/health.md#states");
 pub(super) const UPGRADING: Runbook = Runbook("docs/upgrading.md");
 

@@ -72,9 +72,9 @@ impl Facts {
         })
     }
 
-    /// The members that are unreachable or not ready.
+    /// The members that are unreachable, stalled or not ready.
     pub(super) fn down(&self) -> Vec<ReplicaId> {
-        let is_down = |member: &ReplicaId| self.pulses.get(member).is_none_or(|pulse| pulse.reason.is_some());
+        let is_down = |member: &ReplicaId| self.pulses.get(member).is_none_or(|pulse| pulse.is_down());
         self.membership.members.iter().copied().filter(is_down).collect()
     }
 
@@ -118,7 +118,7 @@ impl Facts {
     fn tolerance(&self) -> Option<Tolerance> {
         let (margins, down) = (self.margins().filter(|_| !self.has_suspects())?, self.down());
         // Writes need as many members with free space as they need running ones.
-        let full = self.pulses.values().filter(|pulse| pulse.reason.is_none() && !pulse.takes_writes()).count();
+        let full = self.pulses.values().filter(|pulse| !pulse.is_down() && !pulse.takes_writes()).count();
         let members =
             self.membership.f.saturating_sub((down.len() + full) as u32).min(margins.holders.unwrap_or(u32::MAX));
         // A member that is not ready still serves its files, so the loss of its region counts.
@@ -236,7 +236,10 @@ impl Facts {
         let (mut problems, members) = (Vec::new(), &self.membership.members);
         let scope = group_flag(group);
         let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
-        let has_quorum = members.iter().filter(is_absent).count() <= self.membership.f as usize;
+        let absent = members.iter().filter(is_absent).count();
+        let has_quorum = absent <= self.membership.f as usize;
+        let disabled = self.pulses.values().filter(|pulse| pulse.is_disabled()).count();
+        let severity = if has_quorum && absent + disabled > self.membership.f as usize { Unavailable } else { Degraded };
         for member in members {
             let name = self.label(*member);
             let Some(pulse) = self.pulses.get(member) else {
@@ -249,7 +252,15 @@ impl Facts {
                 });
                 continue;
             };
-            problems.extend(pulse.reason.as_ref().map(|reason| {
+            // These go first, because the Kubernetes operator shows one problem of each group.
+            if let Some(path) = &pulse.stalled_disk {
+                let text = format!("the data disk {path} of {name} has stalled (check the device; the member returns by itself)");
+                problems.insert(0, runbooks::SLOW_DISK.problem(severity, text));
+            } else if pulse.is_disabled() {
+                let text = format!("{name} is not ready, and its data disk has almost no space left (enlarge its volume)");
+                problems.insert(0, runbooks::FULL_CLUSTER.problem(severity, text));
+            }
+            problems.extend(pulse.reason.as_ref().filter(|_| !pulse.is_disabled()).map(|reason| {
                 let advice = has_quorum.then(|| {
                     format!(
                         "; if this lasts, run `entangle scrub`, and then `entangle cluster replace {name} NEW{scope}`"

@@ -1,0 +1,198 @@
+//! Decides when a node refuses requests because its data disk hangs or is used up, and when the node returns
+//! (`docs/slow-members.md`).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::background::AtWork;
+use super::job::{Job, JobError, Next, Schedule, Step};
+use super::runner;
+use crate::blobs::observed::Pulse;
+use crate::group::handle::Group;
+use crate::group::repair::pulse;
+use crate::host::lifetime::blocking;
+use crate::host::space::floor;
+use crate::host::stall::Decision;
+
+const TICK: Duration = Duration::from_millis(500);
+/// Between two test writes while the journal is idle.
+const PROBE_EVERY: Duration = Duration::from_secs(10);
+/// A member returns once its disk has worked for this long, and twice as long after each further stall.
+const HOLD_MIN: Duration = Duration::from_secs(5);
+const HOLD_MAX: Duration = Duration::from_secs(160);
+/// After this long without a stall, the next hold is the shortest again.
+const FORGET_AFTER: Duration = Duration::from_secs(600);
+/// A disk works while no operation has taken this fraction of `disk.timeout`.
+const WORKING_DIVISOR: u32 = 3;
+/// A member that is slow for this long gives up duty. A change of duty restarts jobs, so it must be rare.
+const LAGGING_AFTER: Duration = Duration::from_secs(30);
+
+pub(super) fn spawn(group: &Arc<Group>) {
+    runner::start(group, "stall-check", Schedule::every(TICK).at_start().unscaled(), StallCheck::default);
+    runner::start(group, "disk-probe", Schedule::every(PROBE_EVERY).unscaled(), Probe::default);
+}
+
+#[derive(Default)]
+struct StallCheck {
+    hang: Hang,
+    is_exhausted: bool,
+    slow_since: Option<Instant>,
+}
+
+impl Job for StallCheck {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let (decision, stall) = (self.decide(group, Instant::now()), &group.host.stall);
+        match (&decision.refusal, stall.check().is_ok()) {
+            (Some(reason), true) => tracing::error!(reason, "this node refuses requests"),
+            (None, false) => tracing::info!("the data disk no longer keeps this node from serving requests"),
+            _ => {}
+        }
+        group.links.declare_stalled(decision.refusal.is_some());
+        stall.publish(decision);
+        Ok(Next::Done)
+    }
+}
+
+impl StallCheck {
+    fn decide(&mut self, group: &Group, now: Instant) -> Decision {
+        let (host, membership, peers) = (&group.host, group.members.current(), pulse::of_peers(group));
+        let (timeout, f) = (host.config.storage.disk_timeout, membership.f as usize);
+        let count = |test: &dyn Fn(&Pulse) -> bool| peers.values().filter(|pulse| test(pulse)).count();
+        let working = peers.iter().filter(|(peer, pulse)| {
+            group.links.is_up(**peer) && !pulse.is_down() && pulse.disk_wait() < timeout / WORKING_DIVISOR
+        });
+        let is_spare = working.count() + f >= membership.members.len();
+
+        let waits = pulse::disk_waits(group);
+        let (part, longest) = waits.longest();
+        self.hang.observe(Sample { flush: waits.journal.max(waits.probe), longest, is_spare }, timeout, now);
+
+        // Without the margin, a member near the floor would come and go with every temporary file.
+        let (free, least) = (host.space.free(), floor(host.space.reserve()));
+        let needed = if self.is_exhausted { least + least / 2 } else { least };
+        // If the group needs members that are as full, they continue, so that deletes can free their space.
+        self.is_exhausted = free < needed && count(&|peer| peer.disk_free < floor(peer.disk_reserve)) < f;
+
+        self.slow_since = group.links.own_measure().is_slow().then(|| self.slow_since.unwrap_or(now));
+        let cause = if self.is_exhausted {
+            Some(format!("has only {} MiB free, so the node has stopped storing its cluster's writes", free >> 20))
+        } else if !self.hang.is_refusing {
+            None
+        } else if self.hang.is_overdue {
+            Some(format!("has stalled: a {part} operation has not finished for {} s", longest.as_secs()))
+        } else {
+            Some(format!("has stalled, and must work for {} s before the node returns", self.hang.hold.as_secs()))
+        };
+        // Changes that cannot be sealed stay in memory.
+        let lacks_memory = || group.state.overlay.len() > host.memory.plan().overlay_len;
+        Decision {
+            is_stalled: self.hang.is_overdue || self.hang.is_refusing,
+            refusal: cause.map(|cause| format!("the disk of {} {cause}", host.data_path())),
+            is_paused: self.is_exhausted || (self.hang.is_overdue && self.hang.is_refusing && lacks_memory()),
+            is_group_full: count(&|peer| peer.disk_free < 2 * floor(peer.disk_reserve)) > f,
+            is_lagging: self.slow_since.is_some_and(|since| now - since >= LAGGING_AFTER),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Sample {
+    /// The age of the oldest small flush. No load explains a long one.
+    flush: Duration,
+    /// The age of the oldest operation of any kind.
+    longest: Duration,
+    /// Whether the other members are a quorum with working disks.
+    is_spare: bool,
+}
+
+/// Follows the ages of a disk's operations.
+#[derive(Default)]
+struct Hang {
+    /// The last sample exceeded the timeout. One such sample may only mean that the process was frozen.
+    was_late: bool,
+    is_overdue: bool,
+    is_refusing: bool,
+    hold: Duration,
+    /// When the disk last did not work while the node refused requests.
+    troubled_at: Option<Instant>,
+}
+
+impl Hang {
+    fn observe(&mut self, Sample { flush, longest, is_spare }: Sample, timeout: Duration, now: Instant) {
+        self.is_overdue = self.was_late && longest >= timeout;
+        self.was_late = longest >= timeout;
+        if self.is_refusing && longest >= timeout / WORKING_DIVISOR {
+            self.troubled_at = Some(now);
+        }
+        let calm = self.troubled_at.map_or(Duration::MAX, |at| now - at);
+        // Compactions and large bodies can hold up all members at once, and those must keep serving.
+        let must_refuse = self.is_overdue && (is_spare || flush >= timeout);
+        if must_refuse && !self.is_refusing {
+            self.hold = if calm < FORGET_AFTER { (2 * self.hold).min(HOLD_MAX) } else { HOLD_MIN };
+            self.troubled_at = Some(now);
+        }
+        self.is_refusing = must_refuse || (self.is_refusing && is_spare && calm < self.hold);
+    }
+}
+
+/// An idle node flushes nothing, so its hung disk would look healthy until the next write.
+#[derive(Default)]
+struct Probe {
+    journal_flushes: u64,
+}
+
+impl Job for Probe {
+    async fn step(&mut self, group: &AtWork) -> Step {
+        let (host, flushes) = (group.host.clone(), group.host.journal_statistics().flushes);
+        if std::mem::replace(&mut self.journal_flushes, flushes) == flushes {
+            let probe = move || {
+                let _running = host.stall.probing.begin();
+                store::disk::probe(&host.config.data)
+            };
+            blocking(probe).await?.map_err(|error| JobError::unsaved("a test file", &error))?;
+        }
+        Ok(Next::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes one sample a second, with a timeout of 15 s. Returns in how many of them the node refused requests.
+    fn run((hang, now): &mut (Hang, Instant), samples: usize, (flush_s, longest_s): (u64, u64), is_spare: bool) -> usize {
+        let sample = Sample { flush: Duration::from_secs(flush_s), longest: Duration::from_secs(longest_s), is_spare };
+        let mut refused = 0;
+        for _ in 0..samples {
+            *now += Duration::from_secs(1);
+            hang.observe(sample, Duration::from_secs(15), *now);
+            refused += usize::from(hang.is_refusing);
+        }
+        refused
+    }
+
+    #[test]
+    fn each_relapse_keeps_a_member_out_for_longer() {
+        let disk = &mut (Hang::default(), Instant::now());
+        for (hold_s, calm_s) in [(5, 100), (10, 100), (20, 700), (5, 100)] {
+            assert_eq!(run(disk, 3, (15, 15), true), 2);
+            assert_eq!(run(disk, 50, (6, 6), true), 50, "the disk is still very slow");
+            assert_eq!(run(disk, calm_s, (0, 0), true), hold_s - 1);
+        }
+    }
+
+    #[test]
+    fn a_slow_disk_and_a_frozen_process_are_no_stall() {
+        let disk = &mut (Hang::default(), Instant::now());
+        assert_eq!(run(disk, 50, (14, 14), true) + run(disk, 1, (90, 90), true) + run(disk, 5, (0, 0), true), 0);
+    }
+
+    #[test]
+    fn a_member_that_the_group_needs_refuses_only_while_it_cannot_flush() {
+        let disk = &mut (Hang::default(), Instant::now());
+        assert_eq!(run(disk, 5, (1, 60), false), 0);
+        assert!(disk.0.is_overdue, "health still names the disk");
+        assert_eq!(run(disk, 5, (15, 60), false), 5);
+        assert_eq!(run(disk, 5, (0, 0), false), 0);
+    }
+}
