@@ -4,6 +4,7 @@ power_cut   200 times: kill -9, lose random unsynced pages of the state, restart
 memory      1,000 clients upload, download and stall at --memory 512MiB; the resident size stays under 600 MiB.
 space       The space of deleted small objects returns within five minutes without further writes.
 full_disk   A disk that small objects filled takes writes again after they are deleted. Run it under `unshare -rm`.
+full_member The writes of others fill one member, which stays up, restarts and catches up. Run it under `unshare -rm`.
 inodes      A disk and then the data directory run out of inodes, and get more. Run it under `unshare -rm`.
 volumes     Volumes as Kubernetes mounts them, for a user other than root. Run it as root.
 """
@@ -189,6 +190,32 @@ def full_disk(binary, root):
         subprocess.run(["umount", root], check=True)
 
 
+def full_member(binary, root):
+    disk = root / "small"
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=450m", "tmpfs", disk], check=True)
+    try:
+        with contextlib.closing(nodes.Cluster(root, binary)) as cluster:
+            for name in ["first", "second", "small"]:
+                cluster.add_member(name)
+            cluster.retry("bucket", "create", "box")
+            body = os.urandom(SMALL)
+            for path in (f"/box/{number}" for number in range(4000)):
+                until("a write succeeds", lambda path=path: cluster.request("first", "PUT", path, body)[0] == 200)
+            until("health names the member", lambda: "small is not ready, and its data disk" in cluster.run("status", check=False))
+            free_mib = shutil.disk_usage(disk).free >> 20
+            cluster.stop("small")
+            with contextlib.suppress(OSError):
+                (disk / "filler").write_bytes(bytes((free_mib + 100) << 20))
+            cluster.serve("small")
+            until("the member says why it refuses", lambda: b"MiB free" in cluster.request("small", "GET", "/box/0")[1])
+            subprocess.run(["mount", "-o", "remount,size=2g", "tmpfs", disk], check=True)
+            until("the member catches up", lambda: cluster.request("small", "GET", "/box/3999")[1] == body, 300, pause_s=1)
+            return f"the member kept {free_mib} MiB free, started with none, and caught up on a larger disk"
+    finally:
+        subprocess.run(["umount", disk], check=True)
+
+
 def inodes(binary, root):
     data, disk, body = root / "data", root / "disk", os.urandom(2 * SMALL)
 
@@ -243,7 +270,7 @@ def volumes(binary, root):
 
 
 if __name__ == "__main__":
-    cases = {case.__name__: case for case in [power_cut, memory, space, full_disk, inodes, volumes]}
+    cases = {case.__name__: case for case in [power_cut, memory, space, full_disk, full_member, inodes, volumes]}
     for name in sys.argv[2:]:
         with tempfile.TemporaryDirectory() as directory:
             print(f"{name}: {cases[name](os.path.abspath(sys.argv[1]), Path(directory))}", flush=True)

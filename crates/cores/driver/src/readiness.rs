@@ -130,7 +130,7 @@ impl Tracker {
             let is_linked = peers.count(context.replica, &context.membership, |health| health.has_link) >= needed;
             let is_recent = self.quorum_lost_ns.is_some_and(|at| context.now.mono_ns < at + context.timers.grace_ns);
             if !(is_linked && is_recent) {
-self.fall_behind();
+                self.fall_behind();
             }
         } else if !self.is_caught_up && self.catch_up.is_none() {
             // The core refuses while an epoch opens. The next turn tries again.

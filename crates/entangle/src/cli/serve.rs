@@ -212,7 +212,7 @@ pub(crate) struct ServeArgs {
     /// Free disk space below which writes are refused; deletes still work [default: 256MiB]
     #[arg(long, value_name = "SIZE", help_heading = STORAGE)]
     disk_reserve: Option<String>,
-    /// Time after which a disk that does not respond is taken out of service [default: 15s]
+    /// Time after which a disk that does not respond is taken out of service; for the data directory, the node refuses requests [default: 15s]
     #[arg(long, value_name = "TIME", help_heading = STORAGE)]
     disk_timeout: Option<String>,
     /// Journal size by which the state is synced and the journal trimmed [default: 256MiB]

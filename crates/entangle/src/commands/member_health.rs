@@ -48,10 +48,10 @@ fn members_table(members: &[MemberHealth], name: impl Fn(u32) -> String, style: 
             note("its disk is full, so it refuses writes; add space or delete objects");
         }
         for (path, state) in member.disk_states.iter().flatten() {
-// The reason has named that disk.
-if state == "stalled" && member.reason.is_some() {
-continue;
-}
+            // The reason has named that disk.
+            if state == "stalled" && member.reason.is_some() {
+                continue;
+            }
             note(&escaped(&format!("its disk {path} is {state}")));
         }
         let [version, free, clock] =

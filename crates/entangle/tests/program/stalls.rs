@@ -30,14 +30,16 @@ async fn shows(node: &Serving, path: &str, text: &str) {
 
 /// Repeats a command until its output contains `text`.
 async fn prints(place: &Place, node: &Serving, command: &str, text: &str) -> Ended {
-    let arguments: Vec<&str> = command.split(' ').chain(["--endpoint", node.endpoint()]).collect();
+    let arguments: Vec<&str> =
+        command.split(' ').chain(["--endpoint", node.endpoint(), "--keys", "data-keys"]).collect();
     eventually(async || place.run(&arguments).provided(|ended| format!("{ended:?}").contains(text))).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns() {
     let place = Place::new();
-    let (sick, disk) = serve(&place, "data", &["--name=sick", "--bootstrap", "--mesh", &free_address(), "--disk-timeout=4s"]);
+    let (sick, disk) =
+        serve(&place, "data", &["--name=sick", "--bootstrap", "--mesh", &free_address(), "--disk-timeout=4s"]);
     let [second, _third] = ["second", "third"].map(|name| {
         let token = token_of(&place, "data");
         let node = serve(&place, name, &["--name", name, "--mesh", &free_address(), "--join", &token]);
@@ -54,7 +56,7 @@ async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns()
     let _ = at_sick.put_object("box", "pending", vec![2]).await;
     shows(&sick, "/readyz", "/data has stalled").await;
     shows(&sick, "/metrics", "/data\"} 1\n").await;
-    let refused = at_sick.get_object("box", "key").await.err().unwrap().to_string();
+    let refused = at_sick.read_object("box", "key", 9).await.map(drop).unwrap_err().to_string();
     assert!(refused.contains("has stalled"), "{refused}");
     for node in [&sick, second] {
         assert_ne!(prints(&place, node, "status --check", "/data of sick has stalled").await.code, 0);
@@ -65,7 +67,7 @@ async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns()
     eventually(async || at_second.put_object("box", "key", vec![3]).await).await;
 
     disk.heal();
-    assert_eq!(eventually(async || at_sick.get_object("box", "key").await).await, vec![3]);
+    assert_eq!(eventually(async || at_sick.read_object("box", "key", 9).await).await, vec![3]);
     prints(&place, second, "cluster maintenance begin third --force", "may be stopped").await;
 }
 
@@ -80,9 +82,9 @@ async fn a_stalled_single_node_refuses_writes_and_serves_reads() {
     disk.delay(HUNG);
     assert!(client.put_object("box", "pending", vec![2]).await.is_err());
     shows(&node, "/readyz", "/data has stalled").await;
-    let refused = client.put_object("box", "key", vec![3]).await.err().unwrap().to_string();
+    let refused = client.put_object("box", "key", vec![3]).await.map(drop).unwrap_err().to_string();
     assert!(refused.contains("has stalled"), "{refused}");
-    assert_eq!(client.get_object("box", "key").await.unwrap(), vec![1]);
+    assert_eq!(client.read_object("box", "key", 9).await.unwrap(), vec![1]);
 
     disk.heal();
     eventually(async || client.put_object("box", "key", vec![4]).await).await;

@@ -31,7 +31,7 @@ export const status = () => latest;
  */
 export const activity = { members: [] };
 
-/** @param {Activity} report */
+/** @param {Pick<Activity, "disk_free" | "disk_reserve">} report */
 export const isFull = (report) => report.disk_free < report.disk_reserve;
 
 /**

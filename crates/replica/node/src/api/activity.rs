@@ -40,7 +40,7 @@ impl Node {
     /// One document for each member that responds in time (`docs/native.md`). Needs no quorum.
     #[boxed]
     pub async fn activity(&self) -> Vec<Value> {
-self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect()
+        self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect()
     }
 
     /// The health of every member, including those that do not respond. Needs no quorum.

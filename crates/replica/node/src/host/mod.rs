@@ -70,7 +70,7 @@ impl Host {
             last_backup: LastBackup::load(&config.data),
             config,
             keys,
-stall: Stall::default(),
+            stall: Stall::default(),
             metrics: Metrics::default(),
             cluster_clock: ClusterClock::default(),
             writers: Mutex::default(),

@@ -69,7 +69,9 @@ impl Stall {
     /// Fails while too few members have space for a write that frees none.
     pub(crate) fn check_group_space(&self) -> Result<(), WriteError> {
         if self.is_group_full.load(Ordering::Relaxed) {
-            return Err(WriteError::Copies("the disk is full on other members; delete objects or add space".to_owned()));
+            return Err(WriteError::Copies(
+                "the disk is full on other members; delete objects or add space".to_owned(),
+            ));
         }
         Ok(())
     }

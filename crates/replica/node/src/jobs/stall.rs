@@ -160,7 +160,12 @@ mod tests {
     use super::*;
 
     /// Takes one sample a second, with a timeout of 15 s. Returns in how many of them the node refused requests.
-    fn run((hang, now): &mut (Hang, Instant), samples: usize, (flush_s, longest_s): (u64, u64), is_spare: bool) -> usize {
+    fn run(
+        (hang, now): &mut (Hang, Instant),
+        samples: usize,
+        (flush_s, longest_s): (u64, u64),
+        is_spare: bool,
+    ) -> usize {
         let sample = Sample { flush: Duration::from_secs(flush_s), longest: Duration::from_secs(longest_s), is_spare };
         let mut refused = 0;
         for _ in 0..samples {

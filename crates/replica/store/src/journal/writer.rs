@@ -140,7 +140,7 @@ impl Writer {
             journal,
             options,
             queue: Arc::clone(&queue),
-running: Outstanding::default(),
+            running: Outstanding::default(),
             notify: Box::new(notify),
             records: Vec::new(),
             kept: Vec::new(),
@@ -150,7 +150,7 @@ running: Outstanding::default(),
             spare_thread: None,
             has_answered: false,
         };
-let running = worker.running.clone();
+        let running = worker.running.clone();
         let thread = std::thread::Builder::new().name("journal".to_owned()).spawn(move || worker.run())?;
         Ok(Self { queue, reader, running, append_len_max, thread: Some(thread) })
     }
@@ -261,9 +261,9 @@ impl Worker {
     fn run(mut self) -> Journal {
         loop {
             self.see_to_spare();
-let work = self.queue.next(self.append_len_max, self.spare_retry);
-let _running = self.running.begin();
-match work {
+            let work = self.queue.next(self.append_len_max, self.spare_retry);
+            let _running = self.running.begin();
+            match work {
                 Work::Batch { appends, oldest } => {
                     if !self.flush(appends, oldest) {
                         break;

@@ -356,8 +356,8 @@ impl LogFiles {
         self.sync_levels(writer)?;
         let current = writer.mark.current;
         writer.mark.write(Mark { generation: current.generation + 1, len, side_len, ..current })?;
-self.durable_len.store(len, Ordering::Release);
-Ok(())
+        self.durable_len.store(len, Ordering::Release);
+        Ok(())
     }
 
     fn sync_levels(&self, writer: &mut WriterState) -> Result<(), LogError> {

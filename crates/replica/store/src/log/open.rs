@@ -33,7 +33,7 @@ impl LogFiles {
             rows: RwLock::new(Arc::new(rows)),
             levels: RwLock::new(levels),
             len: AtomicU64::new(len),
-durable_len: AtomicU64::new(len),
+            durable_len: AtomicU64::new(len),
             writer: Mutex::new(writer),
             maintenance: Mutex::new(()),
             archive: RwLock::new(None),

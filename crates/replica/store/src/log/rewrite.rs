@@ -140,7 +140,7 @@ impl LogFiles {
         (writer.mark, writer.side_len) = (file, mark.side_len);
         *self.rows.write() = Arc::new(files);
         self.len.store(mark.len, Ordering::Release);
-self.durable_len.store(mark.len, Ordering::Release);
+        self.durable_len.store(mark.len, Ordering::Release);
         Ok(())
     }
 }

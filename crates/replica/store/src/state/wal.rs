@@ -53,7 +53,8 @@ pub(super) fn read_synced(directory: &Path) -> Option<u64> {
 
 /// The bytes of all logs. A log that fjall removes meanwhile does not count.
 pub(super) fn disk_len(directory: &Path) -> io::Result<u64> {
-    let logs = fs::read_dir(directory)?.flatten().filter(|entry| entry.file_name().as_encoded_bytes().ends_with(b".jnl"));
+    let logs =
+        fs::read_dir(directory)?.flatten().filter(|entry| entry.file_name().as_encoded_bytes().ends_with(b".jnl"));
     Ok(logs.filter_map(|log| log.metadata().ok()).map(|metadata| metadata.len()).sum())
 }
 

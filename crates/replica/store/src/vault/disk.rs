@@ -233,7 +233,7 @@ impl Disk {
             read_len: usage.read_len,
             written_len: usage.written_len,
             errors: usage.errors,
-oldest_operation: self.calls.running.oldest(),
+            oldest_operation: self.calls.running.oldest(),
         }
     }
 

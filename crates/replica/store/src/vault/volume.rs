@@ -50,7 +50,7 @@ impl Volume {
             disk: None,
             drain: Mutex::default(),
             seed: 0,
-running: Outstanding::default(),
+            running: Outstanding::default(),
             flushes: Arc::default(),
             changes: Arc::default(),
         })
@@ -60,7 +60,7 @@ running: Outstanding::default(),
         Arc::new(Self {
             folder: disk.path.join(VAULT).into(),
             seed: xxhash_rust::xxh3::xxh3_64(disk.path.as_os_str().as_encoded_bytes()),
-running: disk.calls.running.clone(),
+            running: disk.calls.running.clone(),
             disk: Some(disk),
             drain: Mutex::new(is_draining.then(DrainStatus::default)),
             flushes: Arc::default(),
@@ -224,7 +224,7 @@ running: disk.calls.running.clone(),
     ) -> Result<T, VaultError> {
         let folder = self.folder.clone();
         let Some(disk) = &self.disk else {
-let running = self.running.clone();
+            let running = self.running.clone();
             return blocking(&self.folder, move || act(&folder, None, &running.begin())).await;
         };
         let shared = disk.clone();

@@ -141,9 +141,9 @@ impl Reads {
             // The loop dropped the sender: it ended before it could answer.
             Some(Err(_)) => Err(self.host.stop_error()),
             None => {
-self.host.stall.check()?;
-Err(WriteError::NotReady("a majority of the members did not respond in time".to_owned()))
-}
+                self.host.stall.check()?;
+                Err(WriteError::NotReady("a majority of the members did not respond in time".to_owned()))
+            }
         }
     }
 }

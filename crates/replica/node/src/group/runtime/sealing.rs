@@ -155,7 +155,7 @@ impl Sealing {
             let members = self.group.members.current().members.len();
             let journal_len = self.group.host.journal_statistics().len;
             if is_wanted || since.is_due(members, journal_len, self.group.host.config.checkpoint_len) {
-let _running = self.group.host.stall.sealing.begin();
+                let _running = self.group.host.stall.sealing.begin();
                 let cut = self.sealer.checkpoint().map_err(StopReason::ledger)?;
                 self.inbox.tell(Event::Trim(cut));
                 if members == 1
@@ -170,7 +170,7 @@ let _running = self.group.host.stall.sealing.begin();
                 let _ = view.send(self.sealer.look_to_copy());
             }
             if self.sealer.has_old_rows() && Instant::now() >= removal_at {
-let _running = self.group.host.stall.sealing.begin();
+                let _running = self.group.host.stall.sealing.begin();
                 self.sealer.remove_old_rows().map_err(StopReason::ledger)?;
                 removal_at = Instant::now() + REMOVAL_PAUSE;
             }
@@ -239,7 +239,7 @@ let _running = self.group.host.stall.sealing.begin();
         // A single node uses the newest version of its build, whatever its epoch says.
         let is_alone = membership.members == [self.group.identity.replica];
         self.sealer.set_stores_usage(is_alone || membership.logic >= catalog::LOGIC_WITH_STORED_USAGE);
-let _running = self.group.host.stall.sealing.begin();
+        let _running = self.group.host.stall.sealing.begin();
         let head = self.sealer.seal_all(blocks).map_err(StopReason::ledger)?;
         if blocks.len() > 1 {
             tracing::debug!(blocks = blocks.len(), size = head.size, "sealed several blocks at once");

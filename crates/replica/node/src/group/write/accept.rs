@@ -102,7 +102,7 @@ impl Writes {
         }
         if !frees_space(&request.op) {
             self.host.has_space()?;
-self.host.stall.check_group_space()?;
+            self.host.stall.check_group_space()?;
         }
         let counted = self.count(&request.op)?;
         let WriteRequest { principal, request, op, judged, wait: _ } = request;

@@ -19,7 +19,7 @@ impl Writes {
                 // A shutdown is no failure, but the outcome is unknown.
                 _ => WriteError::TimedOut,
             }),
-None => Err(WriteError::TimedOut),
+            None => Err(WriteError::TimedOut),
         }
     }
 }

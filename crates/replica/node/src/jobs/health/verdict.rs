@@ -239,7 +239,8 @@ impl Facts {
         let absent = members.iter().filter(is_absent).count();
         let has_quorum = absent <= self.membership.f as usize;
         let disabled = self.pulses.values().filter(|pulse| pulse.is_disabled()).count();
-        let severity = if has_quorum && absent + disabled > self.membership.f as usize { Unavailable } else { Degraded };
+        let severity =
+            if has_quorum && absent + disabled > self.membership.f as usize { Unavailable } else { Degraded };
         for member in members {
             let name = self.label(*member);
             let Some(pulse) = self.pulses.get(member) else {
@@ -254,10 +255,13 @@ impl Facts {
             };
             // These go first, because the Kubernetes operator shows one problem of each group.
             if let Some(path) = &pulse.stalled_disk {
-                let text = format!("the data disk {path} of {name} has stalled (check the device; the member returns by itself)");
+                let text = format!(
+                    "the data disk {path} of {name} has stalled (check the device; the member returns by itself)"
+                );
                 problems.insert(0, runbooks::SLOW_DISK.problem(severity, text));
             } else if pulse.is_disabled() {
-                let text = format!("{name} is not ready, and its data disk has almost no space left (enlarge its volume)");
+                let text =
+                    format!("{name} is not ready, and its data disk has almost no space left (enlarge its volume)");
                 problems.insert(0, runbooks::FULL_CLUSTER.problem(severity, text));
             }
             problems.extend(pulse.reason.as_ref().filter(|_| !pulse.is_disabled()).map(|reason| {
