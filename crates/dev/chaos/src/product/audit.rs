@@ -10,7 +10,7 @@ use super::deployment::s3::{Headers as _, get};
 use super::model::access::{ADMIN, ANONYMOUS, GRANTS, Route};
 use super::model::bucket::Point;
 use super::model::events;
-use super::model::object::{Read, Version, check_read};
+use super::model::object::{Encryption, Read, Version, check_read};
 use super::model::verdict::Check;
 use super::run::Run;
 
@@ -171,7 +171,16 @@ fn read(
         Route::VersionId => "GET of a version",
         Route::Alias => "GET in an alias",
     };
+    let outage = run.live.outage();
+    if outage.is_some() && expected.is_some_and(|version| version.encryption == Encryption::Kms) {
+        let checked = run.live.check_key_refused(request)?;
+        run.note(&request.path, checked);
+        return Ok(None);
+    }
     let read = run.live.send(ADMIN, request)?.read();
+    // The model does not know the encryption of every imported version.
+    let is_spared = run.live.outage() == outage || read.is_some_and(|read| read.encryption == Encryption::Kms);
+    run.note(&request.path, Check::Durability.that(is_spared, "a read without SSE-KMS needs the key service", read));
     let is_right = run.note(&request.path, check_read(what, expected, read));
     let Some(version) = expected.filter(|_| is_right) else { return Ok(None) };
     for actor in [ANONYMOUS, in_turn(run, &GRANTS, Depth::Sample)[0].0] {

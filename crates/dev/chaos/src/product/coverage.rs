@@ -9,7 +9,8 @@ use super::kinds::{Class, KINDS, Kind};
 
 /// What can be in use when a command is sent: in its bucket, and in the cluster.
 const FEATURES: &str = "versioning suspended large multipart tags acls locks encryption lifecycle policies snapshots \
-    windows forks imported cluster groups shards disks codes vaults gateways events faults interrupted repeated";
+    windows forks imported cluster groups shards disks codes vaults gateways events faults interrupted repeated \
+    kms customer-keys sealed key-outage slow-disks";
 
 /// The pairs that have met. A file of them has one pair on each line, so files can be concatenated.
 #[derive(Default, Debug)]
@@ -68,7 +69,7 @@ fn possible() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 fn can_meet(kind: &Kind, feature: &str) -> bool {
     match feature {
-        "faults" => kind.class != Class::CalmOperator,
+        "faults" | "slow-disks" => kind.class != Class::CalmOperator,
         "interrupted" | "repeated" => kind.arguments.iter().any(|argument| argument.0 == "run"),
         _ => true,
     }

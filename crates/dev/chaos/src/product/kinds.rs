@@ -34,6 +34,10 @@ impl Kind {
     }
 }
 
+/// Without these features, a seed draws the same plan as if the table lacked them. That keeps the seeds valid that find the
+/// faults of earlier releases.
+pub(super) const LATER_FEATURES: [&str; 4] = ["customer-keys", "kms", "sealing", "slow-disks"];
+
 const BUCKET: Argument = ("bucket", "", "main main main side side fork");
 const KEY: Argument = ("key", "", "0 0 1 2");
 const ACTOR: Argument = ("as", "keys", "admin admin admin admin owner owner owner writer writer reader anonymous");
@@ -41,6 +45,14 @@ const SIZE: Argument = ("size", "", "small small large");
 const TAG: Argument = ("tag", "tags", "no no yes");
 const PUBLIC: Argument = ("public", "acls", "no yes");
 const ENCRYPT: Argument = ("encrypt", "encryption", "no no yes");
+/// SSE-KMS, which overrides `encrypt`.
+const KMS: Argument = ("kms", "kms", "no no no yes with-context");
+/// SSE-C, which overrides both.
+const CUSTOMER: Argument = ("customer-key", "customer-keys", "no no no no yes");
+/// An outage of the key service begins before the step.
+const OUTAGE: Argument = ("outage", "kms", "no no no no no stopped stopped disabled");
+/// What each flush takes.
+const FLUSH: Argument = ("flush", "", "50ms 200ms hung hung");
 const CONDITION: Argument = ("if", "conditions", "always always always absent match mismatch");
 const SEND: Argument = ("send", "retries", "once once once once abandon truncate");
 const VERSION: Argument = ("version", "versions", "current current current newest oldest");
@@ -92,6 +104,7 @@ pub(super) static LAYOUT: Kind = kind(
         ("balancer", "", "no yes"),
         ("events", "events", "no yes yes yes"),
         ("locked", "locks", "none main side side"),
+        ("sealed", "sealing", "no yes"),
     ],
 );
 
@@ -99,17 +112,17 @@ pub(super) static LAYOUT: Kind = kind(
 pub(super) static KINDS: &[Kind] = {
     use Class::{Application, CalmOperator, Fault, Operator, Setting};
     &[
-        kind("put", Application, "", 40, &[BUCKET, KEY, ACTOR, SIZE, TAG, PUBLIC, ENCRYPT, CONDITION, SEND, ("digest", "", "md5 md5 signature")]),
+        kind("put", Application, "", 40, &[BUCKET, KEY, ACTOR, SIZE, TAG, PUBLIC, ENCRYPT, CONDITION, SEND, ("digest", "", "md5 md5 signature"), KMS, CUSTOMER]),
         kind("delete", Application, "", 12, &[BUCKET, KEY, ACTOR, VERSION, SEND, ("bypass", "locks", "no yes")]),
-        kind("copy", Application, "copies", 14, &[BUCKET, KEY, ACTOR, ENCRYPT, CONDITION, SEND, ("from", "", BUCKET.2), ("from-key", "", KEY.2), ("alias", "snapshots", "no no yes")]),
-        kind("begin-upload", Application, "multipart", 6, &[BUCKET, KEY, SIZE, TAG, PUBLIC, ENCRYPT, ("parts", "", "1 1 1 1 1 1 1 1 1 1 1 2")]),
+        kind("copy", Application, "copies", 14, &[BUCKET, KEY, ACTOR, ENCRYPT, CONDITION, SEND, ("from", "", BUCKET.2), ("from-key", "", KEY.2), ("alias", "snapshots", "no no yes"), KMS, CUSTOMER]),
+        kind("begin-upload", Application, "multipart", 6, &[BUCKET, KEY, SIZE, TAG, PUBLIC, ENCRYPT, ("parts", "", "1 1 1 1 1 1 1 1 1 1 1 2"), KMS, CUSTOMER]),
         kind("end-upload", Application, "multipart", 7, &[CONDITION, SEND, ("abort", "", "no no no yes")]),
         kind("tag", Application, "tags", 10, &[BUCKET, KEY, ACTOR, VERSION, SEND]),
         kind("acl", Application, "acls", 10, &[BUCKET, KEY, ACTOR, VERSION, SEND]),
         kind("lock", Application, "locks", 6, &[BUCKET, KEY, ACTOR, VERSION, ("mode", "", "hold hold governance compliance")]),
         kind("retry", Application, "retries", 8, &[]),
         kind("versioning", Setting, "versions", 8, &[BUCKET]),
-        kind("default-encryption", Setting, "encryption", 2, &[BUCKET]),
+        kind("default-encryption", Setting, "encryption", 2, &[BUCKET, ("kms", "kms", "no yes")]),
         kind("default-retention", Setting, "locks", 2, &[BUCKET]),
         kind("ignore-acls", Setting, "acls", 1, &[BUCKET]),
         kind("lifecycle", Setting, "lifecycle", 3, &[BUCKET, ("expire", "", "current noncurrent")]),
@@ -121,17 +134,19 @@ pub(super) static KINDS: &[Kind] = {
         kind("snapshot", Operator, "snapshots", 10, &[BUCKET, RUN, MS, OVERLAP]),
         kind("delete-snapshot", Operator, "snapshots", 2, &[BUCKET, POINT, RUN, MS]),
         kind("window", Operator, "snapshots", 3, &[BUCKET, RUN, MS, ("keep", "", "long long briefly-short off")]),
-        kind("rollback", Operator, "snapshots", 9, &[BUCKET, POINT, WAIT, RUN, MS, ("settings", "", "no no yes"), ("undo", "", "no no yes")]),
+        kind("rollback", Operator, "snapshots", 9, &[BUCKET, POINT, WAIT, RUN, MS, ("settings", "", "no no yes"), ("undo", "", "no no yes"), OUTAGE]),
         kind("restore-objects", Operator, "snapshots", 3, &[BUCKET, POINT, RUN, MS, ("delete", "", "no yes")]),
         kind("seal", Operator, "snapshots", 2, &[BUCKET, POINT, RUN, MS]),
-        kind("fork", Operator, "snapshots", 4, &[BUCKET, POINT, RUN, MS]),
+        kind("fork", Operator, "snapshots", 4, &[BUCKET, POINT, RUN, MS, OUTAGE]),
         kind("detach", Operator, "snapshots", 2, &[("bucket", "", "fork fork fork side"), RUN, MS, ("drop", "", "no no yes")]),
         kind("erase", Operator, "erasure", 4, &[BUCKET, KEY, RUN, MS]),
-        kind("import", Operator, "import", 5, &[("bucket", "", "moved moved moved main side fork"), KEY, SIZE, RUN, MS, ("source", "", "0 0 1"), ("change", "", "put put delete"), ("public", "policies", "no yes"), ("delete", "", "no yes")]),
+        kind("import", Operator, "import", 5, &[("bucket", "", "moved moved moved main side fork"), KEY, SIZE, RUN, MS, ("source", "", "0 0 1"), ("change", "", "put put delete"), ("public", "policies", "no yes"), ("delete", "", "no yes"), ("kms", "kms", "no yes"), OUTAGE]),
         kind("policy", Operator, "policies", 6, &[BUCKET, ("public", "", "no yes"), ("deny", "", "nothing tag tag prefix")]),
         kind("revoke", Operator, "keys", 3, &[RUN, MS, ("who", "", "reader writer owner"), ("how", "", "disable remove rotate")]),
         kind("sign-in", Operator, "sign-on", 3, &[BUCKET, RUN, MS, ("remove", "", "no yes")]),
         kind("rotate-keys", CalmOperator, "rotation", 2, &[RUN, MS, OVERLAP]),
+        kind("seal-keys", CalmOperator, "sealing", 3, &[RUN, MS, OVERLAP]),
+        kind("unseal-keys", CalmOperator, "sealing", 1, &[RUN, MS, OVERLAP]),
         kind("placement", Operator, "storage", 3, &[BUCKET, RUN, MS, OVERLAP, ("to", "", "copies code vault-copies vault-code")]),
         kind("leases", Operator, "leases", 3, &[BUCKET, RUN, MS, OVERLAP]),
         kind("scrub", Operator, "storage", 2, &[RUN, MS, OVERLAP]),
@@ -144,18 +159,18 @@ pub(super) static KINDS: &[Kind] = {
         kind("replace-member", Operator, "membership", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("add-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
         kind("remove-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
-        kind("move", CalmOperator, "regrouping", 6, &[BUCKET, NODE, RUN, MS, OVERLAP, BACKUP, VICTIM, ("cancel", "", "no no no yes"), ("rival", "", "no no no yes")]),
-        kind("split", CalmOperator, "regrouping", 3, &[BUCKET, RUN, MS, OVERLAP, BACKUP, VICTIM]),
+        kind("move", CalmOperator, "regrouping", 6, &[BUCKET, NODE, RUN, MS, OVERLAP, BACKUP, VICTIM, ("cancel", "", "no no no yes"), ("rival", "", "no no no yes"), OUTAGE]),
+        kind("split", CalmOperator, "regrouping", 3, &[BUCKET, RUN, MS, OVERLAP, BACKUP, VICTIM, OUTAGE]),
         kind("drain-group", CalmOperator, "regrouping", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("backup", Operator, "backups", 5, &[RUN, MS, OVERLAP, ("keep", "", "2 1 3"), ("verify", "", "no yes")]),
-        kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS]),
-        kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS]),
-        kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes"), ("mounted", "rescues", "yes no")]),
+        kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS, OUTAGE]),
+        kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS, OUTAGE]),
+        kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes"), ("mounted", "rescues", "yes no"), OUTAGE]),
         kind("restore-after-move", CalmOperator, "rescues", 3, &[NODE, ("restore", "", "source target undone unheard")]),
         kind("overtake-backup", CalmOperator, "rescues", 1, &[]),
         kind("lose-bodies", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, ("how", "", "flip delete")]),
         kind("rot-journals", CalmOperator, "rescues", 1, &[NODE]),
-        kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP]),
+        kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, OUTAGE]),
         kind("rescue-copy", CalmOperator, "rescues", 1, &[NODE]),
 
         kind("kill", Fault, "kills", 3, &[NODE]),
@@ -166,6 +181,11 @@ pub(super) static KINDS: &[Kind] = {
         kind("lose-disk", Fault, "disk-faults", 3, &[NODE, DISK]),
         kind("lose-vault", Fault, "disk-faults", 2, &[NODE, DISK]),
         kind("flip-bit", Fault, "disk-faults", 3, &[NODE, ("in", "", "state ledger"), ("place", "", "0 1 2 3 4 5 6 7 8 9")]),
+        kind("slow-member", Fault, "slow-disks", 3, &[NODE, FLUSH, OVERLAP]),
+        kind("slow-disk", Fault, "slow-disks", 2, &[NODE, DISK, FLUSH]),
+        kind("slow-vault", Fault, "slow-disks", 2, &[NODE, DISK, FLUSH]),
+        kind("key-outage", Fault, "kms", 3, &[("outage", "", "stopped stopped disabled")]),
+        kind("start-without-key-service", Fault, "sealing", 1, &[NODE]),
         kind("heal", Fault, "", 6, &[]),
     ]
 };

@@ -25,10 +25,14 @@ pub(super) struct Memory {
     pub(super) sources: BTreeMap<usize, Deployment>,
     /// The sizes that each source has had under each key.
     pub(super) offered: BTreeMap<(usize, String), Vec<u64>>,
+    /// The sizes that a source has stored with SSE-KMS.
+    pub(super) offered_with_kms: BTreeSet<u64>,
     /// What each group tolerated before the present faults.
     pub(super) tolerances: BTreeMap<String, Json>,
     /// A bucket has been given a placement without a code.
     pub(super) has_plain_placement: bool,
+    /// The text of the first cluster key.
+    pub(super) cluster_key: String,
     pub(super) forks: usize,
     /// The groups that have taken part in a move. Their ledgers have the receipts of objects that are now elsewhere.
     pub(super) movers: BTreeSet<String>,

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, ensure};
 use bench::random::Random;
 
-use super::kinds::{KINDS, Kind, LAYOUT};
+use super::kinds::{KINDS, Kind, LATER_FEATURES, LAYOUT};
 
 /// A layout and steps. A step names its bucket, snapshot or node by role, so every sublist is a valid plan too.
 #[derive(Clone, PartialEq, Debug)]
@@ -27,7 +27,11 @@ impl Plan {
         // With few features, the same ones meet again and again. With many, rare pairs meet.
         let percent = 45 + random.below(50);
         let mut features = all.clone();
-        features.retain(|feature| feature.is_empty() || random.chance(percent));
+        let mut later = Random::new(!seed);
+        features.retain(|feature| {
+            let source = if LATER_FEATURES.contains(feature) { &mut later } else { &mut random };
+            feature.is_empty() || source.chance(percent)
+        });
         for choice in fixed.iter().filter(|choice| !choice.contains('=')) {
             let name = choice.trim_start_matches("no-");
             ensure!(!name.is_empty() && all.contains(name), "{name:?} is not one of the features {all:?}");
@@ -90,6 +94,12 @@ impl Step {
 
     pub(super) fn number(&self, name: &str) -> usize {
         self.get(name).parse().unwrap_or_default()
+    }
+
+    /// Whether its kind, or an argument without its default, belongs to a feature.
+    pub(super) fn uses(&self, feature: &str) -> bool {
+        let mut arguments = self.kind.arguments.iter().filter(|argument| argument.1 == feature);
+        self.kind.feature == feature || arguments.any(|argument| self.arguments.contains_key(argument.0))
     }
 
     /// The same step with all defaults, for commands that must run exactly once.

@@ -7,10 +7,11 @@ use anyhow::Result;
 
 use super::coverage::Coverage;
 use super::deployment::Deployment;
+use super::deployment::faults::Damage;
 use super::memory::Memory;
 use super::model::Model;
 use super::model::bucket::{Bucket, Policy, Versioning};
-use super::model::object::{Lock, Origin, Version};
+use super::model::object::{Encryption, Lock, Origin, Version};
 use super::model::verdict::Checked;
 use super::plan::{Plan, Step};
 use super::receipts::Receipts;
@@ -96,6 +97,9 @@ impl Run {
             ("balancer", self.layout.has("balancer")),
             ("events", self.layout.has("events")),
             ("faults", !live.faults.is_empty()),
+            ("slow-disks", live.faults.iter().any(|fault| matches!(fault.damage, Damage::Slow(..)))),
+            ("sealed", live.seal.is_some()),
+            ("key-outage", live.outage().is_some()),
             ("interrupted", matches!(step.get("run"), "interrupt" | "crash")),
             ("repeated", step.get("run") == "twice"),
         ];
@@ -111,7 +115,7 @@ impl Run {
     }
 }
 
-fn features_of(bucket: &Bucket) -> [(&'static str, bool); 14] {
+fn features_of(bucket: &Bucket) -> [(&'static str, bool); 16] {
     let any = |test: fn(&Version) -> bool| bucket.all_versions().any(test);
     [
         ("versioning", bucket.versioning == Versioning::Enabled),
@@ -121,7 +125,9 @@ fn features_of(bucket: &Bucket) -> [(&'static str, bool); 14] {
         ("tags", any(|version| version.is_tagged)),
         ("acls", any(|version| version.is_public)),
         ("locks", any(|version| version.lock.is_some_and(|lock| lock != Lock::default()))),
-        ("encryption", any(|version| version.is_encrypted)),
+        ("encryption", any(|version| version.encryption == Encryption::S3)),
+        ("kms", any(|version| version.encryption == Encryption::Kms)),
+        ("customer-keys", any(|version| version.encryption == Encryption::Customer)),
         ("imported", any(|version| matches!(version.origin, Origin::Imported(_)))),
         ("lifecycle", bucket.settings.rule.is_some()),
         ("policies", bucket.settings.policy != Policy::default()),

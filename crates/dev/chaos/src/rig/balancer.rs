@@ -69,7 +69,9 @@ async fn respond(
 }
 
 /// Skips nodes that refuse the connection, and never sends a request twice.
-async fn forward(backends: &Backends, request: Request<Incoming>) -> Result<Response<Incoming>> {
+async fn forward(backends: &Backends, mut request: Request<Incoming>) -> Result<Response<Incoming>> {
+    // A node that trusts the balancer then accepts customer-provided keys.
+    request.headers_mut().insert("x-forwarded-proto", http::HeaderValue::from_static("https"));
     let endpoints = {
         let mut backends = backends.lock();
         let first = backends.pop_front();

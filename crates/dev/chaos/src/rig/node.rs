@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use bench::random::Random;
 use rustix::process::{Pid, Signal, kill_process};
+use testkit::flushes::Flushes;
 
 /// A node that does not end within this is broken.
 const END_WITHIN: Duration = Duration::from_secs(60);
@@ -40,6 +41,8 @@ pub(crate) struct Make {
     /// Variables of every process.
     pub(crate) environment: BTreeMap<&'static str, String>,
     pub(crate) disks: usize,
+    /// Whether [`Node::flushes`] has an effect.
+    pub(crate) can_delay_flushes: bool,
     /// The OpenID provider of the console. Without one, the admin port is off.
     pub(crate) issuer: Option<String>,
 }
@@ -109,9 +112,18 @@ impl Node {
         binary.clone_into(&mut self.make.binary);
     }
 
-    /// Sets a variable from the next start on.
-    pub(crate) fn set_variable(&mut self, name: &'static str, value: &str) {
-        self.make.environment.insert(name, value.to_owned());
+    /// The variables of its next start.
+    pub(crate) fn environment(&mut self) -> &mut BTreeMap<&'static str, String> {
+        &mut self.make.environment
+    }
+
+    pub(crate) fn flushes(&self) -> Flushes {
+        Flushes::new(&self.make.folder, &self.name())
+    }
+
+    /// Its keys directory.
+    pub(crate) fn keys(&self) -> PathBuf {
+        self.make.folder.join(format!("{}-keys", self.name()))
     }
 
     /// Makes it the first of a cluster.
@@ -145,7 +157,7 @@ impl Node {
 
     /// What the credentials file of the cluster's first node holds.
     pub(crate) fn credentials(&self) -> anyhow::Result<client::Credentials> {
-        let path = self.make.folder.join(format!("{}-keys", self.name())).join("credentials");
+        let path = self.keys().join("credentials");
         let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let value = |name: &str| {
             let line = text.lines().find(|line| line.starts_with(name))?;
@@ -191,6 +203,9 @@ impl Node {
         }
         if self.make.hooks.is_some() {
             command.env("ENTANGLE_FAULTS", self.hooks_file());
+        }
+        if self.make.can_delay_flushes {
+            command = self.flushes().wrap(&command);
         }
         let child = command.stdout(log.try_clone()?).stderr(log).spawn();
         self.child = Some(child.with_context(|| format!("{} could not be started", self.make.binary.display()))?);
@@ -312,7 +327,7 @@ impl Node {
         format!("127.0.0.1:{}", self.relay_port)
     }
 
-    fn log(&self) -> PathBuf {
+    pub(crate) fn log(&self) -> PathBuf {
         self.make.folder.join(format!("{}.log", self.name()))
     }
 

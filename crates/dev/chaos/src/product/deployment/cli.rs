@@ -10,6 +10,7 @@ use anyhow::Result;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
 
+use super::key_service::SEAL_KEY;
 use super::{Deployment, Member};
 use crate::product::model::verdict::{Check, Reported};
 
@@ -45,6 +46,10 @@ impl Deployment {
         command.arg("--json").env("ENTANGLE_ENDPOINT", node.endpoint());
         let expand = |word: &str| word.strip_prefix("~/").map_or(word.into(), |path| self.make.folder.join(path));
         command.args(line.split_whitespace().map(expand));
+        // Without the service, a node can be restored only with plain keys.
+        if let Some(recovery) = self.seal.as_ref().filter(|_| line.starts_with("restore ") && self.outage().is_none()) {
+            command.env("ENTANGLE_SEAL_KEY", SEAL_KEY).env("ENTANGLE_SEAL_RECOVERY", recovery);
+        }
         if let Some(balancer) = self.balancers.as_ref().and_then(|balancers| balancers.get(group)) {
             let serving = self.serving().into_iter().map(|index| &self.members[index]);
             balancer.set_backends(
@@ -60,6 +65,9 @@ impl Deployment {
 
     /// Runs a command, again if the cluster is unavailable.
     pub(crate) fn cli(&mut self, member: usize, line: &str) -> Result<Ran> {
+        if self.lacks_service_for(line) {
+            self.end_outage();
+        }
         let (began, mut is_retry) = (Instant::now(), false);
         loop {
             let ran = Ran { is_retry, ..self.complete(self.command(member, line))? };

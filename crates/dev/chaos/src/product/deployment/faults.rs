@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use rustix::process::Signal;
+use testkit::flushes::HUNG;
 
 use super::Deployment;
 use crate::rig::clock;
@@ -37,15 +38,35 @@ pub(crate) enum Damage {
     LostDisk(String),
     /// This vault of the member's group is emptied.
     LostVault(String),
+    /// Each flush takes this long.
+    Slow(Storage, Duration),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Storage {
+    /// Everything that the member writes.
+    All,
+    /// A disk of the member or a vault of its group, by its directory name.
+    Directory(String),
 }
 
 impl Fault {
     pub(super) fn stops(&self, member: usize) -> bool {
-        self.member == member && (!self.is_of_storage() || self.damage == Damage::Full { is_alone: false })
+        let is_stopping = match &self.damage {
+            Damage::Killed | Damage::Partitioned | Damage::WrongClock(_) => true,
+            Damage::Full { is_alone } => !is_alone,
+            Damage::Slow(storage, delay) => *storage == Storage::All && *delay == HUNG,
+            Damage::LostDisk(_) | Damage::LostVault(_) => false,
+        };
+        self.member == member && is_stopping
     }
 
     fn is_of_storage(&self) -> bool {
-        matches!(self.damage, Damage::Full { .. } | Damage::LostDisk(_) | Damage::LostVault(_))
+        match self.damage {
+            Damage::Slow(Storage::Directory(_), delay) => delay == HUNG,
+            Damage::Full { .. } | Damage::LostDisk(_) | Damage::LostVault(_) => true,
+            _ => false,
+        }
     }
 }
 
@@ -65,6 +86,16 @@ impl Deployment {
             Damage::WrongClock(seconds) => clock::shift(number, *seconds)?,
             Damage::Full { .. } => self.restart_with_reserve(fault.member, "1000000GiB")?,
             Damage::LostDisk(name) | Damage::LostVault(name) => self.empty(name)?,
+            Damage::Slow(Storage::All, delay) => self.members[fault.member].node.flushes().delay(*delay),
+            Damage::Slow(Storage::Directory(name), delay) => {
+                // Every member of the group writes to a vault. A member with an earlier fault keeps that one.
+                for (index, member) in self.members.iter().enumerate() {
+                    let is_free = self.faults.iter().all(|other| other.member != index);
+                    if is_free && member.group == self.members[fault.member].group {
+                        member.node.flushes().delay_under(&self.make.folder.join(name), *delay);
+                    }
+                }
+            }
         }
         self.faults.push(fault);
         self.await_ready()
@@ -78,6 +109,9 @@ impl Deployment {
         }
         self.trace("  the faults end");
         self.network.heal();
+        if self.make.can_delay_flushes {
+            self.members.iter().for_each(|member| member.node.flushes().heal());
+        }
         for Fault { member, damage } in &faults {
             match damage {
                 Damage::Killed => self.members[*member].node.start(None)?,
@@ -101,7 +135,7 @@ impl Deployment {
         Ok(())
     }
 
-    /// The health figures promise reads. Writes and jobs may have to wait until full or lost storage is back.
+    /// The health figures promise reads. Writes and jobs may have to wait until full, lost or hung storage is back.
     pub(crate) fn unblock_writes(&mut self, waiting_since: Instant) -> Result<()> {
         let lacks_storage = self.faults.iter().any(Fault::is_of_storage);
         if lacks_storage && waiting_since.elapsed() > WRITES_BLOCKED_FOR { self.heal() } else { Ok(()) }
@@ -160,7 +194,7 @@ impl Deployment {
     }
 
     fn restart_with_reserve(&mut self, member: usize, reserve: &str) -> Result<()> {
-        self.members[member].node.set_variable("ENTANGLE_DISK_RESERVE", reserve);
+        self.members[member].node.environment().insert("ENTANGLE_DISK_RESERVE", reserve.to_owned());
         self.restart(member)
     }
 }

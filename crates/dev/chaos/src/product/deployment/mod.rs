@@ -1,12 +1,13 @@
-//! A cluster of real processes, with the ways to reach it (`s3`, `cli`) and to break it (`faults`).
+//! A cluster of real processes, with the ways to reach it (`s3`, `cli`) and to break it (`faults`, `key_service`).
 //!
 //! Calls block. The runtime only carries the relays and the connections.
 
 pub(super) mod cli;
 pub(super) mod faults;
+pub(super) mod key_service;
 pub(super) mod s3;
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -45,6 +46,8 @@ pub(super) struct Deployment {
     /// The group and the name of each vault.
     pub(super) vaults: Vec<(String, String)>,
     pub(super) faults: Vec<Fault>,
+    /// The public recovery key, while the keys directories are sealed.
+    pub(super) seal: Option<String>,
     pub(super) clients: s3::Clients,
     pub(super) host: Rc<Host>,
     /// If present, commands go through the balancer of their group.
@@ -66,6 +69,7 @@ pub(super) struct Host {
     trace: File,
     began: Instant,
     nodes: Cell<u32>,
+    key_service: OnceCell<key_service::KeyService>,
 }
 
 impl Deployment {
@@ -77,13 +81,15 @@ impl Deployment {
         timeout: Duration,
         trace: File,
     ) -> Result<Self> {
-        let host = Host { runtime, timeout, trace, began: Instant::now(), nodes: Cell::new(0) };
+        let host = Host { runtime, timeout, trace, began: Instant::now(), nodes: Cell::new(0), key_service: OnceCell::new() };
         Self::on(Rc::new(host), binary, directory)
     }
 
     /// Another cluster without nodes, for the source of an import or a restored copy.
     pub(super) fn beside(&self, name: &str) -> Result<Self> {
-        Self::on(self.host.clone(), &self.make.binary, &self.make.folder.with_file_name(name))
+        let mut other = Self::on(self.host.clone(), &self.make.binary, &self.make.folder.with_file_name(name))?;
+        other.make.environment.clone_from(&self.make.environment);
+        Ok(other)
     }
 
     /// Starts the first node.
@@ -107,6 +113,7 @@ impl Deployment {
 
     /// Starts a node that has joined a group but is not a member.
     pub(super) fn spare(&mut self, group: &str) -> Result<Node> {
+        self.allow_join();
         let (mut node, sponsor) = (self.new_node()?, &self.members[self.serving_in(group)?].node);
         let mut token = sponsor.command();
         token.args(["--json", "cluster", "token", "--data", &sponsor.name(), "--address", &sponsor.relay_address()]);
@@ -250,6 +257,7 @@ impl Deployment {
             gateway: None,
             vaults: Vec::new(),
             faults: Vec::new(),
+            seal: None,
             clients: s3::Clients::default(),
             host,
             balancers: None,

@@ -17,12 +17,17 @@ use md5::{Digest as _, Md5};
 use serde_json::Value as Json;
 
 use super::Deployment;
+use super::key_service::{OBJECT_KEY, Outage};
 use crate::product::model::access::{ADMIN, ANONYMOUS};
 use crate::product::model::bucket::Versioning;
-use crate::product::model::object::{Listed, Lock, NULL, Read, Retention};
-use crate::product::model::verdict::Check;
+use crate::product::model::object::{Encryption, Listed, Lock, NULL, Read, Retention};
+use crate::product::model::verdict::{Check, Checked};
 
 pub(crate) const FIRST_SECRET: &str = "product-test-secret";
+/// The key of all SSE-C objects.
+pub(crate) const CUSTOMER_KEY: &str = "a customer's key, of 32 letters.";
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
+const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Short enough for listings to need several pages.
 const PAGE_LEN: usize = 7;
@@ -42,7 +47,7 @@ pub(crate) struct Reply {
 }
 
 impl Deployment {
-    /// Fails if no node gives a definite response in time.
+    /// Fails if no node gives a definite response in time. A request that needs the key service ends its outage.
     pub(crate) fn send(&mut self, actor: &str, request: &Request) -> Result<Reply> {
         self.send_to(None, actor, request)
     }
@@ -86,7 +91,21 @@ impl Deployment {
         Ok(())
     }
 
-    /// One attempt. The error says why the outcome is unknown.
+    /// Checks that the present outage of the key service makes an administrator's request fail as the manual says.
+    pub(crate) fn check_key_refused(&mut self, request: &Request) -> Result<Checked> {
+        let (began, mut served) = (Instant::now(), None);
+        let is_definite = self.wait(|this| {
+            this.unblock_writes(began)?;
+            let endpoint = this.next_endpoint();
+            let attempted = this.attempt(&endpoint, ADMIN, request, ATTEMPT_TIMEOUT).map(|reply| served = Some(reply));
+            let other = attempted.err().filter(|error| error.downcast_ref::<Outage>().copied() != this.outage());
+            let other = other.map(|error| error.to_string());
+            Ok(Check::Outcome.that(other.is_none(), "an unusable KMS key gives another error", other))
+        })?;
+        Ok(is_definite.and(Check::Access.that(served.is_none(), "an unusable KMS key is not refused", served)))
+    }
+
+    /// One attempt. The error says why the outcome is unknown, or is an [`Outage`]. A GET shows the customer's key only if asked to.
     pub(crate) fn attempt(&mut self, endpoint: &str, actor: &str, request: &Request, limit: Duration) -> Result<Reply> {
         let client = self.clients.get(endpoint, actor)?;
         let exchange = async {
@@ -95,6 +114,17 @@ impl Deployment {
             anyhow::Ok(Reply { status, headers, body: response.bytes(usize::MAX).await? })
         };
         let reply = self.host.runtime.block_on(async { tokio::time::timeout(limit, exchange).await })??;
+        if !reply.is_ok() || request.method != Method::GET {
+            let (code, message) = (reply.value("Code").unwrap_or_default(), reply.value("Message").unwrap_or_default());
+            match code.as_str() {
+                "InvalidRequest" if request.method == Method::GET && !request.headers.contains_key(CUSTOMER_ALGORITHM) => {
+                    return self.attempt(endpoint, actor, &request.clone().encrypted(Encryption::Customer), limit);
+                }
+                "ServiceUnavailable" if message.contains("key service") => return Err(Outage::Stopped.into()),
+                "KMS.DisabledException" => return Err(Outage::Disabled.into()),
+                _ => {}
+            }
+        }
         // A slow copy or completion reports its failure after the status. A node may pass a request to a member whose clock is wrong.
         let is_late_error = reply.is_ok() && request.method != Method::GET && reply.value("Code").is_some();
         let is_skewed = reply.status == 403 && reply.value("Code").as_deref() == Some("RequestTimeTooSkewed");
@@ -148,7 +178,7 @@ impl Deployment {
         Ok(())
     }
 
-    pub(super) fn is_ready(&mut self, endpoint: &str) -> bool {
+    pub(crate) fn is_ready(&mut self, endpoint: &str) -> bool {
         self.attempt(endpoint, ANONYMOUS, &get("minio/health/ready"), ATTEMPT_TIMEOUT).is_ok_and(|reply| reply.is_ok())
     }
 
@@ -159,7 +189,11 @@ impl Deployment {
                 Some(member) => self.members[member].node.endpoint(),
                 None => self.next_endpoint(),
             };
-            let result = self.attempt(&endpoint, actor, request, ATTEMPT_TIMEOUT).map_err(|error| error.to_string());
+            let result = self.attempt(&endpoint, actor, request, ATTEMPT_TIMEOUT);
+            if result.as_ref().is_err_and(|error| error.is::<Outage>()) {
+                self.end_outage();
+            }
+            let result = result.map_err(|error| error.to_string());
             if !is_read || result.is_err() {
                 self.trace(&format!("  {actor} at {endpoint}: {}: {result:?}", describe(request)));
             }
@@ -230,7 +264,12 @@ impl Reply {
             size,
             is_damaged: self.body != content(size),
             is_tagged: self.header("x-amz-tagging-count").is_some_and(|count| count != "0"),
-            is_encrypted: self.header("x-amz-server-side-encryption").is_some(),
+            encryption: match self.header(ENCRYPTION) {
+                _ if self.header(CUSTOMER_ALGORITHM).is_some() => Encryption::Customer,
+                Some("aws:kms") => Encryption::Kms,
+                Some(_) => Encryption::S3,
+                None => Encryption::Off,
+            },
             lock: Lock { is_held: self.header("x-amz-object-lock-legal-hold") == Some("ON"), retention },
         })
     }
@@ -268,16 +307,36 @@ pub(crate) fn put(path: &str, body: impl Into<Bytes>) -> Request {
 
 /// Sets headers from text.
 pub(crate) trait Headers: Sized {
-    fn with(self, name: &'static str, value: &str) -> Self;
+    fn with(self, name: &str, value: &str) -> Self;
 
-    fn with_if(self, condition: bool, name: &'static str, value: &str) -> Self {
+    fn with_if(self, condition: bool, name: &str, value: &str) -> Self {
         if condition { self.with(name, value) } else { self }
+    }
+
+    fn encrypted(self, encryption: Encryption) -> Self {
+        match encryption {
+            Encryption::Off => self,
+            Encryption::S3 => self.with(ENCRYPTION, "AES256"),
+            Encryption::Kms => self.with(ENCRYPTION, "aws:kms").with("x-amz-server-side-encryption-aws-kms-key-id", OBJECT_KEY),
+            Encryption::Customer => self.with_customer_key("x-amz"),
+        }
+    }
+
+    /// The nodes take the test for a proxy that has received the request over HTTPS.
+    fn with_customer_key(self, prefix: &str) -> Self {
+        let name = |suffix: &str| format!("{prefix}-server-side-encryption-customer-{suffix}");
+        self.with("x-forwarded-proto", "https")
+            .with(&name("algorithm"), "AES256")
+            .with(&name("key"), &BASE64.encode(CUSTOMER_KEY))
+            .with(&name("key-md5"), &BASE64.encode(Md5::digest(CUSTOMER_KEY)))
     }
 }
 
 impl Headers for Request {
-    fn with(self, name: &'static str, value: &str) -> Self {
-        self.header(HeaderName::from_static(name), HeaderValue::from_str(value).expect("the steps use only ASCII"))
+    fn with(mut self, name: &str, value: &str) -> Self {
+        let name = HeaderName::try_from(name).expect("the steps use only valid names");
+        self.headers.insert(name, HeaderValue::from_str(value).expect("the steps use only ASCII"));
+        self
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::object::{Lock, NULL, Object, Origin, Retention, Version};
+use super::object::{Encryption, Lock, NULL, Object, Origin, Retention, Version};
 use super::verdict::Verdict;
 
 /// Lifecycle rules apply to the keys below this prefix.
@@ -43,7 +43,7 @@ pub(crate) enum Versioning {
 pub(crate) struct Settings {
     pub(crate) policy: Policy,
     pub(crate) ignores_acls: bool,
-    pub(crate) encrypts: bool,
+    pub(crate) encryption: Encryption,
     pub(crate) retains: bool,
     pub(crate) rule: Option<Rule>,
 }
@@ -204,10 +204,20 @@ impl Bucket {
         }
     }
 
+    /// What `bucket restore` makes of SSE-C versions: delete markers, or nothing without versioning.
+    pub(crate) fn skip_customer_keys(&mut self) {
+        for object in self.objects.values_mut() {
+            for version in object.versions.iter_mut().filter(|version| version.encryption == Encryption::Customer) {
+                version.size = None;
+            }
+            object.versions.retain(|version| version.size.is_some() || self.versioning != Versioning::Off);
+        }
+    }
+
     pub(super) fn fork(&self, source: &str, point: &Point) -> Self {
         let mut fork = Self {
             keys: self.keys.clone(),
-            settings: Settings { encrypts: self.settings.encrypts, ..Settings::default() },
+            settings: Settings { encryption: self.settings.encryption, ..Settings::default() },
             location: self.location.clone(),
             base: Some(Base { source: source.to_owned(), point: point.clone() }),
             ..Self::default()

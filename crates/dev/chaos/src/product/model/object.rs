@@ -20,13 +20,23 @@ pub(crate) struct Version {
     pub(crate) write: u64,
     pub(crate) is_tagged: bool,
     pub(crate) is_public: bool,
-    pub(crate) is_encrypted: bool,
+    pub(crate) encryption: Encryption,
     pub(crate) is_multipart: bool,
     /// `None` until a read has shown it.
     pub(crate) lock: Option<Lock>,
     pub(crate) origin: Origin,
     /// The manual allows the next listing to have it or not.
     pub(crate) is_optional: bool,
+}
+
+/// Ordered by how little the cluster can read by itself.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub(crate) enum Encryption {
+    #[default]
+    Off,
+    S3,
+    Kms,
+    Customer,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -69,7 +79,7 @@ pub(crate) struct Read {
     /// Whether the bytes differ from those that were uploaded with this size.
     pub(crate) is_damaged: bool,
     pub(crate) is_tagged: bool,
-    pub(crate) is_encrypted: bool,
+    pub(crate) encryption: Encryption,
     pub(crate) lock: Lock,
 }
 
@@ -163,7 +173,7 @@ pub(crate) fn check_read(route: &str, expected: Option<&Version>, read: Option<R
         (None, Some(_)) => "returns an object that should be absent",
         (Some(version), Some(read)) if version.size != Some(read.size) || read.is_damaged => "returns other bytes",
         (Some(version), Some(read)) if version.is_tagged != read.is_tagged => "returns other tags",
-        (Some(version), Some(read)) if version.is_encrypted && !read.is_encrypted => "shows no encryption",
+        (Some(version), Some(read)) if read.encryption < version.encryption => "shows weaker encryption",
         _ => return Ok(()),
     };
     Err(Check::Durability.violation(&format!("{route} {what}"), (expected, read)))

@@ -7,7 +7,7 @@ use super::access::{ANONYMOUS, Route};
 use super::backup::check_restored;
 use super::bucket::{Bucket, Rule, Versioning};
 use super::events::{Event, check_names, check_replay};
-use super::object::{Listed, Lock, Read, Retention, Version, check_read};
+use super::object::{Encryption, Listed, Lock, Read, Retention, Version, check_read};
 use super::verdict::{Check, Checked, Reported, Verdict};
 
 const KEY: &str = "tmp/key";
@@ -73,14 +73,15 @@ fn a_violation_is_reported_once() {
 
 #[test]
 fn a_read_must_return_its_version() {
-    let expected = Version { is_encrypted: true, ..version(1) };
-    let right = Read { size: 1, is_encrypted: true, ..Read::default() };
+    let expected = Version { encryption: Encryption::Kms, ..version(1) };
+    let right = Read { size: 1, encryption: Encryption::Kms, ..Read::default() };
     assert_eq!(check_read("GET", Some(&expected), Some(right)), Ok(()));
     let wrong = [
         Read { size: 2, ..right },
         Read { is_damaged: true, ..right },
         Read { is_tagged: true, ..right },
-        Read { is_encrypted: false, ..right },
+        Read { encryption: Encryption::Off, ..right },
+        Read { encryption: Encryption::S3, ..right },
     ];
     for read in wrong.map(Some).into_iter().chain([None]) {
         assert!(check_read("GET", Some(&expected), read).is_err(), "{read:?}");

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use super::keys::write_private;
 use super::operate::{operate, operate_at};
 use super::scratch::Scratch;
-use super::storage;
+use super::{sealing, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::cli::{Ran, UNVERIFIED, texts};
 use crate::product::deployment::s3::{delete, get};
@@ -145,7 +145,7 @@ pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
 
 /// Restores a group in place of its members. With `alive`, the old members run until the restored node serves.
 pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: &str) -> Result<()> {
-    let mut node = run.live.new_node()?;
+    let (mut node, loses_seal) = (run.live.new_node()?, run.live.seal.is_some() && run.live.outage().is_some());
     let sponsor = run.live.groups().into_iter().find(|other| *other != group);
     let token = sponsor.map(|other| run.live.members[run.live.serving_in(&other)?].node.token()).transpose()?;
     restore_node(run, step, backup, group, &node, token.as_deref())?;
@@ -164,6 +164,9 @@ pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: 
     let member = run.live.serving_in(group)?;
     if run.live.document_at(member, "status")?["quarantined"] == true {
         run.live.require("cluster release")?;
+    }
+    if loses_seal {
+        sealing::seal(run, &"seal-keys".parse()?)?;
     }
     (1..size).try_for_each(|_| run.live.add_member(group))?;
     run.live.wait(|live| {
@@ -249,6 +252,9 @@ fn compare(
     let mut listing = cluster.versions(restored, "")?;
     states.iter_mut().for_each(|state| state.objects.retain(|key, _| counts(key)));
     listing.retain(|key, _| counts(key));
+    if restored != name {
+        states.iter_mut().for_each(Bucket::skip_customer_keys);
+    }
     for (key, listed) in &listing {
         for entry in listed.iter().filter(|entry| entry.size.is_some()) {
             let request = get(&format!("{restored}/{key}"));

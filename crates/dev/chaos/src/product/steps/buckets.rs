@@ -8,10 +8,11 @@ use serde_json::json;
 
 use super::objects;
 use crate::product::audit;
+use crate::product::deployment::key_service::OBJECT_KEY;
 use crate::product::deployment::s3::{Headers as _, delete, get, put};
 use crate::product::model::access::{ADMIN, DENIED_PREFIX};
 use crate::product::model::bucket::{EXPIRING, Policy, Rule, Settings, Versioning};
-use crate::product::model::object::Origin;
+use crate::product::model::object::{Encryption, Origin};
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -110,9 +111,13 @@ pub(super) fn configure(run: &mut Run, step: &Step) -> Result<()> {
     let (mut settings, has_object_lock) = (run.model.buckets[&name].settings, run.model.buckets[&name].has_object_lock);
     let request = match step.kind.name {
         "default-encryption" => {
-            settings.encrypts ^= true;
-            let path = "ServerSideEncryptionConfiguration Rule ApplyServerSideEncryptionByDefault SSEAlgorithm";
-            setting(&name, "encryption", settings.encrypts.then(|| nested(path, "AES256")))
+            let (kind, rule) = match objects::encryption_of(step) {
+                Some(kind) => (kind, nested("SSEAlgorithm", "aws:kms") + &nested("KMSMasterKeyID", OBJECT_KEY)),
+                None => (Encryption::S3, nested("SSEAlgorithm", "AES256")),
+            };
+            settings.encryption = if settings.encryption == kind { Encryption::Off } else { kind };
+            let path = "ServerSideEncryptionConfiguration Rule ApplyServerSideEncryptionByDefault";
+            setting(&name, "encryption", (settings.encryption == kind).then(|| nested(path, &rule)))
         }
         "default-retention" if !has_object_lock => return Ok(()),
         "default-retention" => {

@@ -22,6 +22,7 @@ const COLLECTION_TIME: Duration = Duration::from_secs(5);
 const GARBAGE_AGE: Duration = Duration::from_secs(3 * 3600);
 
 pub(super) fn check(run: &mut Run) -> Result<()> {
+    run.live.end_outage();
     run.live.heal()?;
     storage::end_all_drains(run)?;
     audit::await_rollbacks(run)?;

@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value as Json, json};
+use testkit::flushes::HUNG;
 
 use super::storage::CODE_DISKS;
+use super::{operate, sealing};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::cli::items;
-use crate::product::deployment::faults::{Damage, Fault};
+use crate::product::deployment::faults::{Damage, Fault, Storage};
 use crate::product::model::verdict::Check;
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -19,8 +21,16 @@ use crate::product::run::Run;
 pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
     let (member, group) = run.member(step);
     let in_cluster = |damage| (run.live.size(&group) > 2).then_some(damage);
+    let (disk, vault) = (run.live.disk(member, step.number("disk")), run.live.vaults_of(&group).into_iter().nth(step.number("disk")));
+    let delay = humantime::parse_duration(step.get("flush")).unwrap_or(HUNG);
+    let slow = |name| Damage::Slow(Storage::Directory(name), delay);
     let (damage, figure) = match step.kind.name {
-        "heal" => return run.live.heal(),
+        "heal" => {
+            run.live.end_outage();
+            return run.live.heal();
+        }
+        "key-outage" => return audit::everything(run, Depth::Sample),
+        "start-without-key-service" => return sealing::start_without_service(run, step),
         "reboot" => {
             run.live.reboot(|live| move_disks(live, step.get("disks")))?;
             return audit::everything(run, Depth::Sample);
@@ -30,10 +40,12 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "partition" => (in_cluster(Damage::Partitioned), "members"),
         "wrong-clock" => (in_cluster(Damage::WrongClock(step.get("seconds").parse()?)), "members"),
         "fill-disks" => (Some(Damage::Full { is_alone: run.live.size(&group) == 1 }), "members"),
-        "lose-disk" => (run.live.disk(member, step.number("disk")).map(Damage::LostDisk), "disks"),
-        "lose-vault" => {
-            (run.live.vaults_of(&group).into_iter().nth(step.number("disk")).map(Damage::LostVault), "vaults")
-        }
+        "lose-disk" => (disk.map(Damage::LostDisk), "disks"),
+        "lose-vault" => (vault.map(Damage::LostVault), "vaults"),
+        "slow-member" if delay == HUNG => (in_cluster(Damage::Slow(Storage::All, delay)), "members"),
+        "slow-member" => (Some(Damage::Slow(Storage::All, delay)), "members"),
+        "slow-disk" => (disk.map(slow), "disks"),
+        "slow-vault" => (vault.map(slow), "vaults"),
         other => bail!("the step {other} is not implemented"),
     };
     let Some(damage) = damage else { return Ok(()) };
@@ -45,14 +57,22 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
     }
     if run.live.faults.iter().all(|fault| run.live.members[fault.member].group != group) {
         let figures = tolerance(run, member, &group)?;
-        // Full disks lose nothing, so even a single node must keep serving reads.
-        if figures[figure].as_u64() < Some(1) && damage != (Damage::Full { is_alone: true }) {
+        // Full and slow disks lose nothing, so even a single node must keep serving reads.
+        let is_harmless = delay < HUNG || damage == (Damage::Full { is_alone: true });
+        if figures[figure].as_u64() < Some(1) && !is_harmless {
             return Ok(());
         }
         run.memory.tolerances.insert(group, figures);
     }
     run.live.inject(Fault { member, damage })?;
-    audit::everything(run, Depth::Sample)
+    operate::overlap(run, step)?;
+    audit::everything(run, Depth::Sample)?;
+    if run.live.faults.contains(&Fault { member, damage: Damage::Slow(Storage::All, HUNG) }) {
+        let (endpoint, what) = (run.live.members[member].node.endpoint(), "a member with a hung disk stays ready");
+        let checked = run.live.wait(|live| Ok(Check::Outcome.that(!live.is_ready(&endpoint), what, &endpoint)))?;
+        run.note("", checked);
+    }
+    Ok(())
 }
 
 /// Changes a bit in the state or the ledger of a stopped member. It must start, respond correctly, and be repaired by a scrub.

@@ -5,14 +5,15 @@ use std::time::{Duration, SystemTime};
 use anyhow::Result;
 
 use super::buckets;
+use super::keys::write_private;
 use super::operate::{conclude, operate, operate_at};
 use crate::product::audit;
 use crate::product::deployment::cli::{items, texts};
-use crate::product::deployment::s3::{content, get};
+use crate::product::deployment::s3::{CUSTOMER_KEY, content, get};
 use crate::product::memory::Erasure;
 use crate::product::model::access::ADMIN;
 use crate::product::model::bucket::{Point, Versioning};
-use crate::product::model::object::check_read;
+use crate::product::model::object::{Encryption, check_read};
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -127,13 +128,17 @@ pub(super) fn toggle_seal(run: &mut Run, step: &Step) -> Result<()> {
         return Ok(());
     }
     run.model.bucket(&name).points.iter_mut().for_each(|other| other.is_sealed ^= other.name == point.name);
-    if point.is_sealed {
+    // Only the balancer makes a command's connection count as secure.
+    let needs_key = point.objects.values().any(|version| version.encryption == Encryption::Customer);
+    if point.is_sealed || (needs_key && run.live.balancers.is_none()) {
         return Ok(());
     }
+    write_private(run, "customer.key", CUSTOMER_KEY)?;
+    let flag = if needs_key { "--customer-key ../customer.key" } else { "" };
     let export = format!("export{}", run.model.serial());
-    run.live.require(&format!("snapshot export s3://{name} {} ../{export}", point.name))?;
+    run.live.require(&format!("snapshot export s3://{name} {} ../{export} {flag}", point.name))?;
     run.live.require(&format!("ledger policy --out-dir ../{export}-policies"))?;
-    let verified = run.live.cli(0, &format!("snapshot verify ../{export} --policy ../{export}-policies"))?;
+    let verified = run.live.cli(0, &format!("snapshot verify ../{export} --policy ../{export}-policies {flag}"))?;
     let is_exported =
         |(key, size)| std::fs::read(run.directory.join(&export).join(key)).is_ok_and(|bytes| bytes == content(size));
     let is_whole = verified.json["objects"] == point.objects.len() && audit::sizes(&point).into_iter().all(is_exported);

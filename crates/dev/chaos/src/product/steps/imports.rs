@@ -8,10 +8,10 @@ use anyhow::Result;
 use super::operate::operate;
 use super::{buckets, objects};
 use crate::product::audit;
-use crate::product::deployment::s3::{content, delete, get, put};
+use crate::product::deployment::s3::{Headers as _, content, delete, get, put};
 use crate::product::model::access::ADMIN;
 use crate::product::model::bucket::{Policy, Versioning};
-use crate::product::model::object::Origin;
+use crate::product::model::object::{Encryption, Origin};
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -24,7 +24,10 @@ pub(super) fn import(run: &mut Run, step: &Step) -> Result<()> {
         run.model.create("moved");
     }
     let (name, number) = (run.bucket(step.get("bucket")), step.number("source"));
+    let outage = run.live.outage();
     let (endpoint, theirs) = change_source(run, step)?;
+    // The source may have needed the key service.
+    outage.map_or(Ok(()), |outage| run.live.begin_outage(outage))?;
     let flag = if step.has("delete") { "--delete" } else { "" };
     let ran = operate(run, step, &format!("import {endpoint} --bucket {name} {flag}"))?;
     Verdict::surely_if(is_new && !ran.is_retry).check("import", ran.is_ok(), &ran)?;
@@ -39,6 +42,12 @@ pub(super) fn import(run: &mut Run, step: &Step) -> Result<()> {
     for key in bucket.objects.keys().chain(listing.keys()).cloned().collect::<BTreeSet<_>>() {
         let offered = run.memory.offered.entry((number, key.clone())).or_default();
         checks.push(bucket.object(&key).import(number, offered, listing.get(&key).map_or(&[], Vec::as_slice)));
+    }
+    for version in bucket.objects.values_mut().flat_map(|object| &mut object.versions) {
+        let had_kms = version.size.is_some_and(|size| run.memory.offered_with_kms.contains(&size));
+        if had_kms && version.origin == Origin::Imported(number) {
+            version.encryption = Encryption::Kms;
+        }
     }
     let is_public = bucket.settings.policy.is_public;
     let has_others =
@@ -82,7 +91,12 @@ fn change_source(run: &mut Run, step: &Step) -> Result<(String, BTreeMap<String,
         source.purge(&name, retired)?;
     }
     let path = format!("{name}/{key}");
-    source.must(&if step.get("change") == "put" { put(&path, content(size)) } else { delete(&path) })?;
+    if step.has("kms") {
+        source.register_object_key()?;
+        run.memory.offered_with_kms.insert(size);
+    }
+    let write = put(&path, content(size)).encrypted(objects::encryption_of(step).unwrap_or_default());
+    source.must(&if step.get("change") == "put" { write } else { delete(&path) })?;
     source.must(&buckets::policy(&name, Policy { is_public: step.has("public"), ..Policy::default() }))?;
     run.memory.offered.entry((number, key)).or_default().push(size);
     Ok((source.members[0].node.endpoint(), source.objects(&name)?))

@@ -24,6 +24,7 @@ pub(super) fn add(run: &mut Run, step: &Step) -> Result<()> {
         return Ok(());
     }
     let (member, group) = run.member(step);
+    run.meet(step);
     let node = run.live.spare(&group)?;
     let name = node.name();
     insist(run, step, member, &format!("cluster add {name}"), |live, _| {
@@ -103,6 +104,7 @@ pub(super) fn add_group(run: &mut Run, step: &Step) -> Result<()> {
     let exists = has_group(&mut run.live, &name)?;
     conclude(run, step, &ran, Verdict::Accept, exists);
     let issued = run.live.cli(root, &format!("group token {name}"))?.required()?;
+    run.live.allow_join();
     let mut node = run.live.new_node()?;
     node.start(Some(issued["token"].as_str().context("`group token` printed no token")?))?;
     run.live.admit(node, &name)?;

@@ -16,6 +16,7 @@ mod operate;
 mod races;
 mod rescues;
 mod scratch;
+mod sealing;
 mod sign_on;
 mod stale_backups;
 mod storage;
@@ -26,6 +27,7 @@ use anyhow::{Result, bail};
 
 use super::audit::{self, Depth};
 use super::deployment::ROOT;
+use super::deployment::key_service::Outage;
 use super::kinds::Class;
 use super::model::access::{ADMIN, GRANTS};
 use super::model::verdict::{Check, Violation};
@@ -42,6 +44,9 @@ pub(super) fn run_all(run: &mut Run, until: Option<&str>) {
             run.live.trace(&run.position);
             perform(run, &step)?;
             run.live.check_alive()?;
+            if step.kind.is_operator() {
+                sealing::check(run);
+            }
             if until.is_some_and(|until| run.violations.keys().any(|kind| kind.contains(until))) {
                 return Ok(());
             }
@@ -66,7 +71,7 @@ fn set_up(run: &mut Run) -> Result<()> {
         if layout.has("code") && has_single_node { storage::CODE_DISKS } else { layout.number("disks") };
     run.live.balancers = layout.has("balancer").then(Default::default);
     sign_on::set_up(run);
-    run.live.bootstrap()?;
+    bootstrap(run)?;
     (1..layout.number("members")).try_for_each(|_| run.live.add_member(ROOT))?;
     storage::set_up(run, ROOT)?;
     (1..layout.number("groups")).try_for_each(|_| members::add_group(run, &layout))?;
@@ -90,7 +95,30 @@ fn set_up(run: &mut Run) -> Result<()> {
     ["main", "side"].iter().try_for_each(|name| buckets::create(run, name, ADMIN))
 }
 
+/// Starts the first node with only the settings that the plan needs, so that other plans also run on earlier releases.
+fn bootstrap(run: &mut Run) -> Result<()> {
+    let uses = |feature| run.layout.uses(feature) || run.queue.iter().any(|(_, step)| step.uses(feature));
+    let (has_kms, has_sealing) = (uses("kms"), uses("sealing"));
+    run.live.make.can_delay_flushes = uses("slow-disks");
+    if uses("customer-keys") {
+        run.live.make.environment.insert("ENTANGLE_S3_TRUSTED_PROXIES", "127.0.0.1".to_owned());
+    }
+    if has_kms || has_sealing {
+        run.live.start_key_service();
+    }
+    run.live.bootstrap()?;
+    if has_kms {
+        run.live.register_object_key()?;
+    }
+    if has_sealing { sealing::set_up(run) } else { Ok(()) }
+}
+
 fn perform(run: &mut Run, step: &Step) -> Result<()> {
+    match step.get("outage") {
+        "stopped" => run.live.begin_outage(Outage::Stopped)?,
+        "disabled" => run.live.begin_outage(Outage::Disabled)?,
+        _ => {}
+    }
     match step.kind.class {
         Class::Application => return objects::perform(run, step),
         Class::Fault => return faults::perform(run, step),
@@ -119,6 +147,8 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "revoke" => keys::revoke(run, step),
         "sign-in" => sign_on::visit(run, step),
         "rotate-keys" => keys::rotate(run, step),
+        "seal-keys" => sealing::seal(run, step),
+        "unseal-keys" => sealing::unseal(run, step),
         "placement" => storage::place(run, step),
         "leases" => storage::lease(run, step),
         "scrub" => storage::scrub(run, step),

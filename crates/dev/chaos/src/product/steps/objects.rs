@@ -10,7 +10,7 @@ use crate::product::audit;
 use crate::product::deployment::s3::{self, Headers as _, Reply, content, describe, get};
 use crate::product::memory::{Sent, Upload};
 use crate::product::model::access::{ADMIN, Route};
-use crate::product::model::object::{Lock, Retention, Version};
+use crate::product::model::object::{Encryption, Lock, Retention, Version};
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::{INLINE_LEN_MAX, Run};
@@ -18,6 +18,8 @@ use crate::product::run::{INLINE_LEN_MAX, Run};
 const PART_LEN_MIN: u64 = 5 << 20;
 /// Fewer than the 16 outcomes that a node keeps for a key.
 const RETRIED_MAX: usize = 8;
+/// `{"team":"test"}` in base64.
+const KMS_CONTEXT: &str = "eyJ0ZWFtIjoidGVzdCJ9";
 const BYPASS: &str = "x-amz-bypass-governance-retention";
 
 pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
@@ -51,6 +53,12 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
 /// A size that no other body has.
 pub(super) fn new_size(run: &mut Run, step: &Step) -> u64 {
     run.model.serial() + if step.get("size") == "large" { INLINE_LEN_MAX } else { 0 }
+}
+
+/// The encryption that a step asks for.
+pub(super) fn encryption_of(step: &Step) -> Option<Encryption> {
+    let kinds = [("customer-key", Encryption::Customer), ("kms", Encryption::Kms), ("encrypt", Encryption::S3)];
+    kinds.into_iter().find_map(|(name, kind)| step.arguments.contains_key(name).then_some(kind))
 }
 
 /// Aborts the uploads of a bucket, and removes every version that an administrator can.
@@ -110,7 +118,15 @@ impl Call<'_> {
         if self.step.get("digest") == "signature" {
             request.headers.remove("content-md5");
         }
-        self.store(request, self.run.model.may_write(self.actor, version.is_public), version).map(drop)
+        let outage = self.run.live.outage();
+        if outage.is_some() && version.encryption == Encryption::Kms {
+            return Ok(self.run.live.check_key_refused(&request)??);
+        }
+        self.store(request, self.run.model.may_write(self.actor, version.is_public), version)?;
+        // The condition `match` reads the current object first.
+        let is_spared = self.run.live.outage() == outage || self.step.get("if") == "match";
+        self.run.note(&self.path, Check::Outcome.that(is_spared, "a write without SSE-KMS needs the key service", outage));
+        Ok(())
     }
 
     fn copy(&mut self) -> Result<()> {
@@ -125,10 +141,13 @@ impl Call<'_> {
             original.as_ref().map(|version| self.run.model.may_read(self.actor, &name, &key, version, route));
         let request = s3::put(&self.path, "").with("x-amz-copy-source", &format!("{from}/{key}"));
         let original = original.unwrap_or_default();
-        let (request, mut version) = self
+        let (mut request, mut version) = self
             .with_attributes(request.with("x-amz-metadata-directive", "REPLACE"), original.size.unwrap_or_default());
         version.is_tagged = original.is_tagged;
-        version.is_encrypted |= original.is_encrypted;
+        version.encryption = version.encryption.max(original.encryption.min(Encryption::S3));
+        if original.encryption == Encryption::Customer {
+            request = request.with_customer_key("x-amz-copy-source");
+        }
         self.run.model.bucket(&name).touch(&key);
         self.run.model.copied.insert(key);
         let expected = self.run.model.may_write(self.actor, false).and(may_read.unwrap_or(Verdict::Refuse));
@@ -157,7 +176,10 @@ impl Call<'_> {
         let (mut rest, mut parts) = (content(size), Vec::new());
         for (number, body) in (1..).zip([rest.split_to(first_len as usize), rest]).filter(|(_, body)| !body.is_empty())
         {
-            let request = Request { query: upload.part_request(number).query, ..s3::put(&self.path, body) };
+            let mut request = Request { query: upload.part_request(number).query, ..s3::put(&self.path, body) };
+            if version.encryption == Encryption::Customer {
+                request = request.encrypted(Encryption::Customer);
+            }
             parts.push(Part::new(number, self.run.live.must(&request)?.header("etag").unwrap_or_default()));
         }
         self.run.memory.uploads.push_back(Upload { upload, parts, version: Version { is_multipart: true, ..version } });
@@ -230,18 +252,21 @@ impl Call<'_> {
     }
 
     fn with_attributes(&mut self, request: Request, size: u64) -> (Request, Version) {
+        let requested = encryption_of(self.step);
         let version = Version {
             size: Some(size),
             write: self.run.model.serial(),
             is_tagged: self.step.has("tag"),
             is_public: self.step.has("public"),
-            is_encrypted: self.step.has("encrypt") || self.run.model.buckets[self.bucket].settings.encrypts,
+            encryption: requested.unwrap_or(self.run.model.buckets[self.bucket].settings.encryption),
             ..Version::default()
         };
+        let has_context = requested == Some(Encryption::Kms) && self.step.get("kms") == "with-context";
         let request = request
             .with_if(version.is_tagged, "x-amz-tagging", "class=secret")
             .with_if(version.is_public, "x-amz-acl", "public-read")
-            .with_if(self.step.has("encrypt"), "x-amz-server-side-encryption", "AES256");
+            .with_if(has_context, "x-amz-server-side-encryption-context", KMS_CONTEXT)
+            .encrypted(requested.unwrap_or_default());
         (request, version)
     }
 

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::objects;
 use crate::product::deployment::Deployment;
 use crate::product::deployment::cli::{Ran, UNAVAILABLE};
+use crate::product::deployment::key_service::FORGOTTEN_AFTER;
 use crate::product::kinds::Class;
 use crate::product::model::Model;
 use crate::product::model::verdict::{Check, Verdict};
@@ -23,6 +24,7 @@ pub(super) fn operate(run: &mut Run, step: &Step, line: &str) -> Result<Ran> {
 pub(super) fn operate_at(run: &mut Run, step: &Step, member: usize, line: &str) -> Result<(Ran, Vec<Model>)> {
     run.meet(step);
     let (mut states, had_faults) = (vec![run.model.clone()], !run.live.faults.is_empty());
+    let lacks_service = run.live.lacks_service_for(line);
     let is_interrupted = matches!(step.get("run"), "interrupt" | "crash");
     if is_interrupted {
         let running = run.live.spawn(run.live.command(member, line))?;
@@ -34,16 +36,14 @@ pub(super) fn operate_at(run: &mut Run, step: &Step, member: usize, line: &str) 
         run.live.await_ready()?;
     }
     let running = run.live.spawn(run.live.command(member, line))?;
-    for _ in 0..step.number("overlap") {
-        let next = run.queue.iter().position(|(_, step)| step.kind.class == Class::Application);
-        let Some((number, step)) = next.and_then(|index| run.queue.remove(index)) else { break };
-        run.live.trace(&format!("meanwhile step {number} ({step})"));
-        objects::perform(run, &step)?;
-        states.push(run.model.clone());
+    states.extend(overlap(run, step)?);
+    if lacks_service {
+        std::thread::sleep(FORGOTTEN_AFTER);
+        run.live.end_outage();
     }
     let mut ran = run.live.finish(running)?;
     // A fault is a valid reason to fail, so only an attempt without faults counts as a refusal.
-    if ran.code == UNAVAILABLE || (had_faults && !ran.is_ok()) {
+    if ran.code == UNAVAILABLE || ((had_faults || lacks_service) && !ran.is_ok()) {
         run.live.heal()?;
         ran = run.live.cli(member, line)?;
         ran.is_retry = true;
@@ -59,6 +59,19 @@ pub(super) fn operate_at(run: &mut Run, step: &Step, member: usize, line: &str) 
         run.operated.insert(step.kind.name);
     }
     Ok((ran, states))
+}
+
+/// Takes as many of the next application steps as `step` says. Returns the model after each.
+pub(super) fn overlap(run: &mut Run, step: &Step) -> Result<Vec<Model>> {
+    let mut states = Vec::new();
+    for _ in 0..step.number("overlap") {
+        let next = run.queue.iter().position(|(_, step)| step.kind.class == Class::Application);
+        let Some((number, step)) = next.and_then(|index| run.queue.remove(index)) else { break };
+        run.live.trace(&format!("meanwhile step {number} ({step})"));
+        objects::perform(run, &step)?;
+        states.push(run.model.clone());
+    }
+    Ok(states)
 }
 
 /// Checks a command against its observed effect, and the effect against the manual. Returns `has_effect`.

@@ -12,6 +12,7 @@ use super::operate::{conclude, operate};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::s3::content;
 use crate::product::model::access::{PERSON, PERSON_PREFIX, Route};
+use crate::product::model::object::Encryption;
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -41,8 +42,10 @@ pub(super) fn visit(run: &mut Run, step: &Step) -> Result<()> {
     let mut browser = Browser { port: run.live.members[member].node.admin_port, session: String::new() };
     persist(&mut run.live, || browser.sign_in(issuer, &team))?;
 
-    let bucket = run.model.buckets[&name].clone();
-    for (key, version) in bucket.objects.keys().filter_map(|key| Some((key, bucket.current(key)?))) {
+    let (bucket, outage) = (run.model.buckets[&name].clone(), run.live.outage());
+    run.live.end_outage();
+    let objects = bucket.objects.keys().filter_map(|key| Some((key, bucket.current(key)?)));
+    for (key, version) in objects.filter(|(_, version)| version.encryption != Encryption::Customer) {
         let reply = persist(&mut run.live, || browser.send("GET", &format!("api?/{name}/{key}"), ""))?;
         let (is_served, is_whole) = (reply.status == 200, version.size.is_some_and(|size| content(size) == reply.body));
         let verdict = run.model.may_read(PERSON, &name, key, version, Route::Current);
@@ -54,6 +57,7 @@ pub(super) fn visit(run: &mut Run, step: &Step) -> Result<()> {
         run.note(&path, Check::Access.that(reply.status == 403, "a person exceeds the role", reply.head));
     }
 
+    outage.map_or(Ok(()), |outage| run.live.begin_outage(outage))?;
     let line = if step.has("remove") { "roles remove people".to_owned() } else { trust("others") };
     let ran = operate(run, step, &line)?;
     let reply = persist(&mut run.live, || browser.send("GET", &format!("api?/{name}?prefix={PERSON_PREFIX}"), ""))?;
