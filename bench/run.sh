@@ -18,6 +18,7 @@ versus              wan,etcd,plots  writes, reads, contention, rising load and f
 packets             wan             two builds of five members: packets, CPU time, latency and failover
 capped              wan,etcd        write throughput over links of 100 Mbit/s
 overload            wan             errors, goodput and recovery at three times the capacity of the links
+slow-member         wan,etcd        latency at the other members while one has a slow or hung disk, loses packets or lacks CPU
 mesh                wan,etcd        write latency after a link is cut, with and without relaying
 autopilot           wan,etcd,plots  a load that moves between regions, and contended keys
 applications        wan,minio,apps  whole jobs of delta-rs, restic and rclone in three regions, against MinIO in one
@@ -33,6 +34,7 @@ idle                etcd            the CPU share of an idle member
 groups              -               one group against four that share a bucket
 moves               checker,sdk     a million objects moved and split under load, against rclone sync
 qkd                 -               write throughput with and without QKD keys
+sse-kms             -               SSE-KMS with a warm key cache, against SSE-S3
 minio               minio           small objects at one node, against MinIO
 peers               garage          one and three nodes by object size, against Garage
 large               minio,hashes    large objects by layout, against MinIO; peak memory

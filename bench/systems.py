@@ -93,12 +93,12 @@ class Etcd:
         self.wan, self.folder, self.options = wan, folder, options
         self.binary, self.leader = binary, best_leader(wan)
         self.environment = processes.environment({"ETCDCTL_API": "3"})
-        self.processes = {}
+        self.processes, self.launchers = {}, {}
 
     def start(self):
         members = {region: f"http://{self.wan.address(region)}:2380" for region in self.wan.regions}
         for region in self.wan.regions:
-            command = peers.etcd_command(region, self.folder / region, "http://127.0.0.1:2379", members)
+            command = self.launchers.get(region, []) + peers.etcd_command(region, self.folder / region, "http://127.0.0.1:2379", members)
             self.processes[region] = processes.spawn(self.folder / f"{region}.log", self.wan.command(region, command))
         eventually(f"{self.leader} leads", self.lead, 120)
 

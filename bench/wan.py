@@ -182,6 +182,8 @@ class Entangle:
         self.wan, self.folder, self.options = wan, folder, options
         self.binary = binary
         self.processes = {}
+        # The command that a node runs under, by its name.
+        self.launchers = {}
         self.environment = processes.environment(nodes.credentials())
         if options.flush_ms:
             self.environment["ENTANGLE_FLUSH_DELAY_MS"] = str(options.flush_ms)
@@ -201,7 +203,7 @@ class Entangle:
         return done.stdout.strip()
 
     def serve(self, name, region, *arguments):
-        command = nodes.serve_command(self.binary, self.folder / name, "--region", region, *arguments)
+        command = self.launchers.get(name, []) + nodes.serve_command(self.binary, self.folder / name, "--region", region, *arguments)
         self.processes[name] = processes.spawn(self.folder / f"{name}.log", self.wan.command(region, command), self.environment)
 
     def start(self):
