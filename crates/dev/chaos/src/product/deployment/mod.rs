@@ -81,7 +81,8 @@ impl Deployment {
         timeout: Duration,
         trace: File,
     ) -> Result<Self> {
-        let host = Host { runtime, timeout, trace, began: Instant::now(), nodes: Cell::new(0), key_service: OnceCell::new() };
+        let host =
+            Host { runtime, timeout, trace, began: Instant::now(), nodes: Cell::new(0), key_service: OnceCell::new() };
         Self::on(Rc::new(host), binary, directory)
     }
 

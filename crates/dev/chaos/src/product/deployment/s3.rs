@@ -117,7 +117,9 @@ impl Deployment {
         if !reply.is_ok() || request.method != Method::GET {
             let (code, message) = (reply.value("Code").unwrap_or_default(), reply.value("Message").unwrap_or_default());
             match code.as_str() {
-                "InvalidRequest" if request.method == Method::GET && !request.headers.contains_key(CUSTOMER_ALGORITHM) => {
+                "InvalidRequest"
+                    if request.method == Method::GET && !request.headers.contains_key(CUSTOMER_ALGORITHM) =>
+                {
                     return self.attempt(endpoint, actor, &request.clone().encrypted(Encryption::Customer), limit);
                 }
                 "ServiceUnavailable" if message.contains("key service") => return Err(Outage::Stopped.into()),
@@ -317,7 +319,9 @@ pub(crate) trait Headers: Sized {
         match encryption {
             Encryption::Off => self,
             Encryption::S3 => self.with(ENCRYPTION, "AES256"),
-            Encryption::Kms => self.with(ENCRYPTION, "aws:kms").with("x-amz-server-side-encryption-aws-kms-key-id", OBJECT_KEY),
+            Encryption::Kms => {
+                self.with(ENCRYPTION, "aws:kms").with("x-amz-server-side-encryption-aws-kms-key-id", OBJECT_KEY)
+            }
             Encryption::Customer => self.with_customer_key("x-amz"),
         }
     }

@@ -21,7 +21,8 @@ use crate::product::run::Run;
 pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
     let (member, group) = run.member(step);
     let in_cluster = |damage| (run.live.size(&group) > 2).then_some(damage);
-    let (disk, vault) = (run.live.disk(member, step.number("disk")), run.live.vaults_of(&group).into_iter().nth(step.number("disk")));
+    let (disk, vault) =
+        (run.live.disk(member, step.number("disk")), run.live.vaults_of(&group).into_iter().nth(step.number("disk")));
     let delay = humantime::parse_duration(step.get("flush")).unwrap_or(HUNG);
     let slow = |name| Damage::Slow(Storage::Directory(name), delay);
     let (damage, figure) = match step.kind.name {

@@ -125,7 +125,8 @@ impl Call<'_> {
         self.store(request, self.run.model.may_write(self.actor, version.is_public), version)?;
         // The condition `match` reads the current object first.
         let is_spared = self.run.live.outage() == outage || self.step.get("if") == "match";
-        self.run.note(&self.path, Check::Outcome.that(is_spared, "a write without SSE-KMS needs the key service", outage));
+        self.run
+            .note(&self.path, Check::Outcome.that(is_spared, "a write without SSE-KMS needs the key service", outage));
         Ok(())
     }
 

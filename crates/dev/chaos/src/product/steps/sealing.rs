@@ -64,7 +64,8 @@ pub(super) fn start_without_service(run: &mut Run, step: &Step) -> Result<()> {
 pub(super) fn check(run: &mut Run) {
     if run.live.seal.is_some() {
         let directories = run.live.members.iter().map(|member| member.node.keys());
-        let files: Vec<_> = directories.flat_map(|keys| testkit::disk::find(&keys, &[&run.memory.cluster_key])).collect();
+        let files: Vec<_> =
+            directories.flat_map(|keys| testkit::disk::find(&keys, &[&run.memory.cluster_key])).collect();
         run.note("", Check::Access.that(files.is_empty(), "a sealed cluster has a plain key", files));
     }
 }
