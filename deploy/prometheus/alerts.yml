@@ -190,7 +190,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.peer }} responds slowly to {{ $labels.instance }}
+          summary: Member {{ $labels.replica }} responds slowly to {{ $labels.instance }}
           runbook_url: docs/troubleshooting.md#entangleslowmember
 
       - alert: EntangleOverloaded

@@ -302,13 +302,13 @@ tests:
   - name: EntangleSlowMember
     interval: 1m
     input_series:
-      - { series: 'entangle_peer_slow{instance="bad",peer="2"}', values: 1x90 }
-      - { series: 'entangle_peer_slow{instance="good",peer="2"}', values: 0x88 1 0 }
+      - { series: 'entangle_peer_slow{instance="bad",replica="2"}', values: 1x90 }
+      - { series: 'entangle_peer_slow{instance="good",replica="2"}', values: 0x88 1 0 }
     alert_rule_test:
       - alertname: EntangleSlowMember
         eval_time: 90m
         exp_alerts:
-          - exp_labels: { severity: warning, instance: bad, peer: "2" }
+          - exp_labels: { severity: warning, instance: bad, replica: "2" }
             exp_annotations:
               summary: Member 2 responds slowly to bad
               runbook_url: docs/troubleshooting.md#entangleslowmember
