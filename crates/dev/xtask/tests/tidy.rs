@@ -60,6 +60,9 @@ fn a_background_task_outside_the_job_runner_is_refused() {
         assert_refused("crates/replica/node/src/api/a.rs", &source(code), "jobs::runner");
         assert!(errors_with("crates/replica/node/src/jobs/runner.rs", &source(code)).is_empty());
     }
+    let server = "crates/program/server/src/a.rs";
+    assert_refused(server, &source("tasks.spawn(f)"), "run_job");
+    assert!(errors_with(server, &source("tasks.spawn(node.run_job(name, f))")).is_empty());
     assert_refused(job, &source("tokio::task::spawn_blocking(f)"), "lifetime::blocking");
     assert!(errors_with(job, &source("repair::spawn(group); mod tests { tokio::spawn(f) }")).is_empty());
 }

@@ -29,6 +29,7 @@ pub(crate) async fn create(node: &Node, names: &[String]) -> Result<(), WriteErr
 /// The same once the node is ready, which in a cluster needs a quorum.
 pub(crate) async fn create_when_ready(node: Node, names: Vec<String>) {
     while node.ready().is_err() || create(&node, &names).await.is_err() {
+        node.job_waits(&"the cluster does not accept the buckets yet");
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -53,12 +53,14 @@ pub(crate) async fn provide(
     match given {
         // The node must start even if it lags or the cluster has no quorum, so the key is stored in the background.
         Some(given) if !is_member || is_shared || node.has_groups() => {
-            tasks.spawn(give_root_key(node.clone(), given.clone()));
+            let key = given.clone();
+            tasks.spawn(node.run_job("first-key", move |node| give_root_key(node, key.clone())));
             Ok(RootKey::Given(given))
         }
         None if !is_member || keys.join(PENDING).exists() || (is_shared && node.access_keys()?.is_empty()) => {
             // A new member receives the cluster's access keys with its first snapshot.
-            tasks.spawn(save_when_ready(node.clone(), keys.to_owned()));
+            let keys = keys.to_owned();
+            tasks.spawn(node.run_job("first-key", move |node| save_when_ready(node, keys.clone())));
             Ok(RootKey::Unknown)
         }
         given => ensure_root_key(node, keys, given).await,
@@ -104,16 +106,11 @@ fn save_generated(node: &Node, path: &Path) -> Result<(), ServerError> {
 
 /// Sees to it that the access key of the environment is known to the group, once this node is a member that has caught up.
 async fn give_root_key(node: Node, given: Credentials) {
-    let mut said = false;
     loop {
         if node.ready().is_ok() && node.read_caught_up(None).await.is_ok() {
             match put_given(&node, &given).await {
                 Ok(()) => return,
-                Err(error) if !said => {
-                    said = true;
-                    tracing::warn!("{error}; trying again");
-                }
-                Err(_) => {}
+                Err(error) => node.job_failed(&error),
             }
         }
         tokio::select! {

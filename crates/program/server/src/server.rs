@@ -97,7 +97,7 @@ impl Server {
         if let Some(links) = links {
             links.serve_gateways(node.clone(), ports.forwarded());
             if config.mesh.requests_membership {
-                tasks.spawn(cluster::request_membership(node.clone()));
+                tasks.spawn(node.run_job("first-membership", cluster::request_membership));
             }
         }
         let root_key = root_key::provide(node, &keys, config.root_key, &mut tasks).await?;
@@ -106,7 +106,9 @@ impl Server {
         // A single node has its buckets before it accepts the first request.
         let is_alone = node.membership().members == [node.replica()] && !node.has_groups();
         if !config.buckets.is_empty() && (!is_alone || buckets::create(node, &config.buckets).await.is_err()) {
-            tasks.spawn(buckets::create_when_ready(node.clone(), config.buckets));
+            tasks.spawn(
+                node.run_job("first-buckets", move |node| buckets::create_when_ready(node, config.buckets.clone())),
+            );
         }
         policy::write(&keys, &node.policy())?;
         tasks.spawn(node.run_job("trust-file", move |node| policy::follow(keys.clone(), node)));

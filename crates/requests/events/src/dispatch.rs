@@ -38,20 +38,21 @@ pub async fn dispatch(node: Node) {
 }
 
 async fn supervise(shared: Arc<Shared>) {
+    let node = &shared.node;
     let mut senders: HashMap<OrderKey, AbortOnDropHandle<()>> = HashMap::new();
     loop {
         node::clock::poll_pause(POLL_INTERVAL).await;
-        let targets = if shared.node.is_sender_of_events() { shared.node.targets() } else { Ok(Vec::new()) };
-        let Ok(targets) = targets.inspect_err(|error| shared.node.job_failed(error)) else { continue };
+        let targets = if node.is_sender_of_events() { node.targets() } else { Ok(Vec::new()) };
+        let Ok(targets) = targets.inspect_err(|error| node.job_failed(error)) else { continue };
         // Replacing a target changes its order key, and so restarts its sender.
         senders.retain(|order, task| !task.is_finished() && targets.iter().any(|(row, _)| row.order == *order));
         for (row, _) in targets {
             let for_sender = Arc::clone(&shared);
             let send = move |_| sender::run(Arc::clone(&for_sender), row.target.clone());
-            let start = || AbortOnDropHandle::new(tokio::spawn(shared.node.run_job("event-send", send)));
+            let start = || AbortOnDropHandle::new(tokio::spawn(node.run_job("event-send", send)));
             senders.entry(row.order).or_insert_with(start);
         }
-        shared.node.job_succeeded();
+        node.job_succeeded();
     }
 }
 

@@ -83,6 +83,7 @@ pub(crate) async fn request_membership(node: node::Node) {
             }
             _ => {}
         }
+        node.job_waits(&logged);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use types::storage::VaultState;
+
 use super::job::{Next, Schedule};
 use super::runner;
 use crate::group::handle::Group;
-use types::storage::VaultState;
 
 pub(super) fn spawn(group: &Arc<Group>) {
     runner::repeat(group, "drain-watch", Schedule::every(Duration::from_secs(2)).unscaled(), |group| async move {
