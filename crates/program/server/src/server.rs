@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use async_recursion::async_recursion as boxed;
-use frontend::{LinksReport, Ports};
+use frontend::Ports;
 use node::error::StartError;
 use node::{Node, NodeConfig, Rebuild, StopReason};
 use tokio::sync::oneshot;
@@ -88,7 +88,7 @@ impl Server {
             links.conflicts.check_before_serving(node).await.map_err(ServerError::Conflict)?;
             config.ports.tokens = Some(cluster::issuer(config.node.keys.clone()));
             config.ports.groups = links.other_groups();
-            config.ports.links = Some(LinksReport::from_fn(links.report()));
+            config.ports.links = Some(links.report());
         }
         let (s3, website, keys) = (config.ports.s3, config.ports.website, config.node.keys);
         let bound = Ports::bind(config.ports, node.clone()).await;
