@@ -17,12 +17,25 @@ use types::limits::MESH_PUSH_LEN_MAX;
 use types::sign::Signer as _;
 use types::{ClusterId, ReplicaId};
 
+/// Keeps a loaded machine from moving the copies that a test counts: see [`node::StorageConfig::slow_margin`].
+pub const SLOW_MARGIN: Duration = Duration::from_secs(5);
+
 /// One direction between two nodes.
 #[derive(Default)]
 struct Way {
     is_cut: AtomicBool,
     /// What is ordered waits, and what is urgent passes it.
     is_held: AtomicBool,
+    /// Requests and responses that carry a chunk or a shard wait.
+    are_bodies_held: AtomicBool,
+}
+
+impl Way {
+    async fn carry(&self, len: usize) {
+        while len > 64 << 10 && self.are_bodies_held.load(Ordering::SeqCst) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
 }
 
 /// The links of a group.
@@ -60,7 +73,9 @@ impl Link for TestLink {
             while self.way.is_cut.load(Ordering::SeqCst) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
+            self.way.carry(request.len()).await;
             let answer = self.target.request(self.from, &request).await.map_err(RequestFailed)?;
+            self.way.carry(answer.len()).await;
             tokio::time::sleep(self.delay).await;
             if answer.len() > len_max { Err(RequestFailed("too long".to_owned())) } else { Ok(answer) }
         }
@@ -106,6 +121,11 @@ impl Net {
     /// From now on journals do not come from one to the other, and everything else does.
     pub fn hold(&self, from: u32, to: u32, is_held: bool) {
         self.ways[&(from, to)].is_held.store(is_held, Ordering::SeqCst);
+    }
+
+    /// From now on one node cannot write or read large bodies at the other, as if only the disk for bodies hung there.
+    pub fn hold_bodies(&self, from: u32, to: u32, is_held: bool) {
+        self.ways[&(from, to)].are_bodies_held.store(is_held, Ordering::SeqCst);
     }
 
     fn connect(&self, (from, origin): (u32, &Peers), (to, target): (u32, &Peers)) {
@@ -173,6 +193,8 @@ pub struct Group {
     pub engine: node::Engine,
     /// Each node's [`NodeConfig::storage`].
     pub storage: node::StorageConfig,
+    /// Replaces the margin in `storage`.
+    pub slow_margin: Duration,
     /// Disks of each node, at `disk-NODE-INDEX`.
     pub disks: usize,
     /// The node that starts without free space.
@@ -244,6 +266,7 @@ impl Group {
             first_checkpoint_after: None,
             write_timeout: Duration::from_secs(20),
             placement_renewal: None,
+            slow_margin: SLOW_MARGIN,
             engine: node::Engine::Dace,
             storage: node::StorageConfig::default(),
             disks: 0,
@@ -299,7 +322,7 @@ impl Group {
         config.placement_renewal = self.placement_renewal.unwrap_or(config.placement_renewal);
         config.lifecycle_every = Duration::from_millis(50);
         config.engine = self.engine;
-        config.storage = self.storage;
+        config.storage = node::StorageConfig { slow_margin: self.slow_margin, ..self.storage };
         config.disks = (0..self.disks).map(|disk| self.folder().join(format!("disk-{replica}-{disk}"))).collect();
         config.group = Some(GroupConfig {
             cluster: cluster(),

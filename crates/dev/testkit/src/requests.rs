@@ -11,7 +11,8 @@ use types::{Op, OrderKey, Outcome};
 
 /// Default settings, without a reserve of free space.
 pub fn config(folder: &TempDir) -> NodeConfig {
-    NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }
+    let storage = node::StorageConfig { slow_margin: crate::cluster::SLOW_MARGIN, ..Default::default() };
+    NodeConfig { reserve_len: 0, storage, ..NodeConfig::new(folder.path().join("data")) }
 }
 
 /// What a node refuses without having begun, because of what passes on a machine with much else to do (silence that is

@@ -232,6 +232,8 @@ pub(crate) struct Bench {
     pub(crate) without_ledger: bool,
     /// Divides the pauses of background jobs.
     pub(crate) job_speed: Option<std::num::NonZeroU32>,
+    /// See [`node::StorageConfig::slow_margin`].
+    pub(crate) slow_margin: Duration,
 }
 
 impl Settings {
@@ -375,11 +377,11 @@ fn one_without_the_other(given: &Sourced, key: &str) -> Failure {
 
 fn bench(environment: &Environment) -> Result<Bench, Failure> {
     let mut bench = Bench::default();
-    if let Some(text) = environment.get("ENTANGLE_FLUSH_DELAY_MS") {
-        let delay_ms = text.parse().map_err(|_| {
-            Failure::usage(format!("ENTANGLE_FLUSH_DELAY_MS: {text:?} is not a number of milliseconds; write it as 5"))
-        })?;
-        bench.flush_delay = Duration::from_millis(delay_ms);
+    for (name, value) in [("ENTANGLE_FLUSH_DELAY_MS", &mut bench.flush_delay), ("ENTANGLE_TEST_SLOW_MARGIN_MS", &mut bench.slow_margin)] {
+        if let Some(text) = environment.get(name) {
+            let wrong = |_| Failure::usage(format!("{name}: {text:?} is not a number of milliseconds; write it as 5"));
+            *value = Duration::from_millis(text.parse().map_err(wrong)?);
+        }
     }
     if let Some(text) = environment.get("ENTANGLE_TEST_JOB_SPEED") {
         let wrong = |_| Failure::usage(format!("ENTANGLE_TEST_JOB_SPEED: {text:?} is not a factor; write it as 10"));

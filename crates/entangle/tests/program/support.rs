@@ -48,6 +48,8 @@ impl Place {
                 command.env_remove(&name);
             }
         }
+        // On a loaded machine, hedges would move the copies that tests count.
+        command.env("ENTANGLE_TEST_SLOW_MARGIN_MS", "5000");
         // Commands read `~/.aws`, which must not be the developer's.
         command.env("HOME", self.folder.path()).env("AWS_EC2_METADATA_DISABLED", "true");
         command

@@ -9,24 +9,24 @@ use std::time::{Duration, Instant};
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
-use futures::future::{FutureExt as _, try_join_all};
+use futures::future::FutureExt as _;
 use parking_lot::Mutex;
 use store::external::{External, ExternalError, Shape, code};
 use tokio::time::timeout;
 use types::object::Chunk;
 
 use super::connection::{Connection, hung};
-use super::grant::{ChunkGrant, PieceGrant, VaultAddress};
+use super::grant::{ChunkGrant, LateVault, PieceGrant, VaultAddress};
 use crate::chunk::WireChunk;
-use crate::hedge::hedged;
+use crate::hedge::{Budget, History, Source, all_unless_late, hedged, unless_late};
 use crate::keys::pieces::{PieceKey, sealed_len, stored_len, whole_blocks};
 use crate::keys::random;
 use crate::task::blocking;
 
 /// A vault that has failed is left to the members for this long.
 const PAUSE: Duration = Duration::from_secs(30);
-/// Time after which a slow read is hedged with another piece.
-const HEDGE: Duration = Duration::from_secs(1);
+/// What the first read from a vault is expected to take.
+const READ_TIME: Duration = Duration::from_millis(400);
 /// A chunk whose vault takes longer for its first probe is left to the member. The next chunk probes again.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Clients that are kept. A cluster has fewer vaults at any one time.
@@ -49,6 +49,7 @@ pub struct DirectVaults {
     credentials: Option<PathBuf>,
     known: Mutex<HashMap<VaultAddress, Known>>,
     traffic: Mutex<DirectTraffic>,
+    budget: Budget,
 }
 
 #[derive(Default)]
@@ -57,13 +58,15 @@ struct Known {
     /// A member has found what this gateway wrote, so both mean the same storage.
     is_shared: bool,
     failed_at: Option<Instant>,
+    reads: History,
+    writes: History,
 }
 
 impl DirectVaults {
     /// Connects to each vault when it is first used.
     #[must_use]
     pub fn new(credentials: Option<PathBuf>) -> Self {
-        Self { credentials, known: Mutex::default(), traffic: Mutex::default() }
+        Self { credentials, known: Mutex::default(), traffic: Mutex::default(), budget: Budget::default() }
     }
 
     /// The counters.
@@ -101,11 +104,11 @@ impl DirectVaults {
         }
     }
 
-    /// Codes, encrypts and stores a chunk. Returns whether every piece is durable.
+    /// Codes, encrypts and stores a chunk. Fails unless every piece is durable, and names a vault that was only late.
     #[boxed]
-    pub async fn write(&self, grant: &ChunkGrant, bytes: Bytes) -> bool {
+    pub async fn write(&self, grant: &ChunkGrant, bytes: Bytes) -> Result<(), Option<LateVault>> {
         if !self.unprobed(grant).is_empty() {
-            return false;
+            return Err(None);
         }
         let pieces = grant.pieces.clone();
         let sealed = blocking(move || {
@@ -115,9 +118,19 @@ impl DirectVaults {
             };
             pieces.iter().map(seal).collect::<Option<Vec<Bytes>>>()
         });
-        let Ok(Some(sealed)) = sealed.await else { return false };
-        let puts: Vec<_> = grant.pieces.iter().zip(sealed).map(|(to, bytes)| self.put(grant, to, bytes)).collect();
-        try_join_all(puts).await.is_ok()
+        let Ok(Some(sealed)) = sealed.await else { return Err(None) };
+        let history = |piece: &PieceGrant| self.known.lock().entry(piece.vault.clone()).or_default().writes.clone();
+        let (mut puts, mut replaceable) = (Vec::new(), Vec::new());
+        for (piece, bytes) in grant.pieces.iter().zip(sealed) {
+            puts.push((history(piece), self.put(grant, piece, bytes).map(|stored| stored.is_ok()).boxed()));
+            replaceable.push(grant.replaceable.iter().flatten().any(|name| *name == piece.vault.name));
+        }
+        let len = grant.chunk.chunk.len / grant.pieces.first().map_or(1, |piece| u32::from(piece.shape().data.max(1)));
+        all_unless_late(&self.budget, puts, len as usize, &replaceable).await.map_err(|late| {
+            let piece = &grant.pieces[late?];
+            let usual_ms = history(piece).established(len as usize)?.as_millis().try_into().ok()?;
+            Some(LateVault { name: piece.vault.name.clone(), len, usual_ms })
+        })
     }
 
     /// Reads and verifies a range of a chunk.
@@ -129,12 +142,14 @@ impl DirectVaults {
             return None;
         }
         if wanted.len() <= len / 2
-            && let Ok(Some(bytes)) = timeout(HEDGE * 2, self.read_slices(grant, code.0, &wanted)).await
+            && let Some(bytes) = self.read_slices(grant, code.0, &wanted).await
         {
             return Some(bytes);
         }
-        let sources = grant.pieces.iter().map(|piece| (HEDGE, self.get(grant.chunk, piece, None).boxed())).collect();
-        let shards = hedged(sources, code.0.into(), |one, other| one.0 == other.0).await?;
+        let mut pieces: Vec<&PieceGrant> = grant.pieces.iter().collect();
+        pieces.sort_by_cached_key(|piece| self.reads_of(piece).is_lagging());
+        let sources = pieces.into_iter().map(|piece| self.source(grant.chunk, piece, None)).collect();
+        let shards = hedged(&self.budget, sources, code.0.into(), |one, other| one.0 == other.0).await?;
         let decoded = blocking(move || code::decode(&shards, code, len).ok().filter(|all| blake3::hash(all) == digest));
         Some(decoded.await.ok()??.slice(wanted))
     }
@@ -147,11 +162,21 @@ impl DirectVaults {
             let offset = shard * shard_len;
             let wanted = range.start.saturating_sub(offset)..(range.end - offset).min(shard_len);
             let blocks = whole_blocks(&wanted, shard_len);
-            let piece = grant.pieces.iter().find(|piece| usize::from(piece.shape().shard) == shard)?;
-            let (_, read) = self.get(grant.chunk, piece, Some(blocks.clone())).await?;
+            let piece = grant.pieces.iter().find(|piece| usize::from(piece.shape().shard) == shard && !self.reads_of(piece).is_lagging())?;
+            let source = self.source(grant.chunk, piece, Some(blocks.clone()));
+            let (_, read) = unless_late(&self.budget, source, grant.chunk.chunk.len as usize).await?;
             bytes.extend_from_slice(read.get(wanted.start - blocks.start..wanted.end - blocks.start)?);
         }
         Some(bytes.into())
+    }
+
+    fn source<'a>(&'a self, chunk: WireChunk, piece: &'a PieceGrant, blocks: Option<Range<usize>>) -> Source<'a, (Shape, Bytes)> {
+        let len = blocks.as_ref().map_or(stored_len(chunk, piece.shape()), ExactSizeIterator::len);
+        Source::new(self.reads_of(piece), len, READ_TIME, self.get(chunk, piece, blocks).boxed())
+    }
+
+    fn reads_of(&self, piece: &PieceGrant) -> History {
+        self.known.lock().entry(piece.vault.clone()).or_default().reads.clone()
     }
 
     async fn put(&self, grant: &ChunkGrant, piece: &PieceGrant, sealed: Bytes) -> Result<(), ()> {

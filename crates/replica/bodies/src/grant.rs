@@ -48,6 +48,23 @@ pub struct ChunkGrant {
     /// All of one code, nearest first.
     #[n(1)]
     pub(crate) pieces: Vec<PieceGrant>,
+    /// For a write, the vaults that the member can do without. Only those may be reported as a [`LateVault`].
+    #[n(2)]
+    pub replaceable: Option<Vec<String>>,
+}
+
+/// A vault for which a gateway has stopped waiting.
+#[derive(Clone, Debug, Encode, Decode)]
+pub struct LateVault {
+    /// Its name.
+    #[n(0)]
+    pub name: String,
+    /// The bytes of the piece.
+    #[n(1)]
+    pub len: u32,
+    /// What such a piece usually takes.
+    #[n(2)]
+    pub usual_ms: u32,
 }
 
 impl ChunkGrant {
@@ -58,7 +75,7 @@ impl ChunkGrant {
             shape: (data, parity, shard),
             key: KeyBytes(*key.bytes()),
         });
-        Self { chunk, pieces: pieces.collect() }
+        Self { chunk, pieces: pieces.collect(), replaceable: None }
     }
 }
 

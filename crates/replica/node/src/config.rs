@@ -97,6 +97,9 @@ pub struct StorageConfig {
     pub segment_entries: u64,
     /// For tests: divides the pauses between the steps of background jobs. No timeout or safety delay changes.
     pub job_speed: NonZeroU32,
+    /// For tests that count copies on a loaded machine: a holder, home or gateway's member is passed over only if it is this much
+    /// slower than would otherwise suffice.
+    pub slow_margin: Duration,
 }
 
 impl Default for StorageConfig {
@@ -111,6 +114,7 @@ impl Default for StorageConfig {
             disk_timeout: store::vault::DISK_TIMEOUT,
             segment_entries: 32_768,
             job_speed: NonZeroU32::MIN,
+            slow_margin: Duration::ZERO,
         }
     }
 }

@@ -70,6 +70,8 @@ pub mod grant {
 
 pub use ::replica::usage::Usage;
 pub use api::InheritedLedger;
+pub use api::hedges::Hedges;
+pub use bodies::hedge::HedgeCounts;
 pub use api::KeyUses;
 pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};

@@ -23,6 +23,7 @@ mod fresh;
 mod group;
 mod health;
 mod health_truth;
+mod hedging;
 mod history;
 mod homes;
 mod leases;

@@ -23,7 +23,8 @@ pub(crate) const CLOUDS: [&str; 3] = ["a", "b", "c"];
 
 pub(crate) fn eager() -> StorageConfig {
     let (often, soon) = (Duration::from_millis(400), Duration::from_secs(1));
-    StorageConfig { repair_every: often, repair_after: soon, grace: 2 * soon, ..StorageConfig::default() }
+    let slow_margin = testkit::cluster::SLOW_MARGIN;
+    StorageConfig { repair_every: often, repair_after: soon, grace: 2 * soon, slow_margin, ..StorageConfig::default() }
 }
 
 /// Three members at the newest cluster version, further nodes that wait, and `objects` objects in the bucket `photos`.

@@ -87,6 +87,7 @@ async fn follow_upload(
                 writer.store_for_gateway(bytes).await.map_err(failed)?;
                 needs_memory = memory.is_none();
             }
+            UploadCall::Late(vault) => writer.note_late(&vault),
             UploadCall::Probe(vault, token) => channel.send(node.has_probe(&vault, token).await).await?,
             UploadCall::Signatures(signatures) => {
                 let chain = chain.as_mut().ok_or(Broken)?;

@@ -13,6 +13,7 @@ const ALLOWED: &[&str] = &[
     // The engines and their links.
     "group/runtime/", "group/raft/", "group/transfer/", "api/links.rs", "faults.rs", "cluster/links.rs", "gateways/",
     // Work for a request.
+    "blobs/hedging.rs",
     "blobs/successor.rs", "blobs/writer.rs", "group/read/stale.rs", "group/watch/tail.rs", "host/lifetime.rs",
 ];
 /// Calls whose futures may be spawned: a job of the runner, and the HTTP server, whose end stops the node.

@@ -7,6 +7,7 @@ mod autopilot;
 mod directory;
 pub(crate) mod disks;
 mod groups;
+pub(crate) mod hedges;
 pub(crate) mod history;
 mod identity;
 mod inherited;

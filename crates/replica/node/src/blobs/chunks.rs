@@ -42,6 +42,7 @@ impl Blobs {
     /// Stores a chunk that another member pushed.
     pub(crate) async fn take_chunk(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), ChunkError> {
         self.host.can_store()?;
+        let _writing = self.permit_push(chunk)?;
         self.put_chunk(chunk, bytes).await
     }
 

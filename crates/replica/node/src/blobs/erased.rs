@@ -1,9 +1,11 @@
-//! Keeps repair from writing a chunk again after an erasure has removed it.
+//! Keeps repair and late transfers from writing a chunk after an erasure has removed it.
 //!
 //! A repair holds a permit while it writes, and gets none for an erased body. An erasure waits for all permits before it removes
 //! bodies. So a write either ends before this member's removal, or does not begin.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
@@ -11,9 +13,13 @@ use catalog::query;
 use tokio::sync::RwLockReadGuard;
 use types::OrderKey;
 use types::limits::PLACEMENT_AGE_NS_MAX;
+use types::object::PlacementId;
 use types::state::{ReadError, StateRead};
 
+use super::pins::Pin;
 use super::{Blobs, ChunkError};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Blobs {
     /// The permit to write a chunk or its pieces again; `None` if its body was erased.
@@ -28,9 +34,19 @@ impl Blobs {
         self.put_chunk(chunk, bytes).await.map(|()| true)
     }
 
-    /// Waits for the writes that have a permit.
-    pub(crate) async fn await_rewrites(&self) {
+    /// The permit to store what another member has pushed. After a hedge, a push can arrive when its object is already erased.
+    pub(super) fn permit_push(&self, chunk: WireChunk) -> Result<Pin, ChunkError> {
+        let pin = self.hedging.writing.pin(chunk.placement);
+        // A member whose state cannot be read still stores bodies. Garbage collection removes one that was erased.
+        if self.with_rows(|rows| is_erased(rows, chunk)).unwrap_or(false) { Err(ChunkError::Erased) } else { Ok(pin) }
+    }
+
+    /// Waits for the repairs that have a permit, and for the late transfers of these bodies.
+    pub(crate) async fn await_writes(&self, bodies: &BTreeSet<PlacementId>) {
         drop(self.rewrites.write().await);
+        while bodies.iter().any(|body| self.hedging.writing.has(*body)) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
-use bodies::hedge::{Source, hedged};
+use bodies::hedge::{History, LATE_MIN, Source, first_of, hedged, unless_late};
 use bodies::keys::pieces::whole_blocks;
 use bodies::range;
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _, join_all};
+use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use store::external::{ExternalError, Listing, Shape, code};
 use store::vault::VaultError;
@@ -20,15 +21,17 @@ use types::object::PlacementId;
 
 use super::shards::Shard;
 use super::shards::layout::Layout;
-use super::topology::{Piece, Stripe};
-use super::vaults::{Handle, by_code};
+use super::topology::{Piece, Stripe, tolerance};
+use super::vaults::{Handle, Vaults, by_code};
 use super::{Blobs, chunks};
 use crate::error::BodyError;
 use crate::host::lifetime::blocking;
 use crate::net::requests::Request;
 
-/// A source gets this long, and three times its usual latency, before the next one is asked too.
-pub(super) const HEDGE_MIN: Duration = Duration::from_millis(250);
+/// A search of the likelier place gets this long before the next place is searched too.
+const HEAD_START: Duration = Duration::from_millis(500);
+/// What the first read from a vault is expected to take.
+const VAULT_READ_TIME: Duration = Duration::from_millis(150);
 /// The longest that a member may take to send a chunk.
 const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -78,7 +81,7 @@ impl Blobs {
         let code = whereabouts.shards.lock().first().map(|(_, shape)| shape.code());
         let Some(code) = code.filter(|_| self.is_single_node()) else { return anywhere.await };
         let mut own = pin!(self.read_own_shards(chunk, code, wanted));
-        let early = tokio::time::timeout(HEDGE_MIN, &mut own).await;
+        let early = tokio::time::timeout(LATE_MIN, &mut own).await;
         match early {
             Ok(Some(parts)) => Ok(parts),
             Ok(None) => anywhere.await,
@@ -132,18 +135,46 @@ impl Blobs {
     /// The local copy. Finding that there is none takes a response from every disk, so where shards or pieces are expected,
     /// those are read too if a disk is slow.
     async fn read_local(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, VaultError> {
+        let expects_copy = whereabouts.shards.lock().is_empty() && whereabouts.pieces.lock().is_empty();
+        if expects_copy && !self.is_single_node() {
+            return self.read_own_copy(chunk, whereabouts).await;
+        }
         let local = self.vault.get_tagged(chunk.name(), chunk.chunk.len);
-        if whereabouts.shards.lock().is_empty() && whereabouts.pieces.lock().is_empty() {
+        if expects_copy {
             return local.await;
         }
         let elsewhere = async {
-            tokio::time::sleep(HEDGE_MIN).await;
+            tokio::time::sleep(LATE_MIN).await;
             self.fetch(chunk, None, whereabouts).await
         };
         tokio::select! {
             local = local => local,
             Ok(bytes) = elsewhere => Ok(bytes),
         }
+    }
+
+    /// The result of the local read or, if that is late, the copy of another member.
+    async fn read_own_copy(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, VaultError> {
+        let (len, history) = (chunk.chunk.len as usize, self.hedging.of(self.replica).reads);
+        let failure = Mutex::new(None);
+        let local = async {
+            let read = self.vault.get_tagged(chunk.name(), chunk.chunk.len).await;
+            read.map_err(|error| *failure.lock() = Some(error)).ok()
+        };
+        let elsewhere = async {
+            // After an error the caller goes on, with the cache and with the repair of a damaged copy.
+            let has_failed = failure.lock().is_some();
+            if has_failed { None } else { self.fetch(chunk, None, whereabouts).await.ok() }
+        };
+        let mut local = Source::new(history, len, Duration::ZERO, local.boxed());
+        local.late_after += self.slow_margin();
+        let sources = vec![local, Source::new(History::default(), len, PEER_TIMEOUT, elsewhere.boxed())];
+        let read = hedged(&self.hedging.reads, sources, 1, |_, _| false).await.and_then(|mut read| read.pop());
+        let failure = failure.lock().take();
+        if read.is_some() && matches!(failure, Some(VaultError::Damaged(_))) {
+            self.health.suspect(chunk);
+        }
+        read.ok_or_else(|| failure.unwrap_or_else(|| VaultError::Missing("the chunk".to_owned())))
     }
 
     /// The cache gives way long before writes are refused.
@@ -222,34 +253,65 @@ impl Blobs {
         if let Some(bytes) = self.read_pieces(chunk, blocks, &expected, failures).await {
             return Ok(Some(bytes));
         }
-        if let Some(bytes) = Box::pin(self.read_members(chunk, blocks, whereabouts, failures)).await {
-            return Ok(Some(bytes));
-        }
-        let vaults = self.vaults()?;
+        let on_members = self.read_members(chunk, blocks, whereabouts, failures).boxed();
+        let vaults = match self.vaults() {
+            Ok(vaults) => vaults,
+            Err(error) => return Ok(Some(on_members.await.ok_or(error)?)),
+        };
+        // A body that belongs in vaults is rarely on the members, so a silent member must not delay it.
+        let head_start = if expected.is_empty() { PEER_TIMEOUT } else { HEAD_START + self.slow_margin() };
+        let outside = self.search_outside(&vaults, chunk, blocks, whereabouts, failures).boxed();
+        Ok(first_of(on_members, head_start, outside).await)
+    }
+
+    /// Reads from the repository of a restore, or from any vaults that list the chunk.
+    async fn search_outside(
+        &self,
+        vaults: &Vaults,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        whereabouts: &Whereabouts,
+        failures: &Failures,
+    ) -> Option<Bytes> {
         if let Some(backup) = &vaults.backup {
             match Box::pin(backup.read(chunk)).await {
                 Ok(Some(bytes)) => {
                     self.health.count(|counters| counters.restored_bytes += bytes.len() as u64);
-                    return Ok(Some(bytes.slice(blocks.clone().unwrap_or(0..bytes.len()))));
+                    return Some(bytes.slice(blocks.clone().unwrap_or(0..bytes.len())));
                 }
                 Ok(None) => {}
                 Err(error) => failures.outages.lock().push(format!("the backup repository: {error}")),
             }
         }
-        // Vaults that are down would delay every read of a body that was written without them.
-        for is_down in [false, true] {
-            let asked = vaults.handles.iter().filter(|vault| is_down || vault.trouble().is_none());
-            let listings: Vec<_> = asked.map(|vault| listed(vault.clone(), chunk, failures)).collect();
-            let found: Vec<Piece> = join_all(listings).await.concat();
+        // Vaults that are down or slow would delay every read of a body that was written without them.
+        for asks_all in [false, true] {
+            let mut listings = FuturesUnordered::new();
+            for vault in &vaults.handles {
+                if asks_all || (vault.trouble().is_none() && !vault.histories().is_lagging()) {
+                    listings.push(listed(vault.clone(), chunk, failures));
+                }
+            }
+            let (mut found, mut responses) = (Vec::<Piece>::new(), 0);
+            while !listings.is_empty() {
+                match tokio::time::timeout(LATE_MIN, listings.next()).await {
+                    Ok(pieces) => {
+                        found.extend(pieces.unwrap_or_default());
+                        responses += 1;
+                    }
+                    Err(_) if !asks_all && tolerance(&found).is_some() => break,
+                    Err(_) => {}
+                }
+            }
+            drop(listings);
             if let Some(bytes) = self.read_pieces(chunk, blocks, &found, failures).await {
                 *whereabouts.pieces.lock() = found;
-                return Ok(Some(bytes));
+                return Some(bytes);
             }
-            if vaults.handles.iter().all(|vault| vault.trouble().is_none()) {
+            if responses == vaults.handles.len() && vaults.handles.iter().all(|vault| vault.trouble().is_none()) {
                 break;
             }
         }
-        Ok(None)
+        None
     }
 
     /// Reads the expected shards, or else a full copy or any other shards.
@@ -262,14 +324,12 @@ impl Blobs {
     ) -> Option<Bytes> {
         let expected = whereabouts.shards.lock().clone();
         // A silent member delays the search for a copy, so the search for shards does not wait for its end.
-        let head_start = if expected.is_empty() { HEDGE_MIN * 4 } else { Duration::ZERO };
+        let head_start = if expected.is_empty() { HEAD_START } else { Duration::ZERO };
         if let Some(bytes) = self.read_expected_shards(chunk, blocks, expected, failures).await {
             return Some(bytes);
         }
         let copy = async { Some((self.read_copies(chunk, blocks, failures).await?, Vec::new())) };
-        let sources =
-            vec![(head_start, copy.boxed()), (PEER_TIMEOUT, self.search_shards(chunk, blocks, failures).boxed())];
-        let (bytes, shards) = hedged(sources, 1, |_, _| false).await?.pop()?;
+        let (bytes, shards) = first_of(copy.boxed(), head_start, self.search_shards(chunk, blocks, failures).boxed()).await?;
         *whereabouts.shards.lock() = shards;
         Some(bytes)
     }
@@ -281,9 +341,12 @@ impl Blobs {
             failures.outages.lock().push(format!("member {member} is unreachable"));
         }
         let has_ranges = membership.logic >= catalog::LOGIC_WITH_VAULTS;
-        let mut sources = Vec::new();
-        for link in self.links.nearest_first() {
-            let (hedge, blocks) = (HEDGE_MIN + link.round_trip().unwrap_or_default() * 3, blocks.clone());
+        let len = blocks.as_ref().map_or(chunk.chunk.len as usize, ExactSizeIterator::len);
+        let (mut sources, mut peers) = (Vec::new(), self.links.peers());
+        peers.sort_by_cached_key(|peer| self.source_rank(*peer));
+        for peer in peers {
+            let Some(link) = self.links.link_to(peer) else { continue };
+            let (expected, blocks) = (link.round_trip().unwrap_or_default() * 2, blocks.clone());
             let read = async move {
                 let Some(blocks) = blocks.clone().filter(|_| has_ranges) else {
                     let whole = chunks::fetch(link.as_ref(), chunk).await.ok()?;
@@ -296,9 +359,9 @@ impl Blobs {
                 let read = tokio::time::timeout(PEER_TIMEOUT, read).await;
                 read.map_err(|_| failures.outages.lock().push("a member did not respond".to_owned())).ok()?
             };
-            sources.push((hedge, timed.boxed()));
+            sources.push(Source::new(self.hedging.of(peer).reads, len, expected, timed.boxed()));
         }
-        hedged(sources, 1, |_, _| false).await?.pop()
+        hedged(&self.hedging.reads, sources, 1, |_, _| false).await?.pop()
     }
 
     async fn read_pieces(
@@ -317,7 +380,7 @@ impl Blobs {
                 return Some(bytes);
             }
             let sources = pieces.into_iter().map(|piece| self.source(chunk, piece, None, failures)).collect();
-            let Some(shards) = hedged(sources, code.0.into(), |one, other| one.0 == other.0).await else { continue };
+            let Some(shards) = hedged(&self.hedging.reads, sources, code.0.into(), |one, other| one.0 == other.0).await else { continue };
             let decoded = blocking(move || {
                 code::decode(&shards, code, len).ok().filter(|bytes| blake3::hash(bytes) == chunk.chunk.digest)
             });
@@ -343,12 +406,19 @@ impl Blobs {
             let offset = shard * shard_len;
             let wanted = range.start.saturating_sub(offset)..(range.end - offset).min(shard_len);
             let blocks = whole_blocks(&wanted, shard_len);
-            let holds = |(vault, shape): &&Piece| usize::from(shape.shard) == shard && vault.trouble().is_none();
+            // The other shards stand in for a slow data shard.
+            let holds = |(vault, shape): &&Piece| {
+                let is_replaced = data > 1 && vault.histories().reads.is_lagging();
+                usize::from(shape.shard) == shard && vault.trouble().is_none() && !is_replaced
+            };
             let source = |piece: &Piece| self.source(chunk, piece.clone(), Some(blocks.clone()), failures);
-            let sources: Vec<_> = pieces.iter().filter(holds).map(source).collect();
-            // A slow data shard is hedged by decoding the chunk from the other shards.
-            let limit = sources.first().filter(|_| data > 1).map_or(PEER_TIMEOUT, |(hedge, _)| *hedge * 8);
-            let (_, read) = tokio::time::timeout(limit, hedged(sources, 1, |_, _| false)).await.ok()??.pop()?;
+            let mut sources: Vec<_> = pieces.iter().filter(holds).map(source).collect();
+            let (_, read) = if data > 1 && sources.len() == 1 {
+                sources[0].late_after += self.slow_margin();
+                unless_late(&self.hedging.reads, sources.pop()?, chunk.chunk.len as usize).await?
+            } else {
+                hedged(&self.hedging.reads, sources, 1, |_, _| false).await?.pop()?
+            };
             bytes.extend_from_slice(read.get(wanted.start - blocks.start..wanted.end - blocks.start)?);
         }
         Some(bytes.into())
@@ -361,7 +431,8 @@ impl Blobs {
         blocks: Option<Range<usize>>,
         failures: &'a Failures,
     ) -> Source<'a, (Shape, Bytes)> {
-        let hedge = HEDGE_MIN + vault.distance().2 * 3;
+        let len = blocks.as_ref().map_or(code::shard_len(chunk.chunk.len as usize, shape.data), ExactSizeIterator::len);
+        let history = vault.histories().reads.clone();
         let read = async move {
             let _timer = Timer(&vault, Instant::now());
             let failure = match vault.get(chunk, shape, blocks).await {
@@ -382,7 +453,7 @@ impl Blobs {
             }
             None
         };
-        (hedge, read.boxed())
+        Source::new(history, len, VAULT_READ_TIME, read.boxed())
     }
 }
 

@@ -2,16 +2,26 @@
 
 use bodies::chunk::WireChunk;
 use bodies::grant::{ChunkGrant, VaultAddress};
+use store::external::Shape;
 
 use super::Blobs;
-use super::topology::{Piece, Stripe};
+use super::topology::{Piece, Stripe, in_vaults};
 
 impl Stripe {
-    /// The pieces that the rule asks for. `None` while one of their vaults fails: only a member chooses spares.
-    pub(super) fn grant_write(&self, chunk: WireChunk) -> Option<ChunkGrant> {
+    /// The pieces that the rule asks for. `None` while one of their vaults fails or lags: only a member chooses spares.
+    pub(super) fn grant_write(&self, chunk: WireChunk, may_hedge: bool) -> Option<ChunkGrant> {
         let (pieces, _) = self.assign(chunk.placement);
-        let is_usable = |(vault, _): &Piece| vault.is_own() && vault.trouble().is_none();
-        (pieces.iter().all(is_usable) && self.is_safe(&pieces)).then(|| grant(chunk, &pieces))
+        let is_usable = |(vault, _): &Piece| vault.is_own() && vault.trouble().is_none() && !vault.histories().writes.is_lagging();
+        let mut grant = (pieces.iter().all(is_usable) && self.is_safe(&pieces)).then(|| grant(chunk, &pieces))?;
+        let promised = in_vaults(&pieces)?;
+        let is_replaceable = |name: &&str| {
+            let others = self.without(name).vaults.into_iter().map(|vault| (vault, Shape::COPY));
+            in_vaults(&others.filter(is_usable).collect::<Vec<_>>())
+                .is_some_and(|left| left.vaults >= promised.vaults && left.vault_regions >= promised.vault_regions)
+        };
+        let names = pieces.iter().map(|(vault, _)| vault.name());
+        grant.replaceable = may_hedge.then(|| names.filter(is_replaceable).map(str::to_owned).collect());
+        Some(grant)
     }
 
     /// The expected pieces in the vaults that work. `None` if there are none.

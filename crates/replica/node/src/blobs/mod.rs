@@ -8,6 +8,8 @@ mod erased;
 pub(crate) mod fetch;
 mod grant;
 pub(crate) mod health;
+mod hedging;
+mod holders;
 pub(crate) mod metadata;
 mod moved;
 pub(crate) mod observed;
@@ -73,7 +75,7 @@ pub(crate) struct Blobs {
     pub(crate) cache: ChunkCache,
     pub(crate) health: Health,
     fence: Fence,
-    slow_members: shards::SlowMembers,
+    pub(crate) hedging: hedging::Hedging,
     /// Whether the node had several disks when a roster was last read, and since when.
     several_disks: Mutex<(bool, Timestamp)>,
     pub(crate) pauses: Pauses,
@@ -102,7 +104,7 @@ impl Blobs {
             cache: ChunkCache::new(host.config.data.join(CACHE), host.config.storage.cache_len),
             health: Health::default(),
             fence: Fence::new(host.config.storage.grace),
-            slow_members: shards::SlowMembers::default(),
+            hedging: hedging::Hedging::new(),
             pauses: Pauses::default(),
             pins: Arc::default(),
             released: released::Released::default(),

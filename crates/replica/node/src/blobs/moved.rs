@@ -1,5 +1,7 @@
 //! Stores the large bodies that a move brings from another group.
 
+use std::sync::Arc;
+
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -14,7 +16,7 @@ const CHUNKS_AT_ONCE: usize = 4;
 impl Blobs {
     /// Copies bodies as the bucket's rule says. Each pair has a body's names in the source and here, and `fetch` reads from the source.
     pub(crate) async fn store_moved<F: Future<Output = Result<Bytes, WriteError>>>(
-        &self,
+        self: &Arc<Self>,
         bucket: &str,
         bodies: &[(Placement, Placement)],
         fetch: impl Fn(WireChunk) -> F,

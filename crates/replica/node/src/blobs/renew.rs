@@ -132,13 +132,13 @@ impl Blobs {
 
 /// The bodies that a write names, until it is answered.
 pub(crate) struct Named<'a> {
-    blobs: &'a Blobs,
+    blobs: &'a Arc<Blobs>,
     /// With their buckets.
     bodies: Vec<(String, Placement)>,
 }
 
 impl<'a> Named<'a> {
-    pub(crate) fn of(blobs: &'a Blobs, op: &Op) -> Self {
+    pub(crate) fn of(blobs: &'a Arc<Blobs>, op: &Op) -> Self {
         let placed = |bucket: &str, body: &Body| match body {
             Body::Placed(placement) => Some((bucket.to_owned(), placement.clone())),
             Body::Inline(_) => None,
@@ -181,7 +181,7 @@ impl<'a> Named<'a> {
     }
 
     /// `bodies` have their buckets beside them.
-    pub(crate) fn new(blobs: &'a Blobs, bodies: Vec<(String, Placement)>) -> Self {
+    pub(crate) fn new(blobs: &'a Arc<Blobs>, bodies: Vec<(String, Placement)>) -> Self {
         if !bodies.is_empty() {
             let mut known = blobs.placed.0.lock();
             for (_, body) in &bodies {

@@ -1,35 +1,40 @@
 //! Stores a chunk durably: on the disks of `f + 1` members, as shards on the members, or in the external vaults of its bucket.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bodies::chunk::WireChunk;
+use bodies::hedge::{self, Availability, Holder, Plan, Put, Tolerance, Write};
+use bodies::survival::survived;
 use bodies::range::BlockHashes;
 use bytes::Bytes;
 use futures::future::join_all;
-use futures::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
 use store::external::{ExternalError, Shape, code};
-use store::vault::VaultError;
-use types::Timestamp;
+use store::vault::{Contents, VaultError};
+use tokio::sync::OnceCell;
+use types::{ReplicaId, Timestamp};
 use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Chunk, PlacementId};
 
 use super::Blobs;
-use super::topology::{Piece, Stripe, copies, has};
+use super::holders::Candidate;
+use super::shards::layout::Layout;
+use super::topology::{Piece, Stripe, tolerance};
 use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{Request, encode};
-use crate::net::{Link, RequestFailed};
 
-/// After this time a silent member is passed over for the next one.
+/// After this time a push to a silent member has failed.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Blobs {
     /// Returns once the chunk is as safe as its placement requires. Without a `stripe`, the rule of `bucket` says whether
     /// the members store copies or shards.
     pub(super) async fn store(
-        &self,
+        self: &Arc<Self>,
         (stripe, bucket): (Option<&Stripe>, &str),
         (id, placed_at, index): (PlacementId, Timestamp, u32),
         bytes: Bytes,
@@ -45,164 +50,237 @@ impl Blobs {
         let len = u32::try_from(bytes.len()).map_err(|error| WriteError::Body(error.to_string()))?;
         let chunk = WireChunk::new(id, placed_at, index, Chunk { len, digest });
         match (stripe, layout.zip(hashes)) {
-            (Some(stripe), _) => {
-                if !Box::pin(store_in_vaults(stripe, chunk, bytes)).await? {
-                    // A command may name the body for this long.
-                    self.health.survey.lock().distrust(Duration::from_nanos(PLACEMENT_AGE_NS_MAX) * 2);
-                }
+            (Some(stripe), _) => Box::pin(self.store_in_vaults(stripe, chunk, bytes)).await?,
+            (None, Some((layout, hashes))) if layout.is_single_node() => {
+                Box::pin(self.store_on_disks(&layout, chunk, bytes, hashes)).await?;
             }
-            (None, Some((layout, hashes))) => {
-                let stored = Box::pin(self.store_shards(&layout, chunk, &bytes, hashes)).await?;
-                if !layout.is_safe(&[], &stored) {
-                    // Repair codes the chunk once all its members and disks work.
-                    if layout.is_single_node() {
-                        let pair = Box::pin(self.vault.put_pair(chunk.name(), bytes)).await;
-                        pair.map_err(|error| WriteError::Copies(error.to_string()))?;
-                    } else {
-                        self.store_on_members(chunk, bytes).await?;
-                    }
-                    Box::pin(self.withdraw_shards(chunk, &stored)).await;
-                    self.health.count(|counters| counters.uncoded_chunks += 1);
-                }
-            }
-            (None, None) => self.store_on_members(chunk, bytes).await?,
+            (None, None) if self.is_single_node() => self.store_here(chunk, bytes).await?,
+            (None, code) => Box::pin(self.store_on_members(chunk, bytes, code)).await?,
         }
         Ok(chunk.chunk)
     }
 
-    async fn store_on_members(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
-        let local = async {
-            self.vault.put_named(chunk.name(), bytes.clone()).await.map_err(|error| match error {
-                // With disks, the data directory's figures would mislead.
-                VaultError::Full(_) if self.vault.disks().is_empty() => self.host.disk_full(),
-                error @ (VaultError::Full(_) | VaultError::NoDisk(_)) => WriteError::Copies(error.to_string()),
-                error => WriteError::Body(error.to_string()),
-            })
+    async fn store_here(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
+        self.vault.put_named(chunk.name(), bytes).await.map_err(|error| match error {
+            // With disks, the data directory's figures would mislead.
+            VaultError::Full(_) if self.vault.disks().is_empty() => self.host.disk_full(),
+            error @ (VaultError::Full(_) | VaultError::NoDisk(_)) => WriteError::Copies(error.to_string()),
+            error => WriteError::Body(error.to_string()),
+        })
+    }
+
+    /// Writes copies or shards. If too few members can take shards, they get full copies, which repair codes later.
+    async fn store_on_members(
+        self: &Arc<Self>,
+        chunk: WireChunk,
+        bytes: Bytes,
+        code: Option<(Layout, BlockHashes)>,
+    ) -> Result<(), WriteError> {
+        let is_fetched = self.membership().logic < catalog::LOGIC_WITH_VAULTS;
+        if is_fetched {
+            self.store_here(chunk, bytes.clone()).await?;
+        }
+        let ((layout, hashes), len) = (code.unzip(), bytes.len());
+        let plan = self.member_plan(len, layout.as_ref().map(|layout| (layout, chunk.placement)));
+        let upload = Arc::new(MemberUpload {
+            blobs: self.clone(),
+            chunk,
+            bytes,
+            is_fetched,
+            hashes: Mutex::new(hashes),
+            shards: OnceCell::new(),
+            push: OnceLock::new(),
+            failures: Mutex::default(),
+        });
+        let holder = |one: &Candidate| Holder { history: self.hedging.of(one.member).writes, is_avoided: one.is_avoided };
+        let availability = |at: usize| self.availability(plan.candidates[at].member);
+        let put = |at: usize, shapes: Vec<Shape>| upload.clone().put(plan.candidates[at].member, shapes);
+        let (holders, budget, margin) = (plan.candidates.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
+        let written = Write { holders, plan: &plan, availability: &availability, put: &put, budget, len, margin }.run().await;
+        let (copies, shards) = plan.split(&written.stored);
+        let is_finished = written.unfinished.is_none();
+        self.finish_later(chunk.placement, written.unfinished);
+        if !written.is_safe {
+            return Err(upload.error(copies.len(), plan.copies));
+        }
+        if layout.as_ref().is_some_and(|layout| !layout.is_safe(&[], &shards)) {
+            // A late shard may still complete the code.
+            if is_finished {
+                Box::pin(self.withdraw_shards(chunk, &shards)).await;
+            }
+            self.health.count(|counters| counters.uncoded_chunks += 1);
+        }
+        Ok(())
+    }
+
+    /// Writes the pieces of the rule. A spare takes the piece of a vault that fails or is late; without one, the other vaults
+    /// get full copies. Repair restores the rule later.
+    async fn store_in_vaults(&self, stripe: &Stripe, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
+        let (plan, len) = (VaultPlan::new(stripe, chunk.placement), bytes.len());
+        let (whole, rule) = (bytes.clone(), (stripe.rule.data, stripe.rule.parity));
+        let shards = blocking(move || code::encode(&whole, rule)).await.map_err(|_| WriteError::Stopping)?;
+        let shards = shards.map_err(|error| WriteError::Body(error.to_string()))?;
+        let upload = Arc::new(VaultUpload { stripe: stripe.clone(), chunk, bytes, shards, failures: Mutex::default() });
+        let holder = |vault: &Arc<Handle>| {
+            let history = vault.histories().writes.clone();
+            Holder { is_avoided: history.is_lagging(), history }
         };
-        let membership = self.membership();
-        let needed = copies(membership.f, membership.members.len());
-        if needed == 1 {
-            return local.await;
+        let availability = |at: usize| stripe.vaults[at].trouble().map_or(Availability::Up, |_| Availability::Down);
+        let put = |at: usize, shapes: Vec<Shape>| upload.clone().put(at, shapes);
+        let (holders, budget, margin) = (stripe.vaults.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
+        let written = Write { holders, plan: &plan, availability: &availability, put: &put, budget, len, margin }.run().await;
+        if !written.is_safe {
+            return Err(upload.error());
         }
-        let mut others = self.links.links_to(&membership.members).into_iter();
-        if membership.logic < catalog::LOGIC_WITH_VAULTS {
-            // An older build cannot take a push, and fetches the chunk from this node's disk.
-            local.await?;
-            return replicate(&mut others, &encode(&Request::keep(chunk).request), needed - 1).await;
+        let is_exact = BTreeSet::from_iter(&written.stored) == BTreeSet::from_iter(&plan.wanted);
+        if !is_exact || written.unfinished.is_some() || !upload.failures.lock().is_empty() {
+            // A command may name the body for this long.
+            self.health.survey.lock().distrust(Duration::from_nanos(PLACEMENT_AGE_NS_MAX) * 2);
         }
-        let request = encode(&Request::push(chunk, bytes.clone()).request);
-        let (local, pushed) = tokio::join!(local, replicate(&mut others, &request, needed - 1));
-        let Err(error) = local else { return pushed };
-        // This member's disks may all be out of service while it serves, so one more member takes its copy.
-        if pushed.is_ok() && replicate(&mut others, &request, 1).await.is_ok() { Ok(()) } else { Err(error) }
+        self.finish_later(chunk.placement, written.unfinished);
+        Ok(())
     }
 }
 
-/// Sends a request to the first `needed` members, and to the next ones where one fails. They share one encoded copy of it.
-async fn replicate(
-    others: &mut std::vec::IntoIter<Arc<dyn Link>>,
-    request: &Bytes,
-    needed: usize,
-) -> Result<(), WriteError> {
-    let ask = |link: Arc<dyn Link>| {
-        let request = request.clone();
-        async move {
-            let sent = tokio::time::timeout(PUSH_TIMEOUT, link.request(request, 0)).await;
-            sent.unwrap_or_else(|_| Err(RequestFailed("no response".to_owned())))
+/// What the transfers of one chunk to the members share.
+struct MemberUpload {
+    blobs: Arc<Blobs>,
+    chunk: WireChunk,
+    bytes: Bytes,
+    /// An older build cannot take a push, and fetches the chunk from this node's disk.
+    is_fetched: bool,
+    hashes: Mutex<Option<BlockHashes>>,
+    shards: OnceCell<Vec<Contents>>,
+    /// The encoded request for a full copy.
+    push: OnceLock<Bytes>,
+    failures: Mutex<Vec<(ReplicaId, WriteError)>>,
+}
+
+impl MemberUpload {
+    fn put(self: Arc<Self>, member: ReplicaId, shapes: Vec<Shape>) -> Put {
+        Box::pin(async move {
+            let is_copy = shapes == [Shape::COPY];
+            let stored = if is_copy { self.put_copy(member).await } else { self.put_shards(member, shapes).await };
+            let Err(error) = stored else { return true };
+            tracing::debug!(%member, %error, "a member did not store its part of a chunk");
+            // Otherwise every upload would write shards, and withdraw them again.
+            if !is_copy && self.blobs.links.is_up(member) {
+                self.blobs.hedging.of(member).writes.note_failure();
+            }
+            self.failures.lock().push((member, error));
+            false
+        })
+    }
+
+    async fn put_copy(&self, member: ReplicaId) -> Result<(), WriteError> {
+        let (chunk, bytes) = (self.chunk, self.bytes.clone());
+        if member == self.blobs.replica {
+            return if self.is_fetched { Ok(()) } else { self.blobs.store_here(chunk, bytes).await };
         }
-    };
-    let mut asked: FuturesUnordered<_> = others.by_ref().take(needed).map(ask).collect();
-    let mut kept = 0;
-    let mut reason = "no other member can be reached".to_owned();
-    while let Some(answer) = asked.next().await {
-        match answer {
-            Ok(_) => kept += 1,
-            Err(error) => {
-                reason = error.to_string();
-                asked.extend(others.next().map(ask));
+        let link = self.blobs.links.link_to(member).ok_or_else(|| WriteError::Copies("it is unreachable".to_owned()))?;
+        let request = self.push.get_or_init(|| {
+            encode(&if self.is_fetched { Request::keep(chunk).request } else { Request::push(chunk, bytes).request })
+        });
+        match tokio::time::timeout(PUSH_TIMEOUT, link.request(request.clone(), 0)).await {
+            Ok(response) => response.map(drop).map_err(|error| WriteError::Copies(error.to_string())),
+            Err(_) => Err(WriteError::Copies("it does not respond".to_owned())),
+        }
+    }
+
+    async fn put_shards(&self, member: ReplicaId, shapes: Vec<Shape>) -> Result<(), WriteError> {
+        let Some(code) = shapes.first().map(|shape| shape.code()) else { return Ok(()) };
+        let encoded = self.shards.get_or_try_init(|| {
+            let hashes = self.hashes.lock().take();
+            self.blobs.encode(self.chunk, self.bytes.clone(), hashes, code)
+        });
+        let encoded = encoded.await?;
+        let own = shapes.into_iter().map(|shape| (shape, encoded[usize::from(shape.shard)].clone())).collect();
+        let (_, failure) = Box::pin(self.blobs.put_at(member, self.chunk, own, false)).await;
+        failure.map_or(Ok(()), |reason| Err(WriteError::Copies(reason)))
+    }
+
+    /// The error of this member's own disks if there is one, since it tells a full disk from an outage.
+    fn error(&self, stored: usize, needed: usize) -> WriteError {
+        let mut text = format!("{stored} members have stored it, and {needed} are required");
+        for (member, error) in self.failures.lock().iter() {
+            match error {
+                WriteError::Copies(reason) => text.push_str(&format!("; member {member}: {reason}")),
+                own => return own.clone(),
             }
         }
-        if kept == needed {
-            return Ok(());
-        }
+        WriteError::Copies(text)
     }
-    Err(WriteError::Copies(format!("{kept} other members have stored it, and {needed} are required: {reason}")))
 }
 
-/// Writes the pieces of the rule. Where a vault fails, a spare takes its piece; if the result would still not survive
-/// another failure, the working vaults get full copies. Repair restores the rule later. A vault that is only slow has not
-/// failed, and one that has failed is not tried again. Returns whether the chunk is stored just as the rule says.
-async fn store_in_vaults(stripe: &Stripe, chunk: WireChunk, bytes: Bytes) -> Result<bool, WriteError> {
-    let (wanted, spares) = stripe.assign(chunk.placement);
-    let mut attempt = Attempt { stripe, wanted, spares, stored: Vec::new(), failures: Vec::new() };
-    // A vault that is marked as down may be back, so it is tried before the write is refused.
-    while let Some(round) = attempt.next_round(false).or_else(|| attempt.next_round(true)) {
-        let failures_before = attempt.failures.len();
-        for (piece, result) in round.iter().zip(put_pieces(chunk, &round, &bytes, Some(stripe)).await?) {
-            match result {
-                Ok(()) => attempt.stored.push(piece.clone()),
-                Err(failure) => attempt.failures.push(failure),
+/// What the transfers of one chunk to the vaults share.
+struct VaultUpload {
+    stripe: Stripe,
+    chunk: WireChunk,
+    bytes: Bytes,
+    shards: Vec<Bytes>,
+    failures: Mutex<Vec<VaultFailure>>,
+}
+
+impl VaultUpload {
+    fn put(self: Arc<Self>, vault: usize, shapes: Vec<Shape>) -> Put {
+        Box::pin(async move {
+            for shape in shapes {
+                let plain = if shape == Shape::COPY { &self.bytes } else { &self.shards[usize::from(shape.shard)] };
+                let stored = self.stripe.vaults[vault].put(self.chunk, shape, plain.clone(), Some(&self.stripe)).await;
+                if let Err(failure) = stored {
+                    self.failures.lock().push(failure);
+                    return false;
+                }
             }
-        }
-        if attempt.failures.len() == failures_before {
-            let Attempt { wanted, stored, failures, .. } = &attempt;
-            return Ok(failures.is_empty() && wanted.iter().all(|piece| has(stored, piece)));
-        }
+            true
+        })
     }
-    if attempt.failures.iter().any(|failure| matches!(failure.source, ExternalError::Stalled(_))) {
-        return Err(WriteError::SlowDown("the link to a vault is too slow"));
+
+    fn error(&self) -> WriteError {
+        let mut failures = self.failures.lock().clone();
+        if failures.iter().any(|failure| matches!(failure.source, ExternalError::Stalled(_))) {
+            return WriteError::SlowDown("the link to a vault is too slow");
+        }
+        failures.extend(self.stripe.vaults.iter().filter_map(|vault| vault.outage()));
+        let reasons: BTreeSet<String> = failures.iter().map(ToString::to_string).collect();
+        WriteError::Vaults(reasons.into_iter().collect::<Vec<_>>().join("; "))
     }
-    attempt.failures.extend(stripe.vaults.iter().filter_map(|vault| vault.outage()));
-    let reasons: std::collections::BTreeSet<String> = attempt.failures.iter().map(ToString::to_string).collect();
-    Err(WriteError::Vaults(reasons.into_iter().collect::<Vec<_>>().join("; ")))
 }
 
-struct Attempt<'a> {
+/// The rule for one chunk in the vaults of a stripe.
+struct VaultPlan<'a> {
     stripe: &'a Stripe,
-    wanted: Vec<Piece>,
-    spares: Vec<Arc<Handle>>,
-    stored: Vec<Piece>,
-    failures: Vec<VaultFailure>,
+    wanted: Vec<hedge::Piece>,
+    spares: Vec<usize>,
 }
 
-impl Attempt<'_> {
-    /// Pieces that make the chunk safe together with the stored ones; `None` if the usable vaults do not suffice.
-    fn next_round(&self, tries_down: bool) -> Option<Vec<Piece>> {
-        let is_usable = |vault: &Arc<Handle>| {
-            (tries_down || vault.trouble().is_none())
-                && self.failures.iter().all(|failure| failure.vault != vault.name())
-        };
-        let is_safe = |round: &[Piece]| self.stripe.is_safe(&[&self.stored[..], round].concat());
-        let is_unused = |vault: &&Arc<Handle>| !self.stored.iter().any(|(used, _)| Arc::ptr_eq(used, vault));
-        let mut spares = self.spares.iter().filter(is_unused).filter(|vault| is_usable(vault));
-        let is_stored = |(vault, shape): &&Piece| {
-            self.stored.iter().any(|(used, done)| done == shape && (shape.data > 1 || Arc::ptr_eq(used, vault)))
-        };
-        let place =
-            |(vault, shape): &Piece| Some((if is_usable(vault) { vault } else { spares.next()? }.clone(), *shape));
-        let round: Vec<Piece> = self.wanted.iter().filter(|piece| !is_stored(piece)).filter_map(place).collect();
-        if is_safe(&round) {
-            return Some(round);
-        }
-        let mut copies = Vec::new();
-        let usable = self.stripe.vaults.iter().filter(|vault| is_usable(vault));
-        for copy in usable.map(|vault| (vault.clone(), Shape::COPY)).filter(|copy| !has(&self.stored, copy)) {
-            copies.push(copy);
-            if is_safe(&copies) {
-                return Some(copies);
-            }
-        }
-        None
+impl<'a> VaultPlan<'a> {
+    fn new(stripe: &'a Stripe, body: PlacementId) -> Self {
+        let index = |vault: &Arc<Handle>| stripe.vaults.iter().position(|other| Arc::ptr_eq(other, vault));
+        let (wanted, spares) = stripe.assign(body);
+        let wanted = wanted.iter().filter_map(|(vault, shape)| Some((index(vault)?, *shape))).collect();
+        Self { stripe, wanted, spares: spares.iter().filter_map(index).collect() }
     }
 }
 
-/// Encodes a verified chunk and writes these pieces of it concurrently. Returns one result for each. With a `stripe`, does
-/// not wait for a hung vault that the stripe can do without.
+impl Plan for VaultPlan<'_> {
+    fn assign(&self, usable: &[bool]) -> Vec<hedge::Piece> {
+        let mut spares = self.spares.iter().filter(|at| usable[**at]);
+        self.wanted.iter().filter_map(|(at, shape)| Some((if usable[*at] { *at } else { *spares.next()? }, *shape))).collect()
+    }
+
+    fn tolerance(&self, pieces: &[hedge::Piece]) -> Option<Tolerance> {
+        let pieces: Vec<Piece> = pieces.iter().map(|(at, shape)| (self.stripe.vaults[*at].clone(), *shape)).collect();
+        let regions = survived(pieces.iter().map(|(vault, shape)| (vault.region(), *shape)))?;
+        self.stripe.is_safe(&pieces).then_some(Tolerance { holders: tolerance(&pieces)?, regions })
+    }
+}
+
+/// Encodes a verified chunk and writes these pieces of it concurrently. Returns one result for each.
 pub(crate) async fn put_pieces(
     chunk: WireChunk,
     pieces: &[Piece],
     bytes: &Bytes,
-    stripe: Option<&Stripe>,
 ) -> Result<Vec<Result<(), VaultFailure>>, WriteError> {
     let (shapes, bytes): (Vec<Shape>, _) = (pieces.iter().map(|(_, shape)| *shape).collect(), bytes.clone());
     let cut = blocking(move || {
@@ -217,6 +295,6 @@ pub(crate) async fn put_pieces(
     });
     let plain = cut.await.map_err(|_| WriteError::Stopping)?.map_err(|error| WriteError::Body(error.to_string()))?;
     let puts: Vec<_> =
-        pieces.iter().zip(plain).map(|((vault, shape), plain)| vault.put(chunk, *shape, plain, stripe)).collect();
+        pieces.iter().zip(plain).map(|((vault, shape), plain)| vault.put(chunk, *shape, plain, None)).collect();
     Ok(join_all(puts).await)
 }

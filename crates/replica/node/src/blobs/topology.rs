@@ -39,6 +39,7 @@ fn score(body: PlacementId, holder: &[u8]) -> [u8; 32] {
 }
 
 /// A placement rule with its vaults looked up.
+#[derive(Clone)]
 pub(crate) struct Stripe {
     pub(crate) rule: Rule,
     pub(crate) vaults: Vec<Arc<Handle>>,

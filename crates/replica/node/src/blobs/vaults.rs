@@ -22,6 +22,7 @@ use types::storage::VaultState;
 
 use super::admission::{Gate, VaultLimit};
 use super::backup::Backup;
+use super::hedging::Histories;
 use super::topology::Stripe;
 use crate::host::Host;
 use crate::host::folder::{MARKED, RESTORED, write_durably};
@@ -136,6 +137,7 @@ struct Shared {
     /// Whether the first check has ended.
     is_checked: watch::Sender<bool>,
     seen: Mutex<Seen>,
+    histories: Histories,
 }
 
 #[derive(Default)]
@@ -160,7 +162,7 @@ impl Handle {
         let place = format!("{}\n{}\n{}", row.spec.url, row.spec.endpoint.as_deref().unwrap_or_default(), row.folder);
         let marked_file = host.config.data.join(MARKED).join(blake3::hash(place.as_bytes()).to_hex().as_str());
         let seen = Mutex::new(Seen { was_marked: marked_file.exists(), ..Seen::default() });
-        let shared = Arc::new(Shared { connection, is_checked: watch::Sender::new(false), seen });
+        let shared = Arc::new(Shared { connection, is_checked: watch::Sender::new(false), seen, histories: Histories::default() });
         Self { is_remote: row.spec.region != host.config.region, row, key, marked_file, shared }
     }
 
@@ -195,10 +197,14 @@ impl Handle {
         matches!(self.shared.seen.lock().down, Some((_, ExternalError::Unrecognised(_))))
     }
 
-    /// Sorts working vaults first, then those in this node's region, then the fastest.
-    pub(crate) fn distance(&self) -> (bool, bool, Duration) {
+    pub(crate) fn histories(&self) -> &Histories {
+        &self.shared.histories
+    }
+
+    /// Sorts working vaults first, then those that do not lag, then those in this node's region, then the fastest.
+    pub(crate) fn distance(&self) -> (bool, bool, bool, Duration) {
         let seen = self.shared.seen.lock();
-        (seen.down.is_some(), self.is_remote, seen.latency)
+        (seen.down.is_some(), self.histories().reads.is_lagging(), self.is_remote, seen.latency)
     }
 
     /// Records a read that took so long, or was abandoned after so long.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use bodies::chunk::{PlacedBody, WireChunk, content_digest, inline, inline_encrypted};
-use bodies::grant::{ChunkGrant, KeyBytes};
+use bodies::grant::{ChunkGrant, KeyBytes, LateVault};
 use bodies::keys::BodyKey;
 use bodies::shards::allocated_len;
 use bytes::Bytes;
@@ -192,7 +192,7 @@ impl BodyWriter {
             Box::pin(self.renew()).await?;
         }
         let chunk = WireChunk::new(self.id, self.placed_at, index, chunk);
-        let grant = self.stripe.as_ref().and_then(|stripe| stripe.grant_write(chunk));
+        let grant = self.stripe.as_ref().and_then(|stripe| stripe.grant_write(chunk, self.blobs.slow_margin().is_zero()));
         let watch = |stripe: Arc<Stripe>| async move {
             let (pieces, _) = stripe.assign(chunk.placement);
             let watches: Vec<_> = pieces.iter().map(|(vault, _)| vault.watch_gateway(&stripe)).collect();
@@ -212,6 +212,13 @@ impl BodyWriter {
         self.launched = self.launched.checked_add(1).ok_or_else(too_many_chunks)?;
         self.chunks.push(chunk);
         Ok(())
+    }
+
+    /// Makes writes avoid a vault that was late for a gateway, until a probe is on time.
+    pub fn note_late(&self, late: &LateVault) {
+        if let Some(vault) = self.stripe.iter().flat_map(|stripe| &stripe.vaults).find(|vault| vault.name() == late.name) {
+            vault.histories().writes.note_reported(late.len as usize, Duration::from_millis(late.usual_ms.into()));
+        }
     }
 
     /// Stores a chunk that a gateway has encrypted already.

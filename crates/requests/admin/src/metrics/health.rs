@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use node::{DiskStatus, HealthStatus, VaultStatus};
+use node::{DiskStatus, HealthStatus, HedgeCounts, Hedges, VaultStatus};
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
@@ -126,6 +126,23 @@ pub(crate) fn encode(health: &HealthStatus, encoder: &mut DescriptorEncoder<'_>)
     }
     encode_each(&OF_VAULT, &health.vaults, ("vault", |vault| vault.name.clone()), encoder)?;
     encode_each(&OF_DISK, &health.disks, ("disk", |disk| disk.path.clone()), encoder)
+}
+
+pub(crate) fn encode_hedges(hedges: &Hedges, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    const OF_DIRECTION: [Row<(&str, HedgeCounts)>; 4] = [
+        ("chunk_hedges", Counter, "Late transfers that got a second candidate", |of| Some(of.1.started)),
+        ("chunk_hedges_won", Counter, "Late transfers that their hedge overtook", |of| Some(of.1.won)),
+        ("chunk_hedges_refused", Counter, "Late transfers that found the budget exhausted", |of| Some(of.1.refused)),
+        ("chunk_probes", Counter, "Additional pieces sent to a holder that is avoided", |of| Some(of.1.probes)),
+    ];
+    const OF_MEMBER: Row<(types::ReplicaId, bool)> =
+        ("member_bodies_lagging", Gauge, "Whether transfers of bodies avoid the member", |of| Some(of.1.into()));
+    const OF_LAGGING_VAULT: Row<(String, bool)> =
+        ("vault_lagging", Gauge, "Whether transfers avoid the vault because it is slow", |of| Some(of.1.into()));
+    let directions = [("read", hedges.reads), ("write", hedges.writes)];
+    encode_each(&OF_DIRECTION, &directions, ("direction", |of| of.0.to_owned()), encoder)?;
+    encode_each(&[OF_MEMBER], &hedges.members, ("member", |of| of.0.0.to_string()), encoder)?;
+    encode_each(&[OF_LAGGING_VAULT], &hedges.vaults, ("vault", |of| of.0.clone()), encoder)
 }
 
 fn encode_each<T>(

@@ -77,6 +77,7 @@ impl Collector for NodeCollector {
         autopilot::encode(&status.autopilot, &mut encoder)?;
         groups::encode(&self.0, &status, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;
+        health::encode_hedges(&self.0.hedges(), &mut encoder)?;
         jobs::encode(&self.0.jobs(), &mut encoder)?;
         peers::encode(&self.0, &status, &mut encoder)?;
         redundancy::encode(&self.0, &status, &mut encoder)?;

@@ -65,6 +65,7 @@ impl Server {
         let folder = folder();
         let config = NodeConfig {
             lifecycle_every: std::time::Duration::from_millis(50),
+            storage: testkit::requests::config(&folder).storage,
             ..NodeConfig::new(folder.path().join("data"))
         };
         let node = Node::start(config).unwrap();

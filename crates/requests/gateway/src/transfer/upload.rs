@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bodies::chunk::describe_chunk;
 use bodies::direct::DirectVaults;
-use bodies::grant::{ChunkGrant, KeyBytes};
+use bodies::grant::{ChunkGrant, KeyBytes, LateVault};
 use bytes::{Bytes, BytesMut};
 use s3s::{S3Error, S3Result};
 use s3wire::body::{DigestChoice, Hasher, Inbound, Keystream, Payload};
@@ -73,6 +73,8 @@ impl Worker {
     }
 }
 
+type DirectWrite = JoinHandle<Result<(), Option<LateVault>>>;
+
 /// Cuts a body of `len` bytes into chunks, and stores them in order.
 struct Chunks<'a> {
     channel: &'a mut Channel,
@@ -83,7 +85,7 @@ struct Chunks<'a> {
     offset: u64,
     filling: BytesMut,
     /// Announced chunks, each with the task that writes it to the vaults, if there is one.
-    pending: VecDeque<(Bytes, Option<JoinHandle<bool>>)>,
+    pending: VecDeque<(Bytes, Option<DirectWrite>)>,
 }
 
 impl Chunks<'_> {
@@ -141,10 +143,14 @@ impl Chunks<'_> {
         while self.pending.len() > left
             && let Some((bytes, task)) = self.pending.pop_front()
         {
-            let is_stored = match task {
-                Some(task) => task.await.unwrap_or(false),
-                None => false,
+            let written = match task {
+                Some(task) => task.await.unwrap_or(Err(None)),
+                None => Err(None),
             };
+            let is_stored = written.is_ok();
+            if let Err(Some(late)) = written {
+                self.channel.send(UploadCall::Late(late)).await?;
+            }
             self.channel.send(if is_stored { UploadCall::Stored } else { UploadCall::Store(bytes) }).await?;
         }
         Ok(())

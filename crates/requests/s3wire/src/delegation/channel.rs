@@ -93,6 +93,9 @@ pub enum UploadCall {
     /// The next signatures of an aws-chunked body, for the member to verify.
     #[n(6)]
     Signatures(#[n(0)] Vec<ClaimedSignature>),
+    /// Why the gateway is about to send the oldest pending chunk, although it had a grant.
+    #[n(7)]
+    Late(#[n(0)] bodies::grant::LateVault),
 }
 
 /// Where an announced chunk is to be stored.

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bodies::hedge::Availability;
 use driver::admission::{Flow, LOCAL_ROUND_TRIP_NS, Sample, Window};
 use parking_lot::Mutex;
 use types::limits::CHUNK_LEN;
 
 use super::{Admitted, Gate, Limit, Stored};
 use crate::blobs::Blobs;
-use crate::blobs::topology::copies;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::net::Link;
@@ -42,16 +42,17 @@ impl Blobs {
         len: usize,
         bucket: &str,
     ) -> Result<Option<Admitted<LinkLimit>>, WriteError> {
-        let membership = self.membership();
-        let (others, len) = match self.layout(bucket) {
-            // Any member may get a shard, so the farthest one that is up sets the pace.
+        let mut plan = self.member_plan(len, None);
+        plan.candidates.sort_by_key(|one| (one.availability, one.is_avoided));
+        let (holders, len) = match self.layout(bucket) {
+            // Any member may get a shard, so the farthest one that is in use sets the pace.
             Ok(Some(layout)) => {
-                let up = membership.members.iter().filter(|member| self.links.is_up(**member));
-                (up.count(), len / usize::from(layout.code.0))
+                let used = plan.candidates.iter().filter(|one| one.availability == Availability::Up && !one.is_avoided);
+                (used.count().max(plan.copies), len / usize::from(layout.code.0))
             }
-            _ => (copies(membership.f, membership.members.len()).saturating_sub(1), len),
+            _ => (plan.copies, len),
         };
-        let farthest = self.links.links_to(&membership.members).into_iter().take(others).next_back();
+        let farthest = plan.candidates.iter().take(holders).rev().find_map(|one| self.links.link_to(one.member));
         let Some(gate) = farthest.and_then(|link| self.admission.gate(&link)) else { return Ok(None) };
         let admitted = gate.enter(flow, len as u64, WAIT_MAX).await;
         admitted.map(Some).ok_or_else(|| {

@@ -20,6 +20,7 @@ impl Blobs {
         let checked = |shape: WireShape| shape.shard().ok_or(ChunkError::Mismatch);
         Ok(match request {
             ShardRequest::Put(chunk, shape, bytes, is_repair, _) => {
+                let _writing = self.permit_push(chunk)?;
                 let stored = self.keep_shards(chunk, vec![(checked(shape)?, bytes.into())], is_repair).await?;
                 stored.into_iter().collect::<Result<(), _>>().map(|()| Bytes::new())?
             }

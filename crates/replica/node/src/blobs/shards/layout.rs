@@ -133,6 +133,12 @@ impl Layout {
         tolerance(&members, copies, shards) >= Some(self.required)
     }
 
+    /// The failures of regions that these copies and shards survive.
+    pub(crate) fn regions_survived(&self, held: impl Iterator<Item = Shard>) -> Option<usize> {
+        let region = |member: ReplicaId| self.members.iter().find(|(other, _)| *other == member).map(|(_, name)| name);
+        survival::survived(held.map(|(member, shape)| (region(member), shape)))
+    }
+
     /// The member with the fewest shards; among those, one in the region with the fewest.
     fn least_loaded(&self, loads: &[usize], scores: &[Scores], among: impl Iterator<Item = usize>) -> Option<usize> {
         let in_region = |at: usize| -> usize {

@@ -22,7 +22,6 @@ use super::Blobs;
 use crate::net::RequestFailed;
 use crate::net::requests::{Ask, AskError, Request, Response};
 
-pub(super) use write::SlowMembers;
 pub(crate) use write::Written;
 
 /// A shard of a chunk on one member.

@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::time::Duration;
 
 use bodies::chunk::WireChunk;
-use bodies::hedge::{Source, hedged};
+use bodies::hedge::{Availability, LATE_MIN, Source, hedged, unless_late};
 use bodies::{range, shards};
 use bytes::Bytes;
 use futures::future::{FutureExt as _, join_all, try_join_all};
@@ -19,11 +18,11 @@ use types::ReplicaId;
 use super::Shard;
 use super::layout::are_enough;
 use crate::blobs::Blobs;
-use crate::blobs::fetch::{Failures, HEDGE_MIN};
+use crate::blobs::fetch::Failures;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{AskError, Raw, ShardRequest};
 
-/// Round trips count in steps of this length. Within a step, data shards come first, because they need no decoding.
+/// Response times count in steps of this length. Within a step, data shards come first, because they need no decoding.
 const DISTANCE_STEP_MS: u128 = 10;
 
 impl Blobs {
@@ -77,7 +76,7 @@ impl Blobs {
         loop {
             // With enough shards, a silent member is not waited for, unless they turn out to be unreadable.
             let is_ready = found.len() > tried && are_enough(&found);
-            let wait = if is_ready { HEDGE_MIN } else { super::REQUEST_TIMEOUT };
+            let wait = if is_ready { LATE_MIN } else { super::REQUEST_TIMEOUT };
             match tokio::time::timeout(wait, asked.next()).await {
                 Ok(Some((node, Ok(located)))) => {
                     found.extend(located.shapes.iter().filter_map(|shape| Some((node, shape.shard()?))));
@@ -110,8 +109,8 @@ impl Blobs {
         shards.iter().for_each(|shard| codes.entry(shard.1.code()).or_default().push(*shard));
         for mut shards in codes.into_values().filter(|shards| are_enough(shards)) {
             shards.sort_by_cached_key(|(member, shape)| {
-                let steps = self.round_trip_to(*member).as_millis() / DISTANCE_STEP_MS;
-                (!self.is_up(*member), steps, shape.shard >= shape.data, *member != self.replica)
+                let (availability, response_time) = self.source_rank(*member);
+                (availability, response_time.as_millis() / DISTANCE_STEP_MS, shape.shard >= shape.data, *member != self.replica)
             });
             if let Some(blocks) = blocks
                 && let Some(bytes) = self.read_blocks(chunk, blocks, &shards, failures).await
@@ -129,14 +128,14 @@ impl Blobs {
     async fn decode_shards(&self, chunk: WireChunk, shards: &[Shard], failures: &Failures) -> Option<Bytes> {
         let sources = || shards.iter().map(|shard| self.shard_source(chunk, *shard, None, failures));
         let needed = shards.first()?.1.data.into();
-        let first = hedged(sources().collect(), needed, |one, other| one.0 == other.0).await?;
+        let first = hedged(&self.hedging.reads, sources().collect(), needed, |one, other| one.0 == other.0).await?;
         let uses_parity = first.iter().any(|(shape, _)| shape.shard >= shape.data);
         self.health.count(|counters| counters.decoded_chunks += u64::from(uses_parity));
         if let Some(bytes) = blocking(move || shards::decode(chunk.chunk, &first)).await.ok()? {
             return Some(bytes);
         }
         tracing::warn!(shard = %chunk.piece(shards[0].1), "shards with valid checksums do not give their chunk");
-        let mut all: Vec<_> = join_all(sources().map(|(_, read)| read)).await.into_iter().flatten().collect();
+        let mut all: Vec<_> = join_all(sources().map(|source| source.read)).await.into_iter().flatten().collect();
         let mut seen = BTreeSet::new();
         all.retain(|(shape, _)| seen.insert(*shape));
         blocking(move || shards::decode(chunk.chunk, &all)).await.ok()?
@@ -154,9 +153,14 @@ impl Blobs {
         let read_part = |number: usize| async move {
             let holder = shards.iter().find(|(_, shape)| usize::from(shape.shard) == number).ok_or(())?;
             let wanted = blocks.start.saturating_sub(number * len)..(blocks.end - number * len).min(len);
-            let (hedge, read) = self.shard_source(chunk, *holder, Some(wanted.clone()), failures);
-            // A slow data shard is hedged by decoding the chunk from the other shards.
-            let (_, mut bytes) = tokio::time::timeout(hedge * 8, read).await.ok().flatten().ok_or(())?;
+            // The other shards stand in for a slow data shard, if enough of them are quick.
+            let is_quick = |member: ReplicaId| self.source_rank(member).0 == Availability::Up;
+            if !is_quick(holder.0) && shards.iter().filter(|shard| is_quick(shard.0)).count() >= usize::from(holder.1.data) {
+                return Err(());
+            }
+            let mut source = self.shard_source(chunk, *holder, Some(wanted.clone()), failures);
+            source.late_after += self.slow_margin();
+            let (_, mut bytes) = unless_late(&self.hedging.reads, source, chunk.chunk.len as usize).await.ok_or(())?;
             Ok::<_, ()>((bytes.split_to(wanted.len()), bytes))
         };
         let parts = try_join_all((blocks.start / len..blocks.end.div_ceil(len)).map(read_part)).await.ok()?;
@@ -182,11 +186,7 @@ impl Blobs {
             let Raw(bytes) = read.map_err(|error| note_outage(failures, member, &error)).ok()?;
             (bytes.len() == len).then_some((shape, bytes))
         };
-        (HEDGE_MIN + self.round_trip_to(member) * 3, read.boxed())
-    }
-
-    fn round_trip_to(&self, member: ReplicaId) -> Duration {
-        self.links.link_to(member).and_then(|link| link.round_trip()).unwrap_or_default()
+        Source::new(self.hedging.of(member).reads, len, self.source_rank(member).1 * 2, read.boxed())
     }
 }
 

@@ -8,8 +8,6 @@ use bodies::range::BlockHashes;
 use bodies::shards;
 use bytes::Bytes;
 use futures::future::join_all;
-use futures::stream::{FuturesUnordered, StreamExt as _};
-use parking_lot::Mutex;
 use store::external::Shape;
 use store::vault::Contents;
 use tokio::time::Instant;
@@ -24,17 +22,8 @@ use crate::host::lifetime::blocking;
 use crate::net::repair::DiscardOrder;
 use crate::net::requests::ShardRequest;
 
-/// Once another member has stored its shard, an upload waits this long for the rest, plus three times what that took.
-const STRAGGLER_WAIT: Duration = Duration::from_secs(10);
-/// For this long afterwards, uploads do without a member that was too slow or did not store its shard.
-const AVOID_FOR: Duration = Duration::from_secs(30);
 /// An order to remove the shards of an incomplete write expires after this time.
 const WITHDRAW_WITHIN_NS: u64 = 5_000_000_000;
-
-/// When each member last delayed or failed an upload. Full copies need only the nearest members, so without this a member with
-/// a hung disk would delay every coded upload and no other.
-#[derive(Default)]
-pub(in crate::blobs) struct SlowMembers(Mutex<BTreeMap<ReplicaId, Instant>>);
 
 /// The shards that were stored, and why some members did not store theirs.
 #[derive(Default)]
@@ -43,60 +32,29 @@ pub(crate) struct Written {
     pub(crate) failures: BTreeMap<ReplicaId, String>,
 }
 
-impl SlowMembers {
-    fn note(&self, member: ReplicaId) {
-        self.0.lock().insert(member, Instant::now());
-    }
-
-    fn current(&self) -> BTreeSet<ReplicaId> {
-        let mut members = self.0.lock();
-        members.retain(|_, since| since.elapsed() < AVOID_FOR);
-        members.keys().copied().collect()
-    }
-}
-
 impl Blobs {
-    /// Stores a new chunk as shards. Returns those that were stored, which may be too few to make it safe.
-    pub(in crate::blobs) async fn store_shards(
+    /// Stores a new chunk as shards on the disks of a single node or, if too few of them work, as two copies.
+    pub(in crate::blobs) async fn store_on_disks(
         &self,
         layout: &Layout,
         chunk: WireChunk,
-        bytes: &Bytes,
+        bytes: Bytes,
         hashes: BlockHashes,
-    ) -> Result<Vec<Shard>, WriteError> {
-        let mut avoided = self.slow_members.current();
-        let disks = self.vault.disks_with_space();
-        if disks == 0 {
-            avoided.insert(self.replica);
+    ) -> Result<(), WriteError> {
+        let (mut shards, mut stored) = (layout.assign(chunk.placement), Vec::new());
+        shards.truncate(self.vault.disks_with_space());
+        if layout.is_safe(&[], &shards) {
+            let encoded = self.encode(chunk, bytes.clone(), Some(hashes), layout.code).await?;
+            stored = self.put_shards(chunk, &shards, &encoded, false).await.stored;
         }
-        let plan = |avoided: &BTreeSet<ReplicaId>| {
-            layout.plan(chunk.placement, |member| self.is_up(member) && !avoided.contains(&member))
-        };
-        let mut round = plan(&avoided);
-        if layout.is_single_node() {
-            round.truncate(disks);
+        if !layout.is_safe(&[], &stored) {
+            // Repair codes the chunk once all disks work.
+            let pair = Box::pin(self.vault.put_pair(chunk.name(), bytes)).await;
+            pair.map_err(|error| WriteError::Copies(error.to_string()))?;
+            Box::pin(self.withdraw_shards(chunk, &stored)).await;
+            self.health.count(|counters| counters.uncoded_chunks += 1);
         }
-        if !layout.is_safe(&[], &round) {
-            return Ok(Vec::new());
-        }
-        let (encoded, mut stored) = (self.encode(chunk, bytes.clone(), Some(hashes), layout.code).await?, Vec::new());
-        loop {
-            let written = self.put_shards(chunk, &round, &encoded, false).await;
-            stored.extend(written.stored);
-            if written.failures.is_empty() {
-                return Ok(stored);
-            }
-            tracing::debug!(failures = ?written.failures, "some members did not store their shards");
-            for member in written.failures.keys().filter(|member| **member != self.replica && self.is_up(**member)) {
-                self.slow_members.note(*member);
-            }
-            avoided.extend(written.failures.into_keys());
-            round = plan(&avoided);
-            round.retain(|shard| !stored.contains(shard));
-            if !layout.is_safe(&[], &[&stored[..], &round].concat()) {
-                return Ok(stored);
-            }
-        }
+        Ok(())
     }
 
     /// Removes the shards of an incomplete write, after full copies have replaced them. A fenced member keeps its shard.
@@ -149,7 +107,7 @@ impl Blobs {
     }
 
     /// All shards of a chunk whose digest this node has computed or verified.
-    async fn encode(
+    pub(in crate::blobs) async fn encode(
         &self,
         chunk: WireChunk,
         bytes: Bytes,
@@ -173,32 +131,18 @@ impl Blobs {
         for (member, shape) in shards {
             by_member.entry(*member).or_default().push((*shape, encoded[usize::from(shape.shard)].clone()));
         }
-        let mut pending: BTreeSet<ReplicaId> = by_member.keys().copied().collect();
         let put = |(member, own)| async move { (member, self.put_at(member, chunk, own, is_repair).await) };
-        let mut puts: FuturesUnordered<_> = by_member.into_iter().map(put).collect();
-        let (began, mut deadline, mut written) = (Instant::now(), None, Written::default());
-        loop {
-            let next = match deadline {
-                Some(deadline) => tokio::time::timeout_at(deadline, puts.next()).await.ok().flatten(),
-                None => puts.next().await,
-            };
-            let Some((member, (shapes, failure))) = next else { break };
-            if !is_repair && failure.is_none() && member != self.replica {
-                deadline = deadline.or(Some(Instant::now() + STRAGGLER_WAIT + began.elapsed() * 3));
-            }
-            pending.remove(&member);
+        let puts: Vec<_> = by_member.into_iter().map(put).collect();
+        let mut written = Written::default();
+        for (member, (shapes, failure)) in join_all(puts).await {
             written.stored.extend(shapes.into_iter().map(|shape| (member, shape)));
             written.failures.extend(failure.map(|failure| (member, failure)));
-        }
-        for member in pending {
-            self.slow_members.note(member);
-            written.failures.insert(member, "it is too slow".to_owned());
         }
         written
     }
 
     /// Returns the shards that a member has stored, and why it did not store the others.
-    async fn put_at(
+    pub(in crate::blobs) async fn put_at(
         &self,
         member: ReplicaId,
         chunk: WireChunk,

@@ -344,7 +344,7 @@ impl<'a> Mender<'a> {
             Err(_) => return self.keep_suspect(chunk),
         };
         let Ok(Some(_permit)) = self.group.blobs.permit_rewrite(chunk).await else { return };
-        let results = match put_pieces(chunk, &missing, &bytes, None).await {
+        let results = match put_pieces(chunk, &missing, &bytes).await {
             Ok(results) => results,
             Err(error) => return self.findings.lock().problem(&error),
         };

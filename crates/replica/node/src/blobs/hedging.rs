@@ -1,0 +1,125 @@
+//! This node's state for [`bodies::hedge`]: the histories of the members, the budgets, and writes that outlive their upload.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bodies::hedge::{Availability, Budget, History};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use types::ReplicaId;
+use types::object::PlacementId;
+
+use super::Blobs;
+use super::holders::{Candidate, MemberPlan};
+use super::pins::Pins;
+use super::shards::layout::Layout;
+use super::topology::copies;
+
+/// Chunks whose surplus transfers continue in the background. Each keeps its bytes in memory; further ones are cancelled.
+const UNFINISHED_MAX: usize = 4;
+
+pub(crate) struct Hedging {
+    pub(crate) reads: Budget,
+    pub(crate) writes: Budget,
+    /// The bodies with a write that their upload may not be waiting for. An erasure must wait for it.
+    pub(super) writing: Arc<Pins>,
+    /// One entry for each node that this process has had a link to, and for this node.
+    members: Mutex<BTreeMap<ReplicaId, Histories>>,
+    unfinished: Arc<Semaphore>,
+}
+
+/// The histories of one member or vault.
+#[derive(Clone, Default)]
+pub(crate) struct Histories {
+    pub(crate) reads: History,
+    pub(crate) writes: History,
+}
+
+impl Histories {
+    pub(crate) fn is_lagging(&self) -> bool {
+        self.reads.is_lagging() || self.writes.is_lagging()
+    }
+}
+
+impl Hedging {
+    pub(super) fn new() -> Self {
+        Self {
+            reads: Budget::default(),
+            writes: Budget::default(),
+            writing: Arc::default(),
+            members: Mutex::default(),
+            unfinished: Arc::new(Semaphore::new(UNFINISHED_MAX)),
+        }
+    }
+
+    pub(crate) fn of(&self, member: ReplicaId) -> Histories {
+        self.members.lock().entry(member).or_default().clone()
+    }
+}
+
+impl Blobs {
+    /// Whether the measure says that a member is slow or stalled.
+    pub(crate) fn is_slow(&self, member: ReplicaId) -> bool {
+        let measure = self.links.measure_of(member);
+        measure.is_stalled() || (measure.is_slow() && Duration::from_nanos(measure.delay_ns) >= self.slow_margin())
+    }
+
+    pub(super) fn slow_margin(&self) -> Duration {
+        self.host.config.storage.slow_margin
+    }
+
+    /// This node is always up: if its link or its cores are slow, other holders only take longer.
+    pub(super) fn availability(&self, member: ReplicaId) -> Availability {
+        if member == self.replica {
+            Availability::Up
+        } else if !self.links.is_up(member) || self.links.measure_of(member).is_stalled() {
+            Availability::Down
+        } else if self.is_slow(member) {
+            Availability::Slow
+        } else {
+            Availability::Up
+        }
+    }
+
+    /// Sorts the members that a read should ask first to the front.
+    pub(super) fn source_rank(&self, member: ReplicaId) -> (Availability, Duration) {
+        let by_history = if self.hedging.of(member).is_lagging() { Availability::Slow } else { Availability::Up };
+        (self.availability(member).max(by_history), self.response_time(member).unwrap_or_default())
+    }
+
+    /// The plan for a chunk of `len` bytes on the present members.
+    pub(super) fn member_plan<'a>(&self, len: usize, code: Option<(&'a Layout, PlacementId)>) -> MemberPlan<'a> {
+        let candidate = |member: &ReplicaId| {
+            let (writes, is_local) = (self.hedging.of(*member).writes, *member == self.replica);
+            let is_full = is_local && code.is_some() && self.vault.disks_with_space() == 0;
+            Candidate {
+                member: *member,
+                is_local,
+                availability: if is_full { Availability::Down } else { self.availability(*member) },
+                response_time: self.response_time(*member),
+                write_time: writes.established(len),
+                is_avoided: writes.is_lagging(),
+            }
+        };
+        let membership = self.membership();
+        let copies = copies(membership.f, membership.members.len());
+        MemberPlan::new(membership.members.iter().map(candidate).collect(), copies, code, self.slow_margin())
+    }
+
+    /// Lets the transfers that an upload no longer needs run to their end. Repair removes the surplus.
+    pub(super) fn finish_later(&self, body: PlacementId, transfers: Option<BoxFuture<'static, ()>>) {
+        let Some(transfers) = transfers else { return };
+        let Ok(permit) = self.hedging.unfinished.clone().try_acquire_owned() else { return };
+        let (host, pin) = (self.host.clone(), self.hedging.writing.pin(body));
+        tokio::spawn(async move {
+            let _ = host.lifetime.unless_stopped(transfers).await;
+            drop((permit, pin));
+        });
+    }
+
+    fn response_time(&self, member: ReplicaId) -> Option<Duration> {
+        if member == self.replica { Some(Duration::ZERO) } else { self.links.response_time(member) }
+    }
+}
