@@ -377,7 +377,9 @@ fn one_without_the_other(given: &Sourced, key: &str) -> Failure {
 
 fn bench(environment: &Environment) -> Result<Bench, Failure> {
     let mut bench = Bench::default();
-    for (name, value) in [("ENTANGLE_FLUSH_DELAY_MS", &mut bench.flush_delay), ("ENTANGLE_TEST_SLOW_MARGIN_MS", &mut bench.slow_margin)] {
+    for (name, value) in
+        [("ENTANGLE_FLUSH_DELAY_MS", &mut bench.flush_delay), ("ENTANGLE_TEST_SLOW_MARGIN_MS", &mut bench.slow_margin)]
+    {
         if let Some(text) = environment.get(name) {
             let wrong = |_| Failure::usage(format!("{name}: {text:?} is not a number of milliseconds; write it as 5"));
             *value = Duration::from_millis(text.parse().map_err(wrong)?);

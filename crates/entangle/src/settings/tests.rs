@@ -110,7 +110,10 @@ fn a_certificate_needs_its_key() {
 fn settings_for_measurements_come_from_the_environment() {
     let found = environment(&[("ENTANGLE_FLUSH_DELAY_MS", "5"), ("ENTANGLE_BENCH_LEDGER", "off")]);
     let settings = Settings::load(Layer::new(), &found, None).unwrap();
-    assert_eq!(settings.bench, Bench { flush_delay: Duration::from_millis(5), without_ledger: true, ..Bench::default() });
+    assert_eq!(
+        settings.bench,
+        Bench { flush_delay: Duration::from_millis(5), without_ledger: true, ..Bench::default() }
+    );
     for (name, value) in
         [("ENTANGLE_FLUSH_DELAY_MS", "five"), ("ENTANGLE_BENCH_LEDGER", "maybe"), ("ENTANGLE_TEST_JOB_SPEED", "0")]
     {

@@ -162,7 +162,10 @@ impl DirectVaults {
             let offset = shard * shard_len;
             let wanted = range.start.saturating_sub(offset)..(range.end - offset).min(shard_len);
             let blocks = whole_blocks(&wanted, shard_len);
-            let piece = grant.pieces.iter().find(|piece| usize::from(piece.shape().shard) == shard && !self.reads_of(piece).is_lagging())?;
+            let piece = grant
+                .pieces
+                .iter()
+                .find(|piece| usize::from(piece.shape().shard) == shard && !self.reads_of(piece).is_lagging())?;
             let source = self.source(grant.chunk, piece, Some(blocks.clone()));
             let (_, read) = unless_late(&self.budget, source, grant.chunk.chunk.len as usize).await?;
             bytes.extend_from_slice(read.get(wanted.start - blocks.start..wanted.end - blocks.start)?);
@@ -170,7 +173,12 @@ impl DirectVaults {
         Some(bytes.into())
     }
 
-    fn source<'a>(&'a self, chunk: WireChunk, piece: &'a PieceGrant, blocks: Option<Range<usize>>) -> Source<'a, (Shape, Bytes)> {
+    fn source<'a>(
+        &'a self,
+        chunk: WireChunk,
+        piece: &'a PieceGrant,
+        blocks: Option<Range<usize>>,
+    ) -> Source<'a, (Shape, Bytes)> {
         let len = blocks.as_ref().map_or(stored_len(chunk, piece.shape()), ExactSizeIterator::len);
         Source::new(self.reads_of(piece), len, READ_TIME, self.get(chunk, piece, blocks).boxed())
     }

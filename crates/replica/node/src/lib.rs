@@ -70,11 +70,10 @@ pub mod grant {
 
 pub use ::replica::usage::Usage;
 pub use api::InheritedLedger;
-pub use api::hedges::Hedges;
-pub use bodies::hedge::HedgeCounts;
 pub use api::KeyUses;
 pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
+pub use api::hedges::Hedges;
 pub use api::history::{Author, Comparing, RestoreScope, RestoredPage, Restoring, RollbackSettings, RolledBack};
 pub use api::operate::OperateError;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
@@ -89,6 +88,7 @@ pub use blobs::health::StorageCounters;
 pub use blobs::vaults::VaultTraffic;
 pub use blobs::writer::BodyWriter;
 pub use bodies::chunk::{PlacedBody, content_digest, inline};
+pub use bodies::hedge::HedgeCounts;
 pub use config::{Cosigning, Engine, GroupConfig, NodeConfig, StorageConfig, WitnessConfig, keys_beside};
 pub use error::{BodyError, ChangeError, HistoryError, ProofError, StartError, StopReason, WriteError};
 pub use group::autopilot::{AutopilotStatus, Piloting};

@@ -91,7 +91,8 @@ async fn a_late_copy_does_not_outlive_the_erasure_of_its_object() {
     let (group, mut objects) = (start(StorageConfig::default()).await, 0);
     let slow = put_until_lagging(&group, &mut objects).await;
     let digest = blake3::hash(&bytes(objects - 1, LEN)).to_hex();
-    let has_copy = |node: u32| chunks(&group, node).iter().any(|path| path.to_string_lossy().ends_with(digest.as_str()));
+    let has_copy =
+        |node: u32| chunks(&group, node).iter().any(|path| path.to_string_lossy().ends_with(digest.as_str()));
     requests::write(group.node(1), erase(&format!("o{}", objects - 1))).await;
     within(TIMEOUT, async || (!has_copy(5 - slow)).then_some(())).await;
     assert!(has_copy(1), "the writer's erasure waits for the late copy");

@@ -122,6 +122,7 @@ impl Acceptor {
             batches: gateway::BATCH_VERSION,
             drained: self.requests.is_drained(),
             rescued: self.node.config().data.join(node::stopped::RESCUED).exists(),
+            slow: self.node.is_slow_member(),
         }
     }
 

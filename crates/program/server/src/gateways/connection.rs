@@ -1,15 +1,18 @@
 //! The gateway's side: one connection to a member, as the requests use it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gateway::{Duplex, MemberLink};
 use mesh::links::gateway::GatewayLink;
+use parking_lot::Mutex;
 
 use super::Heartbeat;
 
 /// Time after which a member that grants no further stream is passed over.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
+/// A member whose last heartbeat is this old has missed two, and may be too slow to say that it is slow.
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_millis(1250);
 
 pub(super) struct Connection {
     pub(super) link: GatewayLink,
@@ -17,6 +20,8 @@ pub(super) struct Connection {
     accepts_batches: bool,
     is_replaced: AtomicBool,
     is_drained: AtomicBool,
+    /// When the last heartbeat arrived, unless it said that the member is slow.
+    well_at: Mutex<Option<Instant>>,
 }
 
 impl Connection {
@@ -28,7 +33,16 @@ impl Connection {
             accepts_batches: heartbeat.batches >= gateway::BATCH_VERSION,
             is_replaced: AtomicBool::new(false),
             is_drained: AtomicBool::new(false),
+            well_at: Mutex::default(),
         }
+    }
+
+    pub(super) fn note_heartbeat(&self, heartbeat: &Heartbeat) {
+        *self.well_at.lock() = (!heartbeat.slow).then(Instant::now);
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.well_at.lock().is_none_or(|at| at.elapsed() > HEARTBEAT_AGE_MAX)
     }
 
     pub(super) fn set_replaced(&self) {

@@ -196,10 +196,10 @@ impl GroupLinks for GroupPools {
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
         Box::pin(async move {
             let deadline = Instant::now() + CONNECT_TIMEOUT;
-            let member = loop {
+            let (pool, member) = loop {
                 let pool = self.pool(group).ok_or_else(|| CallError::NotSent("no address is known".to_owned()))?;
                 match pool.choose_for_call(tried) {
-                    Some(member) => break member,
+                    Some(member) => break (pool, member),
                     None if Instant::now() >= deadline || !tried.is_empty() => {
                         return Err(CallError::NotSent(pool.trouble()));
                     }
@@ -207,8 +207,12 @@ impl GroupLinks for GroupPools {
                 }
             };
             tried.push(member.replica());
-            let sent = timeout(response.timeout, call::send(&member, &request, response.len_max)).await;
-            sent.unwrap_or_else(|_| Err(CallError::Lost(format!("replica {} does not respond", member.replica()))))
+            let lost = |reason: &str| CallError::Lost(format!("replica {} {reason}", member.replica()));
+            let sent = timeout(response.timeout, call::send(&member, &request, response.len_max));
+            tokio::select! {
+                sent = sent => sent.unwrap_or_else(|_| Err(lost("does not respond"))),
+                () = pool.outpaced(member.replica(), tried), if response.leaves_slow_member => Err(lost("is slow")),
+            }
         })
     }
 }

@@ -40,6 +40,9 @@ struct Heartbeat {
     /// A rescue has made this member, so members with lower numbers belong to the group that it was rescued from.
     #[serde(default)]
     rescued: bool,
+    /// The member responds much more slowly than the others of its group.
+    #[serde(default)]
+    slow: bool,
 }
 
 impl Heartbeat {

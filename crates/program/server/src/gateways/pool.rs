@@ -25,6 +25,7 @@ use super::{DRAINED_ACK, Heartbeat};
 
 /// Time between two rounds of resolving names and dialling.
 const DIAL_INTERVAL: Duration = Duration::from_secs(1);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Members this much farther away than the nearest one share the requests with it.
 const NEAR_MARGIN: Duration = Duration::from_millis(5);
@@ -132,6 +133,17 @@ impl MemberPool {
         })
     }
 
+    /// Returns once a member is slow, while a ready one outside `tried` is not.
+    pub(super) async fn outpaced(&self, replica: u32, tried: &[u32]) {
+        loop {
+            tokio::time::sleep(SLOW_POLL_INTERVAL).await;
+            let is_slow = self.links.lock().values().any(|(member, _)| member.replica() == replica && member.is_slow());
+            if is_slow && self.nearest(tried).iter().any(|other| !other.is_slow()) {
+                return;
+            }
+        }
+    }
+
     /// Waits until a ready member is connected.
     pub async fn ready(&self) {
         // The sender is alive as long as `self` is.
@@ -229,6 +241,7 @@ impl MemberPool {
                         break;
                     }
                     let connection = current.get_or_insert_with(|| Arc::new(Connection::new(link.clone(), &heartbeat)));
+                    connection.note_heartbeat(&heartbeat);
                     if heartbeat.drained && !connection.is_drained() {
                         connection.set_drained();
                         // If this fails, the connection has ended, and so does the next read.
@@ -296,13 +309,14 @@ impl MemberPool {
         Some(nearest.swap_remove(index))
     }
 
-    /// The ready members outside `tried` that are about as near as the nearest of them.
+    /// The ready members outside `tried` that are about as near as the nearest of them. Slow members count only if all are slow.
     fn nearest(&self, tried: &[u32]) -> Vec<Arc<Connection>> {
         let links = self.links.lock();
         let usable = || links.values().filter(|(_, heartbeat)| heartbeat.ready && !tried.contains(&heartbeat.replica));
-        let trips: Vec<Duration> = usable().map(|(connection, _)| connection.link.round_trip()).collect();
-        let limit = trips.iter().min().map_or(Duration::ZERO, |least| *least + NEAR_MARGIN);
-        let near = usable().zip(trips).filter(|(_, trip)| *trip <= limit);
+        let ranks: Vec<_> =
+            usable().map(|(connection, _)| (connection.is_slow(), connection.link.round_trip())).collect();
+        let limit = ranks.iter().min().map(|(is_slow, round_trip)| (*is_slow, *round_trip + NEAR_MARGIN));
+        let near = usable().zip(ranks).filter(|(_, rank)| Some(*rank) <= limit);
         near.map(|((connection, _), _)| Arc::clone(connection)).collect()
     }
 }

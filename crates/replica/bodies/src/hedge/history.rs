@@ -97,7 +97,11 @@ impl History {
     /// Takes over what a gateway has seen: a transfer was late, and such transfers usually take this long.
     pub fn note_reported(&self, len: usize, usual: Duration) {
         self.note_failure();
-        self.0.lock().averages[class(len)].get_or_insert(Average { time: usual, samples: SAMPLES_MIN, updated: Instant::now() });
+        self.0.lock().averages[class(len)].get_or_insert(Average {
+            time: usual,
+            samples: SAMPLES_MIN,
+            updated: Instant::now(),
+        });
     }
 
     pub(super) fn begin(&self, len: usize, late_after: Duration) -> Transfer {

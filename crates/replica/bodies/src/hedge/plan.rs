@@ -31,13 +31,21 @@ pub trait Plan: Sync {
 
 /// Pieces on the usable holders that have this tolerance: those of the rule if they suffice, and else full copies.
 fn choose(plan: &dyn Plan, usable: &[bool], tolerance: Tolerance) -> Option<Vec<Piece>> {
-    let copies = |count: usize| (0..usable.len()).filter(|at| usable[*at]).take(count).map(|at| (at, Shape::COPY)).collect::<Vec<Piece>>();
-    std::iter::once(plan.assign(usable)).chain((1..=usable.len()).map(copies)).find(|pieces| tolerance.is_met(plan, pieces))
+    let copies = |count: usize| {
+        (0..usable.len()).filter(|at| usable[*at]).take(count).map(|at| (at, Shape::COPY)).collect::<Vec<Piece>>()
+    };
+    std::iter::once(plan.assign(usable))
+        .chain((1..=usable.len()).map(copies))
+        .find(|pieces| tolerance.is_met(plan, pieces))
 }
 
 /// The pieces to write, and the failures that they must survive. The `slow` holders are left out in this order, each only if the
 /// chunk then survives as many failures as it would with that holder.
-pub(super) fn choose_without(plan: &dyn Plan, mut usable: Vec<bool>, slow: &[usize]) -> Option<(Vec<Piece>, Tolerance)> {
+pub(super) fn choose_without(
+    plan: &dyn Plan,
+    mut usable: Vec<bool>,
+    slow: &[usize],
+) -> Option<(Vec<Piece>, Tolerance)> {
     let mut pieces = choose(plan, &usable, Tolerance::default())?;
     let tolerance = plan.tolerance(&pieces)?;
     for holder in slow {

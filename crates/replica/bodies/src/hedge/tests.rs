@@ -19,12 +19,15 @@ struct Code(u8, u8);
 impl Plan for Code {
     fn assign(&self, usable: &[bool]) -> Vec<Piece> {
         let (Self(data, parity), usable) = (self, (0..usable.len()).filter(|at| usable[*at]));
-        let shape = |at: usize| if *data == 1 { Shape::COPY } else { Shape { data: *data, parity: *parity, shard: at as u8 } };
+        let shape =
+            |at: usize| if *data == 1 { Shape::COPY } else { Shape { data: *data, parity: *parity, shard: at as u8 } };
         usable.take((data + parity).into()).map(|at: usize| (at, shape(at))).collect()
     }
 
     fn tolerance(&self, pieces: &[Piece]) -> Option<Tolerance> {
-        survived(pieces.iter().copied()).filter(|failures| *failures > 0).map(|holders| Tolerance { holders, regions: 0 })
+        survived(pieces.iter().copied())
+            .filter(|failures| *failures > 0)
+            .map(|holders| Tolerance { holders, regions: 0 })
     }
 }
 

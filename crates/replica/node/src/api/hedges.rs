@@ -27,8 +27,16 @@ impl Node {
         Hedges {
             reads: blobs.hedging.reads.counts(),
             writes: blobs.hedging.writes.counts(),
-            members: membership.members.iter().map(|member| (*member, blobs.hedging.of(*member).is_lagging())).collect(),
-            vaults: vaults.handles.iter().map(|vault| (vault.name().to_owned(), vault.histories().is_lagging())).collect(),
+            members: membership
+                .members
+                .iter()
+                .map(|member| (*member, blobs.hedging.of(*member).is_lagging()))
+                .collect(),
+            vaults: vaults
+                .handles
+                .iter()
+                .map(|vault| (vault.name().to_owned(), vault.histories().is_lagging()))
+                .collect(),
         }
     }
 

@@ -329,7 +329,8 @@ impl Blobs {
             return Some(bytes);
         }
         let copy = async { Some((self.read_copies(chunk, blocks, failures).await?, Vec::new())) };
-        let (bytes, shards) = first_of(copy.boxed(), head_start, self.search_shards(chunk, blocks, failures).boxed()).await?;
+        let (bytes, shards) =
+            first_of(copy.boxed(), head_start, self.search_shards(chunk, blocks, failures).boxed()).await?;
         *whereabouts.shards.lock() = shards;
         Some(bytes)
     }
@@ -380,7 +381,10 @@ impl Blobs {
                 return Some(bytes);
             }
             let sources = pieces.into_iter().map(|piece| self.source(chunk, piece, None, failures)).collect();
-            let Some(shards) = hedged(&self.hedging.reads, sources, code.0.into(), |one, other| one.0 == other.0).await else { continue };
+            let Some(shards) = hedged(&self.hedging.reads, sources, code.0.into(), |one, other| one.0 == other.0).await
+            else {
+                continue;
+            };
             let decoded = blocking(move || {
                 code::decode(&shards, code, len).ok().filter(|bytes| blake3::hash(bytes) == chunk.chunk.digest)
             });

@@ -49,7 +49,8 @@ impl<'a> MemberPlan<'a> {
         let local = candidates.iter().find(|one| one.is_local).and_then(|own| own.write_time);
         let expected =
             |one: &Candidate| one.write_time.or_else(|| Some(local? + one.response_time? * RESPONSES_PER_WRITE));
-        let mut spares = candidates.iter().skip(copies).filter(|one| one.availability == Availability::Up && !one.is_avoided);
+        let mut spares =
+            candidates.iter().skip(copies).filter(|one| one.availability == Availability::Up && !one.is_avoided);
         // Shards have fixed holders, however far away those are.
         if let Some(spare) = spares.find_map(expected).filter(|_| code.is_none()) {
             // A writer has more work than its peers, so its own times are not comparable.
@@ -87,7 +88,10 @@ impl Plan for MemberPlan<'_> {
         let holders = of_copies.max(self.code.and_then(|(layout, _)| of_shards(layout)))?;
         // Only shards are spread over regions, so only what replaces them must be.
         let held = pieces.iter().map(|(at, shape)| (self.candidates[*at].member, *shape));
-        Some(Tolerance { holders, regions: self.code.and_then(|(layout, _)| layout.regions_survived(held)).unwrap_or(0) })
+        Some(Tolerance {
+            holders,
+            regions: self.code.and_then(|(layout, _)| layout.regions_survived(held)).unwrap_or(0),
+        })
     }
 }
 

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use bodies::chunk::WireChunk;
 use bodies::hedge::{self, Availability, Holder, Plan, Put, Tolerance, Write};
-use bodies::survival::survived;
 use bodies::range::BlockHashes;
+use bodies::survival::survived;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use store::external::{ExternalError, Shape, code};
 use store::vault::{Contents, VaultError};
 use tokio::sync::OnceCell;
-use types::{ReplicaId, Timestamp};
 use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Chunk, PlacementId};
+use types::{ReplicaId, Timestamp};
 
 use super::Blobs;
 use super::holders::Candidate;
@@ -92,11 +92,14 @@ impl Blobs {
             push: OnceLock::new(),
             failures: Mutex::default(),
         });
-        let holder = |one: &Candidate| Holder { history: self.hedging.of(one.member).writes, is_avoided: one.is_avoided };
+        let holder =
+            |one: &Candidate| Holder { history: self.hedging.of(one.member).writes, is_avoided: one.is_avoided };
         let availability = |at: usize| self.availability(plan.candidates[at].member);
         let put = |at: usize, shapes: Vec<Shape>| upload.clone().put(plan.candidates[at].member, shapes);
-        let (holders, budget, margin) = (plan.candidates.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
-        let written = Write { holders, plan: &plan, availability: &availability, put: &put, budget, len, margin }.run().await;
+        let (holders, budget, margin) =
+            (plan.candidates.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
+        let written =
+            Write { holders, plan: &plan, availability: &availability, put: &put, budget, len, margin }.run().await;
         let (copies, shards) = plan.split(&written.stored);
         let is_finished = written.unfinished.is_none();
         self.finish_later(chunk.placement, written.unfinished);
@@ -127,8 +130,10 @@ impl Blobs {
         };
         let availability = |at: usize| stripe.vaults[at].trouble().map_or(Availability::Up, |_| Availability::Down);
         let put = |at: usize, shapes: Vec<Shape>| upload.clone().put(at, shapes);
-        let (holders, budget, margin) = (stripe.vaults.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
-        let written = Write { holders, plan: &plan, availability: &availability, put: &put, budget, len, margin }.run().await;
+        let (holders, budget, margin) =
+            (stripe.vaults.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
+        let written =
+            Write { holders, plan: &plan, availability: &availability, put: &put, budget, len, margin }.run().await;
         if !written.is_safe {
             return Err(upload.error());
         }
@@ -177,7 +182,8 @@ impl MemberUpload {
         if member == self.blobs.replica {
             return if self.is_fetched { Ok(()) } else { self.blobs.store_here(chunk, bytes).await };
         }
-        let link = self.blobs.links.link_to(member).ok_or_else(|| WriteError::Copies("it is unreachable".to_owned()))?;
+        let link =
+            self.blobs.links.link_to(member).ok_or_else(|| WriteError::Copies("it is unreachable".to_owned()))?;
         let request = self.push.get_or_init(|| {
             encode(&if self.is_fetched { Request::keep(chunk).request } else { Request::push(chunk, bytes).request })
         });
@@ -266,7 +272,10 @@ impl<'a> VaultPlan<'a> {
 impl Plan for VaultPlan<'_> {
     fn assign(&self, usable: &[bool]) -> Vec<hedge::Piece> {
         let mut spares = self.spares.iter().filter(|at| usable[**at]);
-        self.wanted.iter().filter_map(|(at, shape)| Some((if usable[*at] { *at } else { *spares.next()? }, *shape))).collect()
+        self.wanted
+            .iter()
+            .filter_map(|(at, shape)| Some((if usable[*at] { *at } else { *spares.next()? }, *shape)))
+            .collect()
     }
 
     fn tolerance(&self, pieces: &[hedge::Piece]) -> Option<Tolerance> {

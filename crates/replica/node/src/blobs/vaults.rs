@@ -162,7 +162,12 @@ impl Handle {
         let place = format!("{}\n{}\n{}", row.spec.url, row.spec.endpoint.as_deref().unwrap_or_default(), row.folder);
         let marked_file = host.config.data.join(MARKED).join(blake3::hash(place.as_bytes()).to_hex().as_str());
         let seen = Mutex::new(Seen { was_marked: marked_file.exists(), ..Seen::default() });
-        let shared = Arc::new(Shared { connection, is_checked: watch::Sender::new(false), seen, histories: Histories::default() });
+        let shared = Arc::new(Shared {
+            connection,
+            is_checked: watch::Sender::new(false),
+            seen,
+            histories: Histories::default(),
+        });
         Self { is_remote: row.spec.region != host.config.region, row, key, marked_file, shared }
     }
 

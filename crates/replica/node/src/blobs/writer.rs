@@ -192,7 +192,8 @@ impl BodyWriter {
             Box::pin(self.renew()).await?;
         }
         let chunk = WireChunk::new(self.id, self.placed_at, index, chunk);
-        let grant = self.stripe.as_ref().and_then(|stripe| stripe.grant_write(chunk, self.blobs.slow_margin().is_zero()));
+        let grant =
+            self.stripe.as_ref().and_then(|stripe| stripe.grant_write(chunk, self.blobs.slow_margin().is_zero()));
         let watch = |stripe: Arc<Stripe>| async move {
             let (pieces, _) = stripe.assign(chunk.placement);
             let watches: Vec<_> = pieces.iter().map(|(vault, _)| vault.watch_gateway(&stripe)).collect();
@@ -216,7 +217,9 @@ impl BodyWriter {
 
     /// Makes writes avoid a vault that was late for a gateway, until a probe is on time.
     pub fn note_late(&self, late: &LateVault) {
-        if let Some(vault) = self.stripe.iter().flat_map(|stripe| &stripe.vaults).find(|vault| vault.name() == late.name) {
+        if let Some(vault) =
+            self.stripe.iter().flat_map(|stripe| &stripe.vaults).find(|vault| vault.name() == late.name)
+        {
             vault.histories().writes.note_reported(late.len as usize, Duration::from_millis(late.usual_ms.into()));
         }
     }

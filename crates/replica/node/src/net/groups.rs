@@ -39,6 +39,8 @@ pub trait GroupLinks: Send + Sync {
 pub struct Response {
     /// Its length.
     pub len_max: usize,
+    /// Whether to give up when the member becomes slow and another one is not.
+    pub leaves_slow_member: bool,
     /// The time from sending the request.
     pub timeout: Duration,
 }
@@ -220,6 +222,11 @@ pub struct BucketMove {
 }
 
 impl Call {
+    /// Whether clients wait for it, any member can serve it, and two members may do so at once.
+    pub(crate) fn leaves_slow_member(&self) -> bool {
+        matches!(self, Self::Poll(_) | Self::Usage(_) | Self::Health | Self::Receipt(..) | Self::ErasureGroups(_))
+    }
+
     /// Whether another member may be asked after a response was lost.
     pub(crate) fn is_repeatable(&self) -> bool {
         !matches!(self, Self::Submit(_))

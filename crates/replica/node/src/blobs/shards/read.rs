@@ -110,7 +110,12 @@ impl Blobs {
         for mut shards in codes.into_values().filter(|shards| are_enough(shards)) {
             shards.sort_by_cached_key(|(member, shape)| {
                 let (availability, response_time) = self.source_rank(*member);
-                (availability, response_time.as_millis() / DISTANCE_STEP_MS, shape.shard >= shape.data, *member != self.replica)
+                (
+                    availability,
+                    response_time.as_millis() / DISTANCE_STEP_MS,
+                    shape.shard >= shape.data,
+                    *member != self.replica,
+                )
             });
             if let Some(blocks) = blocks
                 && let Some(bytes) = self.read_blocks(chunk, blocks, &shards, failures).await
@@ -155,7 +160,9 @@ impl Blobs {
             let wanted = blocks.start.saturating_sub(number * len)..(blocks.end - number * len).min(len);
             // The other shards stand in for a slow data shard, if enough of them are quick.
             let is_quick = |member: ReplicaId| self.source_rank(member).0 == Availability::Up;
-            if !is_quick(holder.0) && shards.iter().filter(|shard| is_quick(shard.0)).count() >= usize::from(holder.1.data) {
+            if !is_quick(holder.0)
+                && shards.iter().filter(|shard| is_quick(shard.0)).count() >= usize::from(holder.1.data)
+            {
                 return Err(());
             }
             let mut source = self.shard_source(chunk, *holder, Some(wanted.clone()), failures);

@@ -283,8 +283,8 @@ impl Cluster {
         }
         let links = self.links.get().and_then(Weak::upgrade);
         let links = links.ok_or_else(|| Failure::declined("this node has no connections to other groups"))?;
-        let (request, response) = (encode(call), Response { len_max: RESPONSE_LEN_MAX, timeout });
-        let mut last = None;
+        let response = Response { len_max: RESPONSE_LEN_MAX, leaves_slow_member: call.leaves_slow_member(), timeout };
+        let (request, mut last) = (encode(call), None);
         loop {
             let count = tried.len();
             let sent = links.call(group, &mut tried, request.clone(), response).await;

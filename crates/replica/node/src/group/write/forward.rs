@@ -29,19 +29,32 @@ use crate::replica::forwards::{ForwardWatch, Learned};
 
 /// Between two looks whether the home is still there.
 const LOOK: Duration = Duration::from_millis(20);
-/// How long a home that seems healthy may take, beside four round trips, before a second copy is proposed.
+/// How long a home that seems healthy may take, beside four response times, before a second copy is proposed.
 const HOME_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts to propose the second copy while the local queues are full.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Writes {
-    /// The home of what a command writes, if that is another member which can be reached.
+    /// The home of what a command writes, if that is another member which can be reached and is not slow.
+    ///
+    /// While this member is slow, the nearest healthy one is the home of all other keys. The proposals of a slow coordinator would
+    /// hold back the cuts, listings and conflicting writes of every member.
     pub(super) fn home(&self, command: &Command) -> Option<(ReplicaId, Arc<dyn Link>)> {
         let (bucket, key) = command.op.first_key()?;
-        let home = self.leased.home(bucket, key).filter(|home| *home != self.identity.replica)?;
-        let is_there = self.members.current().has(home) && !self.members.is_suspected(home);
-        let link = self.links.link_to(home).filter(|_| is_there)?;
-        Some((home, link))
+        let is_usable = |home: &ReplicaId| {
+            *home != self.identity.replica
+                && self.members.current().has(*home)
+                && !self.members.is_suspected(*home)
+                && !self.blobs.is_slow(*home)
+        };
+        let home = self.leased.home(bucket, key).filter(is_usable).or_else(|| {
+            let peers = self.blobs.is_slow(self.identity.replica).then(|| self.links.peers())?;
+            peers
+                .into_iter()
+                .filter(is_usable)
+                .min_by_key(|peer| self.links.response_time(*peer).unwrap_or(Duration::MAX))
+        })?;
+        Some((home, self.links.link_to(home)?))
     }
 
     /// Hands a command to the home of its zone. `None`: it is to be proposed here.
@@ -57,7 +70,7 @@ impl Writes {
         let watch = id.map(|id| self.overlay.forwards().watch(id, home));
         let mut timeout = self.host.config.write_timeout;
         if has_id {
-            timeout = timeout.min(HOME_TIMEOUT + 4 * link.round_trip().unwrap_or_default());
+            timeout = timeout.min(HOME_TIMEOUT + 4 * self.links.response_time(home).unwrap_or_default());
         }
         let response = tokio::select! {
             response = request.send_briefly(link.as_ref()) => match response {
@@ -66,7 +79,7 @@ impl Writes {
                 // A link that broke may have delivered the command.
                 response => response.ok().flatten(),
             },
-            () = self.lost(home) => None,
+            () = self.lost(home, has_id) => None,
             () = tokio::time::sleep(timeout) => None,
         };
         match response {
@@ -126,10 +139,13 @@ impl Writes {
         Written::new(outcome, order, receipt, Some(command))
     }
 
-    /// Returns when the home is suspected, or the link to it is down.
-    async fn lost(&self, home: ReplicaId) {
+    /// Returns when the home is suspected, the link to it is down, or it is slow and a second copy is possible.
+    async fn lost(&self, home: ReplicaId, can_take_over: bool) {
         while !self.members.is_suspected(home) && self.links.link_to(home).is_some() {
             tokio::time::sleep(LOOK).await;
+            if can_take_over && self.blobs.is_slow(home) {
+                return;
+            }
         }
     }
 
@@ -148,6 +164,9 @@ impl Writes {
         self.readiness.check().map_err(declined)?;
         if self.host.departure.is_draining() {
             return Err(declined(WriteError::Stopping));
+        }
+        if self.blobs.is_slow(self.identity.replica) {
+            return Err(Forwarded::Declined("it is slow".to_owned()));
         }
         let command = Command::from_bytes(bytes).map_err(|error| Forwarded::Declined(error.to_string()))?;
         // What is about no key has no home. Above all an epoch begins by a Reconfig only: members stop at anything else.
