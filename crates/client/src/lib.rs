@@ -24,6 +24,7 @@ mod native;
 mod operate;
 mod request;
 mod s3;
+mod seal;
 mod sign;
 mod snapshots;
 mod tls;

@@ -17,6 +17,7 @@ mod mesh;
 mod moves;
 #[cfg(test)]
 mod reference;
+mod seal;
 mod serve;
 pub(crate) mod snapshot;
 mod storage;
@@ -53,6 +54,7 @@ pub(crate) use identity::{
 };
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};
 pub(crate) use moves::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
+pub(crate) use seal::{SealCommand, SealMembersArgs};
 pub(crate) use serve::ServeArgs;
 pub(crate) use storage::{
     LedgerRebuildArgs, LedgerRetentionArgs, PlacementArgs, ScrubArgs, VaultChangeArgs, VaultCommand,
@@ -116,6 +118,9 @@ pub(crate) enum Command {
     /// Manage the disks that hold the large objects of one node
     #[command(subcommand)]
     Disk(DiskCommand),
+    /// Encrypt the keys directories of the members with a key service
+    #[command(subcommand)]
+    Seal(SealCommand),
     /// Manage external vaults: cloud buckets and shared directories
     #[command(subcommand)]
     Vault(VaultCommand),

@@ -187,7 +187,7 @@ pub struct Group {
     pub first_checkpoint_after: Option<Duration>,
     /// Each node's [`NodeConfig::write_timeout`].
     pub write_timeout: Duration,
-    /// Each node's [`NodeConfig::placement_renewal`].
+    /// Each node's [`node::StorageConfig::placement_renewal`].
     pub placement_renewal: Option<Duration>,
     /// Each node's [`NodeConfig::engine`].
     pub engine: node::Engine,
@@ -319,10 +319,11 @@ impl Group {
         config.checkpoint_len = self.checkpoint_len;
         config.first_checkpoint_after = self.first_checkpoint_after.unwrap_or(config.first_checkpoint_after);
         config.write_timeout = self.write_timeout;
-        config.placement_renewal = self.placement_renewal.unwrap_or(config.placement_renewal);
         config.lifecycle_every = Duration::from_millis(50);
         config.engine = self.engine;
         config.storage = node::StorageConfig { slow_margin: self.slow_margin, ..self.storage };
+        config.storage = self.storage;
+        config.storage.placement_renewal = self.placement_renewal.unwrap_or(self.storage.placement_renewal);
         config.disks = (0..self.disks).map(|disk| self.folder().join(format!("disk-{replica}-{disk}"))).collect();
         config.group = Some(GroupConfig {
             cluster: cluster(),

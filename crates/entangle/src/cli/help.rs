@@ -10,7 +10,7 @@ const SECTIONS: [(&str, &[&str]); 8] = [
     ("Buckets and objects", &["bucket", "snapshot", "watch", "target", "erase"]),
     ("Access", &["keys", "roles"]),
     ("Cluster", &["status", "jobs", "cluster", "group", "location", "mesh", "autopilot"]),
-    ("Storage", &["disk", "vault", "scrub"]),
+    ("Storage", &["disk", "vault", "scrub", "seal"]),
     ("Backup and migration", &["backup", "restore", "drill", "import"]),
     ("Verification", &["receipt", "ledger", "witness"]),
     ("Tools", &["bench", "kme", "completions", "man", "help"]),

@@ -17,6 +17,7 @@ const QKD: &str = "Quantum key distribution";
 const CONSENSUS: &str = "Consensus";
 const LEDGER: &str = "Ledger";
 const STORAGE: &str = "Storage";
+const KMS: &str = "Key service and sealed keys";
 const MEMORY: &str = "Memory";
 const REPAIR: &str = "Scrub and repair";
 const LOGGING: &str = "Logging";
@@ -225,6 +226,31 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "DIR", help_heading = STORAGE)]
     vault_credentials: Option<String>,
 
+    /// Key service for sealed keys and SSE-KMS: `aws`, `transit` (OpenBao or Vault) or `command`
+    #[arg(long, value_name = "KIND", help_heading = KMS)]
+    kms_service: Option<String>,
+    /// URL of the transit mount, which ends like /v1/transit; for `aws`, an endpoint instead of the regional one
+    #[arg(long, value_name = "URL", help_heading = KMS)]
+    kms_url: Option<String>,
+    /// PEM file with the CA certificates of the key service [default: the system's]
+    #[arg(long, value_name = "FILE", help_heading = KMS)]
+    kms_ca: Option<String>,
+    /// File with the transit token, or with NAME=value lines for `aws` [default: for `aws`, the environment or the instance role]
+    #[arg(long, value_name = "FILE", help_heading = KMS)]
+    kms_credentials: Option<String>,
+    /// Absolute path of the program for `command`, and its arguments, separated by commas
+    #[arg(long, value_name = "PROGRAM", help_heading = KMS)]
+    kms_command: Option<String>,
+    /// Seal the keys directory at the start with this key of the service, or unseal it with `off` [default: leave it as it is]
+    #[arg(long, value_name = "NAME", help_heading = KMS)]
+    seal_key: Option<String>,
+    /// Public recovery key for --seal-key, from `entangle seal recovery-key`
+    #[arg(long, value_name = "KEY", help_heading = KMS)]
+    seal_recovery: Option<String>,
+    /// File with the private recovery key, to start without the key service
+    #[arg(long, value_name = "FILE", help_heading = KMS)]
+    seal_recovery_file: Option<String>,
+
     /// Memory budget for caches, queues, uploads and downloads; at least 256MiB [default: 80% of the cgroup limit, else
     /// half of the RAM up to 4GiB]
     #[arg(long, value_name = "SIZE", help_heading = MEMORY)]
@@ -336,6 +362,14 @@ impl ServeArgs {
             ("memory.state", &self.memory_state),
             ("memory.objects", &self.memory_objects),
             ("vault.credentials", &self.vault_credentials),
+            ("kms.service", &self.kms_service),
+            ("kms.url", &self.kms_url),
+            ("kms.ca", &self.kms_ca),
+            ("kms.credentials", &self.kms_credentials),
+            ("kms.command", &self.kms_command),
+            ("seal.key", &self.seal_key),
+            ("seal.recovery", &self.seal_recovery),
+            ("seal.recovery_file", &self.seal_recovery_file),
             ("scrub.period", &self.scrub_period),
             ("repair.interval", &self.repair_interval),
             ("repair.after", &self.repair_after),

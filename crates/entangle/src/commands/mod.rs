@@ -50,6 +50,7 @@ mod rights;
 mod roles;
 mod salvage;
 mod scrub;
+mod seal;
 mod serve;
 mod snapshot;
 mod status;
@@ -67,6 +68,10 @@ use crate::settings::Environment;
 
 /// Runs a command to its end.
 pub(crate) async fn run(command: Command, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    // A node opens its own directory, with its flags, and the demo's keys are thrown away.
+    if !matches!(command, Command::Serve(_) | Command::Demo(_)) {
+        crate::settings::kms::open_on_demand(environment.clone());
+    }
     match command {
         Command::Serve(args) => Box::pin(serve::run(&args, console, environment)).await,
         Command::Gateway(args) => Box::pin(gateway::run(&args, console, environment)).await,
@@ -93,6 +98,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Status(args) => status::run(&args, console, environment).await,
         Command::Jobs(args) => jobs::run(&args, console, environment).await,
         Command::Scrub(args) => scrub::run(&args, console, environment).await,
+        Command::Seal(command) => Box::pin(seal::run(&command, console, environment)).await,
         Command::Disk(command) => disks::run(&command, console, environment).await,
         Command::Vault(command) => storage::run_vault(&command, console, environment).await,
         Command::Mesh(MeshCommand::Status(args)) => mesh::run_status(&args, console, environment).await,

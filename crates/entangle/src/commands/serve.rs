@@ -21,6 +21,10 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     logs::start(&settings.log_filter, settings.log_format)?;
     warn_of_measurements(&settings);
     minio::warn_of_variables(environment);
+    if let Some(path) = &settings.autopilot_model {
+        let file = path.display();
+        tracing::warn!(%file, "--autopilot-model is ignored: the autopilot learns from the load and needs no model file");
+    }
     #[cfg(feature = "faults")]
     faults(environment)?;
     // Before a bootstrap or a join writes to the keys directory of that restore.
@@ -29,7 +33,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     let requests_membership = tokio::select! {
         prepared = Box::pin(prepare_cluster(&mut settings)) => prepared?,
         (name, number) = shutdown.next() => {
-            tracing::info!("{name} while joining: exiting");
+            tracing::info!("{name} while joining or waiting for the key service: exiting");
             std::process::exit(128 + number);
         }
     };
@@ -73,6 +77,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
 
 /// See [`enter_cluster`]. A cluster node keeps its region unless the settings name one.
 async fn prepare_cluster(settings: &mut Settings) -> anyhow::Result<bool> {
+    server::seal::prepare(&settings.server_config(None)).await?;
     let requests_membership = enter_cluster(settings).await?;
     if let Some(region) = cluster::stored_region(&settings.keys)?
         && !settings.region_given
@@ -230,6 +235,10 @@ fn greeting(
 /// Three lines to paste. No secret is in them.
 fn aws_lines(settings: &Settings, root_key: &RootKey, endpoint: &str) -> [String; 3] {
     let identity = match root_key {
+        RootKey::Made(_, path) | RootKey::Kept(_, path) if files::sealed::has_sealed_keys(&settings.keys) => {
+            let file = quoted(&absolute(path).display().to_string());
+            format!("export AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=…  # from: entangle seal read {file}")
+        }
         RootKey::Made(_, path) | RootKey::Kept(_, path) => {
             format!("export AWS_SHARED_CREDENTIALS_FILE={}", quoted(&absolute(path).display().to_string()))
         }

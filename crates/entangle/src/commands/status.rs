@@ -17,7 +17,8 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
     let status = remote.request(|api| api.status_with_members()).await?;
     let endpoint = remote.client.endpoint().to_string();
-    let mut text = describe(&status, &endpoint, args.verbose, console.style);
+    let seal = if console.json { None } else { Box::pin(super::seal::describe_status(&remote, status.replica)).await };
+    let mut text = describe(&status, &endpoint, seal, args.verbose, console.style);
     if status.groups.is_some() && !console.json {
         // Only the root knows of moves, whichever group and node the command is about.
         let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
@@ -48,7 +49,7 @@ fn cluster_health(status: &Status) -> Option<&ClusterHealth> {
     status.health.as_ref()?.cluster.as_ref()
 }
 
-fn describe(status: &Status, endpoint: &str, verbose: bool, style: Style) -> String {
+fn describe(status: &Status, endpoint: &str, seal: Option<String>, verbose: bool, style: Style) -> String {
     let state = if status.ready {
         style.good("ready")
     } else {
@@ -91,6 +92,7 @@ fn describe(status: &Status, endpoint: &str, verbose: bool, style: Style) -> Str
             ),
         ),
     ];
+    rows.extend(seal.map(|seal| ("keys", seal)));
     rows.retain(|(label, _)| verbose || !matches!(*label, "root" | "journal"));
     let mesh: &[PeerLink] = status.mesh.as_ref().map_or(&[], |mesh| &mesh.peers);
     let shows_links = verbose || mesh.iter().any(|link| needs_attention(link, &status.peers));

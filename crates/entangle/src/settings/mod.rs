@@ -6,6 +6,7 @@
 mod buckets;
 mod environment;
 mod file;
+pub(crate) mod kms;
 mod links;
 mod memory;
 pub(crate) mod minio;
@@ -113,6 +114,14 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("memory.state", "memory-state", "ENTANGLE_MEMORY_STATE", ""),
     setting("memory.objects", "memory-objects", "ENTANGLE_MEMORY_OBJECTS", ""),
     setting("vault.credentials", "vault-credentials", "ENTANGLE_VAULT_CREDENTIALS", ""),
+    setting("kms.service", "kms-service", "ENTANGLE_KMS_SERVICE", ""),
+    setting("kms.url", "kms-url", "ENTANGLE_KMS_URL", ""),
+    setting("kms.ca", "kms-ca", "ENTANGLE_KMS_CA", ""),
+    setting("kms.credentials", "kms-credentials", "ENTANGLE_KMS_CREDENTIALS", ""),
+    setting("kms.command", "kms-command", "ENTANGLE_KMS_COMMAND", ""),
+    setting("seal.key", "seal-key", "ENTANGLE_SEAL_KEY", ""),
+    setting("seal.recovery", "seal-recovery", "ENTANGLE_SEAL_RECOVERY", ""),
+    setting("seal.recovery_file", "seal-recovery-file", "ENTANGLE_SEAL_RECOVERY_FILE", ""),
     setting("scrub.period", "scrub-period", "ENTANGLE_SCRUB_PERIOD", "30d"),
     setting("repair.interval", "repair-interval", "ENTANGLE_REPAIR_INTERVAL", "5m"),
     setting("repair.after", "repair-after", "ENTANGLE_REPAIR_AFTER", "10m"),
@@ -199,6 +208,7 @@ pub(crate) struct Settings {
     pub(crate) hold_leases: bool,
     pub(crate) autopilot_model: Option<PathBuf>,
     pub(crate) vault_credentials: Option<PathBuf>,
+    pub(crate) kms: kms::Kms,
     pub(crate) ledger_public: bool,
     pub(crate) receipts: bool,
     /// Witnesses outside the cluster that are to cosign the ledger.
@@ -278,6 +288,7 @@ impl Settings {
             hold_leases: parse::boolean(&layers.find("leases.hold"))?,
             autopilot_model: layers.optional("autopilot.model").map(|found| found.text.into()),
             vault_credentials: layers.optional("vault.credentials").map(|found| found.text.into()),
+            kms: kms::load(&layers, &[data.as_path(), keys.as_path()])?,
             ledger_public: parse::boolean(&layers.find("ledger.public"))?,
             receipts: parse::boolean(&layers.find("ledger.receipts"))?,
             witness_quorum: witnesses::quorum(&layers.find("ledger.witness_quorum"), &witnesses)?,

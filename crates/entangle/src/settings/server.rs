@@ -45,7 +45,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.root_age_max = settings.root_age_max;
     config.receipts = settings.receipts && !settings.bench.without_ledger;
     config.hold_leases = settings.hold_leases;
-    config.autopilot_model.clone_from(&settings.autopilot_model);
+    config.kms.clone_from(&settings.kms.service);
+    config.seal.clone_from(&settings.kms.seal);
     config.vault_credentials.clone_from(&settings.vault_credentials);
     config.cosigning.witnesses.clone_from(&settings.witnesses);
     config.cosigning.quorum = settings.witness_quorum;

@@ -61,6 +61,7 @@ async fn store_requested(node: &Node, keys: &Path) -> Result<(), ServerError> {
 }
 
 fn replace_credentials(keys: &Path) -> io::Result<()> {
+    let _delay = files::sealed::delay_conversion();
     let path = credentials::path_in(keys);
     if let Err(error) = fs::rename(&path, keys.join(FORMER_FILE))
         && error.kind() != ErrorKind::NotFound

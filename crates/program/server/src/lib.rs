@@ -11,6 +11,7 @@ mod buckets;
 pub mod cluster;
 pub mod credentials;
 pub mod key_recovery;
+pub mod seal;
 pub mod witness;
 
 mod config;

@@ -189,6 +189,12 @@ pub fn unseal(directory: &Path) -> io::Result<()> {
     }
 }
 
+/// Whether the signing key of a directory is sealed, with or without a [`SEAL_FILE`].
+#[must_use]
+pub fn has_sealed_keys(directory: &Path) -> bool {
+    read_raw(&directory.join(NODE_KEY)).is_ok_and(|text| parts(&text).is_some())
+}
+
 /// The names of the secret files that are not sealed with the key of this ID.
 pub fn files_without(directory: &Path, id: &str) -> io::Result<Vec<String>> {
     let mut paths = secrets(directory)?;

@@ -182,9 +182,17 @@ impl Directory<'_> {
         (!is_applied).then_some(policy)
     }
 
-    /// Asks the service for the directory key, even if this process has it.
+    /// Obtains the directory key, even if this process has it: with the recovery key if one is set, or else from the service.
     #[boxed]
-    pub async fn unlock_with_service(&self, record: &Record) -> Result<(), SealError> {
+    pub async fn unlock(&self, record: &Record) -> Result<(), SealError> {
+        if let Some(path) = &self.settings.recovery_file {
+            let private = RecoveryKey::read(path).map_err(SealError::RecoveryFile)?;
+            return match private.open(record.field("recoverable")) {
+                Some(key) if record.unlock(&key) => Ok(()),
+                _ if private.public().to_string() == record.field("recovery") => Err(SealError::Damaged),
+                _ => Err(SealError::OtherRecoveryKey(record.field("recovery").to_owned())),
+            };
+        }
         let (name, wrapped) = (record.field("key"), hex::decode(record.field("wrapped")).unwrap_or_default());
         if wrapped.is_empty() || check_key_name(name).is_err() {
             return Err(SealError::Damaged);
@@ -195,24 +203,6 @@ impl Directory<'_> {
             .await
             .map_err(|error| SealError::Service(name.to_owned(), error))?;
         if Key::from_slice(&key).is_some_and(|key| record.unlock(&key)) { Ok(()) } else { Err(SealError::Damaged) }
-    }
-
-    /// `None` if the settings name no private recovery key.
-    #[must_use]
-    pub fn unlock_with_recovery_key(&self, record: &Record) -> Option<Result<(), SealError>> {
-        let private = RecoveryKey::read(self.settings.recovery_file.as_ref()?).map_err(SealError::RecoveryFile);
-        Some(private.and_then(|private| match private.open(record.field("recoverable")) {
-            Some(key) if record.unlock(&key) => Ok(()),
-            _ if private.public().to_string() == record.field("recovery") => Err(SealError::Damaged),
-            _ => Err(SealError::OtherRecoveryKey(record.field("recovery").to_owned())),
-        }))
-    }
-
-    async fn unlock(&self, record: &Record) -> Result<(), SealError> {
-        if let Some(unlocked) = self.unlock_with_recovery_key(record) {
-            return unlocked;
-        }
-        self.unlock_with_service(record).await
     }
 
     fn service_of(&self, record: &Record) -> Result<&KeyService, SealError> {

@@ -95,6 +95,9 @@ pub struct StorageConfig {
     pub disk_timeout: Duration,
     /// Entries in a segment of the ledger's archive, a multiple of 256.
     pub segment_entries: u64,
+    /// After this time, a body that is still arriving is copied to a new placement. At most half of
+    /// [`types::limits::PLACEMENT_AGE_NS_MAX`].
+    pub placement_renewal: Duration,
     /// For tests: divides the pauses between the steps of background jobs. No timeout or safety delay changes.
     pub job_speed: NonZeroU32,
     /// For tests that count copies on a loaded machine: a holder, home or gateway's member is passed over only if it is this much
@@ -113,6 +116,7 @@ impl Default for StorageConfig {
             cache_len: 1 << 30,
             disk_timeout: store::vault::DISK_TIMEOUT,
             segment_entries: 32_768,
+            placement_renewal: Duration::from_nanos(types::limits::PLACEMENT_AGE_NS_MAX / 2),
             job_speed: NonZeroU32::MIN,
             slow_margin: Duration::ZERO,
         }
@@ -138,9 +142,6 @@ pub struct NodeConfig {
     pub reserve_len: u64,
     /// How long a write may wait for its answer.
     pub write_timeout: Duration,
-    /// After this time, a body that is still arriving is copied to a new placement. At most half of
-    /// [`types::limits::PLACEMENT_AGE_NS_MAX`].
-    pub placement_renewal: Duration,
     /// Added to every journal flush: makes a slow disk, for benchmarks.
     pub flush_delay: Duration,
     /// Whether the ledger is kept. Off only to measure what it costs: such a folder holds no evidence.
@@ -158,8 +159,10 @@ pub struct NodeConfig {
     pub lifecycle_every: Duration,
     /// Whether this node may hold read leases. A virtual machine that can be frozen must not.
     pub hold_leases: bool,
-    /// A model file of earlier releases. It is not read; a node that has one logs a warning.
-    pub autopilot_model: Option<PathBuf>,
+    /// The key service, for the seal of the keys directory and for SSE-KMS.
+    pub kms: Option<kms::KeyService>,
+    /// Whether the keys directory is to be sealed. Prepare [`NodeConfig::keys_directory`] before the start.
+    pub seal: kms::seal::Settings,
     /// The directory of the vaults' credentials files, instead of `vaults` in the keys directory.
     pub vault_credentials: Option<PathBuf>,
     /// The region that this node says it is in.
@@ -191,7 +194,6 @@ impl NodeConfig {
             object_cache_len: 64 << 20,
             reserve_len: types::limits::RESERVE_LEN,
             write_timeout: Duration::from_secs(30),
-            placement_renewal: Duration::from_nanos(types::limits::PLACEMENT_AGE_NS_MAX / 2),
             flush_delay: Duration::ZERO,
             ledger: true,
             receipts: true,
@@ -200,7 +202,8 @@ impl NodeConfig {
             unsealed_max: types::limits::UNSEALED_MAX,
             lifecycle_every: Duration::from_secs(60),
             hold_leases: true,
-            autopilot_model: None,
+            kms: None,
+            seal: kms::seal::Settings::default(),
             vault_credentials: None,
             region: "us-east-1".to_owned(),
             cosigning: Cosigning::default(),
@@ -209,6 +212,12 @@ impl NodeConfig {
             engine: Engine::Dace,
             storage: StorageConfig::default(),
         }
+    }
+
+    /// The keys directory, with what may open its seal.
+    #[must_use]
+    pub fn keys_directory(&self) -> kms::seal::Directory<'_> {
+        kms::seal::Directory { path: &self.keys, service: self.kms.as_ref(), settings: &self.seal }
     }
 
     /// A pause of a job at `job_speed`. Its lower limit keeps the jobs that poll from using up the CPU.

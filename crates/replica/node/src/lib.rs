@@ -75,6 +75,7 @@ pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
 pub use api::hedges::Hedges;
 pub use api::history::{Author, Comparing, RestoreScope, RestoredPage, Restoring, RollbackSettings, RolledBack};
+pub use api::key_seal::SealChangeError;
 pub use api::operate::OperateError;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
 pub use api::{
@@ -103,6 +104,7 @@ pub use group::write::ack::Written;
 pub use host::cluster_clock::ClockStatus;
 pub use host::first_start::{FirstStart, is_isolated};
 pub use host::job_board::{JobState, JobStatus};
+pub use host::key_seal::{SealState, SealStatus};
 pub use host::key_usage::LastUse;
 pub use host::keys::Secret;
 pub use host::{clock, keys, memory, pacing};

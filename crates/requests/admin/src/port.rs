@@ -17,8 +17,8 @@ use crate::status::{self, LinksReport};
 /// The service of the admin port.
 #[derive(Clone)]
 pub struct AdminService {
-    node: Node,
-    metrics: Arc<Metrics>,
+    /// `None` while the start waits for the key service.
+    running: Option<(Node, Arc<Metrics>)>,
     links: Option<LinksReport>,
     console: Option<Arc<Console>>,
 }
@@ -26,24 +26,36 @@ pub struct AdminService {
 impl AdminService {
     /// Without `console`, the port serves only health, metrics and status.
     pub fn new(node: Node, metrics: Arc<Metrics>, links: Option<LinksReport>, console: Option<Console>) -> Self {
-        Self { node, metrics, links, console: console.map(Arc::new) }
+        Self { running: Some((node, metrics)), links, console: console.map(Arc::new) }
+    }
+
+    /// For a node that waits for its key service: it is alive, and not ready.
+    #[must_use]
+    pub fn waiting() -> Self {
+        Self { running: None, links: None, console: None }
     }
 
     fn respond(&self, method: &Method, path: &str) -> Response<Full<Bytes>> {
         if *method != Method::GET && *method != Method::HEAD {
             return plain_response(StatusCode::METHOD_NOT_ALLOWED, "text/plain", "The admin port is read-only.\n");
         }
+        if path == "/healthz" {
+            return plain_response(StatusCode::OK, "text/plain", "ok\n");
+        }
+        let Some((node, metrics)) = &self.running else {
+            let reason = "waiting for the key service to open the keys directory; the log says why\n";
+            return plain_response(StatusCode::SERVICE_UNAVAILABLE, "text/plain", reason);
+        };
         match path {
-            "/healthz" => plain_response(StatusCode::OK, "text/plain", "ok\n"),
-            "/readyz" => match self.node.ready() {
+            "/readyz" => match node.ready() {
                 Ok(()) => plain_response(StatusCode::OK, "text/plain", "ready\n"),
                 Err(error) => plain_response(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("{error}\n")),
             },
-            "/status" => match serde_json::to_vec_pretty(&status::of(&self.node, self.links.as_ref())) {
+            "/status" => match serde_json::to_vec_pretty(&status::of(node, self.links.as_ref())) {
                 Ok(status) => plain_response(StatusCode::OK, "application/json", status),
                 Err(error) => plain_response(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", error.to_string()),
             },
-            "/metrics" => metrics_response(&self.metrics),
+            "/metrics" => metrics_response(metrics),
             _ if self.console.is_some() => plain_response(
                 StatusCode::NOT_FOUND,
                 "text/plain",

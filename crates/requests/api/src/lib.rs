@@ -32,6 +32,7 @@ pub mod ledger;
 pub mod mesh;
 pub mod moves;
 pub mod objects;
+pub mod seal;
 pub mod snapshots;
 pub mod status;
 pub mod storage;

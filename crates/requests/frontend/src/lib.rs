@@ -29,6 +29,7 @@ mod pipeline;
 mod ports;
 mod response;
 mod routing;
+mod waiting;
 mod website;
 mod witness_port;
 
@@ -39,4 +40,5 @@ pub use forwarded::ForwardedRequests;
 pub use ports::Ports;
 pub use s3wire::host::DomainError;
 pub use serving::{BindError, TlsConfig, TrustedProxies};
+pub use waiting::serve_while_waiting;
 pub use witness_port::WitnessPort;

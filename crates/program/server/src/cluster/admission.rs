@@ -9,7 +9,7 @@ use bytes::Bytes;
 use mesh::links::identity::Authority;
 use mesh::links::{Admitted, Newcomer, Porter, RefusalKind};
 use node::keys::{RotatedKeys, read_cluster_key};
-use node::{ChangeError, FirstStart, Node};
+use node::{ChangeError, FirstStart, Node, SealState};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ use types::{GroupId, Outcome, Refusal, ReplicaId};
 
 use super::ClusterError;
 use super::founding;
-use super::handshake::{Introduction, Welcome};
+use super::handshake::{Introduction, OWN_SEAL, Welcome};
 use super::record::{KnownNode, Origin, Record, Standing};
 use super::succession::{Downtime, Holder};
 
@@ -60,6 +60,7 @@ impl Admission {
         let introduction = Introduction::parse(&newcomer.introduction)
             .map_err(|reason| other(format!("the join request {reason}; use the same version on all nodes")))?;
         let node = self.node.get().ok_or_else(|| busy("the contacted node is starting"))?;
+        check_seal(node, &introduction)?;
         if newcomer.group != node.group_id() {
             let (founder, origin) = runtime.block_on(founding::found_group(node, newcomer, &introduction))?;
             return self.hand_keys(founder.replica, newcomer, (vec![founder], origin), false, FirstStart::default());
@@ -165,13 +166,29 @@ impl Admission {
         {
             return Err(other("the cluster's keys were rotated; create a new token".to_owned()));
         }
-        let welcome = Welcome { cluster_key, authority_key, rotated_keys, replaces_member, nodes, origin, first_start };
+        let seal = self.node.get().and_then(|node| node.key_seal().policy);
+        let welcome =
+            Welcome { cluster_key, authority_key, rotated_keys, replaces_member, nodes, origin, first_start, seal };
         Ok(Admitted { replica, welcome: Bytes::from(welcome.to_text().as_bytes().to_vec()) })
     }
 }
 
 /// The nodes of its group that a newcomer must know, and where the root is.
 type Told = (Vec<KnownNode>, Origin);
+
+/// One member with plain keys would undo the seals of all others. A restored node has the keys from its backup already.
+fn check_seal(node: &Node, newcomer: &Introduction) -> Result<(), Rejection> {
+    let (own, offered) = (node.key_seal(), newcomer.seal.as_deref());
+    let can_inherit =
+        own.policy.is_some() && node.config().kms.as_ref().is_some_and(|service| offered == Some(service.kind()));
+    if own.state == SealState::Plain || can_inherit || offered == Some(OWN_SEAL) || newcomer.restores.is_some() {
+        return Ok(());
+    }
+    Err(other(
+        "the cluster's keys are sealed; give the new node the kms settings of the members, or its own seal.key"
+            .to_owned(),
+    ))
+}
 
 /// The refusal for a command that has not admitted a node.
 pub(super) fn rejection_of(outcome: Outcome) -> Rejection {

@@ -22,6 +22,9 @@ pub enum ClusterError {
     /// A file cannot be written.
     #[error("{0} cannot be written: {1}; check that this user may write to that directory")]
     Write(PathBuf, io::Error),
+    /// The keys directory cannot be opened, sealed or unsealed.
+    #[error("{0}: {1}")]
+    Seal(PathBuf, node::kms::seal::SealError),
     /// `cluster.toml` is malformed.
     #[error("{0} {1}; restore it from a copy of the keys directory")]
     Record(PathBuf, FormatError),

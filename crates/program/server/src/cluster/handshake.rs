@@ -2,6 +2,7 @@
 
 use node::FirstStart;
 use node::keys::RotatedKeys;
+use node::kms::seal::Policy;
 use toml::{Table, Value};
 use types::ReplicaId;
 use zeroize::Zeroizing;
@@ -10,6 +11,9 @@ use super::FormatError;
 use super::record::{
     FORMAT, KnownNode, Origin, key_of, mesh_line, nodes_of, nodes_text, optional, quoted, table_of, text_of,
 };
+
+/// The newcomer inherits no seal, because it has one or its settings rule one out.
+pub(super) const OWN_SEAL: &str = "own";
 
 /// How a newcomer introduces itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,13 +27,16 @@ pub(super) struct Introduction {
     pub(super) cluster_version: u32,
     /// The node was restored from a backup of another group and has this number. It wants only the cluster's keys.
     pub(super) restores: Option<ReplicaId>,
+    /// [`OWN_SEAL`], or else the kind of its key service.
+    pub(super) seal: Option<String>,
 }
 
 impl Introduction {
     pub(super) fn to_text(&self) -> String {
         let restores = self.restores.map(|replica| format!("restores = {replica}\n")).unwrap_or_default();
+        let seal = self.seal.as_deref().map(|kind| format!("seal = {}\n", quoted(kind))).unwrap_or_default();
         format!(
-            "format = {FORMAT}\nkey = \"{}\"\nregion = {}\ncluster_version = {}\n{}{restores}",
+            "format = {FORMAT}\nkey = \"{}\"\nregion = {}\ncluster_version = {}\n{}{restores}{seal}",
             hex::encode(self.key),
             quoted(&self.region),
             self.cluster_version,
@@ -49,6 +56,7 @@ impl Introduction {
             mesh: optional(&table, "mesh")?,
             cluster_version: number("cluster_version")?.unwrap_or(0),
             restores: number("restores")?.map(ReplicaId),
+            seal: optional(&table, "seal")?,
         })
     }
 }
@@ -68,6 +76,8 @@ pub(super) struct Welcome {
     pub(super) origin: Origin,
     /// Only for a restored node.
     pub(super) first_start: FirstStart,
+    /// The seal of the admitting member.
+    pub(super) seal: Option<Policy>,
 }
 
 impl Welcome {
@@ -80,6 +90,9 @@ impl Welcome {
             Zeroizing::new(format!("format = {FORMAT}\ncluster_key = \"{key}\"\nauthority_key = \"{authority}\"\n"));
         if !self.rotated_keys.is_empty() {
             text.extend(["rotated_keys = '''\n", &self.rotated_keys.to_text(), "'''\n"]);
+        }
+        if let Some(Policy { key, recovery }) = &self.seal {
+            text.push_str(&format!("seal_key = {}\nseal_recovery = \"{recovery}\"\n", quoted(key)));
         }
         if self.replaces_member {
             text.push_str("replaces_member = true\n");
@@ -107,7 +120,10 @@ impl Welcome {
             is_isolated: false,
             running_groups: hex::decode(groups).map_err(|_| FormatError::Text("groups"))?,
         };
+        let text = |name: &str| table.get(name).and_then(Value::as_str);
+        let seal = text("seal_key").map(|key| Policy::parse(key, text("seal_recovery").unwrap_or_default()));
         Ok(Self {
+            seal: seal.transpose().map_err(|_| FormatError::Text("seal_key"))?,
             rotated_keys,
             first_start,
             replaces_member: table.get("replaces_member").and_then(Value::as_bool).unwrap_or(false),
@@ -136,6 +152,7 @@ mod tests {
             mesh: Some("b.example:9700".into()),
             cluster_version: 6,
             restores: Some(ReplicaId(200_004)),
+            seal: Some("aws".into()),
         };
         assert_eq!(Introduction::parse(introduction.to_text().as_bytes()).unwrap(), introduction);
         let node = KnownNode {
@@ -152,6 +169,7 @@ mod tests {
             authority_key,
             rotated_keys: RotatedKeys::default(),
             replaces_member: true,
+            seal: None,
             nodes: vec![node.clone()],
             origin: Origin { root: vec!["a.example:9700".into()], first_token: Some([5; 32]) },
             first_start: FirstStart { is_quarantined: true, is_isolated: false, running_groups: vec![0x80] },

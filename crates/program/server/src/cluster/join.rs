@@ -7,10 +7,11 @@ use bytes::Bytes;
 use mesh::links::Clock;
 use mesh::links::identity::{self, Authority, Identity, JoinKey, Role, Token};
 use node::keys::{open_node_key, write_cluster_key};
+use node::kms::seal::Mode;
 use types::GroupId;
 use types::sign::Signer as _;
 
-use super::handshake::{Introduction, Welcome};
+use super::handshake::{Introduction, OWN_SEAL, Welcome};
 use super::record::Record;
 use super::{ClusterError, name_in};
 use crate::config::ServerConfig;
@@ -46,13 +47,27 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     let mesh = config.mesh.advertise.clone().or_else(|| config.mesh.listen.and_then(reachable));
     // After a failed disk, the token names this node's own address, where nothing responds yet.
     let token = &mesh.as_deref().map_or_else(|| token.clone(), |own| token.without_address(own));
-    let introduction =
-        Introduction { key, region: region.clone(), mesh, cluster_version: catalog::LOGIC_VERSION, restores: None };
+    let inherits_seal = config.node.seal.mode == Mode::Keep && !keys.join(files::sealed::SEAL_FILE).exists();
+    let seal = if inherits_seal { config.node.kms.as_ref().map(|service| service.kind()) } else { Some(OWN_SEAL) };
+    let introduction = Introduction {
+        key,
+        region: region.clone(),
+        mesh,
+        cluster_version: catalog::LOGIC_VERSION,
+        restores: None,
+        seal: seal.map(str::to_owned),
+    };
     let introduction = Bytes::from(introduction.to_text());
     let name = name.map_or_else(|| name_in(region), str::to_owned);
     let joined = identity::join_with_key(token, join_key, &name, introduction, &Clock::system()).await?;
     let welcome = Welcome::parse(&joined.welcome).map_err(ClusterError::Welcome)?;
     let mut identity = joined.identity;
+    // First, so that the cluster's keys never reach this disk as plain text.
+    if let Some(policy) = welcome.seal.clone().filter(|_| inherits_seal) {
+        let mut sealing = Box::new(config.clone());
+        sealing.node.seal.mode = Mode::On(policy);
+        crate::seal::prepare(&sealing).await?;
+    }
     write_cluster_key(keys, &welcome.cluster_key)?;
     welcome.rotated_keys.write(keys)?;
     identity.save(keys)?;

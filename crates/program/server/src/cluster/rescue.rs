@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use files::sealed::SEAL_FILE;
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Identity};
 use node::keys::{RotatedKeys, open_node_key, read_cluster_key, write_cluster_key};
@@ -94,6 +95,16 @@ fn copy_vault_credentials(from_keys: &Path, keys: &Path) -> std::io::Result<()> 
     Ok(())
 }
 
+/// The new directory shares the directory key of its source, so a rescue needs no key service to keep the keys sealed.
+fn copy_seal(from_keys: &Path, keys: &Path) -> std::io::Result<()> {
+    let from = from_keys.join(SEAL_FILE);
+    if !from.exists() {
+        return Ok(());
+    }
+    fs::create_dir_all(keys)?;
+    files::write_private(&keys.join(SEAL_FILE), &files::read_text(from)?)
+}
+
 fn fill(
     config: &RescueConfig,
     record: &Record,
@@ -102,6 +113,7 @@ fn fill(
     report: Report<'_>,
 ) -> Result<Rescued, ClusterError> {
     let RescueConfig { from_keys, keys, region, mesh, .. } = config;
+    copy_seal(from_keys, keys).map_err(|error| ClusterError::Write(keys.join(SEAL_FILE), error))?;
     let key = open_node_key(keys, true)?.public_key();
     write_cluster_key(keys, &*read_cluster_key(from_keys)?)?;
     // A key that is only prepared here may have sealed data at other members already.

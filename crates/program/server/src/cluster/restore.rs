@@ -116,6 +116,7 @@ async fn ask(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<iden
         mesh: Some(wanted.mesh.clone()),
         cluster_version: catalog::LOGIC_VERSION,
         restores: Some(replica),
+        seal: None,
     };
     Box::pin(identity::join(token, &wanted.name, Bytes::from(introduction.to_text()), &Clock::system())).await
 }

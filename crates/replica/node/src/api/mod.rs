@@ -12,6 +12,7 @@ pub(crate) mod history;
 mod identity;
 mod inherited;
 mod job_control;
+pub(crate) mod key_seal;
 mod ledger;
 pub mod links;
 mod manifest;

@@ -161,7 +161,7 @@ impl BodyWriter {
             return Err(WriteError::Body("a chunk was not written".to_owned()));
         }
         // The client is waiting now, so the copy is only completed if the command might come too late without it.
-        if self.age() > self.blobs.host.config.placement_renewal * 11 / 6 {
+        if self.age() > self.blobs.host.config.storage.placement_renewal * 11 / 6 {
             Box::pin(self.switch()).await?;
         }
         self.finished = true;
@@ -236,7 +236,7 @@ impl BodyWriter {
     /// Whether the placement is due for renewal.
     #[must_use]
     pub fn is_aging(&self) -> bool {
-        self.launched > 0 && self.age() > self.blobs.host.config.placement_renewal
+        self.launched > 0 && self.age() > self.blobs.host.config.storage.placement_renewal
     }
 
     /// Fixes the time and the vaults of the placement, at its first chunk.

@@ -102,10 +102,6 @@ impl Autopilot {
         inbox: Arc<Inbox>,
         leases: Arc<Leases>,
     ) -> Self {
-        if let Some(path) = &config.autopilot_model {
-            let file = path.display();
-            tracing::warn!(%file, "--autopilot-model is ignored: the autopilot learns from the load and needs no model file");
-        }
         Self {
             observer: Arc::default(),
             follower: Mutex::default(),

@@ -153,6 +153,7 @@ impl DataFolder {
         let path = keys.join(NODE_KEY);
         let file = File::open(&path).map_err(|source| io(&path, source))?;
         self.locks.push(locked(file, &path)?);
+        self.locks.extend(kms::seal::lock(keys).map_err(|_| StartError::InUse { path })?);
         Ok(())
     }
 

@@ -9,6 +9,7 @@ pub(crate) mod epochs;
 pub(crate) mod first_start;
 pub(crate) mod folder;
 pub(crate) mod job_board;
+pub(crate) mod key_seal;
 pub(crate) mod key_usage;
 pub mod keys;
 mod last_backup;
@@ -31,6 +32,7 @@ use cluster_clock::ClusterClock;
 use departure::Departure;
 use folder::DataFolder;
 use job_board::JobBoard;
+use key_seal::KeySeal;
 use key_usage::KeyUsage;
 use keys::Keys;
 use last_backup::LastBackup;
@@ -44,6 +46,7 @@ use writers::Writers;
 pub(crate) struct Host {
     pub(crate) config: NodeConfig,
     pub(crate) keys: Keys,
+    pub(crate) key_seal: KeySeal,
     pub(crate) key_usage: KeyUsage,
     pub(crate) last_backup: LastBackup,
     pub(crate) metrics: Metrics,
@@ -66,6 +69,7 @@ impl Host {
         Self {
             space: Space::new(config.data.clone(), config.reserve_len),
             memory: Memory::new(&config),
+            key_seal: KeySeal::new(&config),
             key_usage: KeyUsage::load(&config.data),
             last_backup: LastBackup::load(&config.data),
             config,

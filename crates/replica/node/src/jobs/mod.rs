@@ -19,6 +19,7 @@ mod history;
 mod housekeeping;
 pub(crate) mod job;
 mod journals;
+mod key_seal;
 pub(crate) mod key_usage;
 mod lifecycle;
 pub(crate) mod locked_losses;
@@ -61,6 +62,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     rotation::resume::spawn(group);
     deletions::spawn(group);
     usage::spawn(group);
+    key_seal::spawn(group);
     key_usage::spawn(group);
     timeline::spawn(group);
     health::spawn(group);

@@ -6,6 +6,7 @@ import { ask, confirm, field, labelled, select, show } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, counted, duration, microseconds, offset, words } from "../format.js";
 import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
+import { sealCard } from "./seal.js";
 
 /** @typedef {Members["nodes"][0]} DirectoryNode */
 /** @typedef {{ address: string, token: string, data_only?: boolean }} Gateway */
@@ -121,7 +122,7 @@ export function membersPage({ session, signal }) {
         ),
     ];
   };
-  return [heading("Members", ""), live(signal, 2000, draw)];
+  return [heading("Members", ""), live(signal, 2000, draw), live(signal, 5000, () => sealCard(session, signal))];
 }
 
 /** @param {import("../cluster.js").Member[]} members */

@@ -79,6 +79,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/rollback-preview.js",
     "pages/rollback.js",
     "pages/rules.js",
+    "pages/seal.js",
     "pages/settings.js",
     "pages/sign-in.js",
     "pages/snapshot.js",

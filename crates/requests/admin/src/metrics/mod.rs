@@ -7,6 +7,7 @@ mod jobs;
 mod links;
 mod peers;
 mod redundancy;
+mod seal;
 mod stalls;
 mod targets;
 mod time;
@@ -82,6 +83,7 @@ impl Collector for NodeCollector {
         peers::encode(&self.0, &status, &mut encoder)?;
         redundancy::encode(&self.0, &status, &mut encoder)?;
         stalls::encode(&self.0, &mut encoder)?;
+        seal::encode(&self.0, &mut encoder)?;
         targets::encode(&self.0, &mut encoder)?;
         time::encode(&status, &self.0.metrics().durations, &mut encoder)?;
         let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {

@@ -28,6 +28,7 @@ mod removal;
 mod rights;
 mod roles;
 mod route;
+mod seal;
 mod snapshots;
 mod storage;
 mod strict;
@@ -215,6 +216,9 @@ impl NativeRoutes {
             (Method::DELETE, Route::Scrub) => self.cancel_scrub(&context),
             (Method::GET, Route::Storage) => Box::pin(self.storage()).await,
             (Method::POST, Route::Storage) => Box::pin(self.change_storage(&context, others)).await,
+            (Method::GET, Route::Seal) => Box::pin(self.key_seal(request.uri.query())).await,
+            (Method::POST, Route::Seal) => Box::pin(self.change_key_seal(&context, true)).await,
+            (Method::DELETE, Route::Seal) => Box::pin(self.change_key_seal(&context, false)).await,
             (Method::GET, Route::Disks) => self.list_disks(),
             (Method::POST, Route::Disks) => {
                 let is_named = request.headers.contains_key(api::groups::MEMBER_HEADER)

@@ -58,6 +58,7 @@ pub(super) enum Route<'a> {
     Scrub,
     Storage,
     Disks,
+    Seal,
     Targets,
     Import(&'a str),
     Zones,
@@ -100,6 +101,7 @@ impl<'a> Route<'a> {
             "scrub" => Self::Scrub,
             "storage" => Self::Storage,
             "disks" => Self::Disks,
+            "seal" => Self::Seal,
             "targets" => Self::Targets,
             "erasures" => Self::Erasures,
             "zones" => Self::Zones,
@@ -169,6 +171,7 @@ impl<'a> Route<'a> {
             Self::Backup | Self::LastBackup => "NativeBackup",
             Self::Scrub => "NativeScrub",
             Self::Storage | Self::Disks => "NativeStorage",
+            Self::Seal => "NativeSeal",
             Self::Targets => "NativeTargets",
             Self::Import(_) => "NativeImport",
             Self::Zones => "NativeZones",
@@ -210,7 +213,7 @@ impl<'a> Route<'a> {
             Self::Erasures | Self::KeySecret(_) | Self::Rotation | Self::Release | Self::Log | Self::Quota(_) => {
                 Right::Administer
             }
-            Self::LastBackup => Right::MonitorToRead,
+            Self::LastBackup | Self::Seal => Right::MonitorToRead,
             Self::Upgrade => Right::Administer,
         }
     }
@@ -218,7 +221,7 @@ impl<'a> Route<'a> {
     /// Whether a change on this route can take several commands, or requests to several groups (`docs/jobs.md`).
     pub(super) fn has_several_steps(self) -> bool {
         matches!(self, Self::Members | Self::Maintenance | Self::Rotation | Self::Erasures | Self::Group(_))
-            || matches!(self, Self::Storage | Self::Disks | Self::Targets | Self::Upgrade)
+            || matches!(self, Self::Storage | Self::Disks | Self::Seal | Self::Targets | Self::Upgrade)
             || matches!(self, Self::Snapshots(path) if !path.ends_with("/diff"))
     }
 

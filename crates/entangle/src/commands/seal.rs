@@ -1,0 +1,168 @@
+//! `entangle seal`
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use api::seal::{Seal, SealKeys};
+use node::kms::{RecoveryKey, RecoveryPublicKey, check_key_name};
+use serde_json::json;
+
+use crate::cli::{NodeArgs, SealCommand, SealMembersArgs};
+use crate::console::{Align, Console, Report, escaped, table};
+use crate::exit::{Exit, Failure};
+use crate::remote::{Remote, is_unknown_route};
+use crate::settings::Environment;
+
+/// A change makes several calls to a key service that may be slow.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+enum Action {
+    Check,
+    Seal(SealKeys),
+    Unseal,
+}
+
+/// A member, or a group whose members could not be listed.
+struct Outcome {
+    name: String,
+    replica: Option<u32>,
+    seal: Result<Seal, Failure>,
+}
+
+pub(super) async fn run(command: &SealCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let (members, action) = match command {
+        SealCommand::RecoveryKey { file } => return Ok(recovery_key(file, console)?),
+        SealCommand::Read { file } => {
+            let text = files::read_text(file).map_err(|error| unusable(file, &error))?;
+            return Ok(Report::done(json!({ "content": text.as_str() }), text.as_str()));
+        }
+        SealCommand::On { key, recovery, members } => {
+            let invalid = |error: node::kms::Error| Failure::usage(error.message);
+            key.as_deref().map(check_key_name).transpose().map_err(invalid)?;
+            recovery.as_deref().map(str::parse::<RecoveryPublicKey>).transpose().map_err(invalid)?;
+            let mut keys = SealKeys::default();
+            (keys.key, keys.recovery) = (key.clone(), recovery.clone());
+            (members, Action::Seal(keys))
+        }
+        SealCommand::Off(members) => (members, Action::Unseal),
+        SealCommand::Status(members) => (members, Action::Check),
+    };
+    Ok(report(Box::pin(at_members(members, &action, environment)).await?, &action, console))
+}
+
+fn recovery_key(file: &Path, console: Console) -> Result<Report, Failure> {
+    let (key, is_new) = match RecoveryKey::create(file) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => (RecoveryKey::read(file), false),
+        created => (created, true),
+    };
+    let public = key.map_err(|error| unusable(file, &error))?.public().to_string();
+    if is_new {
+        console.remark(&format!(
+            "{} holds the private recovery key; keep copies offline, and none on a node",
+            file.display()
+        ));
+    }
+    Ok(Report::done(json!({ "recovery": public, "created": is_new }), public))
+}
+
+fn unusable(file: &Path, error: &std::io::Error) -> Failure {
+    let exit = if error.kind() == ErrorKind::NotFound { Exit::NotFound } else { Exit::Failed };
+    Failure::new(exit, format!("{}: {error}", file.display()))
+}
+
+/// Continues after a failure: when a key service is lost, every member that still runs must be reached.
+async fn at_members(
+    args: &SealMembersArgs,
+    action: &Action,
+    environment: &Environment,
+) -> Result<Vec<Outcome>, Failure> {
+    let remote = Remote::open_for(&args.remote, environment, TIMEOUT)?;
+    if let Some(name) = &args.node {
+        let remote = remote.at_node(&NodeArgs { node: Some(name.clone()) }).await?;
+        let replica = remote.request(|api| api.status()).await?.replica;
+        return Ok(vec![at_member(&remote, replica, name.clone(), action).await]);
+    }
+    let mut outcomes = Vec::new();
+    for group in remote.groups().await? {
+        match remote.for_group(group.id)?.request(|api| api.members()).await {
+            Ok(listed) => {
+                for &replica in &listed.members {
+                    let node = listed.nodes.iter().find(|node| node.replica == replica);
+                    let name = node.map_or_else(|| format!("r{replica}"), |node| node.name.clone());
+                    outcomes.push(at_member(&remote, replica, name, action).await);
+                }
+            }
+            Err(failure) => {
+                outcomes.push(Outcome { name: format!("group {}", group.name), replica: None, seal: Err(failure) })
+            }
+        }
+    }
+    Ok(outcomes)
+}
+
+async fn at_member(remote: &Remote, replica: u32, name: String, action: &Action) -> Outcome {
+    let remote = remote.at_replica(replica);
+    let api = remote.client.api();
+    let response = match action {
+        Action::Check => api.key_seal(true).await,
+        Action::Seal(keys) => api.seal_keys(keys).await,
+        Action::Unseal => api.unseal_keys().await,
+    };
+    let seal = match response {
+        Ok(seal) if seal.replica == replica => Ok(seal.into_inner()),
+        Ok(_) => Err(Failure::failed("another node has served the request; give this member's address in --endpoint")),
+        Err(error) if is_unknown_route(&error) => Err(Failure::failed("sealing needs release 0.5.0 on every member")),
+        Err(error) => Err(remote.failure(&error)),
+    };
+    Outcome { name, replica: Some(replica), seal }
+}
+
+fn report(outcomes: Vec<Outcome>, action: &Action, console: Console) -> Report {
+    let any =
+        |sealed: bool| outcomes.iter().any(|outcome| outcome.seal.as_ref().is_ok_and(|seal| seal.sealed == sealed));
+    let (is_mixed, is_check) = (any(true) && any(false), matches!(action, Action::Check));
+    let (mut exit, mut rows, mut members, mut notes) = (Exit::Done, Vec::new(), Vec::new(), String::new());
+    for Outcome { name, replica, seal } in outcomes {
+        let (seal, mut member) = match seal {
+            Ok(seal) => (seal.clone(), json!(seal)),
+            Err(failure) => {
+                exit = exit.or_worse(failure.exit);
+                let (member, mut seal) = (json!({ "state": "unknown", "problem": failure.sentence }), Seal::default());
+                (seal.state, seal.problem) = ("unknown".to_owned(), Some(failure.sentence));
+                (seal, member)
+            }
+        };
+        if let Some(problem) = &seal.problem {
+            notes += &format!("  {}: {}\n", console.style.bad(&escaped(&name)), escaped(problem));
+        }
+        // A member that was started with the recovery key has still done what was asked.
+        if is_mixed || (seal.problem.is_some() && (is_check || seal.state != "recovery")) {
+            exit = exit.or_worse(Exit::Failed);
+        }
+        (member["name"], member["replica"]) = (json!(name), json!(replica));
+        members.push(member);
+        let recovery = seal.recovery.map(|key| format!("{key:.26}…"));
+        let cells = [Some(name), Some(seal.state), seal.service, seal.key, recovery];
+        rows.push(cells.map(|cell| escaped(cell.as_deref().unwrap_or("-"))));
+    }
+    let advice = match action {
+        Action::Check if is_mixed => {
+            "\nThe members that are not sealed expose the keys of all. Run `entangle seal on`.\n"
+        }
+        Action::Check => "",
+        _ if exit != Exit::Done => "\nThe change is not complete. Correct the problems, and run the command again.\n",
+        Action::Seal(_) => {
+            "\nCopies and snapshots from before the first seal still hold plain keys; see docs/sealing.md#earlier-copies\n"
+        }
+        Action::Unseal => "",
+    };
+    let table = table(console.style, Align::Left, ["member", "state", "service", "key", "recovery key"], rows);
+    Report { exit, json: json!({ "members": members }), text: format!("{table}{notes}{advice}") }
+}
+
+/// The line of `entangle status`, for a node that is sealed. Health has the problems of all members.
+pub(super) async fn describe_status(remote: &Remote, replica: u32) -> Option<String> {
+    let seal = remote.at_replica(replica).client.api().key_seal(false).await.ok()?.into_inner();
+    Some(escaped(&format!("{}, with the key {}", seal.state, seal.key?)))
+}

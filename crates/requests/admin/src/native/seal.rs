@@ -1,0 +1,60 @@
+//! The seal of this node's keys directory. A request names only keys: the service comes from the node's settings.
+
+use access::RequestContext;
+use api::seal::{Seal, SealKeys};
+use http::StatusCode;
+use node::kms::ErrorKind;
+use node::kms::seal::{Mode, Policy, SealError};
+use node::{SealChangeError, SealState, SealStatus};
+use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use s3wire::error;
+
+use super::{NativeRoutes, document, json};
+use crate::limits::SMALL_DOCUMENT_LEN_MAX;
+
+impl NativeRoutes {
+    pub(super) async fn key_seal(&self, query: Option<&str>) -> S3Result<S3Response<Body>> {
+        let checks = query.is_some_and(|query| query.split('&').any(|pair| pair == "check=true"));
+        self.describe_seal(if checks { self.node.check_key_seal().await } else { self.node.key_seal() })
+    }
+
+    pub(super) async fn change_key_seal(&self, context: &RequestContext, seals: bool) -> S3Result<S3Response<Body>> {
+        let policy =
+            if seals { Some(self.seal_policy(document(context, ("seal", SMALL_DOCUMENT_LEN_MAX))?)?) } else { None };
+        let changed = self.node.change_key_seal(context.caller.name(), policy).await;
+        self.describe_seal(changed.map_err(|error| refused(&error))?)
+    }
+
+    fn seal_policy(&self, asked: SealKeys) -> S3Result<Policy> {
+        let known = match &self.node.config().seal.mode {
+            Mode::On(policy) => Some(policy.clone()),
+            Mode::Keep | Mode::Off => self.node.key_seal().policy,
+        };
+        let (key, recovery) = known.map(|known| (known.key, known.recovery.to_string())).unzip();
+        let Some((key, recovery)) = asked.key.or(key).zip(asked.recovery.or(recovery)) else {
+            return Err(s3_error!(InvalidArgument, "This node has no seal to renew. Give both --key and --recovery."));
+        };
+        Policy::parse(&key, &recovery)
+            .map_err(|wrong| s3_error!(InvalidArgument, "{}", error::sentence(&wrong.message)))
+    }
+
+    fn describe_seal(&self, status: SealStatus) -> S3Result<S3Response<Body>> {
+        let mut seal = Seal::default();
+        (seal.replica, seal.sealed) = (self.node.replica().0, status.state != SealState::Plain);
+        (seal.state, seal.plain_files, seal.problem) = (status.state.name().into(), status.plain_files, status.problem);
+        (seal.key, seal.recovery) = status.policy.map(|policy| (policy.key, policy.recovery.to_string())).unzip();
+        seal.service = self.node.config().kms.as_ref().map(|service| service.kind().to_owned());
+        json(StatusCode::OK, &seal)
+    }
+}
+
+fn refused(reason: &SealChangeError) -> S3Error {
+    let custom = |code, status| error::custom(code, status, error::sentence(&reason.to_string()));
+    match reason {
+        SealChangeError::Write(reason) => error::write(reason),
+        SealChangeError::Seal(SealError::Service(_, cause)) if cause.kind == ErrorKind::Unavailable => {
+            custom("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE)
+        }
+        SealChangeError::Seal(_) => custom("SealFailed", StatusCode::CONFLICT),
+    }
+}
