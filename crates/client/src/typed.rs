@@ -16,6 +16,7 @@ use api::identity::{
     Key, KeyUpdate, KeyWithSecret, Keys, NewKey, NewRole, NewSecret, Role, RoleDefinition, Roles, SecretCheck,
     SecretChecked,
 };
+use api::kms::{KmsKey, KmsKeys, NewKmsKey};
 use api::ledger::{AcceptLoss, WithLedger};
 use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
@@ -350,6 +351,21 @@ impl Api<'_> {
     /// Removes an access key.
     pub async fn remove_key(self, id: &str) -> Result<(), Error> {
         self.client.remove_access_key(id).await
+    }
+
+    /// The keys that are registered for SSE-KMS.
+    pub async fn kms_keys(self) -> Result<Parsed<KmsKeys>, Error> {
+        self.get("kms-keys").await
+    }
+
+    /// Registers a key for SSE-KMS.
+    pub async fn put_kms_key(self, name: &str, request: &NewKmsKey) -> Result<Parsed<KmsKey>, Error> {
+        self.send(Method::PUT, &format!("kms-keys/{name}"), request).await
+    }
+
+    /// Removes the registration of a KMS key. Its objects stay readable.
+    pub async fn remove_kms_key(self, name: &str) -> Result<(), Error> {
+        self.client.read(native(Method::DELETE, &format!("kms-keys/{name}"))).await.map(drop)
     }
 
     /// All roles.

@@ -13,6 +13,7 @@ mod groups;
 mod help;
 mod identity;
 mod import;
+mod kms_keys;
 mod mesh;
 mod moves;
 #[cfg(test)]
@@ -52,6 +53,7 @@ pub(crate) use identity::{
     KeysAddArgs, KeysCommand, KeysRecoverArgs, KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs,
     RolesCommand,
 };
+pub(crate) use kms_keys::KmsCommand;
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};
 pub(crate) use moves::{BucketMoveArgs, BucketSplitArgs, GroupDrainArgs, MoveArgs};
 pub(crate) use seal::{SealCommand, SealMembersArgs};
@@ -161,6 +163,9 @@ pub(crate) enum Command {
     /// Manage roles, which give temporary credentials
     #[command(subcommand)]
     Roles(RolesCommand),
+    /// Register the keys with which S3 clients may encrypt objects (SSE-KMS)
+    #[command(subcommand)]
+    Kms(KmsCommand),
     /// Create buckets, show their usage, and set quotas and placement
     #[command(subcommand)]
     Bucket(BucketCommand),

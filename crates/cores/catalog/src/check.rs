@@ -3,6 +3,7 @@
 use types::Refusal;
 use types::attributes::Retention;
 use types::command::{Condition, EtagMatch, PutNode};
+use types::kms::{self, Envelope};
 use types::limits::{
     ACCESS_KEY_LEN_MAX, BUCKET_NAME_LEN_MAX, CHUNK_LEN, ETAG_LEN_MAX, ETAGS_MAX, INLINE_BODY_LEN_MAX, KEY_LEN_MAX,
     LIFECYCLE_KEEP_MAX, OBJECT_TAGS_MAX, PARTS_MAX, PUT_LEN_MAX, RETAIN_UNTIL_MS_MAX, SEALED_KEY_LEN_MAX,
@@ -147,6 +148,18 @@ pub(crate) fn tags(tags: &[(String, String)]) -> Checked {
 pub(crate) fn sealed_key(key: Option<&SealedKey>) -> Checked {
     let fits = key.is_none_or(|key| (1..=SEALED_KEY_LEN_MAX).contains(&key.0.len()));
     ensure(fits, "the sealed key of the body is empty or too long")
+}
+
+pub(crate) fn envelope(Envelope { scope, wrapped, .. }: &Envelope) -> Checked {
+    ensure(kms::is_key_name(&scope.name) && kms::is_key_name(scope.service_key()), kms::KEY_NAME_RULE)?;
+    let context_len: usize = scope.context.iter().map(|(name, value)| name.len() + value.len() + 1).sum();
+    ensure(is_bucket_name(&scope.bucket) && context_len <= kms::CONTEXT_LEN_MAX, "the encryption context is malformed")?;
+    ensure((1..=kms::WRAPPED_LEN_MAX).contains(&wrapped.len()), "the wrapped key is empty or too long")
+}
+
+/// A version must not name a KMS key while the cluster key alone opens its body.
+pub(crate) fn locked_key(envelope: Option<&Envelope>, key: Option<&SealedKey>) -> Checked {
+    ensure(envelope.is_none() || key.is_some_and(SealedKey::is_locked), "the body is not encrypted with its KMS key")
 }
 
 /// On what is written: times of the copy source have no place in it, and would be ignored silently.

@@ -195,6 +195,7 @@ pub fn awaited(state: &dyn StateRead, op: &Op) -> Result<Option<Wait>, ReadError
             IdentityChange::PutRole(role) => {
                 query::role(state, &role.name)?.is_some_and(|row| row.created == row.order)
             }
+            IdentityChange::PutKmsKey(_) | IdentityChange::DeleteKmsKey(_) => false,
             IdentityChange::DeleteRole(_) | IdentityChange::Rotate(_) => false,
         },
         Op::Notify(notify) => matches!(**notify, Notify::PutTarget { replaces: false, .. }),

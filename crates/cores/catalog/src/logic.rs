@@ -30,6 +30,9 @@ pub(crate) fn principal_len_max(command: &Command) -> usize {
 /// The version that a group must go by before this may be proposed: older builds would execute it in another way, or not at all.
 #[must_use]
 pub fn logic_needed(op: &Op) -> u32 {
+    if uses_kms(op) {
+        return LOGIC_WITH_SSE_KMS;
+    }
     if let Some(needed) = needed_by_import(op) {
         return needed;
     }
@@ -137,6 +140,23 @@ pub fn logic_needed(op: &Op) -> u32 {
         | Op::BeginEpoch(_) => true,
     };
     if is_old { 1 } else { LOGIC_WITH_ATTRIBUTES }
+}
+
+/// A part is left out, because its upload has needed the version already.
+fn uses_kms(op: &Op) -> bool {
+    match op {
+        Op::PutObject(put) => put.attributes.kms.is_some(),
+        Op::CopyObject(copy) => copy.attributes.kms.is_some(),
+        Op::CreateUpload(create) => create.attributes.kms.is_some(),
+        Op::Transact(transact) => transact.operations.iter().any(|operation| match operation {
+            Operation::Put(put) => put.attributes.kms.is_some(),
+            Operation::Copy(copy) => copy.attributes.kms.is_some(),
+            Operation::Delete { .. } => false,
+        }),
+        Op::ConfigureBucket(configure) => matches!(configure.change, BucketChange::KmsKey(_)),
+        Op::ChangeIdentity(change) => matches!(**change, IdentityChange::PutKmsKey(_) | IdentityChange::DeleteKmsKey(_)),
+        _ => false,
+    }
 }
 
 fn uses_kept_copy(op: &GroupOp) -> bool {

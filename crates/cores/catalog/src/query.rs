@@ -43,12 +43,13 @@ pub use walk::{ObjectPlace, body_referenced, each_object, each_part, each_placem
 use core::ops::ControlFlow;
 
 use types::identity::Rotation;
+use types::kms::{KmsKey, is_key_name};
 use types::limits::{KEY_LEN_MAX, LIST_PAGE_MAX, ROLE_NAME_LEN_MAX};
 use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
 
 use crate::rows::{
-    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow,
+    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, KmsKeyRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow,
     RotationRow, Row, StrictRow, TokenRow, UploadRow, ZoneRow, key,
 };
 use crate::{check, retry};
@@ -172,6 +173,16 @@ pub fn role(state: &dyn StateRead, name: &str) -> Result<Option<RoleRow>, ReadEr
 /// All roles, in byte order of their names. There are at most [`types::limits::ROLES_MAX`].
 pub fn roles(state: &dyn StateRead) -> Result<Vec<RoleRow>, ReadError> {
     Ok(all(state, &key::all_roles())?.into_iter().map(|(_, row)| row).collect())
+}
+
+/// A registered KMS key.
+pub fn kms_key(state: &dyn StateRead, name: &str) -> Result<Option<KmsKey>, ReadError> {
+    if is_key_name(name) { Ok(row::<KmsKeyRow>(state, &key::kms_key(name))?.map(|row| row.key)) } else { Ok(None) }
+}
+
+/// All registered KMS keys, in byte order of their names. There are at most [`types::kms::KEYS_MAX`].
+pub fn kms_keys(state: &dyn StateRead) -> Result<Vec<KmsKey>, ReadError> {
+    Ok(all::<KmsKeyRow>(state, &key::kms_key(""))?.into_iter().map(|(_, row)| row.key).collect())
 }
 
 /// The newest rotation of the cluster key and the CA key.

@@ -6,6 +6,7 @@ use minicbor::{Decode, Encode};
 
 use crate::command::VersionSelector;
 use crate::import::{ImportChange, Imported};
+use crate::kms::{Envelope, Scope};
 use crate::lifecycle::Lifecycle;
 use crate::notify;
 use crate::object::{Checksum, Salt, cbor_bytes};
@@ -39,6 +40,17 @@ pub struct Attributes {
     /// Present if it was imported from another store. From cluster version 6 on.
     #[n(6)]
     pub imported: Option<Box<Imported>>,
+    /// Present if its body keys need a KMS key (SSE-KMS). From cluster version 8 on.
+    #[n(7)]
+    pub kms: Option<Box<Envelope>>,
+}
+
+impl Attributes {
+    /// Two versions can share a body only if they agree in this.
+    #[must_use]
+    pub fn kms_scope(&self) -> Option<&Scope> {
+        self.kms.as_ref().map(|envelope| &envelope.scope)
+    }
 }
 
 /// The storage class that a client asked for. It is a label: all objects are stored alike.
@@ -244,6 +256,9 @@ pub enum BucketChange {
     /// Whether S3 requests for `/key` address `key`, as in MinIO. From cluster version 7 on.
     #[n(200)]
     IgnoreLeadingSlash(#[n(0)] bool),
+    /// As `Encrypted(true)`, and new objects get this KMS key unless their request says otherwise. From cluster version 8 on.
+    #[n(210)]
+    KmsKey(#[n(0)] String),
 }
 
 /// A bucket setting that has no effect here. It is stored because tools such as Terraform compare what they read with what they wrote.
@@ -291,7 +306,7 @@ impl BucketChange {
         match self {
             Self::Document(kind, _) => matches!(kind, DocumentKind::Policy | DocumentKind::PublicAccessBlock),
             Self::Acl(_) | Self::Ownership(_) | Self::Quota(_) => true,
-            Self::InlineLimit(_) | Self::IgnoreLeadingSlash(_) => false,
+            Self::InlineLimit(_) | Self::IgnoreLeadingSlash(_) | Self::KmsKey(_) => false,
             Self::Encrypted(_) | Self::Lock(_) | Self::Lifecycle(_) | Self::Inert(..) | Self::Notifications(_) => false,
         }
     }

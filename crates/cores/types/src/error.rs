@@ -189,6 +189,9 @@ pub enum HistoryError {
     /// The time has not come yet.
     #[error("the time is in the future")]
     Future,
+    /// The KMS key of an object cannot be used.
+    #[error(transparent)]
+    Kms(#[from] crate::kms::KeyError),
     /// The group could not be reached, or a command was not acknowledged.
     #[error(transparent)]
     Write(#[from] WriteError),

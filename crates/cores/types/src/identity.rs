@@ -5,6 +5,7 @@ use minicbor::{Decode, Encode};
 
 use crate::OrderKey;
 use crate::attributes::is_default;
+use crate::kms::KmsKey;
 use crate::object::cbor_bytes;
 
 /// What the name of a role starts with where it stands beside access key IDs, which contain no slash.
@@ -111,6 +112,12 @@ pub enum IdentityChange {
     /// Begins or advances a rotation of the cluster key and the CA key.
     #[n(3)]
     Rotate(#[n(0)] Rotation),
+    /// Registers a KMS key, or replaces its registration. From cluster version 8 on.
+    #[n(10)]
+    PutKmsKey(#[n(0)] KmsKey),
+    /// Removes the registration of this name, if there is one. From cluster version 8 on.
+    #[n(11)]
+    DeleteKmsKey(#[n(0)] String),
 }
 
 impl IdentityChange {
@@ -120,6 +127,7 @@ impl IdentityChange {
         match self {
             Self::PutKey(put) => put.access_key.clone(),
             Self::PutRole(Role { name, .. }) | Self::DeleteRole(name) => format!("{ROLE_PREFIX}{name}"),
+            Self::PutKmsKey(KmsKey { name, .. }) | Self::DeleteKmsKey(name) => format!("kms/{name}"),
             Self::Rotate(_) => "cluster/keys".to_owned(),
         }
     }

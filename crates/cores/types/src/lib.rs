@@ -16,6 +16,7 @@ pub mod identity;
 pub mod ids;
 pub mod import;
 pub mod journal;
+pub mod kms;
 pub mod lifecycle;
 pub mod limits;
 pub mod notify;

@@ -212,6 +212,14 @@ impl Body {
 #[cbor(transparent)]
 pub struct SealedKey(#[cbor(n(0), with = "cbor_bytes")] pub Bytes);
 
+impl SealedKey {
+    /// Whether it opens only with the data key of its object (SSE-KMS).
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        self.0.first() == Some(&crate::kms::LOCKED_KEY_VERSION)
+    }
+}
+
 /// Random bytes that make the encryption of one body under a customer's key unique (`docs/formats/keys.md`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[cbor(transparent)]

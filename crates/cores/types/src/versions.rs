@@ -144,6 +144,8 @@ pub const LOGIC_WITH_RESTRICTED_TOKENS: u32 = 8;
 pub const LOGIC_WITH_STRICT_MODE: u32 = 8;
 /// The version in which a holder can release a lease before it expires, and members report each other's delays to the autopilot.
 pub const LOGIC_WITH_LEASE_RELEASE: u32 = 8;
+/// The version that knows SSE-KMS.
+pub const LOGIC_WITH_SSE_KMS: u32 = 8;
 /// The version in which a group hands over its ledger when it is removed.
 pub const LOGIC_WITH_HEIRS: u32 = 8;
 /// A command may seal the keys directory of a member.

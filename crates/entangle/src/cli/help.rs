@@ -8,7 +8,7 @@ use super::Cli;
 const SECTIONS: [(&str, &[&str]); 8] = [
     ("Servers", &["serve", "gateway", "demo"]),
     ("Buckets and objects", &["bucket", "snapshot", "watch", "target", "erase"]),
-    ("Access", &["keys", "roles"]),
+    ("Access", &["keys", "roles", "kms"]),
     ("Cluster", &["status", "jobs", "cluster", "group", "location", "mesh", "autopilot"]),
     ("Storage", &["disk", "vault", "scrub", "seal"]),
     ("Backup and migration", &["backup", "restore", "drill", "import"]),

@@ -27,6 +27,7 @@ mod jobs;
 mod join;
 mod keys;
 mod kme;
+mod kms_keys;
 mod ledger;
 mod ledger_rebuild;
 mod locations;
@@ -119,6 +120,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Ledger(LedgerCommand::Evidence(args)) => evidence::run_evidence(&args, console, environment),
         Command::Erase(args) => erase::run(&args, console, environment).await,
         Command::Keys(command) => Box::pin(keys::run(&command, console, environment)).await,
+        Command::Kms(command) => Box::pin(kms_keys::run(&command, console, environment)).await,
         Command::Roles(command) => Box::pin(roles::run(&command, console, environment)).await,
         Command::Bucket(command) => Box::pin(bucket::run(&command, console, environment)).await,
         Command::Snapshot(command) => Box::pin(snapshot::run(&command, console, environment)).await,

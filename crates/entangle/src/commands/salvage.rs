@@ -79,7 +79,7 @@ fn describe(writes: &[LostWrite], from: &Path, to: Option<&Path>, style: Style) 
     if count(Body::Missing) + count(Body::CustomerKey) > 0 {
         text.push_str(&format!(
             "\n{} not every object can be saved, so keep this directory. For missing bodies, name the data \
-             directories of other members with --also. To read objects with customer-provided keys, serve a copy of \
+             directories of other members with --also. To read objects with customer-provided or KMS keys, serve a copy of \
              the member with `entangle cluster rescue`.\n",
             style.bad("Note:")
         ));

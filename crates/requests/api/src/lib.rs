@@ -28,6 +28,7 @@ pub mod health;
 pub mod identity;
 pub mod import;
 pub mod jobs;
+pub mod kms;
 pub mod ledger;
 pub mod mesh;
 pub mod moves;

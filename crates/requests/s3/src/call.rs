@@ -20,8 +20,10 @@ pub(crate) struct Call {
     /// The ACL from `x-amz-acl`. An operation that sets an ACL takes it; any other refuses a public one.
     pub(crate) acl: Option<CannedAcl>,
     pub(crate) publishes: Publishes,
-    /// Replaces the digests of an SSE-C body in the retry token.
+    /// Replaces the digests of an SSE-C body, or the envelope of SSE-KMS, in the retry token.
     pub(crate) fingerprint: Option<[u8; 32]>,
+    /// The buckets whose default encryption the write follows, each with the default KMS key that it had.
+    pub(crate) default_keys: Vec<(String, Option<String>)>,
     /// The retry token, if it must not depend on the command that is proposed.
     pub(crate) token: Option<Box<RequestToken>>,
     /// The second write of a request, which must not reuse the request ID.
@@ -49,6 +51,7 @@ impl Call {
             acl,
             publishes: Publishes::Nothing,
             fingerprint: None,
+            default_keys: Vec::new(),
             token: None,
             is_follow_up: false,
             is_import: false,

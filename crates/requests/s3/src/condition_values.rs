@@ -8,7 +8,7 @@ use s3wire::request::find;
 use types::OrderKey;
 
 use crate::state::S3Api;
-use crate::{storage_class, tags};
+use crate::{kms, storage_class, tags};
 
 impl S3Api {
     /// Adds the version, these values and the action that tags a new bucket to a permission. Malformed input adds nothing here; the operation refuses it.
@@ -62,7 +62,9 @@ impl S3Api {
         };
         let condition_values = &mut permission.condition_values;
         let has_customer_key = attributes.customer_key.is_some();
-        condition_values.set("x-amz-server-side-encryption", (is_encrypted && !has_customer_key).then_some("AES256"));
+        let algorithm = if attributes.kms.is_some() { kms::ALGORITHM } else { "AES256" };
+        condition_values.set("x-amz-server-side-encryption", (is_encrypted && !has_customer_key).then_some(algorithm));
+        condition_values.set(kms::KEY_ID, attributes.kms_scope().map(|scope| &scope.name));
         condition_values.set("x-amz-server-side-encryption-customer-algorithm", has_customer_key.then_some("AES256"));
         condition_values.set("x-amz-storage-class", Some(storage_class::name(attributes.storage_class)));
         Ok(attributes.tags)

@@ -1,5 +1,5 @@
 //! CopyObject. The copy normally shares the source's body in the catalog. The body is read only for a different checksum, to encrypt a
-//! plain source, with SSE-C, from a snapshot, or from another group.
+//! plain source, for another KMS key, with SSE-C, from a snapshot, or from another group.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use access::reads;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use node::memory::Transfer;
-use node::{BodyStream, CachedObject};
+use node::{BodyStream, CachedObject, DataKey};
 use s3s::dto::{CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, MetadataDirective, TaggingDirective};
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use s3wire::body::{DigestChoice, Digests, Hashes};
@@ -29,7 +29,7 @@ use crate::put::checksum_of;
 use crate::sink::{Sink, Stored};
 use crate::state::S3Api;
 use crate::write::unexpected;
-use crate::{conditions, headers};
+use crate::{conditions, headers, kms};
 
 /// What a copy computed from the source's bytes. `expect` is the digest that the source must still have when the copy executes.
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl S3Api {
         &self,
         mut request: S3Request<CopyObjectInput>,
     ) -> S3Result<S3Response<CopyObjectOutput>> {
-        let (requests_encryption, customer_key) = encryption::take_choice(&mut request)?;
+        let (choice, customer_key) = encryption::take_choice(&mut request)?;
         let mut call = Call::of(&mut request)?;
         let input = request.input;
         let mut source = source(
@@ -79,10 +79,12 @@ impl S3Api {
             named_tags(input.tagging.as_ref().filter(|_| replaces_tags))?,
             &lock_headers!(input),
         )?;
-        let attributes = self.attributes(&mut call, given)?;
+        let mut attributes = self.attributes(&mut call, given)?;
         let requested =
             input.checksum_algorithm.as_ref().map(|name| checksums::named_algorithm(name.as_str())).transpose()?;
-        let is_encrypted = requests_encryption || self.demands_encryption(&input.bucket)?;
+        let data_key = self.choose_kms_key(&mut call, &input.bucket, &choice, &mut attributes).await?;
+        let (data_key, envelope) = (data_key.as_ref(), attributes.kms.clone());
+        let is_encrypted = choice.is_by_node() || data_key.is_some() || self.demands_encryption(&input.bucket)?;
         let copy = CopyObject {
             source,
             bucket: input.bucket,
@@ -91,16 +93,16 @@ impl S3Api {
             condition: conditions::raw_destination(&call.headers)?,
             attributes,
             replaces_tags,
-            encrypted: requests_encryption,
+            encrypted: choice.is_by_node(),
             ..CopyObject::default()
         };
         let has_customer_key = CustomerKey::of_source(&call.context)?.is_some() || customer_key.is_some();
         let (written, headers) = if place.point.is_some() || place.is_foreign || has_customer_key {
-            let encryption = Encryption { by_node: is_encrypted, customer_key: customer_key.as_ref() };
+            let encryption = Encryption { by_node: is_encrypted, customer_key: customer_key.as_ref(), data_key };
             Box::pin(self.copy_bytes(&mut call, (copy, &place), requested, encryption)).await?
         } else {
             let Derived { checksum, expect, anew } =
-                self.derive(&call, &copy.source, &copy.bucket, requested, is_encrypted).await?;
+                self.derive(&call, &copy, requested, is_encrypted, data_key).await?;
             let source = copy.source.clone();
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
             let (outcome, headers) = match self.write(&call, op).await {
@@ -115,6 +117,7 @@ impl S3Api {
         headers.extend(
             http::HeaderValue::try_from(format!("\"{}\"", written.etag)).map(|value| (http::header::ETAG, value)),
         );
+        kms::confirm(&mut headers, envelope.as_deref());
         let mut result = CopyObjectResult {
             e_tag: Some(etag(written.etag)),
             last_modified: Some(timestamp(written.modified_ms)),
@@ -153,12 +156,13 @@ impl S3Api {
     pub(crate) async fn derive(
         &self,
         call: &Call,
-        source: &Source,
-        bucket: &str,
+        copy: &CopyObject,
         requested: Option<ChecksumAlgorithm>,
         is_encrypted: bool,
+        data_key: Option<&DataKey>,
     ) -> S3Result<Derived> {
-        if requested.is_none() && self.can_share(source, is_encrypted)? {
+        let CopyObject { source, bucket, key, attributes, .. } = copy;
+        if requested.is_none() && data_key.is_none() && self.can_share(source, is_encrypted)? {
             return Ok(Derived::default());
         }
         reads::catch_up(&self.node, &source.bucket, &source.key).await?;
@@ -168,8 +172,12 @@ impl S3Api {
         let Some(object) = found else { return Ok(Derived::default()) };
         CustomerKey::verify(None, &object.row.attributes)?;
         expect_copyable(object.row.len)?;
-        if is_encrypted && !object.row.encrypted {
-            self.encrypt_stored(call, bucket, &object, requested).await
+        let object = self.unlock(object).await?;
+        // A copy onto itself is how an object gets the newest version of its KMS key.
+        let changes_key = attributes.kms_scope() != object.row.attributes.kms_scope()
+            || (data_key.is_some() && (&source.bucket, &source.key) == (bucket, key));
+        if changes_key || (is_encrypted && !object.row.encrypted) {
+            self.encrypt_stored(call, bucket, &object, requested, data_key).await
         } else {
             self.checksum_stored(&object, requested).await
         }
@@ -184,7 +192,7 @@ impl S3Api {
         // Only a bucket that requires encryption shows that a newer source is encrypted too.
         let stays_encrypted = row.encrypted && self.demands_encryption(&source.bucket)?;
         let is_plain = !row.marker && row.attributes.customer_key.is_none() && expect_copyable(row.len).is_ok();
-        Ok(is_plain && (stays_encrypted || !is_encrypted))
+        Ok(is_plain && row.attributes.kms.is_none() && (stays_encrypted || !is_encrypted))
     }
 
     /// Computes the requested checksum, unless the source already has it.
@@ -209,11 +217,12 @@ impl S3Api {
         bucket: &str,
         object: &Arc<CachedObject>,
         requested: Option<ChecksumAlgorithm>,
+        data_key: Option<&DataKey>,
     ) -> S3Result<Derived> {
         let present = object.row.checksum.as_ref().map(|checksum| checksum.algorithm);
         let algorithm = requested.or(present).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
         let (pieces, encryption) =
-            (self.node.body(object, 0..object.row.len), Encryption { by_node: true, customer_key: None });
+            (self.node.body(object, 0..object.row.len), Encryption { by_node: true, customer_key: None, data_key });
         let stored = self.take_stored(call, bucket, pieces, object.row.len, Some(algorithm), encryption).await?;
         let checksum = checksum_of(&stored);
         let Stored { body, digest, md5, sealed_key, .. } = stored;
@@ -241,7 +250,7 @@ impl S3Api {
             let piece = piece.map_err(|error| error::stored_body(&error))?;
             sink.push(piece).await.map_err(|error| error::write(&error))?;
         }
-        sink.finish().await.map_err(|error| error::write(&error))
+        sink.finish().await.map(|stored| encryption.lock(stored)).map_err(|error| error::write(&error))
     }
 
     async fn hash_stored(&self, object: &Arc<CachedObject>, algorithm: ChecksumAlgorithm) -> S3Result<Bytes> {

@@ -55,7 +55,7 @@ impl S3Api {
             Err(error) => return Err(error),
         };
         let CopyObject { source, bucket, key, .. } = copy;
-        let plain = Encryption { by_node: false, customer_key: None };
+        let plain = Encryption { by_node: false, customer_key: None, data_key: None };
         let empty = self.take_stored(call, &bucket, Box::pin(stream::empty()), 0, None, plain).await?;
         let put = PutObject { bucket, key, source: Some(Box::new(read)), ..PutObject::default() };
         self.write_copy(call, put, empty, customer_key).await.map_err(|error| match (read, error.code()) {
@@ -116,7 +116,7 @@ impl S3Api {
         let algorithm =
             requested.or(present.map(|checksum| checksum.algorithm)).unwrap_or(ChecksumAlgorithm::Crc64Nvme);
         let local = if let OpenSource::Local(object, _) = &opened { Some(Arc::clone(object)) } else { None };
-        let pieces = self.source_body(opened, 0..row.len);
+        let pieces = self.source_body(opened, 0..row.len).await?;
         let stored = self.take_stored(call, &bucket, pieces, row.len, Some(algorithm), encryption).await?;
         if !replaces_tags {
             attributes.tags.clone_from(&row.attributes.tags);
@@ -195,5 +195,5 @@ fn token(
     let keys = [source_key.as_ref(), customer_key].map(|key| key.map(|key| key.fingerprint(&[0; 16])));
     let extension = (place.point.is_some() || keys != [None, None]).then(|| groups::encode(&(&place.point, keys)));
     let fingerprint = extension.and_then(|bytes| digest::digest(&digest::SHA256, &bytes).as_ref().try_into().ok());
-    retries::token(id, &mut Op::CopyObject(copy.clone()), fingerprint).map(Some)
+    retries::token(id, &mut Op::CopyObject(copy.clone()), fingerprint.or(call.fingerprint)).map(Some)
 }

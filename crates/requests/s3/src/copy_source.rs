@@ -106,11 +106,11 @@ impl S3Api {
     }
 
     /// The plain bytes of a source. `range` is that of the extent with which it was opened.
-    pub(crate) fn source_body(&self, source: OpenSource, range: Range<u64>) -> BodyStream {
-        match source {
-            OpenSource::Local(object, key) => self.plain_body(&object, range, key),
+    pub(crate) async fn source_body(&self, source: OpenSource, range: Range<u64>) -> S3Result<BodyStream> {
+        Ok(match source {
+            OpenSource::Local(object, key) => self.plain_body(&self.unlock(object).await?, range, key),
             OpenSource::Foreign(_, pieces) => pieces,
-        }
+        })
     }
 
     /// Authorizes a read for a copy in another group. The response has the length of the row, the row, and the bytes.
@@ -139,6 +139,7 @@ impl S3Api {
             self.authorizer.authorize(&permission).await?;
         }
         let customer_key = CustomerKey::verify(CustomerKey::of_source(context)?, &object.row.attributes)?;
+        let object = self.unlock(object).await?;
         let range = sent_range(&extent, &object.row);
         let len = range.end - range.start;
         let memory =

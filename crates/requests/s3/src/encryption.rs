@@ -1,32 +1,38 @@
-//! Encryption at rest (SSE-S3): request and response headers, and the default of a bucket. `node` does the encryption.
+//! Encryption at rest: request and response headers, and the default of a bucket. `node` does the encryption.
 
 use access::{RequestContext, reads};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, StatusCode};
+use node::DataKey;
 use s3s::dto::{
     DeleteBucketEncryptionInput, DeleteBucketEncryptionOutput, GetBucketEncryptionInput, GetBucketEncryptionOutput,
     PutBucketEncryptionInput, PutBucketEncryptionOutput, ServerSideEncryption, ServerSideEncryptionByDefault,
     ServerSideEncryptionConfiguration, ServerSideEncryptionRule,
 };
-use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
+use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, custom};
 use s3wire::error_fields::ErrorFields as _;
 use types::attributes::{BucketChange, InertSetting};
 
 use crate::call::Call;
 use crate::customer_keys::CustomerKey;
+use crate::kms::{self, Requested};
+use crate::sink::Stored;
 use crate::state::S3Api;
 
 /// How a client asks for a body to be encrypted.
 const HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 
-/// Whether a write requests SSE-S3. Removes the header, because `headers::refuse_unapplied` refuses it on all other operations.
-pub(crate) fn take_requested(headers: &mut HeaderMap) -> S3Result<bool> {
-    headers.get_all(HEADER).iter().map(HeaderValue::as_bytes).try_for_each(check)?;
-    Ok(headers.remove(HEADER).is_some())
+/// Removes the headers of SSE-S3 and SSE-KMS, because `headers::refuse_unapplied` refuses them on all other operations.
+fn take_requested(headers: &mut HeaderMap) -> S3Result<Requested> {
+    match kms::take_single(headers, &HEADER)? {
+        None => Ok(Requested::Default),
+        Some(algorithm) if is_kms(algorithm.as_bytes())? => Requested::take_kms(headers),
+        Some(_) => Ok(Requested::Cluster),
+    }
 }
 
-/// How a write asks for its body to be encrypted: by the node (`true`), with the customer's key, or not at all.
-pub(crate) fn take_choice<T>(request: &mut S3Request<T>) -> S3Result<(bool, Option<CustomerKey>)> {
+/// How a write asks for its body to be encrypted, and the customer's key if it has one.
+pub(crate) fn take_choice<T>(request: &mut S3Request<T>) -> S3Result<(Requested, Option<CustomerKey>)> {
     take_choice_from(&*RequestContext::of(request)?, &mut request.headers)
 }
 
@@ -34,50 +40,43 @@ pub(crate) fn take_choice<T>(request: &mut S3Request<T>) -> S3Result<(bool, Opti
 pub(crate) fn take_choice_from(
     context: &RequestContext,
     headers: &mut HeaderMap,
-) -> S3Result<(bool, Option<CustomerKey>)> {
+) -> S3Result<(Requested, Option<CustomerKey>)> {
     let requested = take_requested(headers)?;
     let key = CustomerKey::of_object(context)?;
-    if requested && key.is_some() {
+    if requested.is_by_node() && key.is_some() {
         return Err(s3_error!(
             InvalidArgument,
             "Server Side Encryption with Customer provided key is incompatible with the encryption method specified"
         ));
     }
-    Ok((requested, key))
+    Ok((if key.is_some() { Requested::Customer } else { requested }, key))
 }
 
-/// The `x-amz-server-side-encryption` value of a response.
+/// The `x-amz-server-side-encryption` value of a response. The headers of SSE-KMS replace it.
 pub(crate) fn shown(is_encrypted: bool) -> Option<ServerSideEncryption> {
     is_encrypted.then(|| ServerSideEncryption::from_static(ServerSideEncryption::AES256))
 }
 
-fn check(algorithm: &[u8]) -> S3Result<()> {
+fn is_kms(algorithm: &[u8]) -> S3Result<bool> {
     match algorithm {
-        b"AES256" => Ok(()),
-        b"aws:kms" | b"aws:kms:dsse" | b"aws:fsx" => Err(no_other_keys()),
-        _ => Err(custom(
-            "InvalidEncryptionAlgorithmError",
-            StatusCode::BAD_REQUEST,
-            "The encryption request that you specified is not valid. The valid value is AES256.",
-        )
-        .argument(HEADER.as_str(), String::from_utf8_lossy(algorithm))),
+        b"AES256" => Ok(false),
+        b"aws:kms" => Ok(true),
+        b"aws:kms:dsse" | b"aws:fsx" => Err(s3_error!(NotImplemented, "This kind of encryption is not implemented; request AES256 or aws:kms.")),
+        _ => Err(s3_error!(InvalidArgument, "The encryption method specified is not supported. Use AES256 or aws:kms.")
+            .argument(HEADER.as_str(), String::from_utf8_lossy(algorithm))),
     }
 }
 
-fn no_other_keys() -> S3Error {
-    s3_error!(NotImplemented, "KMS keys are not implemented; request AES256, which uses the cluster's own key")
-}
-
-/// Accepts the only supported configuration: one rule with AES256.
-fn check_rules(configuration: &ServerSideEncryptionConfiguration) -> S3Result<()> {
+/// The default KMS key of a configuration, which must have one rule. `None` stands for SSE-S3.
+fn default_key(configuration: &ServerSideEncryptionConfiguration) -> S3Result<Option<&str>> {
     let [rule] = configuration.rules.as_slice() else { return Err(s3_error!(MalformedXML)) };
     let Some(default) = &rule.apply_server_side_encryption_by_default else { return Err(s3_error!(MalformedXML)) };
-    check(default.sse_algorithm.as_str().as_bytes())?;
-    // `BucketKeyEnabled` only affects KMS.
-    if default.kms_master_key_id.as_ref().is_some_and(|id| !id.is_empty()) {
-        return Err(no_other_keys());
+    let key = default.kms_master_key_id.as_deref().filter(|id| !id.is_empty());
+    match (is_kms(default.sse_algorithm.as_str().as_bytes())?, key) {
+        (true, key) => Ok(key.or(Some(kms::DEFAULT_KEY))),
+        (false, None) => Ok(None),
+        (false, Some(_)) => Err(s3_error!(InvalidArgument, "A KMSMasterKeyID needs the SSEAlgorithm aws:kms.")),
     }
-    Ok(())
 }
 
 impl S3Api {
@@ -96,9 +95,10 @@ impl S3Api {
             let code = "ServerSideEncryptionConfigurationNotFoundError";
             return Err(custom(code, StatusCode::NOT_FOUND, "The server side encryption configuration was not found"));
         }
+        let algorithm = if row.kms_key.is_some() { kms::ALGORITHM } else { ServerSideEncryption::AES256 };
         let default = ServerSideEncryptionByDefault {
-            kms_master_key_id: None,
-            sse_algorithm: ServerSideEncryption::from_static(ServerSideEncryption::AES256),
+            kms_master_key_id: row.kms_key.clone().filter(|key| key != kms::DEFAULT_KEY),
+            sse_algorithm: ServerSideEncryption::from_static(algorithm),
         };
         let rule = ServerSideEncryptionRule {
             apply_server_side_encryption_by_default: Some(default),
@@ -117,8 +117,14 @@ impl S3Api {
     ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
         let mut call = Call::of(&mut request)?;
         let (bucket, configuration) = (request.input.bucket, request.input.server_side_encryption_configuration);
-        check_rules(&configuration)?;
-        let headers = self.configure(&call, bucket.clone(), BucketChange::Encrypted(true)).await?;
+        let change = match default_key(&configuration)? {
+            None => BucketChange::Encrypted(true),
+            Some(name) => {
+                reads::read_bucket(&self.node, &bucket).await?;
+                BucketChange::KmsKey(self.registered_key(name, &bucket)?.name)
+            }
+        };
+        let headers = self.configure(&call, bucket.clone(), change).await?;
         let has_bucket_key = configuration.rules.iter().any(|rule| rule.bucket_key_enabled == Some(true));
         self.set_inert(&mut call, bucket, InertSetting::BucketKey, has_bucket_key).await?;
         Ok(S3Response::with_headers(PutBucketEncryptionOutput {}, headers))
@@ -139,11 +145,25 @@ impl S3Api {
 pub(crate) struct Encryption<'a> {
     pub(crate) by_node: bool,
     pub(crate) customer_key: Option<&'a CustomerKey>,
+    /// Present with SSE-KMS, which implies `by_node`.
+    pub(crate) data_key: Option<&'a DataKey>,
+}
+
+impl Encryption<'_> {
+    /// The last step of SSE-KMS. The key of a body is written nowhere before it.
+    pub(crate) fn lock(self, mut stored: Stored) -> Stored {
+        if let Some((data_key, sealed)) = self.data_key.zip(stored.sealed_key.as_mut()) {
+            *sealed = data_key.lock(sealed);
+        }
+        stored
+    }
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use http::HeaderValue;
+
     use super::*;
 
     fn requested(values: &[&'static str]) -> Result<bool, String> {
@@ -153,22 +173,22 @@ mod tests {
         }
         let requested = take_requested(&mut headers).map_err(|error| error.code().as_str().to_owned())?;
         assert!(headers.is_empty());
-        Ok(requested)
+        Ok(requested.is_by_node())
     }
 
     #[test]
-    fn only_the_own_keys_are_there() {
+    fn a_request_names_one_known_algorithm() {
         assert_eq!(requested(&[]), Ok(false));
         assert_eq!(requested(&["AES256"]), Ok(true));
-        assert_eq!(requested(&["AES256", "aws:kms"]), Err("NotImplemented".to_owned()));
+        assert_eq!(requested(&["AES256", "aws:kms"]), Err("InvalidArgument".to_owned()));
         assert_eq!(requested(&["aws:kms:dsse"]), Err("NotImplemented".to_owned()));
         for wrong in ["", "aes256", "AES128"] {
-            assert_eq!(requested(&[wrong]), Err("InvalidEncryptionAlgorithmError".to_owned()), "{wrong}");
+            assert_eq!(requested(&[wrong]), Err("InvalidArgument".to_owned()), "{wrong}");
         }
     }
 
     #[test]
-    fn a_bucket_has_one_rule_and_it_is_ours() {
+    fn a_bucket_has_one_rule() {
         let rule = |algorithm: &'static str, key: Option<&str>, bucket_key| ServerSideEncryptionRule {
             apply_server_side_encryption_by_default: Some(ServerSideEncryptionByDefault {
                 kms_master_key_id: key.map(str::to_owned),
@@ -177,13 +197,13 @@ mod tests {
             bucket_key_enabled: bucket_key,
         };
         let code = |rules| {
-            check_rules(&ServerSideEncryptionConfiguration { rules }).map_err(|error| error.code().as_str().to_owned())
+            default_key(&ServerSideEncryptionConfiguration { rules }).map(|key| key.map(str::to_owned)).map_err(|error| error.code().as_str().to_owned())
         };
-        assert_eq!(code(vec![rule("AES256", None, None)]), Ok(()));
-        assert_eq!(code(vec![rule("AES256", Some(""), Some(true))]), Ok(()));
-        for refused in [rule("aws:kms", None, None), rule("AES256", Some("key"), None)] {
-            assert_eq!(code(vec![refused]), Err("NotImplemented".to_owned()));
-        }
+        assert_eq!(code(vec![rule("AES256", None, None)]), Ok(None));
+        assert_eq!(code(vec![rule("AES256", Some(""), Some(true))]), Ok(None));
+        assert_eq!(code(vec![rule("aws:kms", None, None)]), Ok(Some(kms::DEFAULT_KEY.to_owned())));
+        assert_eq!(code(vec![rule("aws:kms", Some("key"), None)]), Ok(Some("key".to_owned())));
+        assert_eq!(code(vec![rule("AES256", Some("key"), None)]), Err("InvalidArgument".to_owned()));
         let none = ServerSideEncryptionRule { apply_server_side_encryption_by_default: None, bucket_key_enabled: None };
         for malformed in [vec![], vec![none], vec![rule("AES256", None, None), rule("AES256", None, None)]] {
             assert_eq!(code(malformed), Err("MalformedXML".to_owned()));

@@ -35,7 +35,7 @@ use crate::customer_keys::CustomerKey;
 use crate::limits::{SEND_MEMORY_TIMEOUT, SENT_HELD_LEN};
 use crate::object_headers::ObjectHeaders;
 use crate::state::S3Api;
-use crate::{headers, storage_class};
+use crate::{headers, kms, storage_class};
 
 /// The bytes of an object that a request selects.
 struct Selection {
@@ -151,7 +151,11 @@ impl S3Api {
                 Some(point) => Box::pin(self.find_at((bucket, point), read.key, read.version)).await?,
             }
         };
-        let opened = open(context, object, &headers, uri, &read)?;
+        let mut opened = open(context, object, &headers, uri, &read)?;
+        // As in AWS, a HEAD needs the key only for the checksum.
+        if opened.object.row.attributes.kms.is_some() && (read.wants_body || read.wants_checksum) {
+            opened.object = self.unlock(opened.object).await?;
+        }
         headers.clear();
         let headers = self.describe_object(context, &opened, &read, ObjectHeaders::new(headers))?;
         if !read.wants_body {
@@ -209,6 +213,7 @@ impl S3Api {
         }
         self.describe_attributes(context, object, read.version.is_some(), &mut headers)?;
         let mut headers = headers.into_map();
+        kms::describe(&mut headers, row.attributes.kms.as_deref());
         if customer_key.is_some() {
             headers.extend(CustomerKey::confirmation(customer_key.as_ref()));
         }
@@ -252,6 +257,7 @@ impl S3Api {
         let object = self.find_addressed(&context, &input.key, input.version_id.as_deref()).await?;
         let row = &object.row;
         let customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
+        self.data_key(&row.attributes).await?;
         // s3s takes each header line for one attribute; clients send one line with commas.
         let wanted: Vec<String> = input
             .object_attributes

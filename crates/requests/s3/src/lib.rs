@@ -30,6 +30,7 @@ mod get;
 mod group_calls;
 mod headers;
 mod history;
+mod kms;
 mod lifecycle;
 pub mod limits;
 mod list;

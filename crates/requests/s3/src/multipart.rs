@@ -31,6 +31,7 @@ use crate::convert::{etag, len_i64, timestamp, upload_id};
 use crate::copy_source::{Extent, copy_range};
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
+use crate::kms::{self, Requested};
 use crate::list::{blocking, page_len};
 use crate::put::checksum_of;
 use crate::sink::Stored;
@@ -60,6 +61,8 @@ impl S3Api {
         let mut attributes = self.attributes(&mut call, given)?;
         attributes.customer_key = customer_key.as_ref().map(|key| key.key_check(None));
         call.fingerprint = customer_key.as_ref().map(|key| key.fingerprint(&[0; 16]));
+        self.choose_kms_key(&mut call, &input.bucket, &requested, &mut attributes).await?;
+        let (requested, envelope) = (requested.is_by_node(), attributes.kms.clone());
         let op = Op::CreateUpload(CreateUpload {
             bucket: input.bucket.clone(),
             key: input.key.clone(),
@@ -70,6 +73,7 @@ impl S3Api {
         });
         let (outcome, mut headers) = self.write(&call, op).await?;
         headers.extend(CustomerKey::confirmation(customer_key.as_ref()));
+        kms::confirm(&mut headers, envelope.as_deref());
         let Outcome::UploadCreated(upload) = outcome else { return Err(unexpected(&outcome)) };
         let is_encrypted = customer_key.is_none() && (requested || self.demands_encryption(&input.bucket)?);
         let output = CreateMultipartUploadOutput {
@@ -95,13 +99,14 @@ impl S3Api {
         let number = part_number(input.part_number)?;
         let upload = upload_id(&input.upload_id)?;
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
-        self.expect_repeated(&mut call, requested, &row.attributes, row.encrypted)?;
+        self.expect_repeated(&mut call, &requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
+        let data_key = self.data_key(&row.attributes).await?;
         if attributes::locks(&row.attributes, &*reads::expect_bucket(&self.node, &input.bucket).await?) {
             attributes::expect_checksum(&call, "Put Part")?;
         }
         let default = row.checksum.map(|(algorithm, _)| algorithm);
-        let encryption = Encryption { by_node: row.encrypted, customer_key: customer_key.as_ref() };
+        let encryption = Encryption { by_node: row.encrypted, customer_key: customer_key.as_ref(), data_key: data_key.as_ref() };
         let (stored, claimed) = self.take_body(&call, &input.bucket, default, encryption).await?;
         let checksum = checksum_of(&stored);
         if let (Some(expected), Some(actual)) = (default, &checksum)
@@ -117,6 +122,7 @@ impl S3Api {
         }
         let part = UploadPart { bucket: input.bucket, key: input.key, upload, number, ..UploadPart::default() };
         let (tag, mut headers) = self.write_part(&mut call, part, stored, customer_key.as_ref()).await?;
+        kms::describe(&mut headers, row.attributes.kms.as_deref());
         let output = UploadPartOutput {
             e_tag: Some(etag(tag)),
             server_side_encryption: encryption::shown(row.encrypted && customer_key.is_none()),
@@ -140,8 +146,9 @@ impl S3Api {
         let mut source = crate::copy::source(&input.copy_source, Condition::default())?;
         let place = self.authorize_source(&mut call, &mut source).await?;
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
-        self.expect_repeated(&mut call, requested, &row.attributes, row.encrypted)?;
+        self.expect_repeated(&mut call, &requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
+        let data_key = self.data_key(&row.attributes).await?;
         let extent = Extent { range: input.copy_source_range.clone(), has_tags: false };
         let opened = self.open_source(&mut call, (&source, &place), extent).await?;
         let source_version = opened.row().version_id();
@@ -159,12 +166,13 @@ impl S3Api {
         let algorithm = row.checksum.map(|(algorithm, _)| algorithm);
         // As with CopyObject, the copy of an encrypted source is always encrypted.
         let by_node = row.encrypted || (opened.is_encrypted() && customer_key.is_none());
-        let (len, pieces) = (range.end - range.start, self.source_body(opened, range));
-        let encryption = Encryption { by_node, customer_key: customer_key.as_ref() };
+        let (len, pieces) = (range.end - range.start, self.source_body(opened, range).await?);
+        let encryption = Encryption { by_node, customer_key: customer_key.as_ref(), data_key: data_key.as_ref() };
         let stored = self.take_stored(&call, &input.bucket, pieces, len, algorithm, encryption).await?;
         let checksum = checksum_of(&stored);
         let part = UploadPart { bucket: input.bucket, key: input.key, upload, number, ..UploadPart::default() };
-        let (tag, headers) = self.write_part(&mut call, part, stored, customer_key.as_ref()).await?;
+        let (tag, mut headers) = self.write_part(&mut call, part, stored, customer_key.as_ref()).await?;
+        kms::describe(&mut headers, row.attributes.kms.as_deref());
         let modified = headers
             .get(s3wire::outcome::ORDER_HEADER)
             .and_then(|order| OrderKey::from_hex(order.to_str().ok()?))
@@ -190,7 +198,7 @@ impl S3Api {
         let upload = upload_id(&input.upload_id)?;
         let settings = self.upload_settings(&input.bucket, &input.key, upload).await?;
         if let Some(settings) = &settings {
-            self.expect_repeated(&mut call, requested, &settings.attributes, settings.is_encrypted)?;
+            self.expect_repeated(&mut call, &requested, &settings.attributes, settings.is_encrypted)?;
             // A completion touches no bytes, so it needs no key. A key that is sent must be the right one.
             if customer_key.is_some() {
                 customer_key = CustomerKey::verify(customer_key, &settings.attributes)?;
@@ -200,7 +208,7 @@ impl S3Api {
         let checksum = whole_checksum(
             &call.headers,
             input.checksum_type.as_ref(),
-            settings.and_then(|settings| settings.checksum_kind),
+            settings.as_ref().and_then(|settings| settings.checksum_kind),
         )?;
         let parts = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
         if parts.is_empty() || parts.len() > usize::from(PARTS_MAX) {
@@ -230,6 +238,7 @@ impl S3Api {
         let (outcome, mut headers) =
             written.map_err(|error| self.describe_part(error, (&input.bucket, &input.key, upload), &parts))?;
         headers.extend(CustomerKey::confirmation(customer_key.as_ref()));
+        kms::describe(&mut headers, settings.as_ref().and_then(|settings| settings.attributes.kms.as_deref()));
         let Outcome::Written(written) = outcome else { return Err(unexpected(&outcome)) };
         let output = CompleteMultipartUploadOutput {
             bucket: Some(input.bucket),
@@ -350,14 +359,17 @@ impl S3Api {
     fn expect_repeated(
         &self,
         call: &mut Call,
-        asks_encryption: bool,
+        requested: &Requested,
         upload: &Attributes,
         is_encrypted: bool,
     ) -> S3Result<()> {
         // Otherwise anyone who may write could finish an abandoned import with other bytes, and so choose an object's date.
         call.is_import = upload.imported.is_some();
         call.acl.take_if(|acl| self.object_acl(*acl) == upload.acl);
-        if asks_encryption && !is_encrypted {
+        if matches!(requested, Requested::Kms(_)) && upload.kms.is_none() {
+            return Err(s3_error!(InvalidArgument, "The upload was started without SSE-KMS."));
+        }
+        if requested.is_by_node() && !is_encrypted {
             return Err(s3_error!(InvalidArgument, "The upload was started without x-amz-server-side-encryption."));
         }
         Ok(())

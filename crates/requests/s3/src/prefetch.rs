@@ -70,7 +70,7 @@ impl S3Api {
         }
         let (version, bytes) = (object.row.order, selected_bytes(&object, read)?);
         let (range, has_key) = (bytes.clone(), context.summary.is_signed_by_key);
-        let body = async move { self.body(&object, range, None, has_key).await };
+        let body = async move { self.body(&self.unlock(object).await?, range, None, has_key).await };
         Some(Box::new(Prefetch { version, bytes, body: maybe_done(body.boxed()) }))
     }
 }

@@ -24,6 +24,7 @@ use crate::call::Call;
 use crate::checksums::ChecksumText;
 use crate::customer_keys::CustomerKey;
 use crate::encryption::{self, Encryption};
+use crate::kms::{self, Requested};
 use crate::object_headers::ObjectHeaders;
 use crate::sink::{Sink, Stored, receive};
 use crate::state::S3Api;
@@ -62,7 +63,7 @@ struct Put {
     call: Call,
     /// The command, still without its body.
     object: PutObject,
-    asks_for_encryption: bool,
+    requested: Requested,
     customer_key: Option<CustomerKey>,
     checksum: ChecksumAlgorithm,
 }
@@ -103,7 +104,7 @@ impl S3Api {
     }
 
     fn read_put(&self, context: Arc<RequestContext>, mut headers: HeaderMap, input: PutInput) -> S3Result<Put> {
-        let (asks_for_encryption, customer_key) = encryption::take_choice_from(&context, &mut headers)?;
+        let (requested, customer_key) = encryption::take_choice_from(&context, &mut headers)?;
         let mut call = Call::new(context, headers)?;
         let PutInput { bucket, key, user_metadata, attributes, condition, checksum } = input;
         if key.is_empty() {
@@ -114,7 +115,7 @@ impl S3Api {
         headers::wait(&call.headers)?;
         let object = PutObject { bucket, key, metadata, condition, attributes, ..PutObject::default() };
         let checksum = checksum.unwrap_or(ChecksumAlgorithm::Crc64Nvme);
-        Ok(Put { call, object, asks_for_encryption, customer_key, checksum })
+        Ok(Put { call, object, requested, customer_key, checksum })
     }
 
     /// `put` is borrowed, so that the futures hold it only once.
@@ -124,9 +125,15 @@ impl S3Api {
             attributes::expect_checksum(&put.call, "Put Object")?;
         }
         let customer_key = put.customer_key.as_ref();
-        let encryption = Encryption { by_node: bucket.encrypted || put.asks_for_encryption, customer_key };
+        let (by_node, mut data_key) = (bucket.encrypted || put.requested.is_by_node(), None);
+        if by_node {
+            let PutObject { bucket, attributes, .. } = &mut put.object;
+            data_key = self.choose_kms_key(&mut put.call, bucket, &put.requested, attributes).await?;
+        }
+        let encryption = Encryption { by_node, customer_key, data_key: data_key.as_ref() };
         let (stored, _) = self.take_body(&put.call, &put.object.bucket, Some(put.checksum), encryption).await?;
         let object = core::mem::take(&mut put.object);
+        let envelope = object.attributes.kms.clone();
         let (written, mut headers) = self.write_object(&mut put.call, object, stored, customer_key).await?;
         headers.etag(&written.etag)?;
         headers.display(X_AMZ_OBJECT_SIZE, written.len)?;
@@ -135,7 +142,9 @@ impl S3Api {
         if let Some(checksum) = &written.checksum {
             headers.checksum(checksum, ChecksumText { checksum, parts: written.parts })?;
         }
-        Ok(headers.into_map())
+        let mut headers = headers.into_map();
+        kms::confirm(&mut headers, envelope.as_deref());
+        Ok(headers)
     }
 
     /// Writes `stored` as the body of `put`. With SSE-C, the returned outcome has the plain checksum. After a success `call` has no
@@ -148,7 +157,7 @@ impl S3Api {
         customer_key: Option<&CustomerKey>,
     ) -> impl Future<Output = S3Result<(Written, ObjectHeaders)>> {
         let Stored { body, len, digest, md5, sealed_key, digests } = stored;
-        call.fingerprint = customer_key.map(|key| key.fingerprint(&digests.md5));
+        call.fingerprint = customer_key.map(|key| key.fingerprint(&digests.md5)).or(call.fingerprint);
         let checksum = digests.checksum.map(full_object_checksum);
         put.attributes.customer_key = customer_key.map(|key| key.key_check(checksum.as_ref()));
         // With SSE-C, the command has the checksum only in encrypted form.
@@ -210,7 +219,7 @@ impl S3Api {
                 &expected,
                 encryption,
             ));
-            return Ok((stored.await?, expected.is_claimed()));
+            return Ok((encryption.lock(stored.await?), expected.is_claimed()));
         }
         let payload = form_file.unwrap_or_else(|| context.take_payload(self.body_idle, PUT_LEN_MAX));
         if len > UNRESERVED_LEN_MAX {
@@ -222,7 +231,7 @@ impl S3Api {
         let mut sink = sink.map_err(|error| error::write(&error))?;
         sink.set_principal(call.principal());
         let stored = receive(payload, sink, &expected).await.map_err(|error| error::receive(&error))?;
-        Ok((stored, expected.is_claimed()))
+        Ok((encryption.lock(stored), expected.is_claimed()))
     }
 }
 

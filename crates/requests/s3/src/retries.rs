@@ -11,6 +11,7 @@ use s3wire::summary::Invocation;
 use types::Op;
 use types::attributes::{Attributes, KeyCheck};
 use types::command::{CopyObject, CreateBucket, CreateUpload, PutObject, RequestToken, UploadPart};
+use types::kms::Envelope;
 use types::limits::REQUEST_ID_LEN_MAX;
 use types::object::{Body, SealedKey};
 use types::transaction::{Operation, Transact};
@@ -61,6 +62,7 @@ struct AttemptFields {
     md5: [u8; 16],
     sealed_key: Option<SealedKey>,
     customer_key: Option<Box<KeyCheck>>,
+    kms: Option<Box<Envelope>>,
 }
 
 impl AttemptFields {
@@ -72,6 +74,7 @@ impl AttemptFields {
             // With SSE-C, this is the MD5 of the encrypted bytes.
             md5: if customer_key.is_some() { core::mem::take(&mut put.md5) } else { put.md5 },
             sealed_key: put.sealed_key.take(),
+            kms: put.attributes.kms.take(),
             customer_key,
         }
     }
@@ -79,6 +82,7 @@ impl AttemptFields {
     fn restore(self, put: &mut PutObject) {
         (put.body, put.digest, put.md5) = (self.body, self.digest, self.md5);
         (put.sealed_key, put.attributes.customer_key) = (self.sealed_key, self.customer_key);
+        put.attributes.kms = self.kms;
     }
 }
 
@@ -98,7 +102,7 @@ fn bodyless(op: &Op) -> Cow<'_, Op> {
             }))
         }
         Op::CreateUpload(create) => {
-            let attributes = Attributes { customer_key: None, ..create.attributes.clone() };
+            let attributes = Attributes { customer_key: None, kms: None, ..create.attributes.clone() };
             Cow::Owned(Op::CreateUpload(CreateUpload { attributes, ..create.clone() }))
         }
         Op::CreateBucket(create) => {
@@ -126,7 +130,8 @@ fn bodyless_put(put: &PutObject) -> PutObject {
 
 /// Drops the values that were derived from the source. The source may change before a retry, for example by a copy onto itself.
 fn bodyless_copy(copy: &CopyObject) -> CopyObject {
-    CopyObject { checksum: None, expect: None, anew: None, ..copy.clone() }
+    let attributes = Attributes { kms: None, ..copy.attributes.clone() };
+    CopyObject { checksum: None, expect: None, anew: None, attributes, ..copy.clone() }
 }
 
 #[cfg(test)]

@@ -18,6 +18,8 @@ use types::{Op, Outcome};
 use crate::attributes;
 use crate::call::Call;
 use crate::copy::Derived;
+use crate::encryption::Encryption;
+use crate::kms::Requested;
 use crate::put::checksum_of;
 use crate::sink::{Sink, Stored};
 use crate::state::S3Api;
@@ -31,17 +33,18 @@ impl Transactions for S3Api {
         mut request: S3Request<s3s::Body>,
         mut op: Transact,
     ) -> S3Result<(Vec<Changed>, HeaderMap)> {
-        let call = Call::of(&mut request)?;
+        let mut call = Call::of(&mut request)?;
         crate::accepted::headers::check(call.context.operation(), &call.headers, &call.context)?;
         check(&op)?;
         self.resolve_names(&mut op).await?;
         // Authorize first, so that nothing is read or stored for a caller who will be refused.
         Box::pin(self.authorize_transaction(call.context.permission()?, &op, &mut Vec::new())).await?;
         for index in 0..op.operations.len() {
-            let derived = self.derive_copy(&call, &op.operations, index).await?;
-            match &mut op.operations[index] {
-                Operation::Put(put) => self.place(&call, put).await?,
+            let (earlier, rest) = op.operations.split_at_mut(index);
+            match &mut rest[0] {
+                Operation::Put(put) => self.place(&mut call, put).await?,
                 Operation::Copy(copy) => {
+                    let derived = self.derive_copy(&mut call, earlier, copy).await?;
                     (copy.checksum, copy.expect, copy.anew) = (derived.checksum, derived.expect, derived.anew);
                 }
                 Operation::Delete { .. } => {}
@@ -85,19 +88,21 @@ impl S3Api {
     }
 
     /// Hashes the body of a put, and encrypts it where its bucket demands that.
-    async fn place(&self, call: &Call, put: &mut PutObject) -> S3Result<()> {
+    async fn place(&self, call: &mut Call, put: &mut PutObject) -> S3Result<()> {
         let bucket = self.node.bucket(&put.bucket).map_err(|error| error::read(&error))?;
         if bucket.as_ref().is_some_and(|bucket| attributes::locks(&put.attributes, bucket)) {
             attributes::expect_checksum(call, "transaction")?;
         }
         let Body::Inline(bytes) = core::mem::take(&mut put.body) else { return Err(s3_error!(InternalError)) };
         let wanted = DigestChoice { payload_sha256: false, checksum: Some(ChecksumAlgorithm::Crc64Nvme) };
-        let is_encrypted = bucket.is_some_and(|bucket| bucket.encrypted);
+        let data_key = self.choose_kms_key(call, &put.bucket, &Requested::Default, &mut put.attributes).await?;
+        let is_encrypted = data_key.is_some() || bucket.is_some_and(|bucket| bucket.encrypted);
         let failed = |error| error::write(&error);
         let mut sink = Sink::new(&self.node, bytes.len() as u64, wanted, is_encrypted).map_err(failed)?;
         sink.set_bucket(&put.bucket);
         sink.push(bytes).await.map_err(failed)?;
-        let stored = sink.finish().await.map_err(failed)?;
+        let encryption = Encryption { by_node: is_encrypted, customer_key: None, data_key: data_key.as_ref() };
+        let stored = encryption.lock(sink.finish().await.map_err(failed)?);
         put.checksum = checksum_of(&stored);
         let Stored { body, len, digest, md5, sealed_key, digests: _ } = stored;
         (put.body, put.len, put.digest, put.md5, put.sealed_key) = (body, len, digest, md5, sealed_key);
@@ -105,19 +110,28 @@ impl S3Api {
     }
 
     /// A copy needs its source's bytes only if they must be encrypted for the destination.
-    async fn derive_copy(&self, call: &Call, operations: &[Operation], index: usize) -> S3Result<Derived> {
-        let Operation::Copy(copy) = &operations[index] else { return Ok(Derived::default()) };
-        if !self.demands_encryption(&copy.bucket)? {
+    async fn derive_copy(&self, call: &mut Call, earlier: &[Operation], copy: &mut CopyObject) -> S3Result<Derived> {
+        let data_key = self.choose_kms_key(call, &copy.bucket, &Requested::Default, &mut copy.attributes).await?;
+        let is_encrypted = data_key.is_some() || self.demands_encryption(&copy.bucket)?;
+        if !is_encrypted && self.node.key_service_kind().is_none() {
             return Ok(Derived::default());
         }
-        let source = (copy.source.bucket.as_str(), copy.source.key.as_str());
-        let is_changed_before = operations[..index].iter().any(|before| before.key() == source);
+        let (source, index) = ((copy.source.bucket.as_str(), copy.source.key.as_str()), earlier.len());
         // A named version existed before this transaction.
-        if !is_changed_before || copy.source.version.is_some() {
-            return self.derive(call, &copy.source, &copy.bucket, None, true).await;
+        let written = match earlier.iter().rfind(|before| before.key() == source && copy.source.version.is_none()) {
+            None => return self.derive(call, copy, None, is_encrypted, data_key.as_ref()).await,
+            Some(Operation::Put(PutObject { attributes, .. }) | Operation::Copy(CopyObject { attributes, .. })) => Some(attributes),
+            Some(Operation::Delete { .. }) => None,
+        };
+        if written.is_some_and(|written| written.kms_scope() != copy.attributes.kms_scope()) {
+            return Err(s3_error!(
+                InvalidRequest,
+                "Operation {index} copies an object that this transaction writes into or out of a bucket with a KMS key; \
+                 put the object there instead."
+            ));
         }
         // The transaction's own write to the source is already encrypted.
-        if self.demands_encryption(source.0)? {
+        if !is_encrypted || self.demands_encryption(source.0)? {
             return Ok(Derived::default());
         }
         Err(s3_error!(

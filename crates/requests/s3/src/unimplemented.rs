@@ -51,7 +51,7 @@ pub(crate) fn header(name: &str) -> S3Error {
         "acl" => "Set the ACL with PutObjectAcl or PutBucketAcl.",
         rest if rest.starts_with("grant-") => "Use a canned ACL or a bucket policy.",
         rest if rest.contains("server-side-encryption") => {
-            "Use SSE-S3 (AES256) or SSE-C, on requests that write an object."
+            "Use SSE-S3 (AES256), SSE-KMS or SSE-C, on requests that write an object."
         }
         rest if rest.starts_with("checksum-") => "Use another checksum, such as CRC32, CRC64NVME or SHA256.",
         rest if rest.starts_with("if-") => "Writes of objects take If-Match, and PutObject takes If-None-Match.",

@@ -48,6 +48,7 @@ impl S3Api {
         }
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call, op).await?;
+            self.expect_default_keys(call)?;
             self.check_quota(op)?;
             if let Ok(committed) = self.propose(call, op, versions).await? {
                 return Ok(committed);

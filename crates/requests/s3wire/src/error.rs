@@ -6,6 +6,7 @@ use types::Refusal;
 use types::error::{BodyError, HistoryError, WriteError};
 use types::groups::GroupRefusal;
 use types::history::HistoryRefusal;
+use types::kms::{KeyError, KeyFault};
 use types::state::ReadError;
 
 use crate::body::{BodyFault, FormError, ReceiveError};
@@ -158,9 +159,22 @@ pub fn history(error: &HistoryError) -> S3Error {
     match error {
         HistoryError::Refused(reason) => refusal(reason),
         HistoryError::Future => s3_error!(InvalidArgument, "The time is in the future."),
+        HistoryError::Kms(error) => kms(error),
         HistoryError::Write(error) => write(error),
         HistoryError::Read(error) => read(error),
     }
+}
+
+/// The error when a KMS key cannot be used. What the key service said is left out.
+pub fn kms(KeyError { key, fault, .. }: &KeyError) -> S3Error {
+    let (code, status, text) = match fault {
+        KeyFault::Unavailable => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE, "needs the key service, which is unavailable; try again later"),
+        KeyFault::Disabled => ("KMS.DisabledException", StatusCode::BAD_REQUEST, "is disabled"),
+        KeyFault::Denied => ("AccessDenied", StatusCode::FORBIDDEN, "may not be used for this request"),
+        KeyFault::Missing => ("KMS.NotFoundException", StatusCode::BAD_REQUEST, "does not exist in the key service"),
+        KeyFault::Mismatched => ("KMS.InvalidCiphertextException", StatusCode::BAD_REQUEST, "does not open the stored data key"),
+    };
+    custom(code, status, format!("The KMS key {key} {text}."))
 }
 
 fn history_refusal(reason: HistoryRefusal) -> S3Error {

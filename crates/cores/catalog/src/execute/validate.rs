@@ -137,6 +137,7 @@ fn put(put: &PutObject) -> Checked {
     check::metadata(&put.metadata)?;
     attributes(&put.attributes)?;
     check::sealed_key(put.sealed_key.as_ref())?;
+    check::locked_key(put.attributes.kms.as_deref(), put.sealed_key.as_ref())?;
     check::condition(&put.condition)
 }
 
@@ -201,6 +202,7 @@ fn newcomer(admit: &AdmitNode) -> Checked {
 
 fn attributes(attributes: &Attributes) -> Checked {
     check::tags(&attributes.tags)?;
+    attributes.kms.as_deref().map_or(Ok(()), check::envelope)?;
     attributes.imported.as_deref().map_or(Ok(()), ops::import::check_imported)?;
     check::whole_checksum(attributes.customer_key.as_ref().and_then(|key| key.checksum.as_ref()))?;
     check::retention(attributes.retention)
@@ -216,6 +218,7 @@ fn bucket_change(change: &BucketChange) -> Checked {
         | BucketChange::Acl(_)
         | BucketChange::Quota(_)
         | BucketChange::Ownership(_) => Ok(()),
+        BucketChange::KmsKey(name) => ensure(types::kms::is_key_name(name), types::kms::KEY_NAME_RULE),
         BucketChange::InlineLimit(len) => {
             ensure(len.is_none_or(|len| len as usize <= INLINE_BODY_LEN_MAX), "the inline limit is over 128 KiB")
         }
@@ -258,6 +261,7 @@ fn copy(copy: &CopyObject) -> Checked {
     let Some(anew) = &copy.anew else { return Ok(()) };
     check::body(&anew.body, anew.body.len(), &anew.digest)?;
     check::sealed_key(Some(&anew.sealed_key))?;
+    check::locked_key(copy.attributes.kms.as_deref(), Some(&anew.sealed_key))?;
     ensure(copy.checksum.is_some(), "a body that was written anew has a checksum, and names the content it is of")
 }
 

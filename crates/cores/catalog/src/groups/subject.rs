@@ -8,6 +8,7 @@ use types::command::Operate;
 use types::groups::{ITEM_LEN_MAX, Item, Route, Subject, Value};
 use types::history::Change;
 use types::identity::{IdentityChange, Role};
+use types::kms::{KmsKey, is_key_name};
 use types::limits::ROLE_NAME_LEN_MAX;
 use types::notify::{Notify, is_target_name};
 use types::state::{ReadError, StateRead, Table};
@@ -17,7 +18,7 @@ use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::query;
 use crate::rows::notify::{self, RulesRow, TargetRow};
 use crate::rows::{
-    AccessKeyRow, BucketRow, DocumentRow, LifecycleRow, RevokedTokenRow, RoleRow, RotationRow, Row, key,
+    AccessKeyRow, BucketRow, DocumentRow, KmsKeyRow, LifecycleRow, RevokedTokenRow, RoleRow, RotationRow, Row, key,
 };
 
 /// The subject that a command changes. Only the root executes such a command.
@@ -37,6 +38,7 @@ pub(crate) fn changed_by(op: &Op) -> Option<Subject> {
             IdentityChange::PutRole(Role { name, .. }) | IdentityChange::DeleteRole(name) => {
                 Subject::Role(name.clone())
             }
+            IdentityChange::PutKmsKey(KmsKey { name, .. }) | IdentityChange::DeleteKmsKey(name) => Subject::KmsKey(name.clone()),
             IdentityChange::Rotate(_) => Subject::Rotation,
         },
         Op::Operate(Operate::RevokeGatewayToken(id)) => Subject::Token(*id),
@@ -56,6 +58,7 @@ pub(crate) fn places(subject: &Subject) -> Vec<Vec<u8>> {
         Subject::Key(id) => vec![key::access_key(id), key::limited_key(id), key::disabled_key(id)],
         Subject::Role(name) => vec![key::role(name)],
         Subject::Token(id) => vec![key::revoked_token(*id)],
+        Subject::KmsKey(name) => vec![key::kms_key(name)],
         Subject::Target(name) => vec![notify::target_key(name)],
         Subject::Bucket(name) => {
             let documents = DocumentKind::ALL.map(|kind| key::document(name, kind));
@@ -101,7 +104,7 @@ pub(crate) fn list(
         String::from_utf8(name.to_vec()).ok()
     }
     let access_key: Parse = |name| text(name).map(Subject::Key);
-    let kinds: [(Vec<u8>, Parse); 8] = [
+    let kinds: [(Vec<u8>, Parse); 9] = [
         (key::rotation(), |_| Some(Subject::Rotation)),
         (key::all_access_keys().to_vec(), access_key),
         (key::all_limited_keys().to_vec(), access_key),
@@ -109,6 +112,7 @@ pub(crate) fn list(
         (key::all_roles().to_vec(), |name| text(name).map(Subject::Role)),
         (key::all_revoked_tokens(), |id| Some(Subject::Token(u64::from_be_bytes(id.try_into().ok()?)))),
         (notify::target_key(""), |name| text(name).map(Subject::Target)),
+        (key::kms_key(""), |name| text(name).map(Subject::KmsKey)),
         (key::all_buckets().to_vec(), |name| text(name).map(Subject::Bucket)),
     ];
     let resumes = after.map(places).unwrap_or_default();
@@ -145,6 +149,7 @@ pub(crate) fn check_name(subject: &Subject) -> Result<(), Refusal> {
         Subject::Rotation | Subject::Token(_) => true,
         Subject::Key(id) => is_access_key(id),
         Subject::Role(name) => (1..=ROLE_NAME_LEN_MAX).contains(&name.len()),
+        Subject::KmsKey(name) => is_key_name(name),
         Subject::Target(name) => is_target_name(name),
         Subject::Bucket(name) => is_bucket_name(name),
     };
@@ -165,6 +170,7 @@ pub(crate) fn check(item: &Item, group: GroupId) -> Result<(), Refusal> {
         (Subject::Key(_), rows) => rows.iter().all(decodes::<AccessKeyRow>),
         (Subject::Role(_), rows) => rows.iter().all(decodes::<RoleRow>),
         (Subject::Token(_), rows) => rows.iter().all(decodes::<RevokedTokenRow>),
+        (Subject::KmsKey(_), rows) => rows.iter().all(decodes::<KmsKeyRow>),
         (Subject::Target(_), rows) => rows.iter().all(decodes::<TargetRow>),
         (Subject::Bucket(_), _) if item.rows_len() == 0 => true,
         (Subject::Bucket(_), [bucket, documents @ .., lifecycle, rules]) => {

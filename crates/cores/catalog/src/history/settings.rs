@@ -37,6 +37,7 @@ pub fn current_settings(state: &dyn StateRead, bucket: &str) -> Result<SettingsR
         versioning: row.versioning,
         lock: row.lock,
         inert: row.inert,
+        kms_key: row.kms_key,
     })
 }
 
@@ -72,7 +73,7 @@ impl SettingsRow {
             (self.rules() != other.rules(), "lifecycle rules"),
             (self.acl != other.acl, "ACL"),
             (self.ownership != other.ownership, "object ownership"),
-            (self.encrypted != other.encrypted, "default encryption"),
+            (self.encrypted != other.encrypted || self.kms_key != other.kms_key, "default encryption"),
             (self.versioning != other.versioning, "versioning"),
             (self.lock != other.lock, "Object Lock"),
         ];

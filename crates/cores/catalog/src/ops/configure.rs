@@ -5,7 +5,7 @@ use types::command::Versioning;
 use types::fact::{Effect, Fact};
 use types::groups::GroupRefusal;
 use types::state::Table;
-use types::{Outcome, Refusal};
+use types::{OrderKey, Outcome, Refusal};
 
 use super::attributes::object_acl;
 use super::{import, notify, retained};
@@ -44,7 +44,8 @@ pub(crate) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
             }
         }
         BucketChange::Notifications(rules) => notify::set_rules(run, &op.bucket, rules)?,
-        BucketChange::Encrypted(encrypted) => row.encrypted = *encrypted,
+        BucketChange::Encrypted(encrypted) => set_encryption(&mut row, *encrypted, None, run.order(0)),
+        BucketChange::KmsKey(name) => set_encryption(&mut row, true, Some(name.clone()), run.order(0)),
         BucketChange::Lock(rule) => turn_lock_on(&mut row, *rule)?,
         BucketChange::Quota(quota) => row.quota = *quota,
         BucketChange::Inert(setting, true) => row.inert |= setting.bit(),
@@ -62,6 +63,14 @@ pub(crate) fn bucket(run: &mut Run<'_>, op: &ConfigureBucket) -> Result<Outcome,
     }
     run.draft.put_row(key::bucket(&op.bucket), &row);
     Ok(Outcome::Done)
+}
+
+fn set_encryption(row: &mut BucketRow, encrypted: bool, kms_key: Option<String>, order: OrderKey) {
+    // A write that was prepared under the earlier default is then refused, and its node notices the new one.
+    if row.kms_key != kms_key {
+        row.access_changed = Some(order);
+    }
+    (row.encrypted, row.kms_key) = (encrypted, kms_key);
 }
 
 /// A lock holds versions, so there have to be some.

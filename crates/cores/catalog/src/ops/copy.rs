@@ -1,6 +1,6 @@
 //! Copying objects. The chunks of a body are never copied: the new version refers to the same placement, and
 //! has a reference row of its own. Inline bytes are copied. Only a copy that has to be encrypted, of a source that is
-//! not, brings a body of its own.
+//! not or that has another KMS key, brings a body of its own.
 
 use types::command::{CopyObject, Source};
 use types::fact::Fact;
@@ -42,7 +42,8 @@ pub(crate) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
     let same_key = op.source.bucket == op.bucket && op.source.key == op.key;
     let onto_itself = same_key && current.as_ref().is_some_and(|row| row.order == source.order);
-    let has_to_change =
+    let changes_key = op.attributes.kms_scope() != source.attributes.kms_scope();
+    let has_to_change = (changes_key && op.attributes.kms.is_some()) ||
         (bucket.encrypted && !source.encrypted) || op.attributes.storage_class != source.attributes.storage_class;
     let changes = op.metadata.is_some() || op.checksum.is_some() || op.replaces_tags || op.encrypted || has_to_change;
     if onto_itself && !changes {
@@ -58,7 +59,14 @@ pub(crate) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
     let content = match &op.anew {
         // The gateway that took the copy knows whether it has to be encrypted, unless that was said a moment ago.
         None if (op.encrypted || bucket.encrypted) && !source.encrypted => return Err(Refusal::NotEncrypted.into()),
-        None => shared(run, order, op, &source)?,
+        None if changes_key => return Err(Refusal::SourceChanged.into()),
+        None => {
+            // The shared body keys are locked with the source's data key.
+            if let Some((new, old)) = attributes.kms.as_mut().zip(source.attributes.kms.as_ref()) {
+                new.wrapped.clone_from(&old.wrapped);
+            }
+            shared(run, order, op, &source)?
+        }
         Some(anew) => written_anew(run, order, op, anew, &source)?,
     };
     let row = ObjectRow {

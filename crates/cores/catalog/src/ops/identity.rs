@@ -1,10 +1,11 @@
-//! `*` Access keys with rights, roles, and the stages of a key rotation.
+//! `*` Access keys with rights, roles, KMS keys, and the stages of a key rotation.
 //!
 //! Administrator keys without an expiry are stored under one prefix, and all other keys under another. A build that
 //! predates rights reads only the first, so it can never take a limited key for an administrator. Disabled keys have a
 //! third prefix, for the same reason.
 
 use types::identity::{ClusterRight, IdentityChange, PutKey, Rights, Role, Rotation, RotationStage};
+use types::kms::{self, KmsKey};
 use types::limits::{
     ACCESS_KEYS_MAX, IDENTITY_DOCUMENT_LEN_MAX, IDENTITY_GRANTS_MAX, ISSUER_LEN_MAX, KEY_LEN_MAX, ROLE_NAME_LEN_MAX,
     ROLES_MAX, SEALED_LEN_MAX, SESSION_S_MAX, SESSION_S_MIN, TEXT_LEN_MAX, TRUSTED_CLAIMS_MAX, TRUSTED_MAX,
@@ -16,7 +17,7 @@ use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::context::{Run, Stop};
 use crate::draft::Draft;
 use crate::query;
-use crate::rows::{AccessKeyRow, RoleRow, RotationRow, key};
+use crate::rows::{AccessKeyRow, KmsKeyRow, RoleRow, RotationRow, key};
 
 /// Checks and applies a change.
 pub(crate) fn change(run: &mut Run<'_>, change: &IdentityChange) -> Result<Outcome, Stop> {
@@ -26,6 +27,11 @@ pub(crate) fn change(run: &mut Run<'_>, change: &IdentityChange) -> Result<Outco
         IdentityChange::DeleteRole(name) => {
             query::role(&run.draft, name)?.ok_or(Refusal::NoSuchRole)?;
             run.draft.delete(Table::Catalog, key::role(name));
+        }
+        IdentityChange::PutKmsKey(put) => put_kms_key(run, put)?,
+        IdentityChange::DeleteKmsKey(name) => {
+            ensure(kms::is_key_name(name), kms::KEY_NAME_RULE)?;
+            run.draft.delete(Table::Catalog, key::kms_key(name));
         }
         IdentityChange::Rotate(rotation) => rotate(run, *rotation)?,
     }
@@ -105,6 +111,28 @@ fn put_role(run: &mut Run<'_>, role: &Role) -> Result<(), Stop> {
     )?;
     let created = before.map_or(order, |before| before.created);
     run.draft.put_row(key::role(&role.name), &RoleRow { order, created, role: role.clone() });
+    Ok(())
+}
+
+fn put_kms_key(run: &mut Run<'_>, put: &KmsKey) -> Result<(), Stop> {
+    ensure(kms::is_key_name(&put.name) && kms::is_key_name(&put.service_key), kms::KEY_NAME_RULE)?;
+    let is_pattern = |pattern: &String| match pattern.strip_suffix('*') {
+        Some(start) => is_bucket_name(&format!("{start}aaa")),
+        None => is_bucket_name(pattern),
+    };
+    ensure(
+        put.buckets.len() <= kms::PATTERNS_MAX && put.buckets.iter().all(is_pattern),
+        "a KMS key lists at most 100 buckets, each by its name, or by a prefix and *",
+    )?;
+    ensure((1..=kms::CACHE_S_MAX).contains(&put.cache_s), "the cache time is between 1 second and 1 hour")?;
+    ensure((1..=kms::WRAPPED_LEN_MAX).contains(&put.probe.len()), "the wrapped key is empty or too long")?;
+    let exists = query::kms_key(&run.draft, &put.name)?.is_some();
+    ensure(
+        exists || run.draft.count(&key::kms_key(""), kms::KEYS_MAX)? < kms::KEYS_MAX,
+        "a cluster has at most 1,000 KMS keys",
+    )?;
+    let row = KmsKeyRow { order: run.order(0), key: put.clone() };
+    run.draft.put_row(key::kms_key(&put.name), &row);
     Ok(())
 }
 

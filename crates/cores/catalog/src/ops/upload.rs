@@ -41,6 +41,7 @@ pub(crate) fn part(run: &mut Run<'_>, op: &UploadPart, fact: &mut Fact) -> Resul
     bodies::check_age(&op.body, run.timestamp)?;
     let upload = row(&run.draft, &op.bucket, &op.key, op.upload)?;
     object::encrypted(upload.encrypted, op.sealed_key.as_ref())?;
+    check::locked_key(upload.attributes.kms.as_deref(), op.sealed_key.as_ref())?;
     let matches = op.salt.is_some() == upload.attributes.customer_key.is_some();
     check::ensure(matches, "a part is encrypted with a customer's key if and only if its upload is")?;
     let place = key::part(op.upload, op.number);

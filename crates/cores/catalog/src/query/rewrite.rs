@@ -62,6 +62,7 @@ pub(crate) fn is_same(a: Option<&ObjectRow>, b: Option<&ObjectRow>) -> bool {
     (a.len, a.digest, a.md5, a.parts, a.encrypted) == (b.len, b.digest, b.md5, b.parts, b.encrypted)
         && (&a.checksum, &a.metadata, &a.sealed_key) == (&b.checksum, &b.metadata, &b.sealed_key)
         && (&x.tags, x.acl, x.storage_class, &x.customer_key) == (&y.tags, y.acl, y.storage_class, &y.customer_key)
+        && x.kms == y.kms
         && kept_etag(a) == kept_etag(b)
 }
 

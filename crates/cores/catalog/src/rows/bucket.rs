@@ -61,6 +61,9 @@ pub struct BucketRow {
     /// Whether S3 requests for `/key` address `key`, if that was ever set. Nodes apply it before they propose.
     #[n(14)]
     pub ignores_leading_slash: Option<bool>,
+    /// The default KMS key of new objects. Nodes apply it before they propose, so a change of it also sets `access_changed`.
+    #[n(15)]
+    pub kms_key: Option<String>,
 }
 
 impl BucketRow {
@@ -221,6 +224,9 @@ pub struct SettingsRow {
     /// See [`BucketRow::inert`].
     #[n(7)]
     pub inert: u8,
+    /// See [`BucketRow::kms_key`].
+    #[n(8)]
+    pub kms_key: Option<String>,
 }
 
 row!(SettingsRow, "snapshot settings");

@@ -1,9 +1,10 @@
-//! The rows of access keys, roles and key rotation.
+//! The rows of access keys, roles, KMS keys and key rotation.
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use types::OrderKey;
 use types::identity::{PreviousSecret, Rights, Role, Rotation};
+use types::kms::KmsKey;
 use types::object::cbor_bytes;
 
 use super::codec::is_default;
@@ -81,6 +82,17 @@ impl RoleRow {
     pub fn trusts(&self, access_key: &str, created: OrderKey) -> bool {
         created < self.order && self.role.trusted_keys.iter().any(|trusted| trusted == access_key)
     }
+}
+
+/// A registered KMS key (`W`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct KmsKeyRow {
+    /// The command that wrote it.
+    #[n(0)]
+    pub order: OrderKey,
+    /// The key.
+    #[n(1)]
+    pub key: KmsKey,
 }
 
 /// The newest rotation of the cluster key and the CA key (`C`).

@@ -37,6 +37,7 @@ const LIMITED_KEY: u8 = b'K';
 const DISABLED_KEY: u8 = b'd';
 const RETAINED_QUOTA: u8 = b'Q';
 const ROLE: u8 = b'R';
+const KMS_KEY: u8 = b'W';
 const ROTATION: u8 = b'C';
 const OBJECT: u8 = b'o';
 const VERSION: u8 = b'v';
@@ -201,6 +202,11 @@ pub(crate) fn retained_quota(bucket: &str) -> Vec<u8> {
 
 pub(crate) const fn all_retained_quotas() -> [u8; 1] {
     [RETAINED_QUOTA]
+}
+
+/// With an empty name, the prefix of all.
+pub(crate) fn kms_key(name: &str) -> Vec<u8> {
+    named(KMS_KEY, name)
 }
 
 pub(crate) fn role(name: &str) -> Vec<u8> {

@@ -25,6 +25,9 @@ pub enum Subject {
     /// A notification target.
     #[n(4)]
     Target(#[n(0)] String),
+    /// A registered KMS key. From cluster version 8 on.
+    #[n(10)]
+    KmsKey(#[n(0)] String),
     /// A bucket with its documents, lifecycle and notification rules.
     #[n(5)]
     Bucket(#[n(0)] String),

@@ -152,9 +152,14 @@ impl Destination {
             target.call(target.request(Method::PUT, "").query("versioning", "").body(document)).await?;
         }
         if source.settings.row.encrypted {
-            let document = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
-                <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule>\
-                </ServerSideEncryptionConfiguration>";
+            let default = match &source.settings.row.kms_key {
+                Some(key) => format!("<SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>{key}</KMSMasterKeyID>"),
+                None => "<SSEAlgorithm>AES256</SSEAlgorithm>".to_owned(),
+            };
+            let document = format!(
+                "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>{default}\
+                 </ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
+            );
             target.call(target.request(Method::PUT, "").query("encryption", "").body(document)).await?;
         }
         Ok(())

@@ -26,6 +26,10 @@ pub(super) fn of_version(row: &ObjectRow, keeps_locks: bool) -> Result<HeaderMap
     let until = |until_ms: u64| UNIX_EPOCH + Duration::from_millis(until_ms.max(when::now_ms() + RETENTION_MS_MIN));
     let mode = |mode| if mode == RetentionMode::Compliance { "COMPLIANCE" } else { "GOVERNANCE" }.to_owned();
     let hold = attributes.legal_hold.filter(|_| keeps_locks);
+    let kms = attributes.kms_scope();
+    let context = kms.filter(|scope| !scope.context.is_empty()).map(|scope| {
+        BASE64.encode(scope.context.iter().cloned().collect::<serde_json::Value>().to_string())
+    });
     let standard = [
         ("content-type", metadata.content_type.clone()),
         ("content-encoding", metadata.content_encoding.clone()),
@@ -36,7 +40,9 @@ pub(super) fn of_version(row: &ObjectRow, keeps_locks: bool) -> Result<HeaderMap
         ("x-amz-website-redirect-location", metadata.website_redirect.clone()),
         ("x-amz-tagging", (!tags.is_empty()).then(|| tags.join("&"))),
         ("x-amz-storage-class", storage_class(attributes.storage_class).map(str::to_owned)),
-        ("x-amz-server-side-encryption", row.encrypted.then(|| "AES256".to_owned())),
+        ("x-amz-server-side-encryption", row.encrypted.then(|| kms.map_or("AES256", |_| "aws:kms").to_owned())),
+        ("x-amz-server-side-encryption-aws-kms-key-id", kms.map(|scope| scope.name.clone())),
+        ("x-amz-server-side-encryption-context", context),
         ("x-amz-object-lock-mode", retention.map(|retention| mode(retention.mode))),
         (
             "x-amz-object-lock-retain-until-date",

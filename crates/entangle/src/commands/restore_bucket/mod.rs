@@ -6,17 +6,20 @@
 mod destination;
 mod groups;
 mod headers;
+mod kms_keys;
 mod listing;
 mod replay;
 mod target;
 mod transfer;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use futures::stream::{self, TryStreamExt as _};
 use recovery::repository::{BackupBucket, Repository};
 use serde_json::json;
 use types::attributes::CannedAcl;
+use types::kms::Envelope;
 
 use self::destination::Destination;
 use self::listing::Listing;
@@ -66,12 +69,14 @@ pub(super) async fn run(
         return Err(Failure::new(Exit::NotFound, sentence).into());
     }
     let destination = Destination::choose(&target, found, (&source, bucket), args).await?;
+    let default_key = source.settings.row.kms_key.as_ref().filter(|_| destination.is_own);
+    let data_keys = kms_keys::prepare(&target, (&contents.kms_keys, default_key), args.without_bodies, environment).await?;
     let warnings = [warnings(&source, &contents, &destination, args), others.warnings].concat();
     warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
     destination.prepare(&target, &source).await?;
 
     let progress = RefCell::new(progress);
-    let transfer = Transfer::new(&source, &target, &destination, (&progress, contents.bytes));
+    let transfer = Transfer::new(&source, &target, &destination, &data_keys, (&progress, contents.bytes));
     let replay = Replay::new(&transfer, &destination, args.without_bodies, console);
     let copied = async {
         replay_all(&source, Listing::new(&target, prefix), &replay).await?;
@@ -147,6 +152,8 @@ struct Contents {
     with_customer_key: u64,
     with_acl: u64,
     locked: u64,
+    /// One envelope for each KMS key.
+    kms_keys: BTreeMap<String, Envelope>,
 }
 
 impl Contents {
@@ -157,6 +164,9 @@ impl Contents {
                 contents.versions += 1;
                 contents.bytes += row.len;
                 contents.with_customer_key += u64::from(row.attributes.customer_key.is_some());
+                if let Some(envelope) = row.attributes.kms.as_deref() {
+                    contents.kms_keys.entry(envelope.scope.name.clone()).or_insert_with(|| envelope.clone());
+                }
                 contents.with_acl += u64::from(row.attributes.acl != CannedAcl::Private);
                 let is_retained = row.attributes.retention.is_some_and(|retention| retention.until_ms > now_ms);
                 contents.locked += u64::from(is_retained || row.attributes.legal_hold == Some(true));

@@ -48,6 +48,7 @@ struct Skipped {
 /// Why a version was not restored.
 pub(super) enum Reason {
     CustomerKey,
+    KmsKey(String),
     Damaged,
     Exists,
     /// A delete marker with no version directly below it, which cannot be written conditionally.
@@ -59,6 +60,7 @@ impl Reason {
     fn code(&self) -> &'static str {
         match self {
             Self::CustomerKey => "customer_key",
+            Self::KmsKey(_) => "kms_key",
             Self::Damaged => "damaged",
             Self::Exists => "exists",
             Self::HidesNothing => "hides_nothing",
@@ -71,6 +73,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CustomerKey => f.write_str("it is encrypted with a customer's key"),
+            Self::KmsKey(error) => f.write_str(error),
             Self::Damaged => f.write_str("its body is missing or damaged in the repository"),
             Self::Exists => f.write_str("the key has other contents in the target"),
             Self::HidesNothing => {
@@ -143,6 +146,7 @@ impl<'a> Replay<'a> {
                     return Err(Failure::new(Exit::Unverified, sentence));
                 }
                 Err(TransferError::Backup(error)) => return Err(Failure::from(&error)),
+                Err(TransferError::Kms(error)) => return Err(super::kms_keys::unusable(&error)),
                 Err(TransferError::Other(failure)) => return Err(failure),
             };
             self.skip(key, &versions[at..], &reason);
@@ -210,6 +214,7 @@ impl<'a> Replay<'a> {
                     return Ok(Some(format!("\"{}\"", row.etag())));
                 }
                 Err(TransferError::Backup(RepositoryError::Damaged(_))) if self.without_bodies => Reason::Damaged,
+                Err(TransferError::Kms(error)) if self.without_bodies => Reason::KmsKey(error.to_string()),
                 Err(error) => return Err(error),
             }
         };

@@ -7,8 +7,10 @@ use catalog::rows::ObjectRow;
 use client::{MultipartUpload, Request};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use http::Method;
+use node::DataKeys;
 use recovery::repository::{BackupBucket, Part, RepositoryError};
 use tokio::sync::Semaphore;
+use types::kms::{CACHE_S_DEFAULT, KeyError};
 use types::object::{Checksum, ChecksumKind};
 
 use super::destination::Destination;
@@ -26,6 +28,7 @@ const STREAMS_MAX: usize = 8;
 pub(super) enum TransferError {
     Backup(RepositoryError),
     Cluster(client::Error),
+    Kms(KeyError),
     Other(Failure),
 }
 
@@ -51,6 +54,7 @@ pub(super) struct Transfer<'a> {
     source: &'a BackupBucket,
     pub(super) target: &'a Target<'a>,
     destination: &'a Destination,
+    data_keys: &'a DataKeys,
     streams: Semaphore,
     pub(super) progress: &'a RefCell<Progress>,
     done_bytes: Cell<u64>,
@@ -64,6 +68,7 @@ impl<'a> Transfer<'a> {
         source: &'a BackupBucket,
         target: &'a Target<'a>,
         destination: &'a Destination,
+        data_keys: &'a DataKeys,
         (progress, total_bytes): (&'a RefCell<Progress>, u64),
     ) -> Self {
         let streams = Semaphore::new(STREAMS_MAX);
@@ -71,6 +76,7 @@ impl<'a> Transfer<'a> {
             source,
             target,
             destination,
+            data_keys,
             streams,
             progress,
             done_bytes: Cell::new(0),
@@ -87,7 +93,13 @@ impl<'a> Transfer<'a> {
 
     /// Writes a version on top of the one with the ETag `current`. Fails with 412 if someone else has written the key.
     pub(super) async fn version(&self, key: &str, row: &ObjectRow, current: Option<&str>) -> Result<(), TransferError> {
-        let parts = self.source.parts(key, row).await?;
+        let mut parts = self.source.parts(key, row).await?;
+        if let Some(envelope) = &row.attributes.kms {
+            let data_key = self.data_keys.open(envelope, CACHE_S_DEFAULT).await.map_err(TransferError::Kms)?;
+            for locked in parts.iter_mut().filter_map(|part| part.row.sealed_key.as_mut()) {
+                *locked = data_key.unlock(locked);
+            }
+        }
         if let [whole @ Part { number: 0, .. }] = parts.as_slice() {
             let mut put = self.target.request(Method::PUT, key);
             put.headers.extend(headers::of_version(row, self.destination.keeps_locks)?);
@@ -106,7 +118,7 @@ impl<'a> Transfer<'a> {
             Ok(()) => return Ok(()),
             Err(TransferError::Backup(error)) => matches!(error, RepositoryError::Damaged(_)),
             Err(TransferError::Cluster(error)) => !error.is_retryable(),
-            Err(TransferError::Other(_)) => false,
+            Err(TransferError::Kms(_) | TransferError::Other(_)) => false,
         };
         if is_final || !self.destination.is_own {
             // The first error is the one to report.

@@ -1,6 +1,6 @@
 //! Encryption of bodies (SSE-S3, `docs/formats/keys.md`). Each body has its own key, which is stored with it, wrapped
 //! by the cluster key and bound to the digest of the ciphertext. Unwrapping the key therefore authenticates every
-//! byte.
+//! byte. With SSE-KMS, a [`DataKey`] encrypts the wrapped key once more.
 
 use core::fmt;
 
@@ -9,6 +9,7 @@ use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, UnboundCipher
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 use aws_lc_rs::iv::FixedLength;
 use bytes::{Bytes, BytesMut};
+use types::kms::LOCKED_KEY_VERSION;
 use types::object::SealedKey;
 use zeroize::Zeroizing;
 
@@ -21,6 +22,8 @@ const VERSION: u8 = 1;
 const DOMAIN: &[u8] = b"entangle/body-key/v1\n";
 /// What the name of a cluster key is derived for.
 const NAME_DOMAIN: &[u8] = b"entangle/cluster-key-name/v1\n";
+/// Before the head of a sealed key, where the pad is derived that locks it.
+const LOCK_DOMAIN: &[u8] = b"entangle/body-key/v2\n";
 /// Bytes of the name of a cluster key.
 const NAME_LEN: usize = 8;
 /// Bytes of the salt: random ones never meet.
@@ -89,12 +92,44 @@ impl BodyKey {
     }
 }
 
+/// A key that is stored only as a key service has wrapped it (SSE-KMS). It has no `Debug`, and is wiped when dropped.
+#[derive(Clone)]
+pub struct DataKey(pub Zeroizing<[u8; KEY_LEN]>);
+
+impl DataKey {
+    /// Makes a sealed key useless without this data key.
+    pub fn lock(&self, sealed: &SealedKey) -> SealedKey {
+        self.convert(sealed, VERSION, LOCKED_KEY_VERSION)
+    }
+
+    /// Reverses [`DataKey::lock`]. With another data key, the result fails its authentication when it is opened.
+    pub fn unlock(&self, locked: &SealedKey) -> SealedKey {
+        self.convert(locked, LOCKED_KEY_VERSION, VERSION)
+    }
+
+    /// The salt is random, so no pad is used twice. A key of another version than `from` stays as it is.
+    fn convert(&self, key: &SealedKey, from: u8, to: u8) -> SealedKey {
+        let mut bytes = key.0.to_vec();
+        if bytes.len() == SEALED_LEN && bytes[0] == from {
+            bytes[0] = to;
+            let (head, rest) = bytes[1..].split_at_mut(NAME_LEN + SALT_LEN);
+            let mut pad = Zeroizing::new([0; KEY_LEN + TAG_LEN]);
+            blake3::Hasher::new_keyed(&self.0).update(LOCK_DOMAIN).update(head).finalize_xof().fill(&mut *pad);
+            rest.iter_mut().zip(pad.iter()).for_each(|(byte, pad)| *byte ^= pad);
+        }
+        SealedKey(bytes.into())
+    }
+}
+
 /// Why the key of a body does not open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BodyKeyError {
     /// Not a sealed key of a version that this build knows.
     #[error("its key is encrypted in a format that this build does not know; run the newer build that wrote it")]
     Version,
+    /// It must be unlocked first.
+    #[error("it is encrypted with a KMS key, so only a running member with the key service can read it")]
+    Locked,
     /// Sealed under another cluster key.
     #[error("its key is encrypted with another cluster key; restore the keys directory that belongs to this data")]
     OtherCluster,
@@ -161,7 +196,7 @@ impl ClusterKey {
     pub fn open_body_key(&self, sealed: &SealedKey, digest: &[u8; 32]) -> Result<BodyKey, BodyKeyError> {
         let (&version, rest) = sealed.0.split_first().ok_or(BodyKeyError::Version)?;
         if version != VERSION {
-            return Err(BodyKeyError::Version);
+            return Err(if sealed.is_locked() { BodyKeyError::Locked } else { BodyKeyError::Version });
         }
         let (name, rest) = rest.split_first_chunk::<NAME_LEN>().ok_or(BodyKeyError::OtherBytes)?;
         let generation = self.find(|key| key.bodies.name == *name).ok_or(BodyKeyError::OtherCluster)?;
@@ -238,6 +273,7 @@ mod tests {
         assert_eq!(hex(digest.as_bytes()), documented("digest"));
         let sealed = cluster.current().bodies.seal(&rising(0xa0), &key, digest.as_bytes());
         assert_eq!(hex(&sealed.0), documented("sealed-key"));
+        assert_eq!(hex(&DataKey(Zeroizing::new(rising(0x60))).lock(&sealed).0), documented("locked-key"));
         let mut second = [0; 16];
         key.apply(4 << 20, &mut second);
         assert_eq!(hex(&second), documented("second-chunk"));
@@ -292,6 +328,19 @@ mod tests {
         }
         let longer = SealedKey([&sealed.0[..], &[0]].concat().into());
         assert!(cluster.open_body_key(&longer, &[1; 32]).is_err());
+    }
+
+    #[test]
+    fn a_locked_key_needs_its_data_key_and_the_cluster_key() {
+        let (cluster, _, sealed) = sealed(1);
+        let [right, wrong] = [3, 4].map(|byte| DataKey(Zeroizing::new([byte; 32])));
+        let locked = right.lock(&sealed);
+        assert_eq!(right.unlock(&locked), sealed);
+        assert_eq!(cluster.open_body_key(&locked, &[1; 32]).unwrap_err(), BodyKeyError::Locked);
+        let relabelled = SealedKey([&[VERSION][..], &locked.0[1..]].concat().into());
+        for key in [relabelled, wrong.unlock(&locked)] {
+            assert_eq!(cluster.open_body_key(&key, &[1; 32]).unwrap_err(), BodyKeyError::OtherBytes);
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ mod seal;
 
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 
-pub use body::{BodyKey, BodyKeyError};
+pub use body::{BodyKey, BodyKeyError, DataKey};
 pub use seal::{ClusterKey, RotatedKey, Secret, UnsealError};
 
 /// 32 fresh random bytes from the operating system.

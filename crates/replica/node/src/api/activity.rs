@@ -83,6 +83,7 @@ pub(super) fn report(group: &Group) -> Value {
         "disks": pulse.disks,
         "disk_losses": pulse.disk_losses,
         "suspect_chunks": pulse.suspect_chunks,
+        "kms_faults": pulse.kms_faults,
         "job_faults": pulse.job_faults,
         "stalled_disk": pulse.stalled_disk,
         "disk_wait_ms": pulse.disk_wait_ms,
@@ -98,6 +99,7 @@ async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
     // The released type of this document cannot gain a field. Clients find the faults of jobs in health and in the route `jobs`.
     let fields = report.as_object_mut()?;
     fields.remove("job_faults");
+    fields.remove("kms_faults");
     fields.remove("disk_wait_ms");
     if let Some(Value::String(path)) = fields.remove("stalled_disk")
         && let Some(Value::Object(states)) = fields.get_mut("disk_states")

@@ -22,7 +22,7 @@ impl Node {
             let row = row.ok_or_else(|| refused(HistoryRefusal::NoSuchSnapshot))?;
             let seal = row.seal.ok_or_else(|| refused(HistoryRefusal::NoSuchSeal))?;
             let (scan, mut lines) = (Scan { bucket, position: row.position, salt: seal.salt }, String::new());
-            scan.page(&view, &group.host.keys.cluster, &after, |line| lines.extend([line, "\n"]))?;
+            scan.page(&view, &group, &after, |line| lines.extend([line, "\n"]))?;
             Ok(lines)
         };
         blocking(work).await.map_err(|_| WriteError::Stopping)?

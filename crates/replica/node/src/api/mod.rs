@@ -13,6 +13,7 @@ mod identity;
 mod inherited;
 mod job_control;
 pub(crate) mod key_seal;
+mod kms_keys;
 mod ledger;
 pub mod links;
 mod manifest;

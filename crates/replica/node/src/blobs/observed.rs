@@ -74,6 +74,8 @@ pub(crate) struct Pulse {
     pub(crate) last_backup_ms: Option<u64>,
     /// Chunks that it found damaged or unreadable, and that no pass has cleared.
     pub(crate) suspect_chunks: u32,
+    /// The state of some registered KMS keys that it cannot use, by name. Absent before release 0.5.0.
+    pub(crate) kms_faults: BTreeMap<String, String>,
     /// The state of each faulty job, by name. Absent before release 0.5.0.
     pub(crate) job_faults: BTreeMap<String, String>,
     /// Its data directory, while the disk of that has stalled. Absent before release 0.5.0, like the next field.

@@ -3,6 +3,7 @@
 pub mod cipher;
 pub mod clock;
 pub(crate) mod cluster_clock;
+pub(crate) mod data_keys;
 pub(crate) mod departure;
 pub(crate) mod disks;
 pub(crate) mod epochs;
@@ -29,6 +30,7 @@ use crate::config::NodeConfig;
 use crate::error::WriteError;
 use crate::metrics::Metrics;
 use cluster_clock::ClusterClock;
+use data_keys::DataKeys;
 use departure::Departure;
 use folder::DataFolder;
 use job_board::JobBoard;
@@ -47,6 +49,7 @@ pub(crate) struct Host {
     pub(crate) config: NodeConfig,
     pub(crate) keys: Keys,
     pub(crate) key_seal: KeySeal,
+    pub(crate) data_keys: DataKeys,
     pub(crate) key_usage: KeyUsage,
     pub(crate) last_backup: LastBackup,
     pub(crate) metrics: Metrics,
@@ -70,6 +73,7 @@ impl Host {
             space: Space::new(config.data.clone(), config.reserve_len),
             memory: Memory::new(&config),
             key_seal: KeySeal::new(&config),
+            data_keys: DataKeys::new(config.kms.clone()),
             key_usage: KeyUsage::load(&config.data),
             last_backup: LastBackup::load(&config.data),
             config,

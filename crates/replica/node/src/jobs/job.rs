@@ -91,7 +91,11 @@ impl From<WriteError> for JobError {
 
 impl From<HistoryError> for JobError {
     fn from(error: HistoryError) -> Self {
-        if let HistoryError::Write(error) = error { error.into() } else { Self::failed(error) }
+        match error {
+            HistoryError::Write(error) => error.into(),
+            HistoryError::Kms(error) => Self::waiting(error),
+            error => Self::failed(error),
+        }
     }
 }
 

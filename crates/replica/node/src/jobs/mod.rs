@@ -21,6 +21,7 @@ pub(crate) mod job;
 mod journals;
 mod key_seal;
 pub(crate) mod key_usage;
+pub(crate) mod kms_keys;
 mod lifecycle;
 pub(crate) mod locked_losses;
 mod markers;
@@ -64,6 +65,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     usage::spawn(group);
     key_seal::spawn(group);
     key_usage::spawn(group);
+    kms_keys::spawn(group);
     timeline::spawn(group);
     health::spawn(group);
     seal::spawn(group);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use catalog::rows::{BodyAt, ObjectRow, Seal, SnapshotRow};
 use catalog::{history, query};
 use ledger::snapshot::{CustomerCheck, Leaf, Part, Tree, leaf_salt};
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 use types::history::{Attest, Change, Contents};
 use types::object::{Salt, SealedKey};
@@ -17,10 +18,10 @@ use types::{OrderKey, Outcome};
 
 use super::background::AtWork;
 use super::job::{Job, JobError, Next, Schedule, Step};
-use super::runner;
+use super::{kms_keys, runner};
+use crate::error::HistoryError;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
-use crate::host::keys::ClusterKey;
 use crate::host::lifetime::blocking;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -104,7 +105,7 @@ async fn contents(group: &AtWork, scan: &Scan, name: &str, id: OrderKey) -> Resu
         }
         let work = move || {
             let view = group.state.view();
-            let next = scan.page(&view, &group.host.keys.cluster, &after, |line| tree.push(line.as_bytes()));
+            let next = scan.page(&view, &group, &after, |line| tree.push(line.as_bytes()));
             (tree, next)
         };
         let next;
@@ -126,14 +127,14 @@ impl Scan {
     pub(crate) fn page(
         &self,
         state: &dyn StateRead,
-        cluster: &ClusterKey,
+        group: &Group,
         after: &str,
         mut visit: impl FnMut(&str),
-    ) -> Result<Option<String>, ReadError> {
+    ) -> Result<Option<String>, HistoryError> {
         let (mut len, mut result) = (0, Ok(None));
         let after = Some(after).filter(|after| !after.is_empty());
         history::each_object_at(state, &self.bucket, self.position, after, |key, row| {
-            match self.leaf(state, cluster, key, &row) {
+            match self.leaf(state, group, key, &row) {
                 Ok(leaf) => {
                     let line = leaf.to_line();
                     visit(&line);
@@ -150,12 +151,16 @@ impl Scan {
         result
     }
 
-    fn leaf(&self, state: &dyn StateRead, cluster: &ClusterKey, key: &str, row: &ObjectRow) -> Result<Leaf, ReadError> {
+    fn leaf(&self, state: &dyn StateRead, group: &Group, key: &str, row: &ObjectRow) -> Result<Leaf, HistoryError> {
+        let unwrap = |envelope| Handle::current().block_on(kms_keys::data_key(group, envelope));
+        let data_key = row.attributes.kms.as_deref().map(unwrap).transpose()?;
         let part = |len: u64, digest: &[u8; 32], sealed: Option<&SealedKey>, salt: Option<Salt>| {
-            let opened = sealed.map(|sealed| cluster.open_body_key(sealed, digest)).transpose();
+            let unlocked = data_key.as_ref().zip(sealed).map(|(data_key, sealed)| data_key.unlock(sealed));
+            let open = |sealed| group.host.keys.cluster.open_body_key(sealed, digest);
+            let opened = unlocked.as_ref().or(sealed).map(open).transpose();
             let opened =
                 opened.map_err(|error| ReadError(format!("an object of a snapshot is unreadable: {error}")))?;
-            Ok(Part { len, body_key: opened.map(|key| *key.bytes()), customer_salt: salt.map(|salt| salt.0) })
+            Ok::<_, ReadError>(Part { len, body_key: opened.map(|key| *key.bytes()), customer_salt: salt.map(|salt| salt.0) })
         };
         let customer = row.attributes.customer_key.as_deref();
         let parts = match row.body {

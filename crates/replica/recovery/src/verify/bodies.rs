@@ -207,7 +207,8 @@ impl Bodies<'_> {
         self.found.report.bodies += 1;
     }
 
-    /// What the bytes of a body are encrypted with, if they are. A key that does not open is a finding.
+    /// What the bytes of a body are encrypted with, if they are. A key that does not open is a finding, unless it needs a KMS key.
+    /// The digests of such a body are still checked, but not its ETag.
     fn key(&mut self, name: &str, body: &Described<'_>) -> Result<Option<BodyKey>, BodyKeyError> {
         let open = |sealed| self.cluster.open_body_key(sealed, &body.digest);
         let sealed = match body.owner {
@@ -215,7 +216,11 @@ impl Bodies<'_> {
             Owner::Part(_, row) => row.sealed_key.as_ref(),
             Owner::Segment(_) => None,
         };
-        sealed.map(open).transpose().inspect_err(|error| self.found.finding(name, error))
+        sealed.map(open).transpose().inspect_err(|error| {
+            if *error != BodyKeyError::Locked {
+                self.found.finding(name, error);
+            }
+        })
     }
 
     fn compare(&mut self, name: &str, etag: Option<[u8; 16]>, md5: Md5) {

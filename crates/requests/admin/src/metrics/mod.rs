@@ -4,6 +4,7 @@ mod autopilot;
 mod groups;
 mod health;
 mod jobs;
+mod kms_keys;
 mod links;
 mod peers;
 mod redundancy;
@@ -79,6 +80,7 @@ impl Collector for NodeCollector {
         groups::encode(&self.0, &status, &mut encoder)?;
         health::encode(&status.health, &mut encoder)?;
         health::encode_hedges(&self.0.hedges(), &mut encoder)?;
+        kms_keys::encode(&self.0, &mut encoder)?;
         jobs::encode(&self.0.jobs(), &mut encoder)?;
         peers::encode(&self.0, &status, &mut encoder)?;
         redundancy::encode(&self.0, &status, &mut encoder)?;

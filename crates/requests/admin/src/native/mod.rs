@@ -13,6 +13,7 @@ mod inherited;
 mod inline_limit;
 mod jobs;
 mod keys;
+mod kms_keys;
 mod leading_slash;
 mod locations;
 mod members;
@@ -164,6 +165,9 @@ impl NativeRoutes {
             (Method::POST, Route::AccessCheck) => Box::pin(self.check_request(&context)).await,
             (Method::GET, Route::Strict) => Box::pin(self.show_strict()).await,
             (Method::PUT, Route::Strict) => Box::pin(self.set_strict(&context)).await,
+            (Method::GET, Route::KmsKeys) => Box::pin(self.list_kms_keys()).await,
+            (Method::PUT, Route::KmsKey(name)) => Box::pin(self.put_kms_key(&context, &decode(name)?)).await,
+            (Method::DELETE, Route::KmsKey(name)) => Box::pin(self.remove_kms_key(&context, &decode(name)?)).await,
             (Method::GET, Route::Roles) => Box::pin(self.list_roles()).await,
             (Method::GET, Route::Role(name)) => Box::pin(self.show_role(&decode(name)?)).await,
             (Method::PUT, Route::Role(name)) => Box::pin(self.put_role(&context, &decode(name)?)).await,

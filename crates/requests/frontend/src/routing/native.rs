@@ -113,7 +113,7 @@ fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
     let last = |wanted: &str| query.pairs().filter(|(name, _)| *name == wanted).map(|(_, value)| value).last();
     let need = match (name, method.is_safe()) {
         ("keys" | "roles" | "rotation" | "quotas" | "inline-limits" | "leading-slashes" | "founding" | "moves", _)
-        | ("groups" | "locations" | "targets", false) => Need::Root,
+        | ("groups" | "locations" | "targets" | "kms-keys", false) => Need::Root,
         ("last-backup" | "strict", _) => Need::Root,
         ("tokens", _) if method == Method::DELETE => Need::Root,
         ("txn", false) => return Need::Here.peeking(Peek::Transaction),

@@ -77,6 +77,9 @@ fn is_served(operation: &str, name: &str, value: &[u8]) -> bool {
         | "sdk-checksum-algorithm"
         | "security-token"
         | "server-side-encryption"
+        | "server-side-encryption-aws-kms-key-id"
+        | "server-side-encryption-bucket-key-enabled"
+        | "server-side-encryption-context"
         | "server-side-encryption-customer-algorithm"
         | "server-side-encryption-customer-key"
         | "server-side-encryption-customer-key-md5"
@@ -104,8 +107,8 @@ fn is_harmless(operation: &str, name: &str, value: &[u8]) -> bool {
         "algorithm" | "credential" | "expires" | "region" | "region-set" | "signature" | "signedheaders" => true,
         // The Java SDK offers to read a checksum after the body, and does so only if the response announces one.
         "te" => true,
-        // These matter only with MFA delete, billing, KMS or annotations, none of which can be enabled.
-        "mfa" | "request-payer" | "server-side-encryption-bucket-key-enabled" | "object-annotation-directive" => true,
+        // These matter only with MFA delete, billing or annotations, none of which can be enabled.
+        "mfa" | "request-payer" | "object-annotation-directive" => true,
         // These waive a precaution of AWS.
         "bucket-object-lock-token" | "confirm-remove-self-bucket-access" | "skip-destination-validation" => true,
         "bucket-namespace" => value == b"global",

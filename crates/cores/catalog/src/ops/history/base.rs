@@ -50,6 +50,7 @@ pub(super) fn fork(
     }
     let row = BucketRow {
         encrypted: from.encrypted,
+        kms_key: from.kms_key.clone(),
         ignores_leading_slash: from.ignores_leading_slash,
         ..bucket_row(&run.draft, bucket)?
     };

@@ -115,6 +115,7 @@ fn restore(run: &mut Run<'_>, bucket: &str, saved: &SettingsRow) -> Result<(), S
     }
     let mut row = bucket_row(&run.draft, bucket)?;
     (row.acl, row.ownership, row.encrypted, row.inert) = (saved.acl, saved.ownership, saved.encrypted, saved.inert);
+    row.kms_key.clone_from(&saved.kms_key);
     row.versioning = saved.versioning;
     // Locked versions may exist by now, so Object Lock stays on.
     if row.lock.is_some() {

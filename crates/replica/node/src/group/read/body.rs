@@ -70,6 +70,9 @@ impl Expected {
 }
 
 pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>) -> BodyStream {
+    if object.pieces.iter().any(|piece| matches!(piece, Piece::Locked(..))) {
+        return Box::pin(stream::iter([Err(BodyError::Unavailable(BodyKeyError::Locked.to_string()))]));
+    }
     let fetches = plan(&blobs.pins, &object.pieces, &range);
     let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
     let expected = if is_large { Expected::of(&blobs, &object.bucket) } else { Expected::default() };
@@ -283,6 +286,8 @@ fn plan(pins: &Arc<Pins>, pieces: &[Piece], range: &Range<u64>) -> Vec<Fetch> {
                     fetches.push(Fetch::Inline(bytes.slice(wanted)));
                 }
             }
+            // Leaving out only this piece would shift the bytes after it.
+            Piece::Locked(..) => return Vec::new(),
             Piece::Placed(placement, sealed_key) => {
                 let mut at = offset;
                 let (placement, sealed_key) = (placement.clone(), sealed_key.clone());

@@ -3,13 +3,15 @@
 //! An entry is served only while its key's slot has the generation at which the entry was read (`replica/gate.rs`),
 //! so it is never older than an acknowledged write.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use bodies::keys::{ClusterKey, DataKey};
 use bytes::Bytes;
 use catalog::rows::{IndexedPart, ObjectRow};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use types::object::{Chunk, Placement, SealedKey};
+use types::state::ReadError;
 
 use crate::replica::gate::Generation;
 
@@ -26,6 +28,8 @@ pub struct CachedObject {
     pub parts: Vec<IndexedPart>,
     pub(crate) pieces: Vec<Piece>,
     pub(crate) generation: Generation,
+    /// With SSE-KMS, the result of [`CachedObject::unlock`], which only a caller with a valid data key gets.
+    pub(super) unlocked: OnceLock<Arc<CachedObject>>,
 }
 
 /// A run of an object's bytes that lies in one place. Runs follow one another without gaps.
@@ -33,22 +37,33 @@ pub struct CachedObject {
 pub(crate) enum Piece {
     /// Here, and plain.
     Inline(Bytes),
+    /// Here, and encrypted with a key that needs the object's data key.
+    Locked(Bytes, SealedKey),
     /// In the vault, and what the bytes are encrypted with, if they are.
     Placed(Placement, Option<SealedKey>),
 }
 
 impl Piece {
+    /// An encrypted inline body, which is decrypted unless its key is locked.
+    pub(super) fn encrypted(cluster: &ClusterKey, bytes: Bytes, key: SealedKey) -> Result<Self, ReadError> {
+        if key.is_locked() {
+            return Ok(Self::Locked(bytes, key));
+        }
+        let plain = cluster.decrypt(&key, bytes);
+        plain.map(Self::Inline).map_err(|error| ReadError(format!("an encrypted body cannot be decrypted: {error}")))
+    }
+
     /// Length in bytes.
     pub(crate) fn len(&self) -> u64 {
         match self {
-            Self::Inline(bytes) => bytes.len() as u64,
+            Self::Inline(bytes) | Self::Locked(bytes, _) => bytes.len() as u64,
             Self::Placed(placement, _) => placement.len(),
         }
     }
 
     fn held_len(&self) -> usize {
         match self {
-            Self::Inline(bytes) => bytes.len(),
+            Self::Inline(bytes) | Self::Locked(bytes, _) => bytes.len(),
             Self::Placed(placement, sealed_key) => {
                 placement.chunks.len() * size_of::<Chunk>() + sealed_key.as_ref().map_or(0, |key| key.0.len())
             }
@@ -65,6 +80,28 @@ impl CachedObject {
             [Piece::Inline(bytes)] => Some(bytes.clone()),
             _ => None,
         }
+    }
+
+    /// The same object with body keys that the cluster key opens.
+    pub(crate) fn unlock(&self, cluster: &ClusterKey, key: &DataKey) -> Result<Arc<Self>, ReadError> {
+        if let Some(unlocked) = self.unlocked.get() {
+            return Ok(Arc::clone(unlocked));
+        }
+        let unlock = |piece: &Piece| match piece {
+            Piece::Locked(bytes, locked) => Piece::encrypted(cluster, bytes.clone(), key.unlock(locked)),
+            Piece::Placed(placement, Some(locked)) => Ok(Piece::Placed(placement.clone(), Some(key.unlock(locked)))),
+            Piece::Inline(_) | Piece::Placed(_, None) => Ok(piece.clone()),
+        };
+        let unlocked = Self {
+            bucket: self.bucket.clone(),
+            key: self.key.clone(),
+            row: self.row.clone(),
+            parts: self.parts.clone(),
+            pieces: self.pieces.iter().map(unlock).collect::<Result<_, _>>()?,
+            generation: self.generation,
+            unlocked: OnceLock::new(),
+        };
+        Ok(Arc::clone(self.unlocked.get_or_init(|| Arc::new(unlocked))))
     }
 }
 
@@ -83,7 +120,9 @@ impl Weighter<Vec<u8>, Arc<CachedObject>> for ByLen {
         const PIECE_OVERHEAD: usize = size_of::<Piece>();
         let pieces = object.pieces.iter().map(|piece| PIECE_OVERHEAD + piece.held_len()).sum::<usize>();
         let parts = object.parts.iter().map(part_held_len).sum::<usize>();
-        (ENTRY_OVERHEAD + 2 * name.len() + pieces + parts) as u64
+        let len = ENTRY_OVERHEAD + 2 * name.len() + pieces + parts;
+        // An SSE-KMS object also holds its unlocked form.
+        object.row.attributes.kms.as_ref().map_or(len, |envelope| 2 * (len + envelope.wrapped.len())) as u64
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads single objects that depend on history: those of a snapshot or a time, and those of a bucket with a base.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use catalog::history;
 use catalog::query;
@@ -76,6 +76,6 @@ impl Reads {
         generation: Generation,
     ) -> Result<Arc<CachedObject>, ReadError> {
         let (pieces, parts) = self.layout(state, &row)?;
-        Ok(Arc::new(CachedObject { bucket: bucket.to_owned(), key: key.to_owned(), row, parts, pieces, generation }))
+        Ok(Arc::new(CachedObject { bucket: bucket.to_owned(), key: key.to_owned(), row, parts, pieces, generation, unlocked: OnceLock::new() }))
     }
 }

@@ -1,6 +1,6 @@
 //! Reads single objects from the cache or the local state.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use catalog::query::{self, InlineBody, Segment, SegmentAt};
@@ -56,7 +56,7 @@ impl Reads {
             return Ok(None);
         };
         let (bucket, key) = (bucket.to_owned(), key.to_owned());
-        let object = Arc::new(CachedObject { bucket, key, row, parts, pieces, generation });
+        let object = Arc::new(CachedObject { bucket, key, row, parts, pieces, generation, unlocked: OnceLock::new() });
         if version.is_none() {
             self.cache.keep(&object);
         }
@@ -128,10 +128,7 @@ fn layout(
         match (at, sealed_key) {
             (SegmentAt::Placed(placement), sealed_key) => Ok(Piece::Placed(placement, sealed_key)),
             (SegmentAt::Inline(key), None) => inline(key).map(Piece::Inline),
-            (SegmentAt::Inline(key), Some(sealed_key)) => cluster
-                .decrypt(&sealed_key, inline(key)?)
-                .map(Piece::Inline)
-                .map_err(|error| ReadError(format!("an encrypted body cannot be decrypted: {error}"))),
+            (SegmentAt::Inline(key), Some(sealed_key)) => Piece::encrypted(cluster, inline(key)?, sealed_key),
         }
     };
     Ok((query::layout(view, row, 0..row.len)?.into_iter().map(piece).collect::<Result<_, _>>()?, parts))

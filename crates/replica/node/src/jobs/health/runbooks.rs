@@ -27,6 +27,7 @@ pub(super) const NOT_READY: Runbook = Runbook("docs/troubleshooting.md#requests-
 pub(super) const RESTORED_MOVES: Runbook = Runbook("docs/moves.md#backups-and-restores");
 pub(super) const SLOW_DISK: Runbook = Runbook("docs/runbooks/slow-disk.md");
 pub(super) const UNKNOWN_HEALTH: Runbook = Runbook("docs/health.md#states");
+pub(super) const UNUSABLE_KMS_KEY: Runbook = Runbook("docs/sse-kms.md#when-a-key-cannot-be-used");
 pub(super) const UPGRADING: Runbook = Runbook("docs/upgrading.md");
 
 impl Runbook {

@@ -1,5 +1,6 @@
 //! The state and the figures of this node's group, from what the node has observed. Sends no message.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bodies::survival::domains_within;
@@ -25,7 +26,7 @@ pub(super) const PROBLEMS_MAX: usize = 20;
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
     let (mut problems, tolerates) = match Facts::read(group, pulse::recent(group), report) {
-        Ok(facts) => ([facts.problems(group), facts.job_problems()].concat(), facts.tolerance()),
+        Ok(facts) => ([facts.problems(group), facts.job_problems(), facts.kms_problems()].concat(), facts.tolerance()),
         Err(error) => {
             (vec![runbooks::DAMAGED_DATA.problem(Unknown, format!("this node cannot read its state: {error}"))], None)
         }
@@ -210,6 +211,21 @@ impl Facts {
         };
         problems.push(problem);
         problems
+    }
+
+    /// An unusable key lowers no figure: the stored bytes of its objects are whole.
+    fn kms_problems(&self) -> Vec<Problem> {
+        let mut members = BTreeMap::<_, Vec<String>>::new();
+        for (member, pulse) in &self.pulses {
+            for fault in &pulse.kms_faults {
+                members.entry(fault).or_default().push(self.label(*member));
+            }
+        }
+        let texts = members.iter().map(|((key, state), names)| {
+            let (all, first) = (names.join(", "), &names[0]);
+            format!("the KMS key {key} is {state} at {all} (`entangle kms list --node {first}` shows why)")
+        });
+        texts.map(|text| runbooks::UNUSABLE_KMS_KEY.problem(Degraded, text)).collect()
     }
 
     /// The errors stay out of these texts, because they may name buckets and files.

@@ -1,0 +1,65 @@
+//! `entangle kms`: registers the keys of SSE-KMS.
+
+use std::time::Duration;
+
+use api::kms::{KmsKey, NewKmsKey};
+use serde_json::json;
+
+use crate::cli::KmsCommand;
+use crate::console::{Align, Console, Report, Style, escaped, table};
+use crate::remote::Remote;
+use crate::settings::Environment;
+
+pub(super) async fn run(command: &KmsCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    Ok(match command {
+        KmsCommand::Add(args) => {
+            let mut request = NewKmsKey::default();
+            (request.service_key, request.replace) = (args.service_key.clone(), args.replace);
+            request.buckets = args.bucket.iter().map(|name| name.trim_start_matches("s3://").trim_end_matches('/').to_owned()).collect();
+            request.cache_s = Some(u32::try_from(args.cache.as_secs()).unwrap_or(u32::MAX));
+            let remote = Remote::open(&args.key.remote, environment)?;
+            let key = remote.request(|api| api.put_kms_key(&args.key.name, &request)).await?;
+            let text = format!(
+                "Registered the KMS key {} for {}.\nDisabling it in the key service ends reads within {}.",
+                escaped(&key.name),
+                buckets(&key),
+                cache(&key)
+            );
+            Report::done(key.into_json(), text)
+        }
+        KmsCommand::List(args) => {
+            let listed = Remote::open(&args.remote, environment)?.request(|api| api.kms_keys()).await?;
+            let text = describe(&listed.keys, console.style);
+            Report::done(listed.into_json(), text)
+        }
+        KmsCommand::Remove(args) => {
+            Remote::open(&args.remote, environment)?.request(|api| api.remove_kms_key(&args.name)).await?;
+            let text = format!(
+                "Removed the KMS key {}. Writes that name it, or whose bucket has it as the default, are refused.\n\
+                 Its objects stay readable until you disable the key in the key service.",
+                escaped(&args.name)
+            );
+            Report::done(json!({ "name": args.name }), text)
+        }
+    })
+}
+
+fn describe(keys: &[KmsKey], style: Style) -> String {
+    if keys.is_empty() {
+        return "There are no KMS keys. Register one with `entangle kms add`.".to_owned();
+    }
+    let row = |key: &KmsKey| [escaped(&key.name), escaped(&key.state), cache(key), buckets(key), escaped(&key.service_key)];
+    let mut text = table(style, Align::Left, ["name", "state", "cache", "for", "service key"], keys.iter().map(row).collect());
+    for key in keys {
+        text.extend(key.error.as_ref().map(|error| format!("\n  {}: {}", style.bad(&escaped(&key.name)), escaped(error))));
+    }
+    text
+}
+
+fn buckets(key: &KmsKey) -> String {
+    if key.buckets.is_empty() { "all buckets".to_owned() } else { escaped(&key.buckets.join(", ")) }
+}
+
+fn cache(key: &KmsKey) -> String {
+    humantime::format_duration(Duration::from_secs(key.cache_s.into())).to_string()
+}
