@@ -153,7 +153,10 @@ pub(crate) fn sealed_key(key: Option<&SealedKey>) -> Checked {
 pub(crate) fn envelope(Envelope { scope, wrapped, .. }: &Envelope) -> Checked {
     ensure(kms::is_key_name(&scope.name) && kms::is_key_name(scope.service_key()), kms::KEY_NAME_RULE)?;
     let context_len: usize = scope.context.iter().map(|(name, value)| name.len() + value.len() + 1).sum();
-    ensure(is_bucket_name(&scope.bucket) && context_len <= kms::CONTEXT_LEN_MAX, "the encryption context is malformed")?;
+    ensure(
+        is_bucket_name(&scope.bucket) && context_len <= kms::CONTEXT_LEN_MAX,
+        "the encryption context is malformed",
+    )?;
     ensure((1..=kms::WRAPPED_LEN_MAX).contains(&wrapped.len()), "the wrapped key is empty or too long")
 }
 

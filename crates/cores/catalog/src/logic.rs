@@ -154,7 +154,9 @@ fn uses_kms(op: &Op) -> bool {
             Operation::Delete { .. } => false,
         }),
         Op::ConfigureBucket(configure) => matches!(configure.change, BucketChange::KmsKey(_)),
-        Op::ChangeIdentity(change) => matches!(**change, IdentityChange::PutKmsKey(_) | IdentityChange::DeleteKmsKey(_)),
+        Op::ChangeIdentity(change) => {
+            matches!(**change, IdentityChange::PutKmsKey(_) | IdentityChange::DeleteKmsKey(_))
+        }
         _ => false,
     }
 }

@@ -49,8 +49,8 @@ use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
 
 use crate::rows::{
-    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, KmsKeyRow, MaintenanceRow, NodeRow, PartRow, QkdRow, RevokedTokenRow, RoleRow,
-    RotationRow, Row, StrictRow, TokenRow, UploadRow, ZoneRow, key,
+    AccessKeyRow, EpochRow, ErasureRow, GenesisRow, KmsKeyRow, MaintenanceRow, NodeRow, PartRow, QkdRow,
+    RevokedTokenRow, RoleRow, RotationRow, Row, StrictRow, TokenRow, UploadRow, ZoneRow, key,
 };
 use crate::{check, retry};
 use scan::all;

@@ -20,6 +20,8 @@ pub const CACHE_S_DEFAULT: u32 = 300;
 pub const CACHE_S_MAX: u32 = 3600;
 /// The first byte of a sealed body key that also needs the object's data key.
 pub const LOCKED_KEY_VERSION: u8 = 2;
+/// The key of a request and a bucket that name none. At AWS, it is the key that AWS manages.
+pub const DEFAULT_KEY: &str = "alias/aws/s3";
 /// The rule of [`is_key_name`], for messages.
 pub const KEY_NAME_RULE: &str = "the name of a KMS key has 1 to 512 letters, digits and characters of :/_.-";
 
@@ -29,10 +31,17 @@ pub fn is_key_name(name: &str) -> bool {
     (1..=512).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/_.-".contains(&byte))
 }
 
+/// Whether two names in the key service are known to mean one key. An ARN ends with the key's ID.
+#[must_use]
+pub fn is_same_key(a: &str, b: &str) -> bool {
+    a.rsplit(":key/").next() == b.rsplit(":key/").next()
+}
+
 /// Whether one of `patterns` covers a bucket. A pattern is a name, or a prefix and `*`. An empty list covers all buckets.
 #[must_use]
 pub fn covers(patterns: &[String], bucket: &str) -> bool {
-    let matches = |pattern: &String| pattern.strip_suffix('*').map_or(pattern == bucket, |start| bucket.starts_with(start));
+    let matches =
+        |pattern: &String| pattern.strip_suffix('*').map_or(pattern == bucket, |start| bucket.starts_with(start));
     patterns.is_empty() || patterns.iter().any(matches)
 }
 

@@ -208,7 +208,7 @@ pub(crate) struct BucketRestoreArgs {
     /// Also restore retention and legal holds. Nobody can delete a version in compliance mode before its date
     #[arg(long)]
     pub(crate) with_locks: bool,
-    /// Continue even if some bodies are damaged; they are listed, and the exit code is 3
+    /// Continue even if some bodies are damaged or their KMS key is gone; they are listed, and the exit code is 3
     #[arg(long)]
     pub(crate) without_bodies: bool,
     #[command(flatten)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{ClusterNodesArgs, RemoteArgs};
+use super::{NodeViewArgs, RemoteArgs};
 
 /// `entangle kms …`
 #[derive(Subcommand, Debug)]
@@ -12,7 +12,7 @@ pub(crate) enum KmsCommand {
     /// Let S3 clients use a key of the key service
     Add(KmsAddArgs),
     /// List the registered keys, and whether the node can use them
-    List(ClusterNodesArgs),
+    List(NodeViewArgs),
     /// Refuse a key for new objects; existing objects stay readable
     Remove(KmsKeyArgs),
 }

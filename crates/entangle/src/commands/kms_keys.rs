@@ -15,7 +15,11 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
         KmsCommand::Add(args) => {
             let mut request = NewKmsKey::default();
             (request.service_key, request.replace) = (args.service_key.clone(), args.replace);
-            request.buckets = args.bucket.iter().map(|name| name.trim_start_matches("s3://").trim_end_matches('/').to_owned()).collect();
+            request.buckets = args
+                .bucket
+                .iter()
+                .map(|name| name.trim_start_matches("s3://").trim_end_matches('/').to_owned())
+                .collect();
             request.cache_s = Some(u32::try_from(args.cache.as_secs()).unwrap_or(u32::MAX));
             let remote = Remote::open(&args.key.remote, environment)?;
             let key = remote.request(|api| api.put_kms_key(&args.key.name, &request)).await?;
@@ -28,7 +32,8 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
             Report::done(key.into_json(), text)
         }
         KmsCommand::List(args) => {
-            let listed = Remote::open(&args.remote, environment)?.request(|api| api.kms_keys()).await?;
+            let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
+            let listed = remote.request(|api| api.kms_keys()).await?;
             let text = describe(&listed.keys, console.style);
             Report::done(listed.into_json(), text)
         }
@@ -48,10 +53,14 @@ fn describe(keys: &[KmsKey], style: Style) -> String {
     if keys.is_empty() {
         return "There are no KMS keys. Register one with `entangle kms add`.".to_owned();
     }
-    let row = |key: &KmsKey| [escaped(&key.name), escaped(&key.state), cache(key), buckets(key), escaped(&key.service_key)];
-    let mut text = table(style, Align::Left, ["name", "state", "cache", "for", "service key"], keys.iter().map(row).collect());
+    let row =
+        |key: &KmsKey| [escaped(&key.name), escaped(&key.state), cache(key), buckets(key), escaped(&key.service_key)];
+    let mut text =
+        table(style, Align::Left, ["name", "state", "cache", "for", "service key"], keys.iter().map(row).collect());
     for key in keys {
-        text.extend(key.error.as_ref().map(|error| format!("\n  {}: {}", style.bad(&escaped(&key.name)), escaped(error))));
+        text.extend(
+            key.error.as_ref().map(|error| format!("\n  {}: {}", style.bad(&escaped(&key.name)), escaped(error))),
+        );
     }
     text
 }

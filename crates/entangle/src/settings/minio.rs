@@ -26,7 +26,7 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
         "trust an OpenID Connect issuer with `entangle roles`; for the console, set ENTANGLE_ADMIN_OIDC_ISSUER",
     ),
     (&["STORAGE_CLASS_", "ERASURE_"], "choose an erasure code with `entangle bucket placement`"),
-    (&["KMS_"], "turn on encryption for each bucket with PutBucketEncryption, which needs no KMS"),
+    (&["KMS_"], "use PutBucketEncryption: AES256 needs no KMS, and docs/sse-kms.md covers aws:kms"),
 ];
 
 /// Logs a warning for each variable. Values may be secrets, and are never read.

@@ -3,6 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use api::import::{Attributes, Change, Changed, KeyState, Lookup, Page, Uploads, Version};
+use api::kms::{KmsKey, KmsKeys};
 use client::{Error, MultipartUpload, Request};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
@@ -21,6 +22,14 @@ pub(crate) async fn probe(target: &Target) -> Result<(), Error> {
     match target.document(&format!("{ROUTE}/-"), &[]).await {
         Err(Error::Refused(refused)) if refused.code == "NoSuchBucket" => Ok(()),
         result => result.map(drop),
+    }
+}
+
+/// The keys that are registered for SSE-KMS. A release before 0.5.0 does not know the route.
+pub(crate) async fn kms_keys(target: &Target) -> Result<Vec<KmsKey>, Error> {
+    match call::<KmsKeys>(target, get("/_entangle/v1/kms-keys", &[])).await {
+        Err(Error::Refused(refused)) if refused.status == 404 => Ok(Vec::new()),
+        result => result.map(|listed| listed.keys),
     }
 }
 

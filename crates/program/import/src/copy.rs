@@ -34,6 +34,7 @@ const BUFFERED_LEN_MAX: u64 = 512 << 10;
 /// A node accepts 100 headers in a request, and the import adds up to 12 of its own.
 const STORED_HEADERS_MAX: usize = 88;
 const RESPONSE_LEN_MAX: usize = 64 << 10;
+const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
 const STORAGE_CLASS: &str = "x-amz-storage-class";
 const STORAGE_CLASSES: [&str; 6] =
@@ -196,7 +197,10 @@ impl Transfer<'_> {
         request.headers = details::stored_headers(headers);
         let attributes = attributes::of_new(self.job, self.key, self.listed, headers).await?;
         check_limits(&request.headers, attributes.tags.len())?;
-        if text(headers, ENCRYPTION).is_some() {
+        if let Some(key) = self.kms_key(headers) {
+            request.headers.insert(ENCRYPTION, HeaderValue::from_static("aws:kms"));
+            request.headers.insert(KMS_KEY, key);
+        } else if text(headers, ENCRYPTION).is_some() {
             request.headers.insert(ENCRYPTION, HeaderValue::from_static("AES256"));
         }
         if let Some(class) = STORAGE_CLASSES.into_iter().find(|class| text(headers, STORAGE_CLASS) == Some(*class)) {
@@ -211,6 +215,12 @@ impl Transfer<'_> {
         let value = HeaderValue::try_from(BASE64.encode(json)).map_err(|error| malformed(&error))?;
         request.headers.insert(IMPORT_HEADER, value);
         Ok(request)
+    }
+
+    /// The version's KMS key, if it has one that the cluster has registered.
+    fn kms_key(self, headers: &HeaderMap) -> Option<HeaderValue> {
+        text(headers, ENCRYPTION).filter(|kind| kind.starts_with("aws:kms"))?;
+        self.job.import.kms_key(&self.job.bucket, text(headers, KMS_KEY))?.try_into().ok()
     }
 
     fn checks(self, headers: &HeaderMap) -> Checks {
@@ -289,8 +299,13 @@ impl Transfer<'_> {
         let report = |severity, code, message: &str| {
             self.job.report(severity, code, self.key, format!("version {}: {message}", self.listed.id));
         };
-        if text(headers, ENCRYPTION).is_some_and(|kind| kind != "AES256") {
-            report(Severity::Note, "kms_key", "it is encrypted with the cluster's key instead of a KMS key");
+        if text(headers, ENCRYPTION).is_some_and(|kind| kind != "AES256") && self.kms_key(headers).is_none() {
+            let key = text(headers, KMS_KEY).unwrap_or_default();
+            report(
+                Severity::Note,
+                "kms_key",
+                &format!("it is encrypted with the cluster's key, because its KMS key {key:?} is not registered"),
+            );
         }
         if let Some(class) = text(headers, STORAGE_CLASS).filter(|class| !STORAGE_CLASSES.contains(class)) {
             report(Severity::Note, "storage_class", &format!("its storage class {class} becomes STANDARD"));

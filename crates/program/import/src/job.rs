@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use api::kms::KmsKey;
 use node::pacing::RateLimit;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -131,6 +132,8 @@ pub struct Import {
     pub(crate) findings: Findings,
     pub(crate) mapping: Option<MappingObserver>,
     pub(crate) progress: Mutex<Progress>,
+    /// The keys that the cluster has registered for SSE-KMS.
+    pub(crate) kms_keys: Mutex<Vec<KmsKey>>,
     /// One permit for each body that is streamed.
     pub(crate) streams: Semaphore,
     bytes: RateLimit,
@@ -151,6 +154,7 @@ impl Import {
             streams: Semaphore::new(options.parallel.div_ceil(4).max(1)),
             bytes: RateLimit::new(options.bytes_per_second.map(NonZeroU64::get)),
             versions: RateLimit::new(options.versions_per_second.map(NonZeroU64::get)),
+            kms_keys: Mutex::default(),
             progress: Mutex::default(),
             source,
             target,
@@ -164,6 +168,14 @@ impl Import {
     #[must_use]
     pub fn progress(&self) -> Progress {
         self.progress.lock().clone()
+    }
+
+    /// The name under which a KMS key of the source is registered for a bucket. MinIO adds a prefix to the names of its keys.
+    pub(crate) fn kms_key(&self, bucket: &str, id: Option<&str>) -> Option<String> {
+        let (id, keys) = (id.filter(|id| !id.is_empty()).unwrap_or(types::kms::DEFAULT_KEY), self.kms_keys.lock());
+        let is_registered =
+            |name: &&str| keys.iter().any(|key| key.name == *name && types::kms::covers(&key.buckets, bucket));
+        [id, id.trim_start_matches("arn:aws:kms:")].into_iter().find(is_registered).map(str::to_owned)
     }
 
     /// Waits until the rate limit allows `len` more bytes, and counts them.

@@ -59,6 +59,8 @@ pub enum ImportError {
 pub async fn run(import: &Arc<Import>, users: Option<&Export>) -> Result<Report, ImportError> {
     let dry_run = import.options.dry_run;
     cluster::probe(&import.target).await.map_err(ImportError::Target)?;
+    let kms_keys = cluster::kms_keys(&import.target).await.map_err(ImportError::Target)?;
+    *import.kms_keys.lock() = kms_keys;
     let mut surveys = Vec::new();
     for bucket in survey::buckets(&import.source, &import.options.buckets).await? {
         let survey = Box::pin(survey::bucket(import, &bucket)).await;

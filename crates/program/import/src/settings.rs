@@ -102,11 +102,21 @@ pub(crate) async fn prepare(bucket: &Bucket<'_>, location: Option<&str>) -> Resu
         bucket.apply(LOCK, Some(lock)).await?;
     }
     if let Some(algorithm) = encryption.as_ref().and_then(|encryption| find(encryption, "SSEAlgorithm")) {
-        if algorithm.text != "AES256" {
-            let message = format!("the default encryption {} becomes AES256, with the cluster's key", algorithm.text);
+        let id =
+            encryption.as_ref().and_then(|encryption| find(encryption, "KMSMasterKeyID")).map(|id| id.text.as_str());
+        let key = bucket.import.kms_key(bucket.name, id).filter(|_| algorithm.text.starts_with("aws:kms"));
+        let mut default = vec![leaf("SSEAlgorithm", if key.is_some() { "aws:kms" } else { "AES256" })];
+        default.extend(
+            key.as_deref().filter(|key| *key != types::kms::DEFAULT_KEY).map(|key| leaf("KMSMasterKeyID", key)),
+        );
+        if algorithm.text != "AES256" && key.is_none() {
+            let message = format!(
+                "the default encryption {} becomes AES256, because its KMS key is not registered",
+                algorithm.text
+            );
             bucket.note(Severity::Note, "kms_default", message);
         }
-        let default = branch("ApplyServerSideEncryptionByDefault", vec![leaf("SSEAlgorithm", "AES256")]);
+        let default = branch("ApplyServerSideEncryptionByDefault", default);
         bucket.apply(ENCRYPTION, Some(&branch(ENCRYPTION.1, vec![branch("Rule", vec![default])]))).await?;
     }
     Ok(Prepared {

@@ -12,6 +12,7 @@ use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::error::{self, custom};
 use s3wire::error_fields::ErrorFields as _;
 use types::attributes::{BucketChange, InertSetting};
+use types::kms::DEFAULT_KEY;
 
 use crate::call::Call;
 use crate::customer_keys::CustomerKey;
@@ -61,9 +62,13 @@ fn is_kms(algorithm: &[u8]) -> S3Result<bool> {
     match algorithm {
         b"AES256" => Ok(false),
         b"aws:kms" => Ok(true),
-        b"aws:kms:dsse" | b"aws:fsx" => Err(s3_error!(NotImplemented, "This kind of encryption is not implemented; request AES256 or aws:kms.")),
-        _ => Err(s3_error!(InvalidArgument, "The encryption method specified is not supported. Use AES256 or aws:kms.")
-            .argument(HEADER.as_str(), String::from_utf8_lossy(algorithm))),
+        b"aws:kms:dsse" | b"aws:fsx" => {
+            Err(s3_error!(NotImplemented, "This kind of encryption is not implemented; request AES256 or aws:kms."))
+        }
+        _ => {
+            Err(s3_error!(InvalidArgument, "The encryption method specified is not supported. Use AES256 or aws:kms.")
+                .argument(HEADER.as_str(), String::from_utf8_lossy(algorithm)))
+        }
     }
 }
 
@@ -73,7 +78,7 @@ fn default_key(configuration: &ServerSideEncryptionConfiguration) -> S3Result<Op
     let Some(default) = &rule.apply_server_side_encryption_by_default else { return Err(s3_error!(MalformedXML)) };
     let key = default.kms_master_key_id.as_deref().filter(|id| !id.is_empty());
     match (is_kms(default.sse_algorithm.as_str().as_bytes())?, key) {
-        (true, key) => Ok(key.or(Some(kms::DEFAULT_KEY))),
+        (true, key) => Ok(key.or(Some(DEFAULT_KEY))),
         (false, None) => Ok(None),
         (false, Some(_)) => Err(s3_error!(InvalidArgument, "A KMSMasterKeyID needs the SSEAlgorithm aws:kms.")),
     }
@@ -97,7 +102,7 @@ impl S3Api {
         }
         let algorithm = if row.kms_key.is_some() { kms::ALGORITHM } else { ServerSideEncryption::AES256 };
         let default = ServerSideEncryptionByDefault {
-            kms_master_key_id: row.kms_key.clone().filter(|key| key != kms::DEFAULT_KEY),
+            kms_master_key_id: row.kms_key.clone().filter(|key| key != DEFAULT_KEY),
             sse_algorithm: ServerSideEncryption::from_static(algorithm),
         };
         let rule = ServerSideEncryptionRule {
@@ -197,11 +202,13 @@ mod tests {
             bucket_key_enabled: bucket_key,
         };
         let code = |rules| {
-            default_key(&ServerSideEncryptionConfiguration { rules }).map(|key| key.map(str::to_owned)).map_err(|error| error.code().as_str().to_owned())
+            default_key(&ServerSideEncryptionConfiguration { rules })
+                .map(|key| key.map(str::to_owned))
+                .map_err(|error| error.code().as_str().to_owned())
         };
         assert_eq!(code(vec![rule("AES256", None, None)]), Ok(None));
         assert_eq!(code(vec![rule("AES256", Some(""), Some(true))]), Ok(None));
-        assert_eq!(code(vec![rule("aws:kms", None, None)]), Ok(Some(kms::DEFAULT_KEY.to_owned())));
+        assert_eq!(code(vec![rule("aws:kms", None, None)]), Ok(Some(DEFAULT_KEY.to_owned())));
         assert_eq!(code(vec![rule("aws:kms", Some("key"), None)]), Ok(Some("key".to_owned())));
         assert_eq!(code(vec![rule("AES256", Some("key"), None)]), Err("InvalidArgument".to_owned()));
         let none = ServerSideEncryptionRule { apply_server_side_encryption_by_default: None, bucket_key_enabled: None };

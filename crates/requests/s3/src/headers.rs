@@ -20,8 +20,13 @@ pub(crate) fn refuse_unapplied(headers: &HeaderMap) -> S3Result<()> {
                 return Err(s3_error!(InvalidArgument, "{name} header is not supported for this operation.")
                     .argument(name, header_text(value)));
             }
-            name @ ("x-amz-server-side-encryption-aws-kms-key-id" | "x-amz-server-side-encryption-context") if !value.is_empty() => {
-                let error = s3_error!(InvalidArgument, "{name} needs x-amz-server-side-encryption: aws:kms, on a request that writes an object.");
+            name @ ("x-amz-server-side-encryption-aws-kms-key-id" | "x-amz-server-side-encryption-context")
+                if !value.is_empty() =>
+            {
+                let error = s3_error!(
+                    InvalidArgument,
+                    "{name} needs x-amz-server-side-encryption: aws:kms, on a request that writes an object."
+                );
                 return Err(error.argument(name, header_text(value)));
             }
             name @ "x-amz-acl" if !matches!(value.as_bytes(), b"private" | b"bucket-owner-full-control") => {

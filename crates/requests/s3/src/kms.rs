@@ -16,15 +16,13 @@ use s3s::{S3Result, s3_error};
 use s3wire::error::{self, custom};
 use s3wire::groups;
 use types::attributes::{Attributes, InertSetting};
-use types::kms::{CONTEXT_LEN_MAX, Envelope, KEY_NAME_RULE, KmsKey, covers, is_key_name};
+use types::kms::{CONTEXT_LEN_MAX, DEFAULT_KEY, Envelope, KEY_NAME_RULE, KmsKey, covers, is_key_name};
 
 use crate::call::Call;
 use crate::state::S3Api;
 
 pub(crate) const ALGORITHM: &str = "aws:kms";
 pub(crate) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
-/// The key of a request and a bucket that name none. At AWS, it is the key that AWS manages.
-pub(crate) const DEFAULT_KEY: &str = "alias/aws/s3";
 const KEY_ID_HEADER: HeaderName = HeaderName::from_static(KEY_ID);
 const CONTEXT: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-context");
 const BUCKET_KEY: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-bucket-key-enabled");
@@ -108,7 +106,8 @@ impl S3Api {
             Requested::Kms(request) => Some(&**request),
         };
         if let Some(KmsRequest { key, context }) = request.filter(|_| call.context.summary.invocation.is_some()) {
-            call.fingerprint = digest::digest(&digest::SHA256, &groups::encode(&(key, context))).as_ref().try_into().ok();
+            call.fingerprint =
+                digest::digest(&digest::SHA256, &groups::encode(&(key, context))).as_ref().try_into().ok();
         }
         if let Ok(data_key) = self.choose_locally(call, bucket, request, attributes).await {
             return Ok(data_key);
@@ -151,7 +150,10 @@ impl S3Api {
         for (bucket, assumed) in &call.default_keys {
             let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
             if row.is_some_and(|row| row.kms_key != *assumed) {
-                return Err(s3_error!(ServiceUnavailable, "The bucket's default KMS key changed during this request; send it again."));
+                return Err(s3_error!(
+                    ServiceUnavailable,
+                    "The bucket's default KMS key changed during this request; send it again."
+                ));
             }
         }
         Ok(())

@@ -106,7 +106,8 @@ impl S3Api {
             attributes::expect_checksum(&call, "Put Part")?;
         }
         let default = row.checksum.map(|(algorithm, _)| algorithm);
-        let encryption = Encryption { by_node: row.encrypted, customer_key: customer_key.as_ref(), data_key: data_key.as_ref() };
+        let encryption =
+            Encryption { by_node: row.encrypted, customer_key: customer_key.as_ref(), data_key: data_key.as_ref() };
         let (stored, claimed) = self.take_body(&call, &input.bucket, default, encryption).await?;
         let checksum = checksum_of(&stored);
         if let (Some(expected), Some(actual)) = (default, &checksum)

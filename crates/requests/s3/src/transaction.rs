@@ -120,7 +120,9 @@ impl S3Api {
         // A named version existed before this transaction.
         let written = match earlier.iter().rfind(|before| before.key() == source && copy.source.version.is_none()) {
             None => return self.derive(call, copy, None, is_encrypted, data_key.as_ref()).await,
-            Some(Operation::Put(PutObject { attributes, .. }) | Operation::Copy(CopyObject { attributes, .. })) => Some(attributes),
+            Some(Operation::Put(PutObject { attributes, .. }) | Operation::Copy(CopyObject { attributes, .. })) => {
+                Some(attributes)
+            }
             Some(Operation::Delete { .. }) => None,
         };
         if written.is_some_and(|written| written.kms_scope() != copy.attributes.kms_scope()) {

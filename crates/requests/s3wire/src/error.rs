@@ -168,11 +168,17 @@ pub fn history(error: &HistoryError) -> S3Error {
 /// The error when a KMS key cannot be used. What the key service said is left out.
 pub fn kms(KeyError { key, fault, .. }: &KeyError) -> S3Error {
     let (code, status, text) = match fault {
-        KeyFault::Unavailable => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE, "needs the key service, which is unavailable; try again later"),
+        KeyFault::Unavailable => (
+            "ServiceUnavailable",
+            StatusCode::SERVICE_UNAVAILABLE,
+            "needs the key service, which is unavailable; try again later",
+        ),
         KeyFault::Disabled => ("KMS.DisabledException", StatusCode::BAD_REQUEST, "is disabled"),
         KeyFault::Denied => ("AccessDenied", StatusCode::FORBIDDEN, "may not be used for this request"),
         KeyFault::Missing => ("KMS.NotFoundException", StatusCode::BAD_REQUEST, "does not exist in the key service"),
-        KeyFault::Mismatched => ("KMS.InvalidCiphertextException", StatusCode::BAD_REQUEST, "does not open the stored data key"),
+        KeyFault::Mismatched => {
+            ("KMS.InvalidCiphertextException", StatusCode::BAD_REQUEST, "does not open the stored data key")
+        }
     };
     custom(code, status, format!("The KMS key {key} {text}."))
 }

@@ -183,7 +183,9 @@ fn kind(op: &Op) -> FactKind {
         Op::AbortUpload(_) => FactKind::UploadAbort,
         Op::PutAccessKey(_) => FactKind::KeyPut,
         Op::DeleteAccessKey(_) => FactKind::KeyDelete,
-        Op::ChangeIdentity(op) if matches!(**op, IdentityChange::DeleteRole(_) | IdentityChange::DeleteKmsKey(_)) => FactKind::KeyDelete,
+        Op::ChangeIdentity(op) if matches!(**op, IdentityChange::DeleteRole(_) | IdentityChange::DeleteKmsKey(_)) => {
+            FactKind::KeyDelete
+        }
         Op::ChangeIdentity(_) => FactKind::KeyPut,
         Op::PutNode(_) | Op::AdmitNode(_) => FactKind::NodePut,
         Op::BeginEpoch(_) => FactKind::EpochBegin,

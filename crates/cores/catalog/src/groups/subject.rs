@@ -38,7 +38,9 @@ pub(crate) fn changed_by(op: &Op) -> Option<Subject> {
             IdentityChange::PutRole(Role { name, .. }) | IdentityChange::DeleteRole(name) => {
                 Subject::Role(name.clone())
             }
-            IdentityChange::PutKmsKey(KmsKey { name, .. }) | IdentityChange::DeleteKmsKey(name) => Subject::KmsKey(name.clone()),
+            IdentityChange::PutKmsKey(KmsKey { name, .. }) | IdentityChange::DeleteKmsKey(name) => {
+                Subject::KmsKey(name.clone())
+            }
             IdentityChange::Rotate(_) => Subject::Rotation,
         },
         Op::Operate(Operate::RevokeGatewayToken(id)) => Subject::Token(*id),

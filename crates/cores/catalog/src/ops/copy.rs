@@ -43,8 +43,9 @@ pub(crate) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
     let same_key = op.source.bucket == op.bucket && op.source.key == op.key;
     let onto_itself = same_key && current.as_ref().is_some_and(|row| row.order == source.order);
     let changes_key = op.attributes.kms_scope() != source.attributes.kms_scope();
-    let has_to_change = (changes_key && op.attributes.kms.is_some()) ||
-        (bucket.encrypted && !source.encrypted) || op.attributes.storage_class != source.attributes.storage_class;
+    let has_to_change = (changes_key && op.attributes.kms.is_some())
+        || (bucket.encrypted && !source.encrypted)
+        || op.attributes.storage_class != source.attributes.storage_class;
     let changes = op.metadata.is_some() || op.checksum.is_some() || op.replaces_tags || op.encrypted || has_to_change;
     if onto_itself && !changes {
         return Err(Refusal::CopyOntoItself.into());

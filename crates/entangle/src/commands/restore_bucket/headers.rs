@@ -27,9 +27,9 @@ pub(super) fn of_version(row: &ObjectRow, keeps_locks: bool) -> Result<HeaderMap
     let mode = |mode| if mode == RetentionMode::Compliance { "COMPLIANCE" } else { "GOVERNANCE" }.to_owned();
     let hold = attributes.legal_hold.filter(|_| keeps_locks);
     let kms = attributes.kms_scope();
-    let context = kms.filter(|scope| !scope.context.is_empty()).map(|scope| {
-        BASE64.encode(scope.context.iter().cloned().collect::<serde_json::Value>().to_string())
-    });
+    let context = kms
+        .filter(|scope| !scope.context.is_empty())
+        .map(|scope| BASE64.encode(scope.context.iter().cloned().collect::<serde_json::Value>().to_string()));
     let standard = [
         ("content-type", metadata.content_type.clone()),
         ("content-encoding", metadata.content_encoding.clone()),

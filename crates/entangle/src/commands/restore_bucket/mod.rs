@@ -70,7 +70,8 @@ pub(super) async fn run(
     }
     let destination = Destination::choose(&target, found, (&source, bucket), args).await?;
     let default_key = source.settings.row.kms_key.as_ref().filter(|_| destination.is_own);
-    let data_keys = kms_keys::prepare(&target, (&contents.kms_keys, default_key), args.without_bodies, environment).await?;
+    let data_keys =
+        kms_keys::prepare(&target, (&contents.kms_keys, default_key), args.without_bodies, environment).await?;
     let warnings = [warnings(&source, &contents, &destination, args), others.warnings].concat();
     warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
     destination.prepare(&target, &source).await?;

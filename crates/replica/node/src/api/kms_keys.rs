@@ -53,7 +53,12 @@ impl Node {
 
     /// The data key for a new object or upload, and its envelope.
     #[boxed]
-    pub async fn new_data_key(&self, key: &KmsKey, scope: Scope, bucket_key: bool) -> Result<(Envelope, DataKey), KeyError> {
+    pub async fn new_data_key(
+        &self,
+        key: &KmsKey,
+        scope: Scope,
+        bucket_key: bool,
+    ) -> Result<(Envelope, DataKey), KeyError> {
         self.group().host.data_keys.for_write(key, scope, bucket_key).await
     }
 

@@ -3,6 +3,7 @@
 //! That time counts from the start of the call that unwrapped a key, so it bounds how long a disabled key keeps working.
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,13 +12,16 @@ use std::time::{Duration, Instant};
 use async_recursion::async_recursion as boxed;
 use bodies::keys::{DataKey, random};
 use bytes::Bytes;
+use files::sealed::Record;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use kms::{ErrorKind, KeyService};
 use parking_lot::Mutex;
-use types::kms::{Envelope, KeyError, KeyFault, KmsKey, Scope};
+use types::kms::{Envelope, KeyError, KeyFault, KmsKey, Scope, is_same_key};
 use zeroize::Zeroizing;
 
+use super::lifetime::blocking;
 use super::progress;
+use crate::config::NodeConfig;
 
 /// Entries of each cache. A full cache drops an arbitrary one.
 const ENTRIES_MAX: usize = 8192;
@@ -36,6 +40,7 @@ const BACKGROUND_CALLS_MAX: usize = 8;
 #[derive(Default)]
 pub struct DataKeys {
     service: Option<KeyService>,
+    keys_directory: Option<PathBuf>,
     unwrapped: Cache<DataKey>,
     /// The wrapped data key for new objects. It is filed under the probe, so that a new registration starts a new one.
     current: Cache<Bytes>,
@@ -56,6 +61,10 @@ impl DataKeys {
         Self { service, ..Self::default() }
     }
 
+    pub(super) fn of_node(config: &NodeConfig) -> Self {
+        Self { keys_directory: Some(config.keys.clone()), ..Self::new(config.kms.clone()) }
+    }
+
     /// The data key in an envelope. If the service has to unwrap it, it stays cached for `cache_s` seconds.
     #[boxed]
     pub async fn open(&self, envelope: &Envelope, cache_s: u32) -> Result<DataKey, KeyError> {
@@ -68,7 +77,12 @@ impl DataKeys {
     }
 
     /// The data key for a new object. It has been unwrapped, so a node that may only encrypt writes nothing unreadable.
-    pub(crate) async fn for_write(&self, key: &KmsKey, scope: Scope, bucket_key: bool) -> Result<(Envelope, DataKey), KeyError> {
+    pub(crate) async fn for_write(
+        &self,
+        key: &KmsKey,
+        scope: Scope,
+        bucket_key: bool,
+    ) -> Result<(Envelope, DataKey), KeyError> {
         let mut envelope = Envelope { scope, wrapped: key.probe.clone(), bucket_key };
         let (slot, scope) = (self.current.slot(&envelope), &envelope.scope);
         let create = || {
@@ -87,6 +101,7 @@ impl DataKeys {
 
     /// Has the service wrap a new data key.
     pub(crate) async fn generate(&self, scope: &Scope) -> Result<Bytes, KeyError> {
+        self.refuse_sealing_key(scope).await?;
         let (plain, context) = (Zeroizing::new(random::<32>()), context(scope));
         let wrapped = self.service(scope)?.wrap(scope.service_key(), &*plain, &context).await;
         wrapped.map(Bytes::from).map_err(|error| refused(scope, error))
@@ -94,7 +109,8 @@ impl DataKeys {
 
     /// Asks the service whether a key can be used. If the key is gone, its data keys are dropped before their time.
     pub(crate) async fn check(&self, key: &KmsKey) -> Result<(), KeyError> {
-        let result = self.decrypt(&probe(key)).await.map(drop);
+        let probe = probe(key);
+        let result = self.decrypt(&probe).await.and(self.refuse_sealing_key(&probe.scope).await);
         if matches!(result, Err(KeyError { fault: KeyFault::Disabled | KeyFault::Missing, .. })) {
             self.unwrapped.0.lock().retain(|envelope, _| envelope.scope.service_key() != key.service_key);
         }
@@ -174,6 +190,18 @@ impl DataKeys {
         Ok(DataKey(Zeroizing::new(key)))
     }
 
+    /// Whoever disabled such a key to revoke objects would also keep the node from starting.
+    async fn refuse_sealing_key(&self, scope: &Scope) -> Result<(), KeyError> {
+        let Some(directory) = self.keys_directory.clone() else { return Ok(()) };
+        match blocking(move || Record::read(&directory)).await {
+            Ok(Ok(Some(record))) if is_same_key(record.field("key"), scope.service_key()) => {
+                Err(fault(scope, KeyFault::Denied, "it seals this node's keys directory; use another key for objects"))
+            }
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(fault(scope, KeyFault::Unavailable, "the keys directory cannot be read")),
+        }
+    }
+
     fn service(&self, scope: &Scope) -> Result<&KeyService, KeyError> {
         let unset = || fault(scope, KeyFault::Unavailable, "no key service is configured; set kms.service");
         self.service.as_ref().ok_or_else(unset)
@@ -239,7 +267,8 @@ impl<V> Cache<V> {
         {
             slots.remove(&other);
         }
-        let slot = Arc::new(Slot { outcome: Mutex::new(None), calling: tokio::sync::Mutex::new(()), is_used: false.into() });
+        let slot =
+            Arc::new(Slot { outcome: Mutex::new(None), calling: tokio::sync::Mutex::new(()), is_used: false.into() });
         // The bytes may be a slice of a large buffer, which the cache must not keep.
         let wrapped = Bytes::copy_from_slice(&envelope.wrapped);
         slots.insert(Envelope { wrapped, ..envelope.clone() }, Arc::clone(&slot));
@@ -255,7 +284,11 @@ impl<V> Cache<V> {
 }
 
 impl<V: Clone> Slot<V> {
-    async fn get<'a>(&self, lifetime: Duration, call: impl FnOnce() -> BoxFuture<'a, Result<V, KeyError>>) -> Result<V, KeyError> {
+    async fn get<'a>(
+        &self,
+        lifetime: Duration,
+        call: impl FnOnce() -> BoxFuture<'a, Result<V, KeyError>>,
+    ) -> Result<V, KeyError> {
         let arrived = Instant::now();
         if let Some(result) = self.valid(arrived) {
             return result;
@@ -284,7 +317,8 @@ impl<V: Clone> Slot<V> {
 
     /// Whether the value is in use, and has spent half of its lifetime.
     fn needs_renewal(&self) -> bool {
-        let is_old = |outcome: &Outcome<V>| outcome.result.is_ok() && outcome.expires < Instant::now() + outcome.lifetime / 2;
+        let is_old =
+            |outcome: &Outcome<V>| outcome.result.is_ok() && outcome.expires < Instant::now() + outcome.lifetime / 2;
         self.is_used.load(Relaxed) && self.outcome.lock().as_ref().is_some_and(is_old)
     }
 }

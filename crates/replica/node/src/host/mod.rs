@@ -73,7 +73,7 @@ impl Host {
             space: Space::new(config.data.clone(), config.reserve_len),
             memory: Memory::new(&config),
             key_seal: KeySeal::new(&config),
-            data_keys: DataKeys::new(config.kms.clone()),
+            data_keys: DataKeys::of_node(&config),
             key_usage: KeyUsage::load(&config.data),
             last_backup: LastBackup::load(&config.data),
             config,

@@ -160,7 +160,11 @@ impl Scan {
             let opened = unlocked.as_ref().or(sealed).map(open).transpose();
             let opened =
                 opened.map_err(|error| ReadError(format!("an object of a snapshot is unreadable: {error}")))?;
-            Ok::<_, ReadError>(Part { len, body_key: opened.map(|key| *key.bytes()), customer_salt: salt.map(|salt| salt.0) })
+            Ok::<_, ReadError>(Part {
+                len,
+                body_key: opened.map(|key| *key.bytes()),
+                customer_salt: salt.map(|salt| salt.0),
+            })
         };
         let customer = row.attributes.customer_key.as_deref();
         let parts = match row.body {

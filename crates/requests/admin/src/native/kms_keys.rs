@@ -53,7 +53,9 @@ impl NativeRoutes {
         accept(&self.change_identity(context, IdentityChange::DeleteKmsKey(name.to_owned())).await?)?;
         match before {
             Some(_) => Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT)),
-            None => Err(custom("NoSuchKmsKey", StatusCode::NOT_FOUND, format!("The KMS key {name} is not registered."))),
+            None => {
+                Err(custom("NoSuchKmsKey", StatusCode::NOT_FOUND, format!("The KMS key {name} is not registered.")))
+            }
         }
     }
 
@@ -82,7 +84,8 @@ fn explained(cause: &KeyError) -> S3Error {
 
 fn describe(state: Option<&Result<(), KeyError>>, key: KmsKey) -> api::kms::KmsKey {
     let mut shown = api::kms::KmsKey::default();
-    (shown.name, shown.service_key, shown.buckets, shown.cache_s) = (key.name, key.service_key, key.buckets, key.cache_s);
+    (shown.name, shown.service_key, shown.buckets, shown.cache_s) =
+        (key.name, key.service_key, key.buckets, key.cache_s);
     (shown.state, shown.error) = match state {
         None => ("unknown".to_owned(), None),
         Some(Ok(())) => ("usable".to_owned(), None),

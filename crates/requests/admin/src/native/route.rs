@@ -219,6 +219,7 @@ impl<'a> Route<'a> {
                 Right::Administer
             }
             Self::LastBackup | Self::Seal => Right::MonitorToRead,
+            Self::KmsKeys | Self::KmsKey(_) => Right::MonitorToRead,
             Self::Upgrade => Right::Administer,
         }
     }

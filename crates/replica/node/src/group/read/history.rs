@@ -76,6 +76,14 @@ impl Reads {
         generation: Generation,
     ) -> Result<Arc<CachedObject>, ReadError> {
         let (pieces, parts) = self.layout(state, &row)?;
-        Ok(Arc::new(CachedObject { bucket: bucket.to_owned(), key: key.to_owned(), row, parts, pieces, generation, unlocked: OnceLock::new() }))
+        Ok(Arc::new(CachedObject {
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            row,
+            parts,
+            pieces,
+            generation,
+            unlocked: OnceLock::new(),
+        }))
     }
 }
