@@ -322,7 +322,6 @@ impl Group {
         config.lifecycle_every = Duration::from_millis(50);
         config.engine = self.engine;
         config.storage = node::StorageConfig { slow_margin: self.slow_margin, ..self.storage };
-        config.storage = self.storage;
         config.storage.placement_renewal = self.placement_renewal.unwrap_or(self.storage.placement_renewal);
         config.disks = (0..self.disks).map(|disk| self.folder().join(format!("disk-{replica}-{disk}"))).collect();
         config.group = Some(GroupConfig {
