@@ -3,7 +3,7 @@
     NODE_BINARY=... OLD_BINARY=... PYTHONPATH=tests python3 tests/manual/follow.py [PAGE...]
 
 A page is named by its path below docs/. OLD_BINARY is the last release, for the runbook of a failed upgrade. Each page runs in
-namespaces of its own, without a route to any other host. Needs unshare, ip, curl, jq, openssl, the AWS CLI, minio and mc.
+namespaces of its own, without a route to any other host. Needs unshare, ip, curl, jq, openssl, systemd-creds, the AWS CLI, minio and mc.
 CONTRIBUTING.md says how to write a page for this test.
 """
 

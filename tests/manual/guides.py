@@ -189,6 +189,12 @@ def restore_drill(reader: Reader, machines: Machines) -> None:
     back_up(machines)
 
 
+def sealing(reader: Reader, machines: Machines) -> None:
+    machines.use_key_service()
+    machines.form()
+    reader.run("seal status", shows="sealed")
+
+
 def sharding(_reader: Reader, machines: Machines) -> None:
     machines.form(1)
     machines.add_group("a", "node-2", "france")
@@ -259,6 +265,7 @@ SCENARIOS = {
     "receipts.md": receipts,
     "restore-drill.md": restore_drill,
     "roles.md": with_photos,
+    "sealing.md": sealing,
     "sharding.md": sharding,
     "single-node.md": with_its_own_node,
     "snapshot-access.md": snapshot_access,

@@ -73,6 +73,12 @@ class Machines(Cluster):
         self.wait_healthy()
         self.retry("ledger", "policy", "--out", "keys/policy")
 
+    def use_key_service(self) -> Path:
+        """Gives the nodes that start from now on systemd-creds as their key service. Returns the file of its host key."""
+        script, secret = Path(__file__).resolve().parents[2] / "deploy/kms/systemd-creds", self.directory / "credential.secret"
+        self.node_variables |= {"ENTANGLE_KMS_SERVICE": "command", "ENTANGLE_KMS_COMMAND": f"{script},host", "SYSTEMD_CREDENTIAL_SECRET": str(secret)}
+        return secret
+
     def add_group(self, group: str, name: str, location: str) -> None:
         """Adds a group of one member, and a location with that group."""
         self.prepare(name)

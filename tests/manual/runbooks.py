@@ -240,6 +240,21 @@ def lost_key(reader: Reader, machines: Machines) -> None:
     check_photos(machines)
 
 
+def lost_key_service(reader: Reader, machines: Machines) -> None:
+    secret = machines.use_key_service()
+    machines.form()
+    store_photos(machines)
+    recovery = machines.directory / "recovery.key"
+    reader.values["/run/entangle-recovery.key"] = str(recovery)
+    machines.retry("seal", "on", "--key", "entangle-seal", "--recovery", machines.run("seal", "recovery-key", recovery).strip())
+    secret.unlink()
+    reader.run("seal status", code=1, shows="blocked")
+    reader.run("seal on", wait=True)
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    machines.kill("node-1")
+    check_photos(machines)
+
+
 def failed_upgrade(reader: Reader, machines: Machines) -> None:
     old, new = Path(os.environ["OLD_BINARY"]).resolve(), machines.binary
     machines.packages = {"entangle.deb": old, "new.deb": new}
@@ -300,5 +315,5 @@ def bodies(machines: Machines, name: str) -> list[Path]:
     return [file for file in (machines.path(name) / "data/vault").rglob("*") if file.is_file() and file.stat().st_size > 2000]
 
 
-PAGES = (slow_disk, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_group, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, failed_upgrade)
+PAGES = (slow_disk, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_group, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, lost_key_service, failed_upgrade)
 SCENARIOS = {f"runbooks/{scenario.__name__.replace('_', '-')}.md": scenario for scenario in PAGES}

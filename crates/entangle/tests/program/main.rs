@@ -48,6 +48,7 @@ mod restore_bucket;
 mod rotation;
 mod salvage;
 mod scrub;
+mod seal;
 mod serving;
 mod snapshots;
 mod stalls;

@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Seals a node with each kind of key service. Usage: NODE_BINARY=... tests/kms/run.sh. Needs systemd-creds.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+
+servers=${KMS_SERVERS_DIR:-$HOME/.cache/entangle-kms-servers}
+export PATH=$servers/python/bin:$PATH PYTHONPATH=$PWD/tests AWS_EC2_METADATA_DISABLED=true
+if ! command -v moto_server >/dev/null; then
+    python3 -m venv "$servers/python"
+    "$servers/python/bin/pip" install --quiet 'moto[server]==5.2.7'
+fi
+exec python3 -B tests/kms/test_services.py "$@"

@@ -1,0 +1,101 @@
+"""Seals a node with real programs as its key service, restarts it, and takes the key away. run.sh installs them."""
+
+import contextlib
+import json
+import sys
+import urllib.request
+from pathlib import Path
+
+import boto3
+from harness import processes
+from harness.nodes import temporary_cluster
+from harness.polling import until
+from harness.ports import free_port, is_listening
+
+SCRIPT = Path(__file__).resolve().parents[2] / "deploy/kms/systemd-creds"
+
+
+@contextlib.contextmanager
+def server(cluster, port, *command):
+    process = processes.spawn(cluster.directory / "service.log", command, {"HOME": str(cluster.directory)})
+    try:
+        until("the key service listens", lambda: is_listening(port))
+        yield f"http://127.0.0.1:{port}"
+    finally:
+        processes.kill(process)
+
+
+def post(url, body, **headers):
+    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json", **headers})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
+        return json.loads(response.read() or "null")
+
+
+def seal(cluster, key, **settings):
+    cluster.variables |= {f"ENTANGLE_KMS_{name.upper()}": str(value) for name, value in settings.items()}
+    cluster.add_member("node")
+    assert cluster.request("node", "PUT", "/photos").status == 200
+    assert cluster.request("node", "PUT", "/photos/cat", b"a cat", {"x-amz-server-side-encryption": "AES256"}).status == 200
+    cluster.run("seal", "on", "--key", key, "--recovery", cluster.run("seal", "recovery-key", "recovery.key").strip())
+    restart(cluster)
+
+
+def restart(cluster, *flags):
+    cluster.kill("node")
+    assert (cluster.directory / "node-keys/cluster.key").read_text().startswith("entangle-sealed-file")
+    cluster.serve("node", *flags)
+    cluster.wait_ready("node")
+    assert cluster.request("node", "GET", "/photos/cat").body == b"a cat"
+
+
+def expect_blocked(cluster, reason):
+    (member,) = cluster.json("seal", "status", check=False)["members"]
+    assert member["state"] == "blocked" and reason in member["problem"], member
+    print(" ", member["problem"])
+
+
+def aws(cluster):
+    port, file = free_port(), cluster.directory / "aws.env"
+    with server(cluster, port, "moto_server", "--host", "127.0.0.1", "--port", port) as url:
+        session = boto3.Session("test", "test", region_name="eu-west-2")
+        kms = session.client("kms", endpoint_url=url)
+        old, new = (kms.create_key()["KeyMetadata"] for _ in range(2))
+        kms.create_alias(AliasName="alias/seal", TargetKeyId=old["KeyId"])
+        file.write_text("AWS_ACCESS_KEY_ID=test\nAWS_SECRET_ACCESS_KEY=test\nAWS_REGION=eu-west-2\n")
+        seal(cluster, "alias/seal", service="aws", url=url, credentials=file)
+        kms.update_alias(AliasName="alias/seal", TargetKeyId=new["KeyId"])
+        restart(cluster)
+        cluster.run("seal", "on", "--key", new["Arn"])
+        kms.disable_key(KeyId=new["KeyId"])
+        expect_blocked(cluster, "DisabledException")
+        kms.enable_key(KeyId=new["KeyId"])
+
+        # From here on, moto verifies signatures and policies.
+        iam = session.client("iam", endpoint_url=url)
+        iam.create_user(UserName="node")
+        statement = {"Effect": "Allow", "Action": ["kms:Encrypt", "kms:Decrypt"], "Resource": "*"}
+        iam.put_user_policy(UserName="node", PolicyName="seal", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        key = iam.create_access_key(UserName="node")["AccessKey"]
+        post(f"{url}/moto-api/reset-auth", 0)
+        file.write_text(f"AWS_ACCESS_KEY_ID={key['AccessKeyId']}\nAWS_SECRET_ACCESS_KEY=wrong\n")
+        expect_blocked(cluster, "AWS KMS returned")
+        file.write_text(f"AWS_ACCESS_KEY_ID={key['AccessKeyId']}\nAWS_SECRET_ACCESS_KEY={key['SecretAccessKey']}\n")
+        cluster.run("seal", "on")
+    expect_blocked(cluster, "cannot be reached")
+
+
+def command(cluster):
+    secret = cluster.directory / "credential.secret"
+    cluster.variables["SYSTEMD_CREDENTIAL_SECRET"] = str(secret)
+    seal(cluster, "seal", service="command", command=f"{SCRIPT},host")
+    secret.unlink()
+    expect_blocked(cluster, "systemd-creds failed")
+
+
+if __name__ == "__main__":
+    for scenario in (aws, command):
+        if scenario.__name__ in sys.argv or len(sys.argv) == 1:
+            with temporary_cluster() as nodes:
+                scenario(nodes)
+                restart(nodes, "--seal-recovery-file", nodes.directory / "recovery.key")
+            print(f"{scenario.__name__}: passed")
