@@ -30,6 +30,7 @@ SERVED = {
     "ACL GrantFullControl GrantRead GrantReadACP GrantWrite GrantWriteACP": ACL,
     "CacheControl ContentDisposition ContentEncoding ContentLanguage ContentType Expires Metadata WebsiteRedirectLocation": NEW,
     "ObjectLockLegalHoldStatus ObjectLockMode ObjectLockRetainUntilDate ServerSideEncryption StorageClass Tagging": NEW,
+    "SSEKMSKeyId SSEKMSEncryptionContext BucketKeyEnabled": NEW,
     "SSECustomerAlgorithm SSECustomerKey SSECustomerKeyMD5": f"{NEW} {READ} GetObjectAttributes UploadPart UploadPartCopy",
     " ".join(f"Checksum{name}" for name in ALGORITHMS): "PutObject UploadPart CompleteMultipartUpload",
     "ChecksumType": "CreateMultipartUpload CompleteMultipartUpload",
@@ -63,7 +64,6 @@ SERVED = {
 HARMLESS = [
     ("RequestPayer", "*", "nobody is billed"),
     ("MFA", "DeleteObject DeleteObjects PutBucketVersioning", "MFA delete cannot be enabled"),
-    ("BucketKeyEnabled", NEW, "bucket keys affect only KMS, which is refused"),
     ("AnnotationDirective", "CopyObject", "no object has annotations"),
     ("OptionalObjectAttributes", LIST, "only archived objects have a restore status"),
     ("Token", "PutObjectLockConfiguration", "enabling object lock needs no token"),

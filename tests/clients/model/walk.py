@@ -90,8 +90,8 @@ class Walk:
                         value[member] = sample(inner.members[member])
                         if member == "EmailAddress":
                             value["Type"] = "AmazonCustomerByEmail"
-                        # A part's checksum is served, and shows it by refusing this wrong value.
-                        outcome = "served" if member.removeprefix("Checksum") in understood.ALGORITHMS else "refused"
+                        # A part's checksum and a default KMS key are served, and show it by refusing this wrong value.
+                        outcome = "served" if member.removeprefix("Checksum") in (*understood.ALGORITHMS, "KMSMasterKeyID") else "refused"
                         self.expect_invalid("elements", outcome, f"{name} {element}", self.send(name, arguments))
                         del value[member]
                         value.update(original)

@@ -4,6 +4,7 @@ mod copies;
 mod endpoint;
 mod erasure;
 pub(crate) mod events;
+mod kms;
 mod listings;
 mod locations;
 mod moves;

@@ -6,6 +6,7 @@ import { fill, h, patch } from "../dom.js";
 import { ago, capitalized, count, counted, date, duration, moment } from "../format.js";
 import { reload } from "../router.js";
 import { badge, button, card, copyable, empty, facts, heading, loaded, name, notice, table, toast } from "../ui.js";
+import { kmsKeysCard } from "./kms-keys.js";
 
 /** @type {[string, string][]} */
 const LEVELS = [
@@ -57,6 +58,7 @@ export function accessPage({ session, signal }) {
       },
       loaded(signal, () => roles(session, signal)),
     ),
+    kmsKeysCard(session, signal),
     loaded(signal, () => strictMode(session, signal)),
   ];
 }

@@ -167,6 +167,7 @@ function details(bucket, object, head, tags) {
   const metadata = [...head.headers.keys()].filter((name) => name.startsWith("x-amz-meta-"));
   const size = Number(header("content-length"));
   const edit = button("Edit", () => editTags(bucket, object), { style: "quiet", about: "tags" });
+  const kmsKey = header("x-amz-server-side-encryption-aws-kms-key-id");
   const source = header("x-entangle-source-version-id");
   return facts([
     ["Key", name(object.key)],
@@ -177,6 +178,7 @@ function details(bucket, object, head, tags) {
     !!header("x-amz-version-id") && ["Version", h("code", "", header("x-amz-version-id"))],
     !!source && ["Imported", source === "null" ? "Yes" : h("span", "", "From version ", h("code", "", source))],
     ["Encryption", header("x-amz-server-side-encryption") || h("span", "muted", "None")],
+    !!kmsKey && ["KMS key", name(kmsKey)],
     ["Metadata", pairs(metadata.map((name) => [name.slice("x-amz-meta-".length), decodeWords(header(name))]))],
     !!tags && ["Tags", editable(pairs(tags), edit)],
   ]);

@@ -107,18 +107,29 @@ export function settingsTab(view, bucket, usage) {
         return [state === "Suspended" ? badge("warn", state) : toggle(state === "Enabled"), action];
       }),
       row("Encryption", "Encrypts new objects at rest with AES-256.", async () => {
-        const isOn = !!(await unless(read("encryption"), 404));
-        const rule = xml("ServerSideEncryptionConfiguration", [
-          xml("Rule", [xml("ApplyServerSideEncryptionByDefault", [xml("SSEAlgorithm", "AES256")])]),
-        ]);
+        const found = await unless(read("encryption"), 404);
+        const isKms = found && textOf(found, "SSEAlgorithm") === "aws:kms";
+        const key = isKms ? textOf(found, "KMSMasterKeyID") || "alias/aws/s3" : "";
         const turnOff = () =>
           confirm(
             { title: "Turn off encryption?", action: "Turn off" },
             "New objects are stored in plaintext. Existing ones stay encrypted.",
             () => saved(request("DELETE", at("encryption"))),
           );
-        const turnOn = () => saved(sendDocument("PUT", at("encryption"), rule));
-        return [toggle(isOn), button(isOn ? "Turn off" : "Turn on", isOn ? turnOff : turnOn, { about: "encryption" })];
+        const turnOn = () => saved(setEncryption(bucket, ""));
+        const chooseKey = () =>
+          ask(
+            { title: "Default KMS key", action: "Save" },
+            field("Key ID", { name: "key", value: key }, "A registered KMS key, or empty for the cluster's own key."),
+            (value) => saved(setEncryption(bucket, value("key"))),
+          );
+        return [
+          [toggle(!!found), key && h("div", "muted small", "KMS key ", name(key))],
+          [
+            button("Choose key", chooseKey, { about: "for encryption" }),
+            button(found ? "Turn off" : "Turn on", found ? turnOff : turnOn, { about: "encryption" }),
+          ],
+        ];
       }),
       row("Object lock", "Lets clients protect versions from deletion.", async () => [
         toggle(!!(await unless(read("object-lock"), 404))),
@@ -313,4 +324,14 @@ function editInlineLimit(bucket, limit) {
     const body = { bytes: value("kib") ? Math.round(Number(value("kib")) * 1024) : null };
     return saved(native("PUT", `inline-limits/${encode(bucket)}`, body));
   });
+}
+
+/**
+ * @param {string} bucket
+ * @param {string} key A KMS key, or empty for SSE-S3.
+ */
+function setEncryption(bucket, key) {
+  const choice = key ? [xml("SSEAlgorithm", "aws:kms"), xml("KMSMasterKeyID", key)] : [xml("SSEAlgorithm", "AES256")];
+  const rule = xml("Rule", [xml("ApplyServerSideEncryptionByDefault", choice)]);
+  return sendDocument("PUT", address(bucket, "", { encryption: "" }), xml("ServerSideEncryptionConfiguration", [rule]));
 }

@@ -64,6 +64,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/jobs.js",
     "pages/moves.js",
     "pages/lifecycle-form.js",
+    "pages/kms-keys.js",
     "pages/lifecycle.js",
     "pages/members.js",
     "pages/notification-form.js",

@@ -34,6 +34,10 @@ impl NativeRoutes {
         let Some((key, recovery)) = asked.key.or(key).zip(asked.recovery.or(recovery)) else {
             return Err(s3_error!(InvalidArgument, "This node has no seal to renew. Give both --key and --recovery."));
         };
+        let registered = self.node.kms_keys().map_err(|error| error::read(&error))?;
+        if registered.iter().any(|registered| types::kms::is_same_key(&registered.service_key, &key)) {
+            return Err(s3_error!(InvalidArgument, "That key is registered for SSE-KMS. Seal with another key."));
+        }
         Policy::parse(&key, &recovery)
             .map_err(|wrong| s3_error!(InvalidArgument, "{}", error::sentence(&wrong.message)))
     }

@@ -10,7 +10,7 @@ async fn a_header_that_is_not_understood_is_refused_by_every_operation() {
         ("x-amz-object-lock-event-hold", "ON"),
         ("x-amz-of-the-future", "1"),
         ("x-amz-bucket-namespace", "account-regional"),
-        ("x-amz-server-side-encryption-aws-kms-key-id", "k"),
+        ("x-amz-server-side-encryption-of-the-future", "k"),
         ("x-amz-grant-read", "id=x"),
         ("x-amz-write-offset-bytes", "1"),
         ("x-amz-checksum-md4", "XUFAKrxLKna5cZ2REBfFkg=="),

@@ -227,9 +227,9 @@ async fn other_keys_than_the_clusters_are_refused() {
     for (name, value, status, code) in [
         (ASK, "aws:kms", 501, "NotImplemented"),
         (ASK, "aws:kms:dsse", 501, "NotImplemented"),
-        (ASK, "ROT13", 400, "InvalidEncryptionAlgorithmError"),
+        (ASK, "ROT13", 400, "InvalidArgument"),
         (customer.as_str(), "AES256", 400, "InvalidArgument"),
-        (key_id.as_str(), "alias/mine", 501, "NotImplemented"),
+        (key_id.as_str(), "alias/mine", 400, "InvalidArgument"),
     ] {
         client.put("/bkt/k").header(name, value).body("x").send().await.expect_error(status, code);
         client.post("/bkt/k?uploads").header(name, value).send().await.expect_error(status, code);
@@ -246,8 +246,8 @@ async fn other_keys_than_the_clusters_are_refused() {
         client.put("/bkt?encryption").body(document).send()
     };
     configure("aws:kms", "").await.expect_error(501, "NotImplemented");
-    configure("AES256", "<KMSMasterKeyID>k</KMSMasterKeyID>").await.expect_error(501, "NotImplemented");
-    configure("DES", "").await.expect_error(400, "InvalidEncryptionAlgorithmError");
+    configure("AES256", "<KMSMasterKeyID>k</KMSMasterKeyID>").await.expect_error(400, "InvalidArgument");
+    configure("DES", "").await.expect_error(400, "InvalidArgument");
     client.get("/bkt?encryption").send().await.expect_error(404, "ServerSideEncryptionConfigurationNotFoundError");
     server.stop().await;
 }

@@ -26,6 +26,7 @@ mod hosts;
 mod identities;
 mod inline_limit;
 mod key_lifecycle;
+mod kms;
 mod leading_slash;
 mod lifecycle;
 mod listen;

@@ -62,8 +62,13 @@ impl Server {
     }
 
     pub(crate) async fn start_with(adjust: impl FnOnce(&mut PortsConfig)) -> Self {
+        Self::start_with_key_service(None, adjust).await
+    }
+
+    pub(crate) async fn start_with_key_service(kms: Option<node::kms::KeyService>, adjust: impl FnOnce(&mut PortsConfig)) -> Self {
         let folder = folder();
         let config = NodeConfig {
+            kms,
             lifecycle_every: std::time::Duration::from_millis(50),
             storage: testkit::requests::config(&folder).storage,
             ..NodeConfig::new(folder.path().join("data"))
