@@ -125,11 +125,15 @@ async fn copies_and_transactions_get_the_key_of_their_destination() {
     assert_eq!(digest("shared"), digest("k"));
     expect_key(with_key(copy("/bkt/k"), "red"), "red").await;
     assert_ne!(digest("shared"), digest("k"));
-    let copy = |from, bucket, key| json!({"copy": {"source": {"bucket": "bkt", "key": from}, "bucket": bucket, "key": key}});
+    let copy =
+        |from, bucket, key| json!({"copy": {"source": {"bucket": "bkt", "key": from}, "bucket": bucket, "key": key}});
     let put = json!({"put": {"bucket": "bkt", "key": "a", "text": "text"}});
-    let operations = json!({ "operations": [put, copy("a", "bkt", "b"), copy("blue", "bkt", "c"), copy("k", "other", "d")] });
+    let operations =
+        json!({ "operations": [put, copy("a", "bkt", "b"), copy("blue", "bkt", "c"), copy("k", "other", "d")] });
     client.post("/_entangle/v1/txn").body(operations.to_string()).send().await.expect_status(200);
-    for (key, targets) in [("red", "/bkt/k /bkt/shared /bkt/a /bkt/b /bkt/c"), ("blue", "/bkt/blue"), ("", "/bkt/own /other/k /other/d")] {
+    for (key, targets) in
+        [("red", "/bkt/k /bkt/shared /bkt/a /bkt/b /bkt/c"), ("blue", "/bkt/blue"), ("", "/bkt/own /other/k /other/d")]
+    {
         for target in targets.split(' ') {
             assert_eq!(expect_key(client.get(target), key).await.text(), "text", "{target}");
         }
@@ -169,7 +173,8 @@ async fn an_upload_keeps_its_key_under_a_policy_that_demands_it() {
     let parts = [vec![1; 5 << 20], b"the end".to_vec()];
     expect_key(client.put(&format!("{upload}&partNumber=1")).body(parts[0].clone()), "red").await;
     expect_key(client.put(&format!("{upload}&partNumber=2")).header(COPY, "other/source"), "red").await;
-    let part = |at: usize| format!("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", at + 1, hex(&md5(&parts[at])));
+    let part =
+        |at: usize| format!("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", at + 1, hex(&md5(&parts[at])));
     let listed = format!("<CompleteMultipartUpload>{}{}</CompleteMultipartUpload>", part(0), part(1));
     expect_key(client.post(&upload).body(listed), "red").await;
     assert!(expect_key(client.get("/bkt/k"), "red").await.body == parts.concat());

@@ -65,7 +65,10 @@ impl Server {
         Self::start_with_key_service(None, adjust).await
     }
 
-    pub(crate) async fn start_with_key_service(kms: Option<node::kms::KeyService>, adjust: impl FnOnce(&mut PortsConfig)) -> Self {
+    pub(crate) async fn start_with_key_service(
+        kms: Option<node::kms::KeyService>,
+        adjust: impl FnOnce(&mut PortsConfig),
+    ) -> Self {
         let folder = folder();
         let config = NodeConfig {
             kms,

@@ -13,7 +13,8 @@ const LENS: [usize; 2] = [10, 300_000];
 
 /// Restarts all nodes with the key service, registers the key `app`, and writes objects with it to the bucket `photos`.
 async fn prepare(cluster: &mut Groups, service: &KeyServer, nodes: &[&str]) {
-    let flag = |(name, value): (&str, String)| format!("--kms-{}={value}", name["ENTANGLE_KMS_".len()..].to_lowercase());
+    let flag =
+        |(name, value): (&str, String)| format!("--kms-{}={value}", name["ENTANGLE_KMS_".len()..].to_lowercase());
     let flags: Vec<String> = service.environment().into_iter().map(flag).collect();
     for node in nodes {
         cluster.stop(node);
