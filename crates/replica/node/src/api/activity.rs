@@ -83,6 +83,7 @@ pub(super) fn report(group: &Group) -> Value {
         "disks": pulse.disks,
         "disk_losses": pulse.disk_losses,
         "suspect_chunks": pulse.suspect_chunks,
+        "seal": pulse.seal,
         "kms_faults": pulse.kms_faults,
         "job_faults": pulse.job_faults,
         "stalled_disk": pulse.stalled_disk,
@@ -100,6 +101,7 @@ async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
     let fields = report.as_object_mut()?;
     fields.remove("job_faults");
     fields.remove("kms_faults");
+    fields.remove("seal");
     fields.remove("disk_wait_ms");
     if let Some(Value::String(path)) = fields.remove("stalled_disk")
         && let Some(Value::Object(states)) = fields.get_mut("disk_states")

@@ -76,6 +76,8 @@ pub(crate) struct Pulse {
     pub(crate) suspect_chunks: u32,
     /// The state of some registered KMS keys that it cannot use, by name. Absent before release 0.5.0.
     pub(crate) kms_faults: BTreeMap<String, String>,
+    /// The state of its keys directory. Releases before 0.5.0 have only plain ones.
+    pub(crate) seal: crate::host::key_seal::SealState,
     /// The state of each faulty job, by name. Absent before release 0.5.0.
     pub(crate) job_faults: BTreeMap<String, String>,
     /// Its data directory, while the disk of that has stalled. Absent before release 0.5.0, like the next field.

@@ -44,6 +44,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         suspect_chunks,
         stalled_disk: host.stall.decision().is_stalled.then(|| host.data_path()),
         disk_wait_ms: disk_waits(group).longest().1.as_millis() as u64,
+        seal: host.key_seal.status().state,
         kms_faults: host.data_keys.faults(),
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),
     }

@@ -10,6 +10,7 @@ use types::state::ReadError;
 use super::verdict::Facts;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose, pulse};
+use crate::host::key_seal::SealState;
 use crate::jobs::background::AtWork;
 use crate::jobs::runner;
 use crate::net::repair::Report;
@@ -44,6 +45,9 @@ pub enum StopRefusal {
          have to be forced, or use --force"
     )]
     WeakCode(String),
+    /// The member would not come back.
+    #[error("{0} could not open its sealed keys at its next start; see `entangle seal status`, or use --force")]
+    Sealed(String),
     /// No listing is recent enough.
     #[error("it is not known yet whether all objects can be read without {0}; try again, or use --force")]
     Unknown(String),
@@ -111,6 +115,9 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
     // A cluster that tolerates no failure still has to be upgraded.
     if let Some(first) = down.first().filter(|_| down.len() >= facts.membership.f.max(1) as usize) {
         return Err(StopRefusal::Quorum(facts.label(*first)));
+    }
+    if !force && facts.pulses.get(&member).is_some_and(|pulse| pulse.seal == SealState::Blocked) {
+        return Err(StopRefusal::Sealed(facts.label(member)));
     }
     if force || facts.membership.f == 0 {
         return Ok(());

@@ -16,6 +16,7 @@ use super::runbooks::{self, Problem};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, Pulses};
+use crate::host::key_seal::SealState;
 use crate::net::health::HealthState::{Degraded, Healthy, Unavailable, Unknown};
 use crate::net::health::{Census, GroupVerdict, Margins, Tolerance};
 use crate::net::repair::Report;
@@ -26,7 +27,10 @@ pub(super) const PROBLEMS_MAX: usize = 20;
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
     let (mut problems, tolerates) = match Facts::read(group, pulse::recent(group), report) {
-        Ok(facts) => ([facts.problems(group), facts.job_problems(), facts.kms_problems()].concat(), facts.tolerance()),
+        Ok(facts) => (
+            [facts.problems(group), facts.job_problems(), facts.kms_problems(), facts.seal_problems()].concat(),
+            facts.tolerance(),
+        ),
         Err(error) => {
             (vec![runbooks::DAMAGED_DATA.problem(Unknown, format!("this node cannot read its state: {error}"))], None)
         }
@@ -210,6 +214,27 @@ impl Facts {
             ),
         };
         problems.push(problem);
+        problems
+    }
+
+    fn seal_problems(&self) -> Vec<Problem> {
+        let is_any_sealed = self.pulses.values().any(|pulse| pulse.seal != SealState::Plain);
+        let mut problems = Vec::new();
+        for (member, pulse) in self.pulses.iter().filter(|_| is_any_sealed) {
+            let name = self.label(*member);
+            let text = match pulse.seal {
+                SealState::Sealed => continue,
+                SealState::Plain => format!("the keys of {name} are not sealed, unlike those of other members"),
+                SealState::Incomplete => format!("the seal of {name} is incomplete (`entangle seal status` shows why)"),
+                SealState::Recovery => format!("{name} has the private recovery key in seal.recovery_file"),
+                SealState::Blocked => {
+                    format!("{name} could not open its sealed keys at its next start, so do not restart it")
+                }
+            };
+            let runbook =
+                if pulse.seal == SealState::Blocked { runbooks::LOST_KEY_SERVICE } else { runbooks::SEALED_KEYS };
+            problems.push(runbook.problem(Degraded, text));
+        }
         problems
     }
 
