@@ -121,6 +121,7 @@ pub(super) async fn serve(
         Request::AskPilot(question, reply) => respond(reply, super::autopilot::answer(group, question).await),
         Request::Activity(reply) => respond(reply, super::activity::report(group).to_string()),
         Request::Fitness(reply) => respond(reply, crate::jobs::duty::own_fitness(group)),
+        Request::ProbeDisk(reply) => respond(reply, crate::jobs::stall::probe(group).await.is_ok()),
         Request::Erased(reply) => respond(reply, erasure.lock().clone()),
         Request::Store(_) => {
             group.inbox.tell(Event::Store);

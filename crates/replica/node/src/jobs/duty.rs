@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use types::ReplicaId;
+use types::versions::LOGIC_WITH_MEASURES;
 
 use super::job::{Next, Schedule};
 use super::runner;
@@ -28,8 +29,7 @@ pub(crate) fn own_fitness(group: &Group) -> Fitness {
         Fitness::NotServing
     } else if group.host.has_space().is_err() {
         Fitness::DiskFull
-    } else if group.host.stall.decision().is_lagging && group.members.current().logic > LOGIC_WITH_FITNESS {
-        // The release that introduced the request does not know this response.
+    } else if group.host.stall.decision().is_lagging && group.members.current().logic >= LOGIC_WITH_MEASURES {
         Fitness::Slow
     } else {
         Fitness::Ready

@@ -34,7 +34,7 @@ pub(crate) mod rotation;
 pub(crate) mod runner;
 pub(crate) mod scrub;
 pub(crate) mod seal;
-mod stall;
+pub(crate) mod stall;
 pub(crate) mod timeline;
 mod usage;
 

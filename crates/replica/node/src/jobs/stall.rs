@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use types::ReplicaId;
+
 use super::background::AtWork;
 use super::job::{Job, JobError, Next, Schedule, Step};
 use super::runner;
@@ -70,8 +72,15 @@ impl StallCheck {
         // Without the margin, a member near the floor would come and go with every temporary file.
         let (free, least) = (host.space.free(), floor(host.space.reserve()));
         let needed = if self.is_exhausted { least + least / 2 } else { least };
-        // If the group needs members that are as full, they continue, so that deletes can free their space.
-        self.is_exhausted = free < needed && count(&|peer| peer.disk_free < floor(peer.disk_reserve)) < f;
+        let used_up = count(&|peer| peer.disk_free < floor(peer.disk_reserve));
+        let is_usable = |member: &&ReplicaId| {
+            let is_fit = |peer: &Pulse| peer.stalled_disk.is_none() && peer.disk_free >= floor(peer.disk_reserve);
+            group.links.link_to(**member).is_some() && peers.get(*member).is_none_or(is_fit)
+        };
+        let lacking = membership.members.len().saturating_sub(1 + membership.members.iter().filter(is_usable).count());
+        // A member that the group needs continues, so that reads and deletes work. The others then accept nothing else.
+        let is_needed = used_up >= f || (lacking >= f && free >= least / 2);
+        self.is_exhausted = free < needed && !is_needed;
 
         self.slow_since = group.links.own_measure().is_slow().then(|| self.slow_since.unwrap_or(now));
         let cause = if self.is_exhausted {
@@ -89,7 +98,8 @@ impl StallCheck {
             is_stalled: self.hang.is_overdue || self.hang.is_refusing,
             refusal: cause.map(|cause| format!("the disk of {} {cause}", host.data_path())),
             is_paused: self.is_exhausted || (self.hang.is_overdue && self.hang.is_refusing && lacks_memory()),
-            is_group_full: count(&|peer| peer.disk_free < 2 * floor(peer.disk_reserve)) > f,
+            is_group_full: count(&|peer| peer.disk_free < 2 * floor(peer.disk_reserve)) > f
+                || (used_up > 0 && lacking > f),
             is_lagging: self.slow_since.is_some_and(|since| now - since >= LAGGING_AFTER),
         }
     }
@@ -143,16 +153,25 @@ struct Probe {
 
 impl Job for Probe {
     async fn step(&mut self, group: &AtWork) -> Step {
-        let (host, flushes) = (group.host.clone(), group.host.journal_statistics().flushes);
+        let flushes = group.host.journal_statistics().flushes;
         if std::mem::replace(&mut self.journal_flushes, flushes) == flushes {
-            let probe = move || {
-                let _running = host.stall.probing.begin();
-                store::disk::probe(&host.config.data)
-            };
-            blocking(probe).await?.map_err(|error| JobError::unsaved("a test file", &error))?;
+            probe(group).await?;
         }
         Ok(Next::Done)
     }
+}
+
+/// Flushes a test file, unless an earlier one is still being flushed: each would keep a thread of a hung node.
+pub(crate) async fn probe(group: &Group) -> Result<(), JobError> {
+    let host = group.host.clone();
+    if !host.stall.probing.oldest().is_zero() {
+        return Ok(());
+    }
+    let write = move || {
+        let _running = host.stall.probing.begin();
+        store::disk::probe(&host.config.data)
+    };
+    blocking(write).await?.map_err(|error| JobError::unsaved("a test file", &error))
 }
 
 #[cfg(test)]

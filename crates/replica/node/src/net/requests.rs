@@ -102,6 +102,8 @@ requests! {
     70 Activity = activity() -> String, 64 << 10;
     /// Whether the peer can run the group's jobs. From cluster version 7 on.
     71 Fitness = fitness() -> Fitness, SHORT;
+    /// Flush a test file in the data directory: whether that worked. From cluster version 8 on.
+    72 ProbeDisk = probe_disk() -> bool, SHORT;
     /// How far the peer is with what was erased.
     12 Erased = erased() -> Progress, 4096;
     /// Make what is executed durable now, so that journals can be trimmed. The answer is empty, and comes at once.

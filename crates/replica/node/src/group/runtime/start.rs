@@ -73,7 +73,9 @@ fn remove_spares(config: &NodeConfig) -> Result<(), StartError> {
     for epoch in folders.list()?.into_iter().map(|membership| membership.epoch).chain([FIRST]) {
         let path = folders.journal(epoch);
         if path.exists() && Journal::remove_spare(open_disk(path)?.as_ref()).is_ok() {
-            tracing::warn!("the disk is full, so a spare journal segment was deleted; delete objects or add space");
+            tracing::warn!(
+                "the disk is full, so a spare journal segment was deleted; see docs/runbooks/full-cluster.md"
+            );
         }
     }
     Ok(())

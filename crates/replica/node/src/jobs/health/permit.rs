@@ -3,17 +3,20 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use types::ReplicaId;
 use types::state::ReadError;
+use types::versions::LOGIC_WITH_MEASURES;
 
 use super::verdict::Facts;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, Purpose, pulse};
 use crate::host::key_seal::SealState;
 use crate::jobs::background::AtWork;
-use crate::jobs::runner;
+use crate::jobs::{runner, stall};
 use crate::net::repair::Report;
+use crate::net::requests::Request;
 
 /// How long a request waits for a listing of the members. The Kubernetes operator waits 10 s for the response.
 const LISTING_WAIT: Duration = Duration::from_secs(5);
@@ -21,6 +24,8 @@ const LISTING_WAIT: Duration = Duration::from_secs(5);
 const REUSE_FOR: Duration = Duration::from_secs(300);
 /// Between two listings, if a member or a disk has changed during the first.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// A test write that takes longer shows as an unfinished operation.
+const PROBE_WAIT: Duration = Duration::from_secs(1);
 /// A younger operation on a disk delays no permit.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 
@@ -59,6 +64,7 @@ pub enum StopRefusal {
 /// With `force`, only the quorum is checked.
 pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
     let (deadline, mut report) = (tokio::time::Instant::now() + LISTING_WAIT, None);
+    probe_disks(group, member).await;
     let began = Instant::now();
     loop {
         let waited = began.elapsed().max(WAIT_MIN);
@@ -87,6 +93,22 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
             Err(_) => group.blobs.health.report.lock().clone(),
         };
     }
+}
+
+/// The hung disk of an idle member shows only once that member writes.
+async fn probe_disks(group: &Group, except: ReplicaId) {
+    let (membership, mut probes) = (group.members.current(), Vec::new());
+    let can_ask = membership.logic >= LOGIC_WITH_MEASURES;
+    for member in membership.members.iter().copied().filter(|member| *member != except) {
+        probes.push(async move {
+            if member == group.identity.replica {
+                let _ = stall::probe(group).await;
+            } else if let Some(link) = group.links.link_to(member).filter(|_| can_ask) {
+                let _ = Request::probe_disk().send_untimed(link.as_ref()).await;
+            }
+        });
+    }
+    let _ = tokio::time::timeout(PROBE_WAIT, join_all(probes)).await;
 }
 
 /// A disk that has just begun to hang is not reported as stalled yet. So a member counts only once it has finished the
