@@ -1,5 +1,6 @@
 # Three members on one machine, for development. S3 is at http://localhost:9001 to 9003, the console at :9601.
 #   ENTANGLE_SECRET_KEY=... docker compose --file deploy/compose/compose.yaml up --detach
+# Each volume holds plain keys beside the data, unless you add sealed.yaml or separate-keys.yaml.
 name: entangle
 
 x-image: &image

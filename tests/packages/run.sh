@@ -63,6 +63,7 @@ check_files() {
     zcat "$prefix/share/man/man1/entangle-cluster-init.1.gz" | grep 'mesh' >/dev/null || fail "no man page"
     bash -n "$prefix/share/bash-completion/completions/entangle"
     [[ -s $prefix/share/doc/entangle-store/docs/cluster.md ]] || fail "no manual"
+    [ -x "$prefix/lib/entangle/kms-systemd-creds" ] || fail "no key service for systemd-creds"
     cmp "$repository/deploy/nginx.conf" "$prefix/share/entangle/nginx.conf" || fail "no nginx configuration"
     cmp "$repository/deploy/haproxy.cfg" "$prefix/share/entangle/haproxy.cfg" || fail "no HAProxy configuration"
     cmp "$repository/deploy/prometheus/alerts.yml" "$prefix/share/entangle/alerts.yml" || fail "no alert rules"

@@ -11,7 +11,7 @@ pub(super) fn build(release: &Release, staging: &Path, out: &Path) -> Result<Str
     let directory = format!("entangle-{}-{}-linux", release.version, std::env::consts::ARCH);
     let prefix = staging.join(&directory);
     layout::install(release, &prefix)?;
-    set_modes(&prefix, &["bin/entangle"])?;
+    set_modes(&prefix, &["bin/entangle", "lib/entangle/kms-systemd-creds"])?;
 
     let name = format!("{directory}.tar.gz");
     let mut tar = Command::new("tar");

@@ -37,7 +37,10 @@ pub(super) fn build(release: &Release, staging: &Path, out: &Path) -> Result<Str
     for file in ["conffiles", "postinst", "prerm", "postrm"] {
         copy(&sources.join(file), &root.join("DEBIAN").join(file))?;
     }
-    set_modes(&root, &["usr/bin/entangle", "DEBIAN/postinst", "DEBIAN/prerm", "DEBIAN/postrm"])?;
+    set_modes(
+        &root,
+        &["usr/bin/entangle", "usr/lib/entangle/kms-systemd-creds", "DEBIAN/postinst", "DEBIAN/prerm", "DEBIAN/postrm"],
+    )?;
 
     let name = format!("entangle-store_{version}_{architecture}.deb");
     let mut dpkg = Command::new("dpkg-deb");

@@ -7,9 +7,10 @@ use super::system::{copy, files, output, write};
 use super::{Error, Release};
 
 /// Files of the repository, and where they go.
-const COPIED: [(&str, &str); 6] = [
+const COPIED: [(&str, &str); 7] = [
     ("deploy/systemd/entangle.service", "lib/systemd/system/entangle.service"),
     ("deploy/systemd/entangle.sysusers", "lib/sysusers.d/entangle.conf"),
+    ("deploy/kms/systemd-creds", "lib/entangle/kms-systemd-creds"),
     ("deploy/entangle.toml", "share/entangle/entangle.toml"),
     ("deploy/haproxy.cfg", "share/entangle/haproxy.cfg"),
     ("deploy/nginx.conf", "share/entangle/nginx.conf"),
