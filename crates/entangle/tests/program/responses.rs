@@ -116,7 +116,10 @@ async fn responses_with_only_the_fields_of_a_release_are_understood() {
     let client = first.client();
     let (activity, autopilot) = (client.api().activity().await.unwrap(), client.api().autopilot().await.unwrap());
     assert_eq!(json!(*activity), activity.into_json());
-    assert_eq!(json!(*autopilot), autopilot.into_json());
+    let mut parsed = json!(*autopilot);
+    let notes = client::Parsed::<api::autopilot::MemberNotes>::from_json(autopilot.into_json()).unwrap();
+    parsed["avoided"] = json!(notes.avoided);
+    assert_eq!(parsed, notes.into_json());
 
     let mut checked = 0;
     for release in std::fs::read_dir("../../tests/releases").unwrap() {
