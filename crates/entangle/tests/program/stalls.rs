@@ -50,6 +50,8 @@ async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns()
     let at_second = second.client_with(&place, "data-keys");
     eventually(async || at_second.create_bucket("box").await).await;
     eventually(async || at_sick.put_object("box", "key", vec![1]).await).await;
+    change(&place, &sick, &["zone", "s3://box/", "--leases", "everyone"]);
+    prints(&place, &sick, "cluster zones", "held here now").await;
 
     disk.delay(HUNG);
     // Another member may coordinate this write, so it can succeed.
@@ -62,6 +64,7 @@ async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns()
         assert_ne!(prints(&place, node, "status --check", "/data of sick has stalled").await.code, 0);
     }
     prints(&place, second, "jobs", "which is on duty").await;
+    prints(&place, second, "autopilot status", "sick is slow").await;
     let permit = prints(&place, second, "cluster maintenance begin third --force", "the data disk of sick").await;
     assert_ne!(permit.code, 0);
     eventually(async || at_second.put_object("box", "key", vec![3]).await).await;
@@ -69,6 +72,7 @@ async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns()
     disk.heal();
     assert_eq!(eventually(async || at_sick.read_object("box", "key", 9).await).await, vec![3]);
     prints(&place, second, "cluster maintenance begin third --force", "may be stopped").await;
+    prints(&place, &sick, "cluster zones", "held here now").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

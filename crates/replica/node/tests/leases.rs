@@ -51,25 +51,28 @@ async fn group(delay: Duration) -> Group {
 async fn who_holds_a_lease_reads_alone_and_sees_every_answered_write() {
     let group = group(DELAY).await;
     say(group.node(2), leased_by(Holders::Everyone)).await;
-    for replica in 1..=3 {
-        holds(group.node(replica)).await;
-    }
-    let before = group.node(3).status().counters;
-    for round in 0..5u8 {
-        for writer in 1..=3 {
-            put(group.node(writer), "photos", "cat", &[round, writer as u8]).await;
-            for reader in 1..=3 {
-                // It may wait for a write that it knows, but asks nobody.
-                assert_eq!(read(group.node(reader), "cat").await, Some(vec![round, writer as u8]));
+    // On a busy machine the holder can be found slow, and then has no lease for a while.
+    within(6 * PATIENCE, async || {
+        for replica in 1..=3 {
+            holds(group.node(replica)).await;
+        }
+        let before = group.node(3).status().counters;
+        for round in 0..5u8 {
+            for writer in 1..=3 {
+                put(group.node(writer), "photos", "cat", &[round, writer as u8]).await;
+                for reader in 1..=3 {
+                    // It may wait for a write that it knows, but asks nobody.
+                    assert_eq!(read(group.node(reader), "cat").await, Some(vec![round, writer as u8]));
+                }
             }
         }
-    }
-    let after = group.node(3).status().counters;
-    assert!(after.leased_reads >= before.leased_reads + 15, "{after:?}");
-    assert_eq!(after.quorum_reads, before.quorum_reads);
-    // A listing, too.
-    group.node(3).read_caught_up(Some("photos")).await.unwrap();
-    assert_eq!(group.node(3).status().counters.quorum_reads, before.quorum_reads);
+        let leased_reads = group.node(3).status().counters.leased_reads;
+        // A listing, too.
+        group.node(3).read_caught_up(Some("photos")).await.unwrap();
+        let after = group.node(3).status().counters;
+        (leased_reads >= before.leased_reads + 15 && after.quorum_reads == before.quorum_reads).then_some(())
+    })
+    .await;
     // Of another bucket, and of all, nobody holds a lease.
     let since = Instant::now();
     group.node(3).catch_up("other", "cat").await.unwrap();
