@@ -401,7 +401,7 @@ impl World {
         match (ask, &self.machines[at].life) {
             (Ask::Get { bucket, key }, Some(life)) if self.leases.is_planned => life.leases.note_read(bucket, key),
             (Ask::List { bucket, prefix }, Some(life)) if self.leases.is_planned => {
-                life.leases.note_listing(bucket, prefix)
+                life.leases.note_listing(bucket, prefix);
             }
             _ => {}
         }
