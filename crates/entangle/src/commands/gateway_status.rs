@@ -24,10 +24,10 @@ pub(super) async fn add_to_status(remote: &Remote, report: &mut Report) {
             report.json["gateways"] = json!(listed.gateways);
         }
         Err(error) if is_unknown_route(&error) => {
-            lines += "  in this release, every gateway token allows administration\n"
+            lines += "  in this release, every gateway token allows administration\n";
         }
         Err(error) => {
-            lines += &format!("  the gateways' tokens could not be checked: {}\n", escaped(&error.to_string()))
+            lines += &format!("  the gateways' tokens could not be checked: {}\n", escaped(&error.to_string()));
         }
     }
     report.text = format!("{}\n\n{lines}", report.text.trim_end());

@@ -29,7 +29,7 @@ pub(crate) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
         Operate::EndMaintenance(_) => {}
         Operate::SetStrict(is_on) => {
             ensure_root(run)?;
-            run.draft.put_row(key::STRICT.to_vec(), &StrictRow { is_on });
+            run.draft.put_row(key::STRICT, &StrictRow { is_on });
         }
         Operate::SetQkdPolicy(scope, policy) => set_qkd_policy(run, scope, policy)?,
         Operate::RevokeGatewayToken(id) if run.draft.row::<RevokedTokenRow>(&key::revoked_token(id))?.is_some() => {}
