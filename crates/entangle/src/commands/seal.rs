@@ -94,7 +94,7 @@ async fn at_members(
                 }
             }
             Err(failure) => {
-                outcomes.push(Outcome { name: format!("group {}", group.name), replica: None, seal: Err(failure) })
+                outcomes.push(Outcome { name: format!("group {}", group.name), replica: None, seal: Err(failure) });
             }
         }
     }

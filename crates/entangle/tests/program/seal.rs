@@ -117,6 +117,11 @@ async fn a_sealed_volume_holds_no_secret_and_the_start_waits_for_the_service() {
     assert!(!site.place.path("data-keys/seal").exists());
     assert_ends(&site.seal(&node, "main"), 0, "sealed");
     assert_ends(&site.with_service("serve --data other --keys data-keys", &[]), 1, "in use");
+    let (path, hidden) = (site.place.path("data-keys/credentials"), site.place.path("credentials"));
+    let len = fs::copy(&path, &hidden).unwrap();
+    fs::File::options().write(true).open(&path).unwrap().set_len(len - 3).unwrap();
+    assert_ends(&site.at(&node, "seal status"), 1, "sealed and damaged");
+    fs::rename(hidden, path).unwrap();
     site.service.stop();
     site.check_object(&node).await;
     site.at(&node, "cluster rotate-keys").succeeded().unwrap();

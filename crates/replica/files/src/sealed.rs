@@ -20,8 +20,9 @@ use crate::text::{decode, read_text_from};
 pub const SEAL_FILE: &str = "seal";
 const SEAL_HEADER: &str = "entangle-seal-v1\n";
 const FILE_HEADER: &str = "entangle-sealed-file-v1\n";
-/// The first secret that a new directory gets.
+/// One of these two is the first secret that a new directory gets.
 const NODE_KEY: &str = "node.key";
+const JOIN_KEY: &str = "join.key";
 /// With `vaults/*.env`, these are all secrets of a keys directory.
 const SECRETS: [&str; 10] = [
     NODE_KEY,
@@ -29,7 +30,7 @@ const SECRETS: [&str; 10] = [
     "rotated.keys",
     "authority.key",
     "mesh.key",
-    "join.key",
+    JOIN_KEY,
     "add-administrator.draft",
     "add-administrator.request",
     "credentials",
@@ -195,9 +196,13 @@ pub fn has_sealed_keys(directory: &Path) -> bool {
     read_raw(&directory.join(NODE_KEY)).is_ok_and(|text| parts(&text).is_some())
 }
 
-/// The names of the secret files that are not sealed with the key of this ID.
+/// The names of the secret files that are not sealed with the key of this ID. Fails if a start could not read one.
 pub fn files_without(directory: &Path, id: &str) -> io::Result<Vec<String>> {
     let mut paths = secrets(directory)?;
+    let is_read_at_start = |path: &&PathBuf| path.extension().is_none_or(|kind| kind == "key" || kind == "keys");
+    for path in paths.iter().filter(is_read_at_start) {
+        read_raw(path).and_then(plain_text).map_err(|error| at(path, &error))?;
+    }
     paths.retain(|path| !read_raw(path).is_ok_and(|text| parts(&text).is_some_and(|(found, _)| found == id)));
     Ok(paths.iter().map(|path| path.strip_prefix(directory).unwrap_or(path).display().to_string()).collect())
 }
@@ -215,7 +220,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<String>> {
 
 pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     let Some(directory) = directory_of(path) else { return replace_private(path, text) };
-    open(directory, path.ends_with(NODE_KEY))?;
+    open(directory, path.ends_with(NODE_KEY) || path.ends_with(JOIN_KEY))?;
     let _shared = delay_conversion();
     match current_key(directory)? {
         Some(key) => replace_private(path, &key.sealed_text(text)),

@@ -49,6 +49,8 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     let token = &mesh.as_deref().map_or_else(|| token.clone(), |own| token.without_address(own));
     let inherits_seal = config.node.seal.mode == Mode::Keep && !keys.join(files::sealed::SEAL_FILE).exists();
     let seal = if inherits_seal { config.node.kms.as_ref().map(|service| service.kind()) } else { Some(OWN_SEAL) };
+    // Wrong settings of the key service show only after the admission. The token then admits the same key again.
+    let join_key = if inherits_seal && seal.is_some() { Some(JoinKey::read_or_create(keys)?) } else { join_key };
     let introduction = Introduction {
         key,
         region: region.clone(),

@@ -40,7 +40,7 @@ impl Node {
         principal: &str,
         policy: Option<Policy>,
     ) -> Result<SealStatus, SealChangeError> {
-        let (group, has) = (Background::of(self.group()).begin().ok_or(WriteError::Stopping)?, self.membership().logic);
+        let (group, has) = (Background::of(self.group()).begin().ok_or(WriteError::Stopping)?, self.cluster_version());
         // Until then a member may return to a release that cannot read sealed files.
         if policy.is_some() && has < LOGIC_WITH_SEALED_KEYS {
             return Err(WriteError::Outdated { has, needed: LOGIC_WITH_SEALED_KEYS }.into());

@@ -111,8 +111,8 @@ fn inspect(directory: Directory<'_>, opened: Result<(), SealError>) -> SealStatu
     let incomplete = |problem: String| (SealState::Incomplete, Some(problem));
     let (state, problem) = match (opened, &policy, &plain_files) {
         (Err(error), ..) => (SealState::Blocked, Some(error.to_string())),
+        (.., Err(error)) => (SealState::Blocked, Some(error.to_string())),
         (_, Err(error), _) => incomplete(error.to_string()),
-        (.., Err(error)) => incomplete(error.to_string()),
         (.., Ok(names)) if !names.is_empty() => {
             incomplete(format!("the current seal does not cover {}; run `entangle seal on`", names.join(", ")))
         }
