@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
@@ -44,7 +44,14 @@ impl Blobs {
     /// Waits for the repairs that have a permit, and for the late transfers of these bodies.
     pub(crate) async fn await_writes(&self, bodies: &BTreeSet<PlacementId>) {
         drop(self.rewrites.write().await);
-        while bodies.iter().any(|body| self.hedging.writing.has(*body)) {
+        let began = Instant::now();
+        // The system calls of a cancelled write continue without a permit. After the timeout, the removal reports the disk.
+        let has_older_call = || {
+            let disks = self.vault.disks().into_iter().map(|disk| disk.oldest_operation);
+            let oldest = disks.fold(self.vault.oldest_operation(), Duration::max);
+            (began.elapsed()..self.host.config.storage.disk_timeout).contains(&oldest)
+        };
+        while bodies.iter().any(|body| self.hedging.writing.has(*body)) || has_older_call() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
