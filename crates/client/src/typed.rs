@@ -358,6 +358,11 @@ impl Api<'_> {
         self.get("kms-keys").await
     }
 
+    /// Has the node check a registered KMS key now.
+    pub async fn check_kms_key(self, name: &str) -> Result<Parsed<KmsKey>, Error> {
+        self.get(&format!("kms-keys/{name}")).await
+    }
+
     /// Registers a key for SSE-KMS.
     pub async fn put_kms_key(self, name: &str, request: &NewKmsKey) -> Result<Parsed<KmsKey>, Error> {
         self.send(Method::PUT, &format!("kms-keys/{name}"), request).await

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::cli::KmsCommand;
 use crate::console::{Align, Console, Report, Style, escaped, table};
+use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
 
@@ -23,6 +24,7 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
             request.cache_s = Some(u32::try_from(args.cache.as_secs()).unwrap_or(u32::MAX));
             let remote = Remote::open(&args.key.remote, environment)?;
             let key = remote.request(|api| api.put_kms_key(&args.key.name, &request)).await?;
+            Box::pin(check_members(&remote, &key.name, console)).await?;
             let text = format!(
                 "Registered the KMS key {} for {}.\nDisabling it in the key service ends reads within {}.",
                 escaped(&key.name),
@@ -47,6 +49,31 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
             Report::done(json!({ "name": args.name }), text)
         }
     })
+}
+
+/// Fails if a member cannot use the key. With a service that is bound to one machine, objects would be lost with that machine.
+async fn check_members(remote: &Remote, key: &str, console: Console) -> Result<(), Failure> {
+    let unchecked = |name: &str, failure: &Failure| {
+        console.remark(&format!("warning: the key was not checked at {}: {}", escaped(name), failure.sentence));
+    };
+    for group in remote.groups().await? {
+        let listed = remote.for_group(group.id)?.request(|api| api.members()).await;
+        let Ok(listed) = listed.inspect_err(|failure| unchecked(&group.name, failure)) else { continue };
+        for node in listed.nodes.iter().filter(|node| listed.members.contains(&node.replica)) {
+            let checked = remote.at_replica(node.replica).request(|api| api.check_kms_key(key)).await;
+            if let Ok(checked) = checked.inspect_err(|failure| unchecked(&node.name, failure))
+                && let Some(error) = &checked.error
+            {
+                return Err(Failure::failed(format!(
+                    "the KMS key {key} is registered, but {} cannot use it: {}. Give all members the same key service \
+                     before you write objects, or run `entangle kms remove {key}`",
+                    escaped(&node.name),
+                    escaped(error)
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn describe(keys: &[KmsKey], style: Style) -> String {

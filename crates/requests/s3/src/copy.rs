@@ -173,7 +173,7 @@ impl S3Api {
         CustomerKey::verify(None, &object.row.attributes)?;
         expect_copyable(object.row.len)?;
         let object = self.unlock(object).await?;
-        // A copy onto itself is how an object gets the newest version of its KMS key.
+        // A copy onto itself is how an object gets the current data key, after a rotation in the key service.
         let changes_key = attributes.kms_scope() != object.row.attributes.kms_scope()
             || (data_key.is_some() && (&source.bucket, &source.key) == (bucket, key));
         if changes_key || (is_encrypted && !object.row.encrypted) {

@@ -1,4 +1,4 @@
-//! The keys that are registered for SSE-KMS: list, put, remove.
+//! The keys that are registered for SSE-KMS: list, check, put, remove.
 
 use access::{RequestContext, reads};
 use api::kms::{KmsKeys, NewKmsKey};
@@ -20,6 +20,12 @@ impl NativeRoutes {
             listed.keys.push(describe(states.get(&key.name), key));
         }
         json(StatusCode::OK, &listed)
+    }
+
+    pub(super) async fn check_kms_key(&self, name: &str) -> S3Result<S3Response<Body>> {
+        let key = self.current_kms_key(name).await?.ok_or_else(|| no_such_key(name))?;
+        let state = self.node.check_kms_key(&key).await;
+        json(StatusCode::OK, &describe(Some(&state), key))
     }
 
     pub(super) async fn put_kms_key(&self, context: &RequestContext, name: &str) -> S3Result<S3Response<Body>> {
@@ -51,12 +57,8 @@ impl NativeRoutes {
         let before = self.current_kms_key(name).await?;
         // Also for an absent key, because an earlier removal may not have reached all groups yet.
         accept(&self.change_identity(context, IdentityChange::DeleteKmsKey(name.to_owned())).await?)?;
-        match before {
-            Some(_) => Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT)),
-            None => {
-                Err(custom("NoSuchKmsKey", StatusCode::NOT_FOUND, format!("The KMS key {name} is not registered.")))
-            }
-        }
+        before.ok_or_else(|| no_such_key(name))?;
+        Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT))
     }
 
     async fn current_kms_key(&self, name: &str) -> S3Result<Option<KmsKey>> {
@@ -75,6 +77,10 @@ impl NativeRoutes {
         };
         Err(s3_error!(InvalidArgument, "{}", sentence(reason)))
     }
+}
+
+fn no_such_key(name: &str) -> S3Error {
+    custom("NoSuchKmsKey", StatusCode::NOT_FOUND, format!("The KMS key {name} is not registered."))
 }
 
 /// An administrator also gets what the key service said.

@@ -166,6 +166,7 @@ impl NativeRoutes {
             (Method::GET, Route::Strict) => Box::pin(self.show_strict()).await,
             (Method::PUT, Route::Strict) => Box::pin(self.set_strict(&context)).await,
             (Method::GET, Route::KmsKeys) => Box::pin(self.list_kms_keys()).await,
+            (Method::GET, Route::KmsKey(name)) => Box::pin(self.check_kms_key(&decode(name)?)).await,
             (Method::PUT, Route::KmsKey(name)) => Box::pin(self.put_kms_key(&context, &decode(name)?)).await,
             (Method::DELETE, Route::KmsKey(name)) => Box::pin(self.remove_kms_key(&context, &decode(name)?)).await,
             (Method::GET, Route::Roles) => Box::pin(self.list_roles()).await,

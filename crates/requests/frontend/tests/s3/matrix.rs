@@ -266,6 +266,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeKeys", "DELETE $N/keys/none", "", Admin, ""),
     ("NativeAccessCheck", "POST $N/access-check", "{}", Admin, ""),
     ("NativeKmsKeys", "GET $N/kms-keys", "", Monitor, ""),
+    ("NativeKmsKeys", "GET $N/kms-keys/none", "", Monitor, ""),
     ("NativeKmsKeys", "PUT $N/kms-keys/none", "{}", Admin, ""),
     ("NativeKmsKeys", "DELETE $N/kms-keys/none", "", Admin, ""),
     ("NativeRoles", "GET $N/roles", "", Monitor, ""),

@@ -17,10 +17,12 @@ async fn prepare(cluster: &mut Groups, service: &KeyServer, nodes: &[&str]) {
         |(name, value): (&str, String)| format!("--kms-{}={value}", name["ENTANGLE_KMS_".len()..].to_lowercase());
     let flags: Vec<String> = service.environment().into_iter().map(flag).collect();
     for node in nodes {
+        // At least this member has no key service yet.
+        assert_ne!(cluster.run("root-1", &["kms", "add", "app", "--cache", "1s"]).code, 0);
         cluster.stop(node);
         cluster.restart(node, &flags.iter().map(String::as_str).collect::<Vec<_>>()).await;
     }
-    eventually(async || cluster.run(nodes[0], &["kms", "add", "app", "--cache", "1s"]).succeeded()).await;
+    eventually(async || cluster.run(nodes[nodes.len() - 1], &["kms", "add", "app", "--cache", "1s"]).succeeded()).await;
     let client = cluster.client("root-1");
     for len in LENS {
         let put = request(&format!("PUT /photos/{len}"), &[("x-amz-server-side-encryption", "aws:kms"), (KEY, "app")]);
@@ -51,7 +53,7 @@ async fn moves_forks_and_rollbacks_need_no_key_service() {
     for bucket in ["PUT /photos", "PUT /home"] {
         call(&cluster.client("root-1"), bucket).await.ok();
     }
-    prepare(&mut cluster, &service, &["eu-1", "root-1"]).await;
+    prepare(&mut cluster, &service, &["root-1", "eu-1"]).await;
     service.stop();
     run(&cluster, "bucket move photos --location europe");
     let client = cluster.client("eu-1");
