@@ -120,27 +120,32 @@ impl Meter {
         found
             .sort_by_key(|(_, peer, ..)| core::cmp::Reverse(peer.measure.delay_ns << u8::from(peer.measure.is_slow())));
         for (id, peer, flush_ns, lag) in found {
-            let mut measure = self.compare(now_ns, peer, flush_ns, lag);
+            let mut measure = self.compare(context, peer, flush_ns, lag);
             if report(peer).is_stalled {
                 (measure.condition, measure.rank_ns) = (Condition::Stalled, Some(DELAY_NS_MAX));
-            } else if peer.outlier.is_out && (spare > 0 || !is_able(peer)) {
+            } else if peer.outlier.is_out && peer.health.has_link && (spare > 0 || !is_able(peer)) {
                 spare -= usize::from(is_able(peer));
                 measure.condition = Condition::Slow;
             }
-            is_troubled |= peer.outlier.is_out || lag.occasional_ns.max(lag.outstanding_ns) > MARGIN_NS / 2;
+            is_troubled |= measure.is_slow() || lag.occasional_ns.max(lag.outstanding_ns) > MARGIN_NS / 2;
             publish(context, id, &mut peer.measure, measure);
         }
         is_troubled
     }
 
     /// Compares a peer's delays with those of the group. The caller sets the condition.
-    fn compare(&self, now_ns: u64, peer: &mut Peer, flush_ns: u64, lag: Lag) -> Measure {
+    fn compare<W, R>(&self, context: &Context<W, R>, peer: &mut Peer, flush_ns: u64, lag: Lag) -> Measure {
         let lag_ns = lag.repeated_ns.max(lag.outstanding_ns).min(DELAY_NS_MAX);
         let delay_ns = flush_ns + lag_ns;
         // Silence shows neither that a member is slow nor that it has recovered.
         if !peer.health.is_suspected {
             let percent = self.usual_flush.percent_of_limit(flush_ns).max(self.usual_lag.percent_of_limit(lag_ns));
-            peer.outlier.update(now_ns, percent, if self.mutates(SlowMutant::ReturnsAtOnce) { 0 } else { HOLD_NS });
+            let percent = if delay_ns > context.timers.slow_margin_ns { percent } else { 0 };
+            peer.outlier.update(
+                context.now.mono_ns,
+                percent,
+                if self.mutates(SlowMutant::ReturnsAtOnce) { 0 } else { HOLD_NS },
+            );
         }
         let penalty_ns = SLOW_WEIGHT * peer.outlier.peak_ns(delay_ns);
         let excess_ns = self.usual_flush.excess_ns(flush_ns) + self.usual_lag.excess_ns(lag_ns);

@@ -92,7 +92,7 @@ impl Peers {
         let peer = self.get(context, id);
         core::mem::take(&mut peer.sessions).by_epoch.into_values().for_each(|session| stop_feed(context, &session));
         peer.health.set_link(has_link, &context.timers, context.now.mono_ns);
-        (peer.probes, peer.outlier) = Default::default();
+        peer.probes = Probes::default();
     }
 
     /// Ends the sessions of an epoch that is no longer served.

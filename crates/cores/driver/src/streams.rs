@@ -158,14 +158,6 @@ impl Streams {
         }
     }
 
-    /// Reads no more of a session. The writer will offer its journal again.
-    pub(crate) fn stop_reading<W, R>(context: &mut Context<W, R>, peers: &mut Peers, from: ReplicaId, session: u64) {
-        let sessions = peers.get(context, from).sessions.by_epoch.values_mut();
-        sessions.filter(|open| open.incoming == Some(session)).for_each(|open| open.incoming = None);
-        peers.get(context, from).sessions.drop_piece(session);
-        peers.send(context, from, Frame::Stop { session });
-    }
-
     /// Begins to read a piece. [`Streams::read_next`] continues.
     pub(crate) fn handle_piece<W, R>(
         &mut self,

@@ -22,7 +22,7 @@ use crate::config::{Config, Timers};
 use crate::context::{Context, Entropy};
 use crate::echo::RoundTrips;
 use crate::effect::Effect;
-use crate::frame::{Frame, Piece};
+use crate::frame::Frame;
 use crate::holder::Holder;
 use crate::journals::Journals;
 use crate::leases::Leases;
@@ -68,6 +68,8 @@ pub struct Driver<W, R> {
     preference_due_ns: u64,
     zones_changed: bool,
     holder: Holder,
+    /// As last given to [`Driver::pause_reading`].
+    is_pause_requested: bool,
     /// Whether records wait for the next piece to the members that do not need them at once.
     defers: bool,
     /// When the peers may next be asked to send their records at once.
@@ -119,6 +121,7 @@ impl<W, R> Driver<W, R> {
             preference_due_ns: 0,
             zones_changed: true,
             holder: Holder::default(),
+            is_pause_requested: false,
             defers: true,
             position_due_ns: 0,
             tuning: None,
@@ -248,9 +251,6 @@ impl<W, R> Driver<W, R> {
             Frame::Unvouched { life, reason } => rollback_check.handle_unvouched(context, from, life, reason),
             // The runtime checks the signed heads, off this thread.
             Frame::Notice(notice, _) => peers.handle_notice(context, from, &notice),
-            Frame::Hello { session, .. } | Frame::Piece(Piece { session, .. }) if self.meter.is_full() => {
-                Streams::stop_reading(context, peers, from, session);
-            }
             Frame::Hello { epoch, entry, session, hello } => {
                 let offer = Offer { entry, session, hello, has_gap: false };
                 streams.handle_hello(context, peers, (from, epoch, offer), snapshots.is_wanted());
@@ -286,6 +286,8 @@ impl<W, R> Driver<W, R> {
     /// Stops or resumes reading the journals of peers, for a replica that cannot store what it reads. The peers keep
     /// offering their journals, as they do after a failed stream.
     pub fn pause_reading(&mut self, is_paused: bool) {
+        self.is_pause_requested = is_paused;
+        let is_paused = is_paused || self.meter.is_full();
         if core::mem::replace(&mut self.streams.is_paused, is_paused) != is_paused {
             self.readiness.fall_behind();
         }

@@ -110,6 +110,7 @@ impl<W, R> Driver<W, R> {
                     context.consensus.set_lease_term(term_ns);
                     context.consensus.set_leases_idle(self.leases.is_idle(context.now.mono_ns));
                 }
+                self.pause_reading(self.is_pause_requested);
                 self.update_health();
             }
             Task::LookUpGenesis => {

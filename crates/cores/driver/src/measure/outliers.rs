@@ -12,6 +12,8 @@ const SEVERE_FACTOR: u64 = 8;
 pub(crate) const HOLD_NS: u64 = 2_000 * MS;
 const RELAPSE_NS: u64 = 30_000 * MS;
 const DOUBLINGS_MAX: u32 = 3;
+/// A delay that ended within the onset was one late flush. Its member returns at once, unless it had another within this time.
+const HICCUP_GAP_NS: u64 = 5_000 * MS;
 /// A baseline above this is forgotten at once, so that a stall of the whole group does not hide a later fault.
 const REMEMBERED_NS_MAX: u64 = 100 * MS;
 
@@ -43,6 +45,10 @@ pub(crate) struct Outlier {
     pub(crate) is_out: bool,
     /// Since when the measurements have contradicted `is_out`.
     contradicted_ns: Option<u64>,
+    /// When it last began to stand out.
+    left_ns: Option<u64>,
+    /// Until when that may turn out to be one late flush.
+    hiccup_until_ns: u64,
     returned_ns: Option<u64>,
     relapses: u32,
     peak_ns: u64,
@@ -57,6 +63,9 @@ impl Outlier {
 
     /// Takes the member's delay in percent of its limit.
     pub(crate) fn update(&mut self, now_ns: u64, percent: u64, hold_ns: u64) {
+        if self.is_out && percent < 50 && now_ns < self.hiccup_until_ns {
+            self.is_out = false;
+        }
         let (is_contradicted, wait_ns) = if self.is_out {
             (percent < 50, hold_ns << self.relapses)
         } else {
@@ -68,6 +77,8 @@ impl Outlier {
         }
         self.is_out = !self.is_out;
         if self.is_out {
+            let is_isolated = self.left_ns.replace(now_ns).is_none_or(|at_ns| now_ns >= at_ns + HICCUP_GAP_NS);
+            self.hiccup_until_ns = if is_isolated && wait_ns == 0 { now_ns + ONSET_NS } else { 0 };
             let is_relapse = self.returned_ns.is_some_and(|at_ns| now_ns < at_ns + RELAPSE_NS);
             self.relapses = if is_relapse { DOUBLINGS_MAX.min(self.relapses + 1) } else { 0 };
         } else {

@@ -143,11 +143,6 @@ impl Links {
         self.measures.lock().first().map(|(_, measure)| *measure).unwrap_or_default()
     }
 
-    /// Whether a member, which may be this node, is slow or stalled.
-    pub(crate) fn is_slow(&self, member: ReplicaId) -> bool {
-        self.measure_of(member).is_slow()
-    }
-
     /// How long a peer takes to respond durably, or else the round trip of its link.
     pub(crate) fn response_time(&self, peer: ReplicaId) -> Option<Duration> {
         self.measure_of(peer).response_ns.map(Duration::from_nanos).or_else(|| self.link_to(peer)?.round_trip())

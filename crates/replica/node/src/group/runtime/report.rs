@@ -36,7 +36,7 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
             match measure.condition {
                 Condition::Healthy => tracing::info!(%member, "a member no longer counts as slow"),
                 Condition::Slow => {
-                    tracing::info!(%member, delay_ms, flush_ms, "a member is much slower than the others")
+                    tracing::info!(%member, delay_ms, flush_ms, "a member is much slower than the others");
                 }
                 Condition::Stalled => tracing::warn!(%member, flush_ms, "a member is stalled; check its data disk"),
             }

@@ -245,6 +245,7 @@ fn spawn(
     let seals = Sealing { sealer, group: group.clone(), inbox, messages, keeping: VecDeque::new(), signed: newest };
     let (consensus, executor) = replica.into_parts();
     let (cut, executed) = executor.progress();
+    let slow_margin_ns = group.host.config.storage.slow_margin.as_nanos().try_into().unwrap_or(u64::MAX);
     let config = driver::Config {
         replica: group.identity.replica,
         membership: Membership::clone(&group.members.current()),
@@ -255,7 +256,7 @@ fn spawn(
         executed,
         cluster_version_max: catalog::LOGIC_VERSION,
         seed: random(),
-        timers: driver::Timers::DEFAULT,
+        timers: driver::Timers { slow_margin_ns, ..driver::Timers::DEFAULT },
     };
     let loops = Loop {
         driver: Driver::new(clock::now(), consensus, group.reads.leased.clone(), config),
