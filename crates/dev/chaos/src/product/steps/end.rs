@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{backups, buckets, history, moves, objects, storage};
+use super::{backups, buckets, history, moves, objects, sealing, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::SEGMENT_ENTRIES;
@@ -22,8 +22,8 @@ const COLLECTION_TIME: Duration = Duration::from_secs(5);
 const GARBAGE_AGE: Duration = Duration::from_secs(3 * 3600);
 
 pub(super) fn check(run: &mut Run) -> Result<()> {
-    run.live.end_outage();
     run.live.heal()?;
+    sealing::return_to_service(&mut run.live)?;
     storage::end_all_drains(run)?;
     audit::await_rollbacks(run)?;
     health(run)?;

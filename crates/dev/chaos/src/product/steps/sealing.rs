@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
+use serde_json::Value as Json;
 
 use super::operate::insist;
 use crate::product::deployment::Deployment;
@@ -60,6 +61,21 @@ pub(super) fn start_without_service(run: &mut Run, step: &Step) -> Result<()> {
     run.live.await_ready()
 }
 
+/// Ends what keeps a cluster degraded: an outage of the service, and members that still run with the recovery key.
+pub(super) fn return_to_service(live: &mut Deployment) -> Result<()> {
+    live.end_outage();
+    if live.seal.is_none() {
+        return Ok(());
+    }
+    for listed in items(&status(live)?["members"]).iter().filter(|listed| listed["state"] == "recovery") {
+        if let Some(member) = live.members.iter().position(|member| listed["name"] == member.node.name().as_str()) {
+            live.restart(member)?;
+            live.await_ready()?;
+        }
+    }
+    Ok(())
+}
+
 /// No member of a sealed cluster has the cluster key in the clear, however it became a member.
 pub(super) fn check(run: &mut Run) {
     if run.live.seal.is_some() {
@@ -71,7 +87,13 @@ pub(super) fn check(run: &mut Run) {
 }
 
 fn are_all(live: &mut Deployment, is_sealed: bool) -> Result<bool> {
-    let status = live.require("seal status")?;
+    let status = status(live)?;
     let agreeing = items(&status["members"]).iter().filter(|member| member["sealed"] == is_sealed);
     Ok(agreeing.count() >= live.members.len())
+}
+
+/// Also makes each member check the service again.
+fn status(live: &mut Deployment) -> Result<Json> {
+    let member = live.any_member();
+    Ok(live.cli(member, "seal status")?.json)
 }
