@@ -128,17 +128,20 @@ fn before_cluster_version_7_only_buckets_are_decided() {
 
 #[test]
 fn the_lease_follows_the_load() {
-    let mut cluster = Cluster::three();
-    for member in [2, 3, 1] {
-        cluster.run(30, |cluster| {
-            cluster.read(member, "sun/", 190);
-            cluster.write(member, "sun/", 10);
-        });
-        // Virginia's writes wait for London anyway, so London keeps its lease.
-        let other = if member == 1 { ", 2" } else { "" };
-        assert_eq!(cluster.plan(), [format!("sun/ [{member}{other}]")]);
+    // Virginia's writes wait for London anyway, so London keeps its lease. Tokyo keeps one only if it can pause it.
+    for (has_pauses, others) in [(false, ", 2"), (true, ", 2, 3")] {
+        let mut cluster = Cluster::three();
+        cluster.has_pauses = has_pauses;
+        for member in [2, 3, 1] {
+            cluster.run(30, |cluster| {
+                cluster.read(member, "sun/", 190);
+                cluster.write(member, "sun/", 10);
+            });
+            let other = if member == 1 { others } else { "" };
+            assert_eq!(cluster.plan(), [format!("sun/ [{member}{other}]")]);
+        }
+        assert!(cluster.ledger.len() <= 6, "{:?}", cluster.ledger);
     }
-    assert!(cluster.ledger.len() <= 6, "{:?}", cluster.ledger);
 }
 
 #[test]

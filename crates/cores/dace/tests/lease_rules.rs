@@ -451,6 +451,31 @@ fn a_release_frees_the_writers_and_the_next_request_needs_new_grants() {
     assert!(group.core(3).lease_until(&zone()).is_some() && waits_for_holder(&mut group));
 }
 
+/// Whether the holder counts on a lease that member 1 does not honour, after it has released that lease or another one.
+fn is_deceived_by_a_release(released: &Zone, prepare: impl FnOnce(&mut Group)) -> bool {
+    let mut group = leased();
+    prepare(&mut group);
+    let now = group.node(3).now;
+    group.core(3).want_lease(now, released, [1; 32]).unwrap();
+    group.drain(3);
+    group.exchange();
+    release(&mut group, released);
+    group.exchange();
+    want(&mut group);
+    group.core(3).lease_until(&zone()).is_some() && !waits_for_holder(&mut group)
+}
+
+#[test]
+fn holder_and_grantor_end_the_same_grants_at_a_release() {
+    for (released, mutant) in
+        [(zone(), dace::Mutant::CountsReleasedGrants), (set(b"other"), dace::Mutant::ReleasesEveryGrant)]
+    {
+        assert!(!is_deceived_by_a_release(&released, |_| {}), "without {mutant}");
+        #[cfg(any(debug_assertions, feature = "mutants"))]
+        assert!(is_deceived_by_a_release(&released, |group| (1..=3).for_each(|r| group.core(r).set_mutant(mutant))));
+    }
+}
+
 #[test]
 fn a_grant_that_crosses_a_release_does_not_count_for_the_next_request() {
     let mut group = leased();

@@ -12,7 +12,7 @@ const BACKOFF_MAX: u32 = 12;
 #[derive(Clone, Copy)]
 pub(crate) struct Pause {
     phase: Phase,
-    /// When a client last read.
+    /// When the last read has ended, or is expected to.
     read_ns: u64,
     /// The delay that the lease has added to writes since then. During a pause, the delay that it would have added.
     delay_ns: u64,
@@ -54,18 +54,19 @@ impl Pause {
             if self.is_paused() {
                 self.phase = Phase::Resuming { saved_ns: self.delay_ns, lost_ns: 0 };
             }
-            (self.read_ns, self.delay_ns) = (now_ns, 0);
+            (self.read_ns, self.delay_ns) = (now_ns.saturating_add(if is_held { 0 } else { quorum_read_ns }), 0);
         }
         if let Phase::Resuming { saved_ns, lost_ns } = &mut self.phase {
             *lost_ns = lost_ns.saturating_add(quorum_read_ns.saturating_mul(reads.into()));
             if is_held {
                 let has_paid = *saved_ns / 2 >= *lost_ns;
                 self.backoff = if has_paid { self.backoff / 2 } else { (self.backoff + 2).min(BACKOFF_MAX) };
-                self.phase = Phase::Holding;
+                (self.phase, self.delay_ns) = (Phase::Holding, 0);
             }
         }
+        let is_active = self.phase == Phase::Holding && is_held;
         let threshold_ns = (quorum_read_ns / 2).saturating_mul(1 << self.backoff);
-        if self.delay_ns > threshold_ns && now_ns.saturating_sub(self.read_ns) >= READING_NS && !self.is_paused() {
+        if self.delay_ns > threshold_ns && now_ns.saturating_sub(self.read_ns) >= READING_NS && is_active {
             (self.phase, self.delay_ns) = (Phase::Paused, 0);
         }
     }

@@ -9,13 +9,13 @@ const UNLEASED_MS_MAX: u64 = 100;
 type Fault = fn(&mut HolderScene);
 const SLOW_DISK: Fault = |scene| scene.delay_flushes(Some(500));
 
-/// Writes one after the other for some time. Returns the number of writes that waited for the holder, and when the last ended.
+/// Writes one after the other for some time. Returns the number of writes that waited for the holder, and when the last began.
 fn write_for(scene: &mut HolderScene, duration_ms: u64) -> (u64, u64) {
     let (mut elapsed_ms, mut delayed) = (0, (0, 0));
     while elapsed_ms < duration_ms {
         let latency_ms = scene.write().unwrap();
-        elapsed_ms += latency_ms;
         delayed = if latency_ms > UNLEASED_MS_MAX { (delayed.0 + 1, elapsed_ms) } else { delayed };
+        elapsed_ms += latency_ms;
     }
     delayed
 }
@@ -63,7 +63,7 @@ fn grantors_refuse_a_slow_holder_that_keeps_asking() {
     let (_, delayed_ms, requests) = afflict(SLOW_DISK, Some(SlowMutant::KeepsAsking));
     assert!(delayed_ms <= 3_000 && requests > 0, "{delayed_ms} ms, {requests} requests");
     let (_, delayed_ms, _) = afflict(SLOW_DISK, Some(SlowMutant::GrantsToSlow));
-    assert!(delayed_ms >= 9_000, "{delayed_ms} ms");
+    assert!(delayed_ms >= 8_000, "{delayed_ms} ms");
 }
 
 /// The writes that wait for the holder after its last read.

@@ -54,14 +54,6 @@ fn a_renewal_that_extends_another_set_is_caught() {
     assert_eq!(violation.check, "serializability", "seed {}: {violation:?}", options.seed);
 }
 
-#[test]
-fn a_release_of_grants_that_still_count_is_caught() {
-    for (mutant, seeds) in [(Mutant::CountsReleasedGrants, 1000..3000), (Mutant::ReleasesEveryGrant, 1000..3000)] {
-        let (options, violation) = catch(mutant, &[(3, 1)], seeds).expect("a stale read");
-        assert_eq!(violation.check, "serializability", "{mutant}, seed {}: {violation:?}", options.seed);
-    }
-}
-
 /// For a read of one key it does not matter on which side of the pending writes the clock is looked at.
 #[test]
 fn the_clock_may_be_looked_at_first() {

@@ -12,8 +12,8 @@ const WITHOUT: &[(Mutant, &str)] = &[
     (Mutant::RenewsAnySet, "a schedule leases no set of key ranges; `leases.rs` catches it in a group"),
     (Mutant::RenewsUnknownSet, "a schedule leases no set of key ranges; `lease_rules.rs` in `dace` catches it"),
     (Mutant::ReleasesRestoredGrant, "a schedule releases no lease; `lease_rules.rs` in `dace` catches it"),
-    (Mutant::CountsReleasedGrants, "a schedule releases no lease; `leases.rs` catches it in a group"),
-    (Mutant::ReleasesEveryGrant, "a schedule releases no lease; `leases.rs` catches it in a group"),
+    (Mutant::CountsReleasedGrants, "a schedule releases no lease; `lease_rules.rs` in `dace` catches it"),
+    (Mutant::ReleasesEveryGrant, "a schedule releases no lease; `lease_rules.rs` in `dace` catches it"),
     (Mutant::RenewalHidesLongerTerm, "a schedule has one term; `lease_rules.rs` in `dace` catches it"),
     (
         Mutant::ReportsAttachedAfterCommit,

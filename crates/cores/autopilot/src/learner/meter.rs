@@ -28,6 +28,8 @@ pub(super) struct Meter {
     pub(super) outcome: Option<Outcome>,
     /// How much more the last round cost than predicted, beyond the machines' delay. `None` without timed requests.
     pub(super) excess: Option<f64>,
+    /// Whether any round has had timed requests. The rounds of a trace have none.
+    pub(super) has_timings: bool,
     /// The predicted mean latency of the newest reads and writes. The slowest of them end in the next round, which may
     /// have no new ones.
     predicted_ms: [f64; 2],
@@ -82,6 +84,7 @@ impl Meter {
         // The rounds around a change count too: a load that causes a change every few seconds has no others.
         let is_plain = is_settled && position.choice == Choice::default();
         let is_timed = timings.iter().any(|(requests, _)| *requests > 0.0);
+        self.has_timings |= is_timed;
         self.excess = is_timed.then(|| if is_plain { 0.0 } else { self.excess_of(timings) });
         if is_settled {
             self.fit(network, load, timings, position.choice);

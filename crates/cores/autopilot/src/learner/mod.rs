@@ -122,6 +122,8 @@ impl Learner {
             .map(|at| network.corrected_round_cost(load, at, self.correction()).total());
         let paid = match self.meter.excess {
             Some(excess) => predicted + excess + if choice == previous { 0.0 } else { DECISION_MS },
+            // These requests end in a later round, whose excess shows whether a holder has really paused.
+            None if self.meter.has_timings => switching::charge(network, load, in_effect, self.correction()),
             None => switching::charge(network, load, self.unpaused(load, in_effect), self.correction()),
         };
         self.budget.update(paid, off, load.requests());
