@@ -21,7 +21,10 @@ export async function sealCard(session, signal) {
   const members = membersOf(now);
   const read = async (/** @type {import("../cluster.js").Member} */ member) => {
     const unknown = (/** @type {Error} */ error) => ({ state: "unknown", problem: error.message });
-    return { member, seal: /** @type {Seal} */ (await atMember(now, member, "GET", "seal", { signal }).catch(unknown)) };
+    return {
+      member,
+      seal: /** @type {Seal} */ (await atMember(now, member, "GET", "seal", { signal }).catch(unknown)),
+    };
   };
   const found = await Promise.all(members.map(read));
   if (!found.some(({ seal }) => seal.sealed || seal.service)) return [];
