@@ -37,7 +37,8 @@ impl Core {
         let attempts = self.commands.at(id).map_or(0, |known| known.attempts.min(BACK_OFF_MAX));
         let unit = self.timing.recover_ns;
         let again = unit / 2 * ((1 << attempts) - 1);
-        if suspected {
+        // A slow member's suspicions are often false, and its recovery would hold the command up.
+        if suspected && self.slow & bit(self.me) == 0 {
             // The time-out is over already: the first behind the coordinator begins at once, the next one soon.
             return unit / 8 * rank.saturating_sub(1) + again;
         }

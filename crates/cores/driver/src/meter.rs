@@ -53,6 +53,12 @@ impl Meter {
         }
     }
 
+    /// How much earlier than usual the next update comes. A CPU quota is renewed every 100 ms, and probes at that very interval
+    /// could always find a throttled member awake.
+    pub(crate) fn jitter_ns<W, R>(&self, context: &mut Context<W, R>) -> u64 {
+        if self.probed_ns == 0 { 0 } else { context.entropy.number() % (context.timers.preference_ns / 3 + 1) }
+    }
+
     /// Counts a piece of a peer's journal.
     pub(crate) fn handle_piece(&mut self, piece: &Piece) {
         self.flushes.read_len = self.flushes.read_len.saturating_add(piece.records.iter().map(len_of).sum());
@@ -96,7 +102,8 @@ impl Meter {
                 (peer.probes, peer.outlier) = Default::default();
             }
             let mut lag = peer.probes.lag(now_ns, peer.health.round_trip_ns, interval_ns_max);
-            if self.mutates(SlowMutant::IgnoresProbes) {
+            // The lag that a slow member sees may be its own.
+            if peers.own.is_slow() || self.mutates(SlowMutant::IgnoresProbes) {
                 lag = Lag { base_ns: lag.base_ns, ..Lag::default() };
             } else if peer.health.is_suspected {
                 lag.outstanding_ns = 0;
@@ -127,7 +134,9 @@ impl Meter {
                 spare -= usize::from(is_able(peer));
                 measure.condition = Condition::Slow;
             }
-            is_troubled |= measure.is_slow() || lag.occasional_ns.max(lag.outstanding_ns) > MARGIN_NS / 2;
+            is_troubled |= measure.is_slow()
+                || self.usual_lag.excess_ns(lag.worst_ns) > MARGIN_NS / 2
+                || lag.occasional_ns > MARGIN_NS;
             publish(context, id, &mut peer.measure, measure);
         }
         is_troubled
@@ -158,7 +167,7 @@ impl Meter {
         }
     }
 
-    /// Sends probes at every third update, or at each one while a delay is unusual.
+    /// Sends probes at about every third update, or at each one while a delay is unusual.
     fn probe<W, R>(&mut self, context: &mut Context<W, R>, peers: &mut Peers, is_troubled: bool) {
         let (now_ns, own) = (context.now.mono_ns, peers.own);
         // Without a flush, an idle member could never show that its disk has recovered.

@@ -13,6 +13,7 @@ const NEAR: Scenario = Scenario {
     rate: 20,
     body_len: 1,
     shares_keys: false,
+    forwards: false,
     duration_ms: 3_000,
     mutant: None,
 };
@@ -41,7 +42,7 @@ fn costly_faults(scenario: Scenario) -> Vec<(Scenario, Outcome)> {
 
 #[test]
 fn no_fault_costs_more_than_a_dead_member() {
-    let distant = Scenario { group: (5, 2), is_distant: true, rate: 10, ..NEAR };
+    let distant = Scenario { group: (5, 2), forwards: true, is_distant: true, rate: 10, ..NEAR };
     let costly = [NEAR, distant].map(costly_faults).concat();
     assert!(costly.is_empty(), "{costly:#?}");
 }
@@ -52,7 +53,14 @@ fn that_holds_for_each_member_in_three_and_five_regions() {
     let mut costly = Vec::new();
     for group in [(3, 1), (5, 2)] {
         for member in 0..group.0 {
-            costly.extend(costly_faults(Scenario { group, member, is_distant: true, duration_ms: 6_000, ..NEAR }));
+            costly.extend(costly_faults(Scenario {
+                group,
+                member,
+                forwards: true,
+                is_distant: true,
+                duration_ms: 6_000,
+                ..NEAR
+            }));
         }
     }
     assert!(costly.is_empty(), "{costly:#?}");
@@ -64,7 +72,7 @@ fn ranking_by_round_trips_lets_a_slow_disk_slow_its_neighbour() {
     assert_eq!((healthy.changes, healthy.recoveries), (0, 0));
     for fault in [Fault::SlowDisk(300), Fault::HungDisk] {
         let [with, without] = mutate(Scenario { fault, ..NEAR }, SlowMutant::Unmeasured);
-        assert!(with.put_us.1 < 20_000 && without.put_us.1 > 450_000);
+        assert!(with.first_put_us.0 < 15_000 && without.first_put_us.0 > 400_000);
     }
 }
 

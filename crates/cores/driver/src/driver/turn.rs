@@ -91,6 +91,7 @@ impl<W, R> Driver<W, R> {
             Task::MeasureLinks => {
                 let due_ns = self.preference_due_ns;
                 if context.is_due(&mut self.preference_due_ns, context.timers.preference_ns) {
+                    self.preference_due_ns -= self.meter.jitter_ns(context);
                     let is_timed = due_ns > self.activity.quiet_until_ns;
                     self.deliveries.handle_lag(if is_timed { context.now.mono_ns - due_ns } else { 0 });
                     context.emit(Effect::MeasureLinks);

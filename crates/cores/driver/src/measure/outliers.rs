@@ -49,6 +49,8 @@ pub(crate) struct Outlier {
     left_ns: Option<u64>,
     /// Until when that may turn out to be one late flush.
     hiccup_until_ns: u64,
+    /// When it was last above the limit.
+    exceeded_ns: u64,
     returned_ns: Option<u64>,
     relapses: u32,
     peak_ns: u64,
@@ -66,8 +68,12 @@ impl Outlier {
         if self.is_out && percent < 50 && now_ns < self.hiccup_until_ns {
             self.is_out = false;
         }
+        if percent > 100 {
+            self.exceeded_ns = now_ns;
+        }
         let (is_contradicted, wait_ns) = if self.is_out {
-            (percent < 50, hold_ns << self.relapses)
+            // A member whose usual delay is just below the limit must return too.
+            (percent < 50 || now_ns >= self.exceeded_ns + RELAPSE_NS, hold_ns << self.relapses)
         } else {
             (percent > 100, if percent > 100 * SEVERE_FACTOR { 0 } else { ONSET_NS })
         };

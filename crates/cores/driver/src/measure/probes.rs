@@ -39,6 +39,8 @@ pub(crate) struct Lag {
     pub(crate) occasional_ns: u64,
     /// By how much the oldest unanswered probe is overdue.
     pub(crate) outstanding_ns: u64,
+    /// The largest lag, including that.
+    pub(crate) worst_ns: u64,
 }
 
 impl Probes {
@@ -80,6 +82,12 @@ impl Probes {
         let expected_ns =
             self.newest.map_or(0, |(_, arrived_ns)| arrived_ns.max(now_ns.saturating_sub(interval_ns_max)));
         let outstanding_ns = self.unanswered.front().map_or(0, |sent_ns| beyond(expected_ns.saturating_sub(*sent_ns)));
-        Lag { base_ns, repeated_ns: largest(4), occasional_ns: largest(2), outstanding_ns }
+        Lag {
+            base_ns,
+            repeated_ns: largest(4),
+            occasional_ns: largest(2),
+            outstanding_ns,
+            worst_ns: largest(1).max(outstanding_ns),
+        }
     }
 }

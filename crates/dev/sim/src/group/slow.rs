@@ -65,6 +65,8 @@ pub struct Scenario {
     pub body_len: usize,
     /// Whether all members use the same few keys. Otherwise requests do not conflict.
     pub shares_keys: bool,
+    /// Whether a member that knows it is slow leaves its writes to another. A node does that unless a command is large.
+    pub forwards: bool,
     /// How long the fault lasts after its onset.
     pub duration_ms: u64,
     /// A rule to remove.
@@ -76,6 +78,8 @@ pub struct Scenario {
 pub struct Outcome {
     /// The median and the 99th percentile of puts after the onset.
     pub put_us: (u64, u64),
+    /// The same for the puts at the first member.
+    pub first_put_us: (u64, u64),
     /// The same for gets and listings.
     pub read_us: (u64, u64),
     /// The slowest request up to the end of the onset.
@@ -105,7 +109,7 @@ impl Outcome {
 pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     let mut world = start(&scenario)?;
     let mut random = Random::new(scenario.seed, "group slow");
-    let (began, mut requests) = (world.queue.now(), Vec::new());
+    let (began, mut requests, mut first_puts) = (world.queue.now(), Vec::new(), Vec::new());
     let (onset, nodes) = (began + SECOND, scenario.group.0);
     let end = onset + ONSET + scenario.duration_ms * MS;
     let count = scenario.rate * nodes as u64 * (end - began) / SECOND;
@@ -119,10 +123,15 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
             continue;
         };
         let (at, ask) = (number as usize % nodes, draw(&mut world, &mut random, &scenario, number));
+        if at == 0 && time >= onset + ONSET && matches!(ask, Ask::Write(_)) {
+            first_puts.push(world.judge.history.operations.len());
+        }
         if at != scenario.member {
             requests.push(world.visitor(at, ask)?);
         } else if world.machines[at].is_awake() {
-            world.visitor(at, ask)?;
+            let is_slow = world.life(at).is_some_and(|life| life.driver.own_measure().is_slow());
+            let is_forwarded = scenario.forwards && is_slow && matches!(ask, Ask::Write(_));
+            world.visitor(if is_forwarded { (at + 1) % nodes } else { at }, ask)?;
         }
     }
     let changes = world.coverage.conditions_changed;
@@ -139,16 +148,17 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     let operations = &world.judge.history.operations;
     let (early, steady): (Vec<usize>, Vec<usize>) =
         requests.iter().partition(|at| operations[**at].invoked < onset + ONSET);
-    let quantiles_us = |is_put: bool| {
-        let chosen = steady.iter().filter(|at| matches!(operations[**at].ask, Ask::Write(_)) == is_put);
-        let mut sorted: Vec<u64> = chosen.filter_map(|at| latency(&world, *at)).collect();
+    let (puts, reads): (Vec<usize>, Vec<usize>) =
+        steady.iter().partition(|at| matches!(operations[**at].ask, Ask::Write(_)));
+    let quantiles_us = |chosen: &[usize]| {
+        let mut sorted: Vec<u64> = chosen.iter().filter_map(|at| latency(&world, *at)).collect();
         sorted.sort_unstable();
         let quantile = |percent: usize| sorted.get(sorted.len() * percent / 100).map_or(0, |ns| ns / 1_000);
         (quantile(50), quantile(99))
     };
     let onset_ms = early.iter().filter_map(|at| latency(&world, *at)).max().unwrap_or(0) / MS;
-    let (put_us, read_us) = (quantiles_us(true), quantiles_us(false));
-    Ok(Outcome { put_us, read_us, onset_ms, changes, recoveries, is_stalled, is_fed, has_returned })
+    let [put_us, first_put_us, read_us] = [puts, first_puts, reads].map(|chosen| quantiles_us(&chosen));
+    Ok(Outcome { put_us, first_put_us, read_us, onset_ms, changes, recoveries, is_stalled, is_fed, has_returned })
 }
 
 fn start(scenario: &Scenario) -> Result<World, Box<Violation>> {
