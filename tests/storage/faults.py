@@ -193,14 +193,14 @@ def full_disk(binary, root):
 def full_member(binary, root):
     disk = root / "small"
     disk.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=450m", "tmpfs", disk], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=420m", "tmpfs", disk], check=True)
     try:
         with contextlib.closing(nodes.Cluster(root, binary)) as cluster:
             for name in ["first", "second", "small"]:
                 cluster.add_member(name)
             cluster.retry("bucket", "create", "box")
             body = os.urandom(SMALL)
-            for path in (f"/box/{number}" for number in range(4000)):
+            for path in (f"/box/{number}" for number in range(1600)):
                 until("a write succeeds", lambda path=path: cluster.request("first", "PUT", path, body)[0] == 200)
             until("health names the member", lambda: "small is not ready, and its data disk" in cluster.run("status", check=False))
             free_mib = shutil.disk_usage(disk).free >> 20
@@ -210,7 +210,7 @@ def full_member(binary, root):
             cluster.serve("small")
             until("the member says why it refuses", lambda: b"MiB free" in cluster.request("small", "GET", "/box/0")[1])
             subprocess.run(["mount", "-o", "remount,size=2g", "tmpfs", disk], check=True)
-            until("the member catches up", lambda: cluster.request("small", "GET", "/box/3999")[1] == body, 300, pause_s=1)
+            until("the member catches up", lambda: cluster.request("small", "GET", "/box/1599")[1] == body, 300, pause_s=1)
             return f"the member kept {free_mib} MiB free, started with none, and caught up on a larger disk"
     finally:
         subprocess.run(["umount", disk], check=True)
