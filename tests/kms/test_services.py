@@ -2,14 +2,15 @@
 
 import contextlib
 import json
+import subprocess
 import sys
 import urllib.request
 from pathlib import Path
 
 import boto3
 from harness import processes
-from harness.nodes import temporary_cluster
-from harness.polling import until
+from harness.nodes import serve_command, temporary_cluster
+from harness.polling import eventually, until
 from harness.ports import free_port, is_listening
 
 SCRIPT = Path(__file__).resolve().parents[2] / "deploy/kms/systemd-creds"
@@ -25,8 +26,8 @@ def server(cluster, port, *command):
         processes.kill(process)
 
 
-def post(url, body, **headers):
-    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json", **headers})
+def post(url, body):
+    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
         return json.loads(response.read() or "null")
 
@@ -84,6 +85,39 @@ def aws(cluster):
     expect_blocked(cluster, "cannot be reached")
 
 
+def transit(cluster):
+    port, token, ca = free_port(), cluster.directory / "token", cluster.directory / "vault-ca.pem"
+    url = f"https://127.0.0.1:{port}"
+    variables = processes.environment({"VAULT_ADDR": url, "VAULT_TOKEN": "root", "VAULT_CACERT": str(ca), "HOME": str(cluster.directory)})
+
+    def vault(line, text=""):
+        return subprocess.run(["vault", *line.split()], input=text, env=variables, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    flags = ["-dev-tls", f"-dev-tls-cert-dir={cluster.directory}", f"-dev-listen-address=127.0.0.1:{port}", "-dev-root-token-id=root"]
+    with server(cluster, port, "vault", "server", *flags):
+        eventually("Vault is ready", lambda: vault("secrets enable transit"), pause_s=1)
+        vault("write -f transit/keys/seal")
+        policy = "".join(f'path "transit/{route}/seal" {{ capabilities = ["update"] }}\n' for route in ("encrypt", "decrypt"))
+        vault("policy write node -", policy)
+        token.write_text(vault("token create -policy=node -field=token") + "\r\n")
+        seal(cluster, "seal", service="transit", url=f"{url}/v1/transit", credentials=token, ca=ca)
+        assert "permission denied" in cluster.run("seal", "on", "--key", "other", check=False)
+        vault("write -f transit/keys/seal/rotate")
+        restart(cluster)
+        vault("write transit/keys/seal/config min_decryption_version=2")
+        expect_blocked(cluster, "disallowed by policy")
+        cluster.run("seal", "on")
+        vault(f"token revoke {token.read_text()}")
+        expect_blocked(cluster, "invalid token")
+        token.write_text(vault("token create -policy=node -field=token"))
+        cluster.run("seal", "status")
+        vault("write transit/keys/seal/config deletion_allowed=true")
+        vault("delete transit/keys/seal")
+        expect_blocked(cluster, "key not found")
+        vault("operator seal")
+        expect_blocked(cluster, "503")
+
+
 def command(cluster):
     secret = cluster.directory / "credential.secret"
     cluster.variables["SYSTEMD_CREDENTIAL_SECRET"] = str(secret)
@@ -92,8 +126,37 @@ def command(cluster):
     expect_blocked(cluster, "systemd-creds failed")
 
 
+def interruptions(cluster):
+    """Kills a node at each file of a rotation of the cluster's keys, and another during its join."""
+    cluster.variables["SYSTEMD_CREDENTIAL_SECRET"] = str(cluster.directory / "credential.secret")
+    seal(cluster, "seal", service="command", command=f"{SCRIPT},host")
+    for name in ("rotated.keys", "authority-previous.crt", "authority.key", "authority.crt", "mesh.crt"):
+        # A directory in the place of the temporary file stops the rotation there.
+        obstacle = cluster.directory / f"node-keys/{name}.partial"
+        obstacle.mkdir()
+        rotating = processes.spawn(cluster.directory / "rotate.log", [cluster.binary, "cluster", "rotate-keys"], cluster.environment())
+        until(f"the rotation fails at {name}", lambda name=name: name in cluster.run("jobs", check=False))
+        processes.kill(rotating, cluster.processes["node"])
+        obstacle.rmdir()
+        restart(cluster)
+        cluster.retry("cluster", "rotate-keys")
+        cluster.run("seal", "status")
+
+    flags, log = ["--name", "new", "--join", cluster.token()], cluster.directory / "join.log"
+    words = serve_command(cluster.binary, cluster.directory / "new", "--admin", "off", "--mesh", cluster.mesh("new"), *flags)
+    joining = processes.spawn(log, [*words, "--kms-command", "/bin/false"], cluster.variables)
+    try:
+        until("the new node waits", lambda: "waiting for the key service" in log.read_text())
+    finally:
+        processes.kill(joining)
+    assert not (cluster.directory / "new-keys/cluster.key").exists()
+    cluster.serve("new", *flags)
+    cluster.retry("cluster", "add", "new")
+    cluster.retry("seal", "status")
+
+
 if __name__ == "__main__":
-    for scenario in (aws, command):
+    for scenario in (aws, transit, command, interruptions):
         if scenario.__name__ in sys.argv or len(sys.argv) == 1:
             with temporary_cluster() as nodes:
                 scenario(nodes)
