@@ -39,6 +39,9 @@ pub enum CredentialsError {
         "{0}: {1}; make it readable for this user, or give the access key in ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY"
     )]
     Read(PathBuf, io::Error),
+    /// The file is sealed, and does not open.
+    #[error("{0}: {1}")]
+    Sealed(PathBuf, io::Error),
     /// Other users may read the file.
     #[error("{0} is readable by other users; run: chmod 600 '{0}'")]
     NotPrivate(PathBuf),
@@ -109,6 +112,9 @@ pub fn read(path: &Path) -> Result<Option<Credentials>, CredentialsError> {
     let text = match files::read_text(path) {
         Ok(text) => text,
         Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == ErrorKind::Other => {
+            return Err(CredentialsError::Sealed(path.to_owned(), error));
+        }
         Err(error) => return Err(CredentialsError::Read(path.to_owned(), error)),
     };
     if fs::metadata(path).is_ok_and(|found| !files::is_private(&found)) {

@@ -1,4 +1,4 @@
-//! The methods of [`Node`] for the seal of its own keys directory. None needs a quorum.
+//! The methods of [`Node`] for the seal of its own keys directory.
 
 use async_recursion::async_recursion as boxed;
 use kms::seal::{Policy, SealError};

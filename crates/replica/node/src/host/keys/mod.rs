@@ -117,6 +117,10 @@ fn make_folder(folder: &Path) -> Result<(), StartError> {
 }
 
 fn io(path: &Path, source: std::io::Error) -> StartError {
+    // Only the seal gives this kind. Advice on space and permissions would mislead.
+    if source.kind() == ErrorKind::Other {
+        return unusable(path, &format!("cannot be used: {source}"));
+    }
     StartError::Io { path: path.to_owned(), source }
 }
 
