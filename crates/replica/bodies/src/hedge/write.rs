@@ -91,7 +91,7 @@ struct Run<'a> {
     failed: Vec<usize>,
     /// The holders to do without, the most urgent first.
     slow: Vec<usize>,
-    /// The holders that were down at the start. One that goes down later is hedged, which keeps the tolerance.
+    /// The holders that have been down since the start. One that goes down later is hedged, which keeps the tolerance.
     down: Vec<usize>,
     /// The failures that the stored pieces must survive.
     tolerance: Tolerance,
@@ -119,7 +119,11 @@ impl<'a> Write<'a> {
                 match tokio::time::timeout(TICK, run.running.next()).await {
                     Ok(Some((at, is_stored))) => run.note_end(at, is_stored),
                     Ok(None) => break,
-                    Err(_) => (0..run.sent.len()).for_each(|at| run.hedge_if_late(at)),
+                    Err(_) => {
+                        let availability = run.write.availability;
+                        run.down.retain(|holder| availability(*holder) == Availability::Down);
+                        (0..run.sent.len()).for_each(|at| run.hedge_if_late(at));
+                    }
                 }
             }
             run.finish()
