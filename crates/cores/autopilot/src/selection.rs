@@ -169,6 +169,11 @@ fn price(tree: &Tree<'_>, off: f64, choice: Choice) -> f64 {
     if !is_placed && record.is_written() && record.written_rounds < tree.written_rounds_min {
         return f64::INFINITY;
     }
+    // Writes that have ended must not take an inherited lease from the members that now read their objects.
+    let takes_lease = choice.holders == 0 && tree.range.position.choice.holders != 0;
+    if !is_placed && takes_lease && record.last.writes.iter().all(|writes| *writes <= 0.0) {
+        return f64::INFINITY;
+    }
     // Only a mix of reads and writes leaves in doubt which choice is right.
     let (reads, writes): (f64, f64) = (record.total.reads.iter().sum(), record.total.writes.iter().sum());
     let noise = (reads.min(writes) + 1.0).sqrt() * ratio(off, reads + writes);

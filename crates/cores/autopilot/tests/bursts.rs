@@ -40,3 +40,14 @@ fn the_lease_ends_if_the_reads_continue_during_the_writes_and_the_next_one_needs
     assert!(!cluster.is_local(3, "data/key"));
     assert_eq!(upload_and_read(&mut cluster, (7, 4)), 2);
 }
+
+#[test]
+fn a_past_upload_does_not_take_the_new_lease_from_its_directory() {
+    let mut cluster = Cluster::three();
+    cluster.run(2, |cluster| cluster.write(2, "table/data/", 100));
+    for round in 0..20 {
+        cluster.read(3, "table/log/", 3);
+        cluster.run(1, |cluster| cluster.read(3, "table/data/", 1));
+        assert!(cluster.is_local(3, "table/data/key"), "round {round}: {:?}", cluster.plan());
+    }
+}

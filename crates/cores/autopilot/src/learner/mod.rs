@@ -107,8 +107,9 @@ impl Learner {
     pub(crate) fn observe(&mut self, Observation { delays, time_ms, load, timings, in_effect }: Observation<'_>) {
         let (network, Position { choice, previous, .. }) = (&delays.network, in_effect);
         if choice != previous {
-            let cost = |choice| network.corrected_cost(self.outlook(), choice, self.correction()).total();
-            let predicted_ms = ratio(cost(previous) - cost(choice), self.outlook().requests());
+            let expected = if self.bursts.added == 0 { self.outlook() } else { &self.bursts.load };
+            let cost = |choice| network.corrected_cost(expected, choice, self.correction()).total();
+            let predicted_ms = ratio(cost(previous) - cost(choice), expected.requests());
             self.meter.outcome = Some(Outcome { previous, predicted_ms, requests: 0.0, measured: 0.0, avoided: 0.0 });
         }
         let has_changed = self.predictor.update(load, time_ms) || delays.has_changed;
