@@ -205,7 +205,10 @@ fn restore_into_live(
     }
     run.model.copied.extend(backup.states.iter().flat_map(|state| state.buckets[name].objects.keys().cloned()));
     let ran = command(run, &line)?;
-    if run.note(name, Check::Backup.that(ran.is_ok(), "a kept backup does not restore", ran)) {
+    let skipped = texts(&ran.json["report"]["skipped_versions"], "reason");
+    let is_done = ran.code == if skipped.is_empty() { 0 } else { UNVERIFIED };
+    let is_whole = is_done && skipped.iter().all(|reason| reason == "customer_key");
+    if run.note(name, Check::Backup.that(is_whole, "a kept backup does not restore", ran)) {
         let checked = compare(&mut run.live, backup, (name, &into), |_| true)?;
         run.note(name, checked);
     }

@@ -97,7 +97,9 @@ fn await_caught_up(live: &mut Deployment, member: usize, group: &str) -> Result<
 /// The only member of a group cannot be rescued, so it gets a peer. Returns the group's size.
 fn with_peer(live: &mut Deployment, group: &str) -> Result<usize> {
     if live.size(group) == 1 {
+        let outage = live.outage();
         live.add_member(group)?;
+        outage.map_or(Ok(()), |outage| live.begin_outage(outage))?;
     }
     Ok(live.size(group))
 }
