@@ -20,7 +20,7 @@ pub fn claim_name(owner: &PersistentVolumeClaim) -> Option<String> {
 #[derive(Default)]
 pub struct Protection {
     pub directory: &'static str,
-    /// Flags of `serve`. An image that cannot seal refuses them, whereas it could ignore variables.
+    /// Flags of `serve`. An image that cannot seal refuses them.
     pub flags: Vec<String>,
     pub env: Vec<Value>,
     pub mounts: Vec<Mount>,
