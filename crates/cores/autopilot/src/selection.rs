@@ -34,7 +34,7 @@ pub(crate) fn select(ranges: &mut Ranges, network: &Network, manual: &[PutZone],
     let mut entries =
         ranges.by_prefix.iter().filter(|(prefix, range)| prefix.is_empty() || !range.is_manual).peekable();
     let Some((_, root)) = entries.next() else { return };
-    let root = Tree::new("", root, &mut entries);
+    let root = Tree::new("", root, false, &mut entries);
     // A new pilot has not seen all buckets yet.
     let is_kept = is_new(root.range) && !root.range.is_manual;
     let buckets_min = if root.range.is_selected { POOLED_BUCKETS.0 } else { POOLED_BUCKETS.1 };
@@ -69,6 +69,8 @@ fn is_new(range: &Range) -> bool {
 struct Tree<'a> {
     range: &'a Range,
     depth: u32,
+    /// Whether the plan gives its keys a holder. The position of a range that inherits is a round behind.
+    is_leased: bool,
     /// Of the range and all its descendants.
     record: Record,
     /// The rounds with writes that it needs to become an exception, if it is written.
@@ -81,13 +83,16 @@ impl<'a> Tree<'a> {
     fn new(
         prefix: &str,
         range: &'a Range,
+        inherits_lease: bool,
         rest: &mut core::iter::Peekable<impl Iterator<Item = (&'a String, &'a Range)>>,
     ) -> Self {
         let depth = prefix.matches('/').count() as u32;
-        let mut tree = Self { range, depth, record: range.own.clone(), written_rounds_min: 0.0, children: Vec::new() };
+        let is_leased = range.placement().map_or(inherits_lease, |choice| choice.holders != 0);
+        let mut tree =
+            Self { range, depth, is_leased, record: range.own.clone(), written_rounds_min: 0.0, children: Vec::new() };
         while let Some((inner, range)) = rest.next_if(|(inner, _)| inner.starts_with(prefix)) {
             debug_assert_eq!(parent(inner), Some(prefix));
-            let child = Self::new(inner, range, rest);
+            let child = Self::new(inner, range, is_leased, rest);
             tree.record.add(&child.record);
             tree.children.push(child);
         }
@@ -170,7 +175,7 @@ fn price(tree: &Tree<'_>, off: f64, choice: Choice) -> f64 {
         return f64::INFINITY;
     }
     // Writes that have ended must not take an inherited lease from the members that now read their objects.
-    let takes_lease = choice.holders == 0 && tree.range.position.choice.holders != 0;
+    let takes_lease = choice.holders == 0 && tree.is_leased;
     if !is_placed && takes_lease && record.last.writes.iter().all(|writes| *writes <= 0.0) {
         return f64::INFINITY;
     }
