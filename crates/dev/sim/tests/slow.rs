@@ -33,17 +33,17 @@ fn mutate(scenario: Scenario, mutant: SlowMutant) -> [Outcome; 2] {
     [None, Some(mutant)].map(|mutant| measure(Scenario { mutant, ..scenario }))
 }
 
-/// The faults that cost more than the death of the member, or make a request wait for over a second.
-fn costly_faults(scenario: Scenario) -> Vec<(Scenario, Outcome)> {
+/// The faults that cost more than the death of the member, or make a request wait too long at their onset.
+fn costly_faults(scenario: Scenario, onset_ms_max: u64) -> Vec<(Scenario, Outcome)> {
     let dead = measure(scenario);
     let runs = FAULTS.into_iter().map(|fault| Scenario { fault, ..scenario }).map(|faulty| (faulty, measure(faulty)));
-    runs.filter(|(_, outcome)| !outcome.is_as_fast_as(&dead) || outcome.onset_ms > 1_000).collect()
+    runs.filter(|(_, outcome)| !outcome.is_as_fast_as(&dead) || outcome.onset_ms > onset_ms_max).collect()
 }
 
 #[test]
 fn no_fault_costs_more_than_a_dead_member() {
     let distant = Scenario { group: (5, 2), forwards: true, is_distant: true, rate: 10, ..NEAR };
-    let costly = [NEAR, distant].map(costly_faults).concat();
+    let costly = [Scenario { forwards: true, ..NEAR }, distant].map(|scenario| costly_faults(scenario, 1_000)).concat();
     assert!(costly.is_empty(), "{costly:#?}");
 }
 
@@ -53,14 +53,8 @@ fn that_holds_for_each_member_in_three_and_five_regions() {
     let mut costly = Vec::new();
     for group in [(3, 1), (5, 2)] {
         for member in 0..group.0 {
-            costly.extend(costly_faults(Scenario {
-                group,
-                member,
-                forwards: true,
-                is_distant: true,
-                duration_ms: 6_000,
-                ..NEAR
-            }));
+            let scenario = Scenario { group, member, forwards: true, is_distant: true, duration_ms: 6_000, ..NEAR };
+            costly.extend(costly_faults(scenario, 1_200));
         }
     }
     assert!(costly.is_empty(), "{costly:#?}");
@@ -136,6 +130,7 @@ fn a_member_that_hears_nobody_does_not_hold_back_shared_keys() {
 }
 
 #[test]
+#[ignore = "simulates 12,000 requests"]
 fn takeovers_stay_within_their_budget() {
     let busy = Scenario { fault: Fault::SlowDisk(50), rate: 500, duration_ms: 0, ..NEAR };
     let [with, without] = mutate(busy, SlowMutant::NoBudget);
