@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
 
 use super::key_service::SEAL_KEY;
-use super::{Deployment, Member};
+use super::{Deployment, Member, TRUSTED_PROXIES};
 use crate::product::model::verdict::{Check, Reported};
 
 /// The exit code for lost or damaged data.
@@ -56,9 +56,10 @@ impl Deployment {
                 serving.filter(|other| other.group == *group).map(|other| other.node.endpoint()).collect(),
             );
             command.env("ENTANGLE_ENDPOINT", &balancer.endpoint);
-            if line.starts_with("disk ") {
-                command.args(["--node", &node.name()]);
-            }
+        }
+        let is_proxied = self.balancers.is_some() || self.make.environment.contains_key(TRUSTED_PROXIES);
+        if is_proxied && line.starts_with("disk ") {
+            command.args(["--node", &node.name()]);
         }
         command
     }

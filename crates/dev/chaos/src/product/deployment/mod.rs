@@ -37,6 +37,7 @@ const FLAGS: [&str; 7] = [
 ];
 /// The smallest segment of the ledger's archive, so that most runs archive some entries.
 pub(super) const SEGMENT_ENTRIES: u64 = 256;
+pub(super) const TRUSTED_PROXIES: &str = "ENTANGLE_S3_TRUSTED_PROXIES";
 pub(super) const ROOT: &str = "root";
 
 pub(super) struct Deployment {

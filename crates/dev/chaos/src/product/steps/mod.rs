@@ -26,8 +26,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Result, bail};
 
 use super::audit::{self, Depth};
-use super::deployment::ROOT;
 use super::deployment::key_service::Outage;
+use super::deployment::{ROOT, TRUSTED_PROXIES};
 use super::kinds::Class;
 use super::model::access::{ADMIN, GRANTS};
 use super::model::verdict::{Check, Violation};
@@ -101,7 +101,7 @@ fn bootstrap(run: &mut Run) -> Result<()> {
     let (has_kms, has_sealing) = (uses("kms"), uses("sealing"));
     run.live.make.can_delay_flushes = uses("slow-disks");
     if uses("customer-keys") {
-        run.live.make.environment.insert("ENTANGLE_S3_TRUSTED_PROXIES", "127.0.0.1".to_owned());
+        run.live.make.environment.insert(TRUSTED_PROXIES, "127.0.0.1".to_owned());
     }
     if has_kms || has_sealing {
         run.live.start_key_service();
