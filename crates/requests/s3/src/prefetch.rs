@@ -68,9 +68,15 @@ impl S3Api {
         if is_delegated || object.row.attributes.customer_key.is_some() {
             return None;
         }
+        // Nobody polls a prefetch between the barrier and its use. A call to the key service that was left there would block all
+        // requests that share it, this one included.
+        let object = match &object.row.attributes.kms {
+            Some(envelope) => self.node.unlock(&object, &self.node.cached_data_key(envelope)?).ok()?,
+            None => object,
+        };
         let (version, bytes) = (object.row.order, selected_bytes(&object, read)?);
         let (range, has_key) = (bytes.clone(), context.summary.is_signed_by_key);
-        let body = async move { self.body(&self.unlock(object).await?, range, None, has_key).await };
+        let body = async move { self.body(&object, range, None, has_key).await };
         Some(Box::new(Prefetch { version, bytes, body: maybe_done(body.boxed()) }))
     }
 }

@@ -68,6 +68,12 @@ impl Node {
         kms_keys::data_key(self.group(), envelope).await
     }
 
+    /// The same, if it needs no call to the key service.
+    #[must_use]
+    pub fn cached_data_key(&self, envelope: &Envelope) -> Option<DataKey> {
+        self.group().host.data_keys.cached(envelope)?.ok()
+    }
+
     /// An SSE-KMS object in the form whose body can be read. Use it for one request only.
     pub fn unlock(&self, object: &CachedObject, key: &DataKey) -> Result<Arc<CachedObject>, ReadError> {
         object.unlock(&self.group().host.keys.cluster, key)
