@@ -140,7 +140,8 @@ fn report(outcomes: Vec<Outcome>, action: &Action, console: Console) -> Report {
         if is_mixed || (seal.problem.is_some() && (is_check || seal.state != "recovery")) {
             exit = exit.or_worse(Exit::Failed);
         }
-        (member["name"], member["replica"]) = (json!(name), json!(replica));
+        member["name"] = json!(name);
+        member["replica"] = json!(replica);
         members.push(member);
         let recovery = seal.recovery.map(|key| format!("{key:.26}…"));
         let cells = [Some(name), Some(seal.state), seal.service, seal.key, recovery];
