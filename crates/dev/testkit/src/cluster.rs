@@ -191,6 +191,8 @@ pub struct Group {
     pub placement_renewal: Option<Duration>,
     /// Each node's [`NodeConfig::engine`].
     pub engine: node::Engine,
+    /// Each node's [`NodeConfig::kms`].
+    pub kms: Option<node::kms::KeyService>,
     /// Each node's [`NodeConfig::storage`].
     pub storage: node::StorageConfig,
     /// Replaces the margin in `storage`.
@@ -270,6 +272,7 @@ impl Group {
             engine: node::Engine::Dace,
             storage: node::StorageConfig::default(),
             disks: 0,
+            kms: None,
             full: None,
             nodes: empty,
         }
@@ -321,6 +324,7 @@ impl Group {
         config.write_timeout = self.write_timeout;
         config.lifecycle_every = Duration::from_millis(50);
         config.engine = self.engine;
+        config.kms.clone_from(&self.kms);
         config.storage = node::StorageConfig { slow_margin: self.slow_margin, ..self.storage };
         config.storage.placement_renewal = self.placement_renewal.unwrap_or(self.storage.placement_renewal);
         config.disks = (0..self.disks).map(|disk| self.folder().join(format!("disk-{replica}-{disk}"))).collect();

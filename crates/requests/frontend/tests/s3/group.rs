@@ -18,7 +18,11 @@ pub(crate) async fn start() -> (Group, Vec<Server>) {
 }
 
 pub(crate) async fn start_with_delay(one_way: Duration) -> (Group, Vec<Server>) {
-    let group = Group::start(3, 1, one_way).await;
+    serve(Group::start(3, 1, one_way).await).await
+}
+
+/// Upgrades three ready members, and opens their ports.
+pub(crate) async fn serve(group: Group) -> (Group, Vec<Server>) {
     group.node(1).change(Change::Upgrade).await.unwrap();
     let mut servers = Vec::new();
     for replica in 1..=3 {

@@ -1,14 +1,19 @@
 //! SSE-KMS: headers, defaults, copies, uploads, policies, and keys that cannot be used.
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use node::kms::{Config, KeyService};
 use serde_json::{Value, json};
+use testkit::cluster::Group;
 use testkit::kms::KeyServer;
 use testkit::wait::until;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::client::{Answer, Client, Request, hex, read_answer};
 use crate::encryption::md5;
+use crate::group::{send_until_served as send, serve};
 use crate::server::Server;
 
 const ASK: &str = "x-amz-server-side-encryption";
@@ -192,7 +197,7 @@ async fn an_unusable_key_stops_only_its_own_objects() {
     let health = async || client.get("/_entangle/v1/status").send().await.text();
     let is_refused = async |status: u16, code: &str, state: &str| {
         // The promise is that the cache time is enough.
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         assert_ne!(client.get("/bkt/red").send().await.status, 200);
         until(async || client.get("/bkt/red").send().await.status == status).await;
         for request in [with_key(client.put("/bkt/new"), "red"), client.put("/bkt/new").header(COPY, "bkt/red")] {
@@ -211,4 +216,31 @@ async fn an_unusable_key_stops_only_its_own_objects() {
     service.resume();
     until(async || client.get("/bkt/red").send().await.text() == "x" && !health().await.contains("KMS key")).await;
     server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_from_afar_survives_a_service_that_is_slower_than_its_barrier() {
+    let script = "sleep 0.3; if [ $0 = wrap ]; then base64; else base64 -d; fi";
+    let mut group = Group::found(3, 1, Duration::from_millis(5));
+    group.kms = Some(KeyService::new(Config::Command(["/bin/sh", "-c", script].map(str::to_owned).into())).unwrap());
+    (1..=3).for_each(|replica| group.start_node(replica));
+    for replica in 1..=3 {
+        group.is_ready(replica).await;
+    }
+    let (group, servers) = serve(group).await;
+    let (near, far) = (servers[0].client(), servers[2].client());
+    send(near.put("/bkt")).await.expect_status(200);
+    send(near.put(&format!("{KEYS}/red")).body("{}")).await.expect_status(200);
+    send(with_key(near.put("/bkt/k"), "red").body(vec![7; 300_000])).await.expect_status(200);
+    send(far.head("/bkt/k")).await.expect_status(200);
+    until(async || group.node(3).has_distant_peers()).await;
+    // First without the data key in the cache, and then with it.
+    for _ in 0..2 {
+        let read = tokio::time::timeout(Duration::from_secs(120), send(far.get("/bkt/k"))).await;
+        assert!(read.unwrap().expect_status(200).body == vec![7; 300_000]);
+    }
+    for server in servers {
+        server.close().await;
+    }
+    group.stop().await;
 }
