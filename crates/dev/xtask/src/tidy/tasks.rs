@@ -16,8 +16,8 @@ const ALLOWED: &[&str] = &[
     "blobs/hedging.rs",
     "blobs/successor.rs", "blobs/writer.rs", "group/read/stale.rs", "group/watch/tail.rs", "host/lifetime.rs",
 ];
-/// Calls whose futures may be spawned: a job of the runner, and the HTTP server, whose end stops the node.
-const SUPERVISED: [[&str; 3]; 2] = [["node", ".", "run_job"], ["ports", ".", "run"]];
+/// Calls whose futures may be spawned: jobs of the runner, and the HTTP server, whose end stops the node.
+const SUPERVISED: [[&str; 3]; 3] = [["node", ".", "run_job"], ["events", "::", "dispatch"], ["ports", ".", "run"]];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
