@@ -118,17 +118,26 @@ async fn at_member(remote: &Remote, replica: u32, name: String, action: &Action)
     Outcome { name, replica: Some(replica), seal }
 }
 
+/// One member in the JSON output.
+#[derive(serde::Serialize)]
+struct MemberSeal {
+    name: String,
+    #[serde(flatten)]
+    seal: serde_json::Value,
+}
+
 fn report(outcomes: Vec<Outcome>, action: &Action, console: Console) -> Report {
     let any =
         |sealed: bool| outcomes.iter().any(|outcome| outcome.seal.as_ref().is_ok_and(|seal| seal.sealed == sealed));
     let (is_mixed, is_check) = (any(true) && any(false), matches!(action, Action::Check));
     let (mut exit, mut rows, mut members, mut notes) = (Exit::Done, Vec::new(), Vec::new(), String::new());
     for Outcome { name, replica, seal } in outcomes {
-        let (seal, mut member) = match seal {
+        let (seal, member) = match seal {
             Ok(seal) => (seal.clone(), json!(seal)),
             Err(failure) => {
                 exit = exit.or_worse(failure.exit);
-                let (member, mut seal) = (json!({ "state": "unknown", "problem": failure.sentence }), Seal::default());
+                let (member, mut seal) =
+                    (json!({ "replica": replica, "state": "unknown", "problem": failure.sentence }), Seal::default());
                 (seal.state, seal.problem) = ("unknown".to_owned(), Some(failure.sentence));
                 (seal, member)
             }
@@ -140,9 +149,7 @@ fn report(outcomes: Vec<Outcome>, action: &Action, console: Console) -> Report {
         if is_mixed || (seal.problem.is_some() && (is_check || seal.state != "recovery")) {
             exit = exit.or_worse(Exit::Failed);
         }
-        member["name"] = json!(name);
-        member["replica"] = json!(replica);
-        members.push(member);
+        members.push(MemberSeal { name: name.clone(), seal: member });
         let recovery = seal.recovery.map(|key| format!("{key:.26}…"));
         let cells = [Some(name), Some(seal.state), seal.service, seal.key, recovery];
         rows.push(cells.map(|cell| escaped(cell.as_deref().unwrap_or("-"))));
