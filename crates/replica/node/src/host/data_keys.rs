@@ -16,7 +16,7 @@ use files::sealed::Record;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use kms::{ErrorKind, KeyService};
 use parking_lot::Mutex;
-use types::kms::{Envelope, KeyError, KeyFault, KmsKey, Scope, is_same_key};
+use types::kms::{CACHE_S_DEFAULT, Envelope, KeyError, KeyFault, KmsKey, Scope, is_same_key};
 use zeroize::Zeroizing;
 
 use super::lifetime::blocking;
@@ -109,6 +109,7 @@ impl DataKeys {
 
     /// Asks the service whether a key can be used. If the key is gone, its data keys are dropped before their time.
     pub(crate) async fn check(&self, key: &KmsKey) -> Result<(), KeyError> {
+        self.limit_lifetime(&key.name, key.cache_s);
         let probe = probe(key);
         let result = self.decrypt(&probe).await.and(self.refuse_sealing_key(&probe.scope).await);
         if matches!(result, Err(KeyError { fault: KeyFault::Disabled | KeyFault::Missing, .. })) {
@@ -131,7 +132,13 @@ impl DataKeys {
         let (mut due, now) = (BTreeMap::new(), Instant::now());
         {
             let mut checks = self.checks.lock();
-            checks.retain(|name, _| keys.binary_search_by(|key| key.name.cmp(name)).is_ok());
+            checks.retain(|name, _| {
+                let is_registered = keys.binary_search_by(|key| key.name.cmp(name)).is_ok();
+                if !is_registered {
+                    self.limit_lifetime(name, CACHE_S_DEFAULT);
+                }
+                is_registered
+            });
             for key in keys {
                 let at = checks.get(&key.name).filter(|check| check.probe == key.probe).map(|check| check.due);
                 if at <= Some(now) {
@@ -180,6 +187,14 @@ impl DataKeys {
                 return;
             }
         }
+    }
+
+    /// Drops the data keys of a KMS key that were cached when it had a longer cache time.
+    fn limit_lifetime(&self, name: &str, cache_s: u32) {
+        let limit = Duration::from_secs(cache_s.into());
+        self.unwrapped.0.lock().retain(|envelope, slot| {
+            envelope.scope.name != name || slot.outcome.lock().as_ref().is_none_or(|outcome| outcome.lifetime <= limit)
+        });
     }
 
     async fn decrypt(&self, envelope: &Envelope) -> Result<DataKey, KeyError> {

@@ -187,6 +187,20 @@ async fn an_upload_keeps_its_key_under_a_policy_that_demands_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shorter_cache_time_applies_to_data_keys_that_are_cached_already() {
+    let (service, server, client) = start(3600).await;
+    for key in ["red", "blue"] {
+        expect_key(with_key(client.put(&format!("/bkt/{key}")), key).body("x"), key).await;
+    }
+    register(&client, "red", &json!({ "replace": true, "cache_s": 1 })).await.expect_status(200);
+    service.stop();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    client.get("/bkt/red").send().await.expect_error(503, "ServiceUnavailable");
+    expect_key(client.get("/bkt/blue"), "blue").await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unusable_key_stops_only_its_own_objects() {
     let (service, server, client) = start(1).await;
     expect_key(client.put("/bkt/own").header(ASK, "AES256").body("x"), "").await;
