@@ -48,7 +48,8 @@ pub(super) async fn run(command: &SealCommand, console: Console, environment: &E
         SealCommand::Off(members) => (members, Action::Unseal),
         SealCommand::Status(members) => (members, Action::Check),
     };
-    Ok(report(Box::pin(at_members(members, &action, environment)).await?, &action, console))
+    let (outcomes, not_members) = Box::pin(at_members(members, &action, environment)).await?;
+    Ok(report(outcomes, &not_members, &action, console))
 }
 
 fn recovery_key(file: &Path, console: Console) -> Result<Report, Failure> {
@@ -72,21 +73,25 @@ fn unusable(file: &Path, error: &std::io::Error) -> Failure {
 }
 
 /// Continues after a failure: when a key service is lost, every member that still runs must be reached.
+/// Also returns the names of the nodes that have joined and were never added, because they serve no requests.
 async fn at_members(
     args: &SealMembersArgs,
     action: &Action,
     environment: &Environment,
-) -> Result<Vec<Outcome>, Failure> {
+) -> Result<(Vec<Outcome>, Vec<String>), Failure> {
     let remote = Remote::open_for(&args.remote, environment, TIMEOUT)?;
     if let Some(name) = &args.node {
         let remote = remote.at_node(&NodeArgs { node: Some(name.clone()) }).await?;
         let replica = remote.request(|api| api.status()).await?.replica;
-        return Ok(vec![at_member(&remote, replica, name.clone(), action).await]);
+        return Ok((vec![at_member(&remote, replica, name.clone(), action).await], Vec::new()));
     }
-    let mut outcomes = Vec::new();
+    let (mut outcomes, mut not_members) = (Vec::new(), Vec::new());
     for group in remote.groups().await? {
         match remote.for_group(group.id)?.request(|api| api.members()).await {
             Ok(listed) => {
+                for node in listed.nodes.iter().filter(|node| !node.member && node.departed != Some(true)) {
+                    not_members.push(node.name.clone());
+                }
                 for &replica in &listed.members {
                     let node = listed.nodes.iter().find(|node| node.replica == replica);
                     let name = node.map_or_else(|| format!("r{replica}"), |node| node.name.clone());
@@ -98,7 +103,7 @@ async fn at_members(
             }
         }
     }
-    Ok(outcomes)
+    Ok((outcomes, not_members))
 }
 
 async fn at_member(remote: &Remote, replica: u32, name: String, action: &Action) -> Outcome {
@@ -126,10 +131,11 @@ struct MemberSeal {
     seal: serde_json::Value,
 }
 
-fn report(outcomes: Vec<Outcome>, action: &Action, console: Console) -> Report {
+fn report(outcomes: Vec<Outcome>, not_members: &[String], action: &Action, console: Console) -> Report {
     let any =
         |sealed: bool| outcomes.iter().any(|outcome| outcome.seal.as_ref().is_ok_and(|seal| seal.sealed == sealed));
     let (is_mixed, is_check) = (any(true) && any(false), matches!(action, Action::Check));
+    let is_seal_used = any(true) || !is_check;
     let (mut exit, mut rows, mut members, mut notes) = (Exit::Done, Vec::new(), Vec::new(), String::new());
     for Outcome { name, replica, seal } in outcomes {
         let (seal, member) = match seal {
@@ -154,6 +160,14 @@ fn report(outcomes: Vec<Outcome>, action: &Action, console: Console) -> Report {
         let cells = [Some(name), Some(seal.state), seal.service, seal.key, recovery];
         rows.push(cells.map(|cell| escaped(cell.as_deref().unwrap_or("-"))));
     }
+    // This is no failure, because no command removes an abandoned node from the list.
+    for name in not_members.iter().filter(|_| is_seal_used) {
+        notes += &format!(
+            "  {}: left out, because it is not a member, but it has received the cluster's keys; add it and run this \
+             command again, or delete its directories\n",
+            console.style.bad(&escaped(name))
+        );
+    }
     let advice = match action {
         Action::Check if is_mixed => {
             "\nThe members that are not sealed expose the keys of all. Run `entangle seal on`.\n"
@@ -166,7 +180,7 @@ fn report(outcomes: Vec<Outcome>, action: &Action, console: Console) -> Report {
         Action::Unseal => "",
     };
     let table = table(console.style, Align::Left, ["member", "state", "service", "key", "recovery key"], rows);
-    Report { exit, json: json!({ "members": members }), text: format!("{table}{notes}{advice}") }
+    Report { exit, json: json!({ "members": members, "not_members": not_members }), text: format!("{table}{notes}{advice}") }
 }
 
 /// The line of `entangle status`, for a node that is sealed. Health has the problems of all members.

@@ -186,6 +186,7 @@ async fn a_new_member_inherits_the_seal_and_the_recovery_key_outlives_the_servic
     let flags = format!("--data second --name second --mesh {} --join {token}", free_address());
     assert_ends(&site.run(&format!("serve {flags}"), &[]), 1, "keys are sealed");
     let second = site.serve(&flags);
+    blocking(|| site.at(&first, "seal status").provided(|ended| ended.out.contains("second: left out")));
     blocking(|| site.at(&first, "cluster add second").succeeded());
     site.check_object(&second).await;
     let shown = blocking(|| site.at(&first, "--json seal status").succeeded()).json();
