@@ -80,6 +80,12 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
         copy()
             .with_context(|| format!("the backup is restored, but copy {} to {}", file.display(), target.display()))?;
     }
+    if !files::sealed::has_sealed_keys(&wanted.keys) {
+        console.remark(&format!(
+            "the keys in {} are plain files; if the cluster was sealed, seal it again (docs/sealing.md)",
+            wanted.keys.display()
+        ));
+    }
     let json = json!({
         "backup": url.display().to_string(),
         "data": wanted.data.display().to_string(),

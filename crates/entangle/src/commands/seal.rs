@@ -180,7 +180,11 @@ fn report(outcomes: Vec<Outcome>, not_members: &[String], action: &Action, conso
         Action::Unseal => "",
     };
     let table = table(console.style, Align::Left, ["member", "state", "service", "key", "recovery key"], rows);
-    Report { exit, json: json!({ "members": members, "not_members": not_members }), text: format!("{table}{notes}{advice}") }
+    Report {
+        exit,
+        json: json!({ "members": members, "not_members": not_members }),
+        text: format!("{table}{notes}{advice}"),
+    }
 }
 
 /// The line of `entangle status`, for a node that is sealed. Health has the problems of all members.

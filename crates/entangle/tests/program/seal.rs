@@ -203,7 +203,13 @@ async fn a_new_member_inherits_the_seal_and_the_recovery_key_outlives_the_servic
     assert_eq!(site.exposed("second"), Vec::<String>::new());
     site.run("seal recovery-key other.key", &[]).succeeded().unwrap();
     assert_ends(&site.run("serve --data data --seal-recovery-file other.key", &[]), 1, "does not open");
+    let linked = site.place.path("cloud.env");
+    fs::write(&linked, format!("AWS_SECRET_ACCESS_KEY={}", site.administrator.secret_key())).unwrap();
+    fs::create_dir_all(site.place.path("data-keys/vaults")).unwrap();
+    std::os::unix::fs::symlink(linked, site.place.path("data-keys/vaults/cloud.env")).unwrap();
     site.run("cluster rescue --from data --data rescued --name rescued", &[RECOVERY]).succeeded().unwrap();
+    assert_ends(&site.run("seal read rescued-keys/vaults/cloud.env", &[RECOVERY]), 0, "AWS_SECRET_ACCESS_KEY");
+    assert_ends(&site.run("restore --from backups --key-file backup.key --data plain", &[]), 0, "are plain files");
     let sealing = [("ENTANGLE_SEAL_KEY", "main"), ("ENTANGLE_SEAL_RECOVERY", site.recovery.as_str())];
     site.with_service("restore --from backups --key-file backup.key --data restored", &sealing).succeeded().unwrap();
     assert_eq!([site.exposed("rescued"), site.exposed("restored")].concat(), Vec::<String>::new());

@@ -79,7 +79,7 @@ pub(super) fn begin_keys(keys: &Path) -> Result<(), ClusterError> {
 /// The directory of vault credentials in a keys directory.
 const VAULTS: &str = "vaults";
 
-/// The new node needs them to read the bodies in the old cluster's vaults. Each file keeps its mode.
+/// The new node needs them to read the bodies in the old cluster's vaults. A plain copy keeps its mode.
 fn copy_vault_credentials(from_keys: &Path, keys: &Path) -> std::io::Result<()> {
     let (from, to) = (from_keys.join(VAULTS), keys.join(VAULTS));
     if !from.is_dir() {
@@ -88,8 +88,17 @@ fn copy_vault_credentials(from_keys: &Path, keys: &Path) -> std::io::Result<()> 
     fs::create_dir_all(&to)?;
     for entry in from.read_dir()? {
         let entry = entry?;
-        if entry.path().is_file() {
-            fs::copy(entry.path(), to.join(entry.file_name()))?;
+        let (source, target) = (entry.path(), to.join(entry.file_name()));
+        if !source.is_file() {
+            continue;
+        }
+        // Even in a sealed source, a file behind a symbolic link is plain. One that does not open must not stop a rescue.
+        if keys.join(SEAL_FILE).exists()
+            && let Ok(text) = files::read_text(&source)
+        {
+            files::write_private(&target, &text)?;
+        } else {
+            fs::copy(source, target)?;
         }
     }
     Ok(())
