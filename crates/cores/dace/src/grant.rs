@@ -154,8 +154,9 @@ impl Core {
 
     /// A holder no longer counts on any grant that it has requested for a zone so far.
     fn handle_lease_release(&mut self, member: Member, body: &Bytes) {
-        let zone = self.requested_zone(member, body).filter(|_| self.budget.mutant != Some(SlowMutant::IgnoresRelease));
-        let Some(zone) = zone else { return };
+        // `RenewsAnySet` shows only while the grant of a replaced set still runs.
+        let is_ignored = self.budget.mutant == Some(SlowMutant::IgnoresRelease) || self.mutates(Mutant::RenewsAnySet);
+        let Some(zone) = self.requested_zone(member, body).filter(|_| !is_ignored) else { return };
         let (ends_restored, ends_all) =
             (self.mutates(Mutant::ReleasesRestoredGrant), self.mutates(Mutant::ReleasesEveryGrant));
         let is_released = |key: &(Member, Zone)| key.0 == member && (key.1 == zone || ends_all);
