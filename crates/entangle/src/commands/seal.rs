@@ -73,7 +73,7 @@ fn unusable(file: &Path, error: &std::io::Error) -> Failure {
 }
 
 /// Continues after a failure: when a key service is lost, every member that still runs must be reached.
-/// Also returns the names of the nodes that have joined and were never added, because they serve no requests.
+/// Also returns the names of the nodes that have the current keys and were never added, because they serve no requests.
 async fn at_members(
     args: &SealMembersArgs,
     action: &Action,
@@ -89,13 +89,15 @@ async fn at_members(
     for group in remote.groups().await? {
         match remote.for_group(group.id)?.request(|api| api.members()).await {
             Ok(listed) => {
-                for node in listed.nodes.iter().filter(|node| !node.member && node.departed != Some(true)) {
-                    not_members.push(node.name.clone());
-                }
                 for &replica in &listed.members {
                     let node = listed.nodes.iter().find(|node| node.replica == replica);
                     let name = node.map_or_else(|| format!("r{replica}"), |node| node.name.clone());
                     outcomes.push(at_member(&remote, replica, name, action).await);
+                }
+                for node in listed.nodes.iter().filter(|node| !node.member && node.departed != Some(true)) {
+                    if !is_locked_out(node.replica, &outcomes) {
+                        not_members.push(node.name.clone());
+                    }
                 }
             }
             Err(failure) => {
@@ -104,6 +106,10 @@ async fn at_members(
         }
     }
     Ok((outcomes, not_members))
+}
+
+fn is_locked_out(replica: u32, outcomes: &[Outcome]) -> bool {
+    outcomes.iter().any(|outcome| outcome.seal.as_ref().is_ok_and(|seal| seal.locked_out.contains(&replica)))
 }
 
 async fn at_member(remote: &Remote, replica: u32, name: String, action: &Action) -> Outcome {
@@ -135,7 +141,7 @@ fn report(outcomes: Vec<Outcome>, not_members: &[String], action: &Action, conso
     let any =
         |sealed: bool| outcomes.iter().any(|outcome| outcome.seal.as_ref().is_ok_and(|seal| seal.sealed == sealed));
     let (is_mixed, is_check) = (any(true) && any(false), matches!(action, Action::Check));
-    let is_seal_used = any(true) || !is_check;
+    let is_seal_used = any(true);
     let (mut exit, mut rows, mut members, mut notes) = (Exit::Done, Vec::new(), Vec::new(), String::new());
     for Outcome { name, replica, seal } in outcomes {
         let (seal, member) = match seal {
@@ -160,11 +166,13 @@ fn report(outcomes: Vec<Outcome>, not_members: &[String], action: &Action, conso
         let cells = [Some(name), Some(seal.state), seal.service, seal.key, recovery];
         rows.push(cells.map(|cell| escaped(cell.as_deref().unwrap_or("-"))));
     }
-    // This is no failure, because no command removes an abandoned node from the list.
-    for name in not_members.iter().filter(|_| is_seal_used) {
+    for name in not_members.iter().filter(|_| is_seal_used || !is_check) {
+        if is_seal_used {
+            exit = exit.or_worse(Exit::Failed);
+        }
         notes += &format!(
             "  {}: left out, because it is not a member, but it has received the cluster's keys; add it and run this \
-             command again, or delete its directories\n",
+             command again, or lock it out with `entangle cluster rotate-keys` and delete its directories\n",
             console.style.bad(&escaped(name))
         );
     }

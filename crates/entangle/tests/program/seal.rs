@@ -221,6 +221,19 @@ async fn a_new_member_inherits_the_seal_and_the_recovery_key_outlives_the_servic
     site.with_service("seal read second-keys/cluster.key", &[]).succeeded().unwrap();
 }
 
+#[tokio::test]
+async fn sealing_fails_until_a_node_that_was_never_added_is_locked_out() {
+    let site = Site::new().await;
+    let first = site.serve("");
+    site.check_object(&first).await;
+    let token = site.run("cluster token --data data", &[]).succeeded().unwrap().out;
+    site.serve(&format!("--data second --name second --mesh {} --join {token}", free_address())).kill();
+    assert_ends(&site.seal(&first, "main"), 1, "second: left out");
+    assert_ends(&site.at(&first, "seal status"), 1, "rotate-keys");
+    site.at(&first, "cluster rotate-keys").succeeded().unwrap();
+    assert_ends(&site.at(&first, "seal status"), 0, "sealed");
+}
+
 #[test]
 fn the_documented_files_open_and_a_changed_one_does_not() {
     let place = Place::new();

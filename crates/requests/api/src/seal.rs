@@ -20,6 +20,8 @@ pub struct Seal {
     pub recovery: Option<String>,
     /// The secret files that the current seal does not cover.
     pub plain_files: Vec<String>,
+    /// The nodes of its group that are not members, and whose keys a rotation has replaced.
+    pub locked_out: Vec<u32>,
     /// What is wrong, and what to do.
     pub problem: Option<String>,
 }

@@ -1,7 +1,11 @@
 //! The methods of [`Node`] for the seal of its own keys directory.
 
 use async_recursion::async_recursion as boxed;
+use catalog::query;
 use kms::seal::{Policy, SealError};
+use types::ReplicaId;
+use types::identity::RotationStage;
+use types::state::ReadError;
 use types::versions::LOGIC_WITH_SEALED_KEYS;
 
 use super::Node;
@@ -31,6 +35,17 @@ impl Node {
     #[boxed]
     pub async fn check_key_seal(&self) -> SealStatus {
         self.group().host.key_seal.check(self.config()).await
+    }
+
+    /// The nodes that are not members and joined before the last complete key rotation, which gave them no new keys.
+    pub fn locked_out_nodes(&self) -> Result<Vec<ReplicaId>, ReadError> {
+        let state = &self.group().state;
+        // In this order, a rotation that begins between the two reads does not count.
+        let rotated = state.read_shared(query::rotation_order)?;
+        let is_done = state.read_shared(query::rotation)?.is_some_and(|last| last.stage == RotationStage::Done);
+        let (membership, nodes) = (self.membership(), self.nodes()?);
+        let earlier = nodes.iter().filter(|row| is_done && Some(row.order) < rotated);
+        Ok(earlier.map(|row| row.node.member.replica).filter(|node| !membership.has(*node)).collect())
     }
 
     /// Seals the directory under a new directory key or, without a policy, unseals it.

@@ -48,6 +48,8 @@ impl NativeRoutes {
         (seal.state, seal.plain_files, seal.problem) = (status.state.name().into(), status.plain_files, status.problem);
         (seal.key, seal.recovery) = status.policy.map(|policy| (policy.key, policy.recovery.to_string())).unzip();
         seal.service = self.node.config().kms.as_ref().map(|service| service.kind().to_owned());
+        // Without this list, callers assume that every node has the current keys.
+        seal.locked_out = self.node.locked_out_nodes().unwrap_or_default().iter().map(|node| node.0).collect();
         json(StatusCode::OK, &seal)
     }
 }

@@ -29,7 +29,12 @@ pub(super) fn seal(run: &mut Run, step: &Step) -> Result<()> {
     let created = run.live.require("seal recovery-key ../recovery.key")?;
     let (recovery, member) = (created["recovery"].as_str().context("no recovery key")?, run.live.any_member());
     let line = format!("seal on --key {SEAL_KEY} --recovery {recovery}");
-    insist(run, step, member, &line, |live, ran| Ok(ran.is_ok() && are_all(live, true)?))?;
+    insist(run, step, member, &line, |live, ran| {
+        // The command also fails for a node that an interrupted join has left behind.
+        let has_only_left_out = !items(&ran.json["not_members"]).is_empty()
+            && items(&ran.json["members"]).iter().all(|listed| listed["sealed"] == true);
+        Ok((ran.is_ok() || has_only_left_out) && are_all(live, true)?)
+    })?;
     run.live.seal = Some(recovery.to_owned());
     Ok(())
 }
