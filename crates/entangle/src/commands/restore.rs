@@ -22,10 +22,10 @@ use crate::cli::{GroupRepositoryArgs, RestoreArgs};
 use crate::console::{Console, Report, bytes, columns, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
-use crate::settings::{Origin, Sourced, reached, region};
+use crate::settings::{Environment, Origin, Sourced, kms, reached, region};
 use crate::when;
 
-pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<Report> {
+pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     if let Some(data) = &args.data {
         recovery::backup::await_data(data).map_err(|error| Failure::failed(error.to_string()))?;
     }
@@ -38,6 +38,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
     let mesh = reached(&flag(&args.mesh, "mesh"))?;
     let join = args.join.as_deref().map(|text| flag(text, "join"));
     let token = join.as_ref().map(read_token).transpose()?;
+    let has_seal_key = token.is_some() && kms::has_seal_key(environment)?;
     let trust = args.policy.as_deref().map(|path| Trust::read(path, "--policy")).transpose()?;
     let (url, repository, backup) = locate(&args, console).await?;
     let Some(data) = &args.data else { return list(&repository, &url, &args, console).await };
@@ -70,7 +71,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console) -> anyhow::Result<R
     let (runtime, mut progress, asked) = (tokio::runtime::Handle::current(), Progress::new(&console), wanted.clone());
     let restore = move || {
         let mut report = |step| show(&mut progress, &step);
-        let restored = server::cluster::restore(&repository, &asked, token.as_ref(), &runtime, &mut report);
+        let restored = server::cluster::restore(&repository, &asked, token.as_ref(), has_seal_key, &runtime, &mut report);
         restored.map_err(|error| failure(&error, &asked.data, token.as_ref().zip(join.as_ref())))
     };
     let restored = blocking(restore).await??;

@@ -20,6 +20,11 @@ pub(crate) fn service(environment: &Environment) -> Result<Option<KeyService>, F
     Ok(of_command(environment)?.service)
 }
 
+/// Whether a command other than `serve` has the setting `seal.key`, which may be `off`.
+pub(crate) fn has_seal_key(environment: &Environment) -> Result<bool, Failure> {
+    Ok(of_command(environment)?.seal.mode != Mode::Keep)
+}
+
 /// Lets this process read sealed directories and seal new ones. The settings are read only when one is met.
 pub(crate) fn open_on_demand(environment: Environment) {
     files::sealed::set_opener(Box::new(move |path| {

@@ -117,12 +117,12 @@ pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
 
 pub(crate) fn cluster_health(health: node::ClusterHealth) -> api::health::ClusterHealth {
     let tolerance = |of: node::Tolerance| convert!(of, node::Tolerance => api::health::Tolerance { members, regions, disks, vaults });
-    let verdict = |of: node::GroupVerdict| {
-        convert!(of, node::GroupVerdict => api::health::GroupVerdict {
-            id, name, problems,
-            state: state.name().into(),
-            tolerates: tolerates.map(tolerance),
-        })
+    let verdict = |of: node::GroupVerdict| api::health::GroupVerdict {
+        id: of.id,
+        name: of.name,
+        state: of.state.name().into(),
+        tolerates: of.tolerates.map(tolerance),
+        problems: of.problems,
     };
     convert!(health, node::ClusterHealth => api::health::ClusterHealth {
         last_backup_ms,

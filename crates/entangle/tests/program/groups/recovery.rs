@@ -5,6 +5,7 @@ mod heirs;
 mod moves;
 mod rejoin;
 mod rescued;
+mod sealed;
 mod snapshots;
 
 use std::fs;

@@ -176,13 +176,20 @@ impl Admission {
 /// The nodes of its group that a newcomer must know, and where the root is.
 type Told = (Vec<KnownNode>, Origin);
 
-/// One member with plain keys would undo the seals of all others. A restored node has the keys from its backup already.
+/// One member with plain keys would undo the seals of all others. A restored node also gets keys that its backup lacks.
 fn check_seal(node: &Node, newcomer: &Introduction) -> Result<(), Rejection> {
     let (own, offered) = (node.key_seal(), newcomer.seal.as_deref());
     let can_inherit =
         own.policy.is_some() && node.config().kms.as_ref().is_some_and(|service| offered == Some(service.kind()));
-    if own.state == SealState::Plain || can_inherit || offered == Some(OWN_SEAL) || newcomer.restores.is_some() {
+    if own.state == SealState::Plain || can_inherit || offered == Some(OWN_SEAL) {
         return Ok(());
+    }
+    if newcomer.restores.is_some() {
+        return Err(other(
+            "the cluster's keys are sealed; restore with ENTANGLE_SEAL_KEY, ENTANGLE_SEAL_RECOVERY and the kms \
+             settings, or accept plain keys with ENTANGLE_SEAL_KEY=off"
+                .to_owned(),
+        ));
     }
     Err(other(
         "the cluster's keys are sealed; give the new node the kms settings of the members, or its own seal.key"

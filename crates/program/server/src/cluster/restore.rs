@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use types::command::Member;
 use types::{GroupId, ReplicaId};
 
-use super::handshake::{Introduction, Welcome};
+use super::handshake::{Introduction, OWN_SEAL, Welcome};
 use super::record::{KnownNode, Origin, Record};
 use super::{ClusterError, rotation};
 use crate::credentials;
@@ -20,21 +20,23 @@ use crate::credentials;
 /// Creates the data and keys directories of the new node. Blocks, so call it outside the threads of `runtime`.
 ///
 /// Without a `token`, the node is a quarantined copy with a new CA. With one it takes the CA of the running groups: a group other
-/// than the root needs a token of the root, and the root one of any other group.
+/// than the root needs a token of the root, and the root one of any other group. A sealed member admits the node only if
+/// `has_seal_key` says that the settings decide on its seal.
 pub fn restore(
     repository: &Repository,
     wanted: &Restore,
     token: Option<&Token>,
+    has_seal_key: bool,
     runtime: &Handle,
     report: Report<'_>,
 ) -> Result<Restored, ClusterError> {
     // Refuse an invalid name or token before the download.
     check_name(&wanted.name).map_err(ClusterError::Name)?;
-    let mut wanted = wanted.clone();
+    let (mut wanted, seal) = (wanted.clone(), has_seal_key.then_some(OWN_SEAL));
     if let Some(token) = token {
         let group = GroupId(runtime.block_on(repository.summary(wanted.backup.as_deref()))?.group);
         check_token(group, Some(token))?;
-        wanted.replica_above = wanted.replica_above.max(runtime.block_on(highest_replica(token, &wanted, group))?);
+        wanted.replica_above = wanted.replica_above.max(runtime.block_on(highest_replica(token, &wanted, group, seal))?);
     }
     let (keys, clock) = (&wanted.keys, Clock::system());
     let mut prepared =
@@ -45,7 +47,7 @@ pub fn restore(
     let (restored, replica) = (&prepared.restored, ReplicaId(prepared.restored.replica));
     check_token(GroupId::of(replica), token)?;
     let (origin, first_start) = match token {
-        Some(token) => runtime.block_on(take_authority(token, &wanted, replica))?,
+        Some(token) => runtime.block_on(take_authority(token, &wanted, replica, seal))?,
         None => {
             let authority = Authority::init(keys, restored.genesis.cluster, &clock)?;
             authority.issue_identity(replica, &wanted.name, &clock)?.save(keys)?;
@@ -75,8 +77,8 @@ fn check_token(restored: GroupId, token: Option<&Token>) -> Result<(), ClusterEr
 }
 
 /// The highest replica number that the running groups know of `group`. Asking for a used number leaves the token unspent.
-async fn highest_replica(token: &Token, wanted: &Restore, group: GroupId) -> Result<u32, ClusterError> {
-    let highest = match ask(token, wanted, group.first_replica()).await {
+async fn highest_replica(token: &Token, wanted: &Restore, group: GroupId, seal: Option<&str>) -> Result<u32, ClusterError> {
+    let highest = match ask(token, wanted, group.first_replica(), seal).await {
         Err(JoinError::Refused(refusal)) if refusal.kind == RefusalKind::NumberUsed => refusal.reason.parse().ok(),
         Err(error) => return Err(error.into()),
         Ok(_) => None,
@@ -90,9 +92,10 @@ async fn take_authority(
     token: &Token,
     wanted: &Restore,
     replica: ReplicaId,
+    seal: Option<&str>,
 ) -> Result<(Origin, FirstStart), ClusterError> {
     let identity::Welcome { mut identity, welcome, .. } =
-        ask(token, wanted, replica).await.map_err(|error| match error {
+        ask(token, wanted, replica, seal).await.map_err(|error| match error {
             JoinError::Refused(refusal) if refusal.kind == RefusalKind::NumberUsed => {
                 JoinError::Unusable("the group has admitted further nodes meanwhile; stop its old members".to_owned())
             }
@@ -108,7 +111,7 @@ async fn take_authority(
     Ok((welcome.origin, welcome.first_start))
 }
 
-async fn ask(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<identity::Welcome, JoinError> {
+async fn ask(token: &Token, wanted: &Restore, replica: ReplicaId, seal: Option<&str>) -> Result<identity::Welcome, JoinError> {
     let introduction = Introduction {
         // The restored state has the signing key, and the node reports it to the root.
         key: [0; 32],
@@ -116,7 +119,7 @@ async fn ask(token: &Token, wanted: &Restore, replica: ReplicaId) -> Result<iden
         mesh: Some(wanted.mesh.clone()),
         cluster_version: catalog::LOGIC_VERSION,
         restores: Some(replica),
-        seal: None,
+        seal: seal.map(str::to_owned),
     };
     Box::pin(identity::join(token, &wanted.name, Bytes::from(introduction.to_text()), &Clock::system())).await
 }

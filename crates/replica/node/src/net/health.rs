@@ -161,6 +161,10 @@ pub struct GroupVerdict {
     /// Why it is not healthy.
     #[n(4)]
     pub problems: Vec<String>,
+    /// `Some(true)` if a member has sealed keys, and otherwise absent, as before release 0.5.0.
+    #[n(5)]
+    #[serde(skip)]
+    pub sealed: Option<bool>,
 }
 
 /// The health of the whole cluster, as one node sees it.
@@ -207,7 +211,7 @@ mod tests {
     use super::*;
 
     fn verdict(state: HealthState, tolerates: Option<Tolerance>) -> GroupVerdict {
-        GroupVerdict { id: 2, name: "eu".to_owned(), state, tolerates, problems: Vec::new() }
+        GroupVerdict { id: 2, name: "eu".to_owned(), state, tolerates, problems: Vec::new(), sealed: None }
     }
 
     #[test]

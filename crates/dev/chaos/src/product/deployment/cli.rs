@@ -47,8 +47,9 @@ impl Deployment {
         let expand = |word: &str| word.strip_prefix("~/").map_or(word.into(), |path| self.make.folder.join(path));
         command.args(line.split_whitespace().map(expand));
         // Without the service, a node can be restored only with plain keys.
-        if let Some(recovery) = self.seal.as_ref().filter(|_| line.starts_with("restore ") && self.outage().is_none()) {
-            command.env("ENTANGLE_SEAL_KEY", SEAL_KEY).env("ENTANGLE_SEAL_RECOVERY", recovery);
+        if let Some(recovery) = self.seal.as_ref().filter(|_| line.starts_with("restore ")) {
+            let key = if self.outage().is_none() { SEAL_KEY } else { "off" };
+            command.env("ENTANGLE_SEAL_KEY", key).env("ENTANGLE_SEAL_RECOVERY", recovery);
         }
         if let Some(balancer) = self.balancers.as_ref().and_then(|balancers| balancers.get(group)) {
             let serving = self.serving().into_iter().map(|index| &self.members[index]);

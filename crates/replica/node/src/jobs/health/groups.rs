@@ -39,7 +39,12 @@ pub(crate) fn of_cluster(group: &Group) -> ClusterHealth {
         verdicts.push(last_heard(GroupId::ROOT, ROOT_NAME));
     }
     let unnamed = || if own == GroupId::ROOT { ROOT_NAME.to_owned() } else { own.0.to_string() };
-    verdicts.push(verdict::of_own_group(group, map.group(own).map_or_else(unnamed, |known| known.name.clone())));
+    let mut local = verdict::of_own_group(group, map.group(own).map_or_else(unnamed, |known| known.name.clone()));
+    if local.sealed.is_none() && verdicts.iter().any(|other| other.sealed.is_some()) {
+        let text = "the keys of the group are not sealed, unlike those of another group (run `entangle seal on`)";
+        add_problem(&mut local, runbooks::SEALED_KEYS.problem(HealthState::Degraded, text));
+    }
+    verdicts.push(local);
     verdicts.sort_by_key(|verdict| verdict.id);
     ClusterHealth::new(verdicts, group.host.last_backup.unix_ms())
 }
@@ -81,9 +86,7 @@ async fn refresh(group: &Group, other: &GroupInfo) {
         && let Some(problem) = exchange_problem(group, other)
     {
         for verdict in &mut verdicts {
-            verdict.state = verdict.state.max(problem.state);
-            verdict.problems.truncate(verdict::PROBLEMS_MAX - 1);
-            verdict.problems.push(problem.clone().into_text());
+            add_problem(verdict, problem.clone());
         }
     }
     let mut heard = group.blobs.health.observed.groups.lock();
@@ -92,6 +95,12 @@ async fn refresh(group: &Group, other: &GroupInfo) {
     }
     let credible = verdicts.into_iter().filter(|verdict| other.id == GroupId::ROOT || verdict.id == other.id.0);
     heard.extend(credible.map(|verdict| (verdict.id, (Instant::now(), verdict))));
+}
+
+fn add_problem(verdict: &mut GroupVerdict, problem: Problem) {
+    verdict.state = verdict.state.max(problem.state);
+    verdict.problems.truncate(verdict::PROBLEMS_MAX - 1);
+    verdict.problems.push(problem.into_text());
 }
 
 /// What only the root knows of a group: its members may all work while it does not follow the root.
@@ -139,5 +148,5 @@ async fn ask(group: &Group, other: &GroupInfo) -> Result<Vec<GroupVerdict>, Fail
 fn unmeasured(id: GroupId, name: &str, problem: Problem) -> GroupVerdict {
     let state = problem.state;
     let tolerates = (state == HealthState::Unavailable).then_some(Tolerance::NOTHING);
-    GroupVerdict { id: id.0, name: name.to_owned(), state, tolerates, problems: vec![problem.into_text()] }
+    GroupVerdict { id: id.0, name: name.to_owned(), state, tolerates, problems: vec![problem.into_text()], sealed: None }
 }

@@ -26,7 +26,9 @@ pub(super) const PROBLEMS_MAX: usize = 20;
 
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
-    let (mut problems, tolerates) = match Facts::read(group, pulse::recent(group), report) {
+    let pulses = pulse::recent(group);
+    let sealed = pulses.values().any(|pulse| pulse.seal != SealState::Plain).then_some(true);
+    let (mut problems, tolerates) = match Facts::read(group, pulses, report) {
         Ok(facts) => (
             [facts.problems(group), facts.job_problems(), facts.kms_problems(), facts.seal_problems()].concat(),
             facts.tolerance(),
@@ -43,6 +45,7 @@ pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
         state,
         tolerates: if state == Unavailable { Some(Tolerance::NOTHING) } else { tolerates },
         problems: problems.into_iter().take(PROBLEMS_MAX).map(Problem::into_text).collect(),
+        sealed,
     }
 }
 
