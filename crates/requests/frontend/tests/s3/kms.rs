@@ -201,6 +201,20 @@ async fn a_shorter_cache_time_applies_to_data_keys_that_are_cached_already() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn health_names_a_bucket_whose_default_key_is_not_registered_for_it() {
+    let (_service, server, client) = start(3600).await;
+    let is_named = async || client.get("/_entangle/v1/status").send().await.text().contains("bkt refuses writes");
+    set_default(&client, "/bkt", "red").await.expect_status(200);
+    client.delete(&format!("{KEYS}/red")).send().await.expect_status(204);
+    until(async || is_named().await).await;
+    set_default(&client, "/bkt", "blue").await.expect_status(200);
+    until(async || !is_named().await).await;
+    register(&client, "blue", &json!({ "replace": true, "buckets": ["other"] })).await.expect_status(200);
+    until(async || is_named().await).await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unusable_key_stops_only_its_own_objects() {
     let (service, server, client) = start(1).await;
     expect_key(client.put("/bkt/own").header(ASK, "AES256").body("x"), "").await;

@@ -10,10 +10,12 @@
 //! | `groups.rs` | those of the other groups, and of the cluster |
 //! | `permit.rs` | whether a member may be stopped |
 //! | `moves.rs` | what restores and moves have left for an administrator |
+//! | `default_keys.rs` | the buckets that cannot use their default KMS key |
 //! | `runbooks.rs` | the page of the manual for each problem |
 //! | `survey.rs` | whether the group can give or take a bucket |
 //! | `guards.rs` | whether a drain or a replacement lowers a figure for good |
 
+mod default_keys;
 pub(crate) mod groups;
 pub(crate) mod guards;
 mod moves;

@@ -65,6 +65,8 @@ pub(super) struct Facts {
     vaults: Arc<Vaults>,
     report: Report,
     move_problems: Vec<Problem>,
+    /// Only in the root, which has the settings of all buckets.
+    default_key_problem: Option<Problem>,
 }
 
 impl Facts {
@@ -77,6 +79,7 @@ impl Facts {
             vaults: group.blobs.vaults()?,
             report: report.unwrap_or_default(),
             move_problems: group.state.read_shared(super::moves::problems)?,
+            default_key_problem: if group.cluster.is_root() { group.state.read_shared(super::default_keys::problem)? } else { None },
         })
     }
 
@@ -253,7 +256,7 @@ impl Facts {
             let (all, first) = (names.join(", "), &names[0]);
             format!("the KMS key {key} is {state} at {all} (`entangle kms list --node {first}` shows why)")
         });
-        texts.map(|text| runbooks::UNUSABLE_KMS_KEY.problem(Degraded, text)).collect()
+        texts.map(|text| runbooks::UNUSABLE_KMS_KEY.problem(Degraded, text)).chain(self.default_key_problem.clone()).collect()
     }
 
     /// The errors stay out of these texts, because they may name buckets and files.
