@@ -71,7 +71,8 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
     let (runtime, mut progress, asked) = (tokio::runtime::Handle::current(), Progress::new(&console), wanted.clone());
     let restore = move || {
         let mut report = |step| show(&mut progress, &step);
-        let restored = server::cluster::restore(&repository, &asked, token.as_ref(), has_seal_key, &runtime, &mut report);
+        let restored =
+            server::cluster::restore(&repository, &asked, token.as_ref(), has_seal_key, &runtime, &mut report);
         restored.map_err(|error| failure(&error, &asked.data, token.as_ref().zip(join.as_ref())))
     };
     let restored = blocking(restore).await??;

@@ -36,7 +36,8 @@ pub fn restore(
     if let Some(token) = token {
         let group = GroupId(runtime.block_on(repository.summary(wanted.backup.as_deref()))?.group);
         check_token(group, Some(token))?;
-        wanted.replica_above = wanted.replica_above.max(runtime.block_on(highest_replica(token, &wanted, group, seal))?);
+        wanted.replica_above =
+            wanted.replica_above.max(runtime.block_on(highest_replica(token, &wanted, group, seal))?);
     }
     let (keys, clock) = (&wanted.keys, Clock::system());
     let mut prepared =
@@ -77,7 +78,12 @@ fn check_token(restored: GroupId, token: Option<&Token>) -> Result<(), ClusterEr
 }
 
 /// The highest replica number that the running groups know of `group`. Asking for a used number leaves the token unspent.
-async fn highest_replica(token: &Token, wanted: &Restore, group: GroupId, seal: Option<&str>) -> Result<u32, ClusterError> {
+async fn highest_replica(
+    token: &Token,
+    wanted: &Restore,
+    group: GroupId,
+    seal: Option<&str>,
+) -> Result<u32, ClusterError> {
     let highest = match ask(token, wanted, group.first_replica(), seal).await {
         Err(JoinError::Refused(refusal)) if refusal.kind == RefusalKind::NumberUsed => refusal.reason.parse().ok(),
         Err(error) => return Err(error.into()),
@@ -111,7 +117,12 @@ async fn take_authority(
     Ok((welcome.origin, welcome.first_start))
 }
 
-async fn ask(token: &Token, wanted: &Restore, replica: ReplicaId, seal: Option<&str>) -> Result<identity::Welcome, JoinError> {
+async fn ask(
+    token: &Token,
+    wanted: &Restore,
+    replica: ReplicaId,
+    seal: Option<&str>,
+) -> Result<identity::Welcome, JoinError> {
     let introduction = Introduction {
         // The restored state has the signing key, and the node reports it to the root.
         key: [0; 32],

@@ -1,5 +1,6 @@
 //! A group with plain keys beside a sealed root.
 
+use testkit::ports::free_address;
 use testkit::wait::blocking;
 
 use super::{back_up, done, filled, save_token, words};
@@ -22,7 +23,8 @@ async fn a_plain_group_beside_a_sealed_one_is_degraded_and_is_restored_only_on_r
     });
 
     cluster.kill("eu-1");
-    let line = words("restore --from repository --key-file backup.key --data new --group eu --region eu-region --join @token");
+    let text = format!("restore --from repository --key-file backup.key --data new --mesh {}", free_address());
+    let line = [words(&text), words("--group eu --region eu-region --join @token")].concat();
     let refused = cluster.place.run(&line);
     assert!(refused.code == 1 && refused.err.contains("ENTANGLE_SEAL_KEY=off"), "{refused:?}");
     assert!(!cluster.place.path("new-keys/cluster.key").exists());

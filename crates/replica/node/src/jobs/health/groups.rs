@@ -148,5 +148,12 @@ async fn ask(group: &Group, other: &GroupInfo) -> Result<Vec<GroupVerdict>, Fail
 fn unmeasured(id: GroupId, name: &str, problem: Problem) -> GroupVerdict {
     let state = problem.state;
     let tolerates = (state == HealthState::Unavailable).then_some(Tolerance::NOTHING);
-    GroupVerdict { id: id.0, name: name.to_owned(), state, tolerates, problems: vec![problem.into_text()], sealed: None }
+    GroupVerdict {
+        id: id.0,
+        name: name.to_owned(),
+        state,
+        tolerates,
+        problems: vec![problem.into_text()],
+        sealed: None,
+    }
 }

@@ -79,7 +79,11 @@ impl Facts {
             vaults: group.blobs.vaults()?,
             report: report.unwrap_or_default(),
             move_problems: group.state.read_shared(super::moves::problems)?,
-            default_key_problem: if group.cluster.is_root() { group.state.read_shared(super::default_keys::problem)? } else { None },
+            default_key_problem: if group.cluster.is_root() {
+                group.state.read_shared(super::default_keys::problem)?
+            } else {
+                None
+            },
         })
     }
 
@@ -256,7 +260,10 @@ impl Facts {
             let (all, first) = (names.join(", "), &names[0]);
             format!("the KMS key {key} is {state} at {all} (`entangle kms list --node {first}` shows why)")
         });
-        texts.map(|text| runbooks::UNUSABLE_KMS_KEY.problem(Degraded, text)).chain(self.default_key_problem.clone()).collect()
+        texts
+            .map(|text| runbooks::UNUSABLE_KMS_KEY.problem(Degraded, text))
+            .chain(self.default_key_problem.clone())
+            .collect()
     }
 
     /// The errors stay out of these texts, because they may name buckets and files.
