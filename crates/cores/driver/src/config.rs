@@ -73,7 +73,7 @@ pub struct Timers {
     pub grace_ns: u64,
     /// How long a journal flush may be outstanding before the replica counts as stalled.
     pub stall_ns: u64,
-    /// A delay up to this makes no member slow. Tests on a loaded machine raise it.
+    /// A delay up to this makes no member slow and changes no rank. Tests on a loaded machine raise it.
     pub slow_margin_ns: u64,
     /// How much network time an echo commit must save. It takes one more flush and more records than the fast path.
     pub echo_margin_ns: u64,

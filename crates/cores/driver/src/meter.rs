@@ -158,6 +158,7 @@ impl Meter {
         }
         let penalty_ns = SLOW_WEIGHT * peer.outlier.peak_ns(delay_ns);
         let excess_ns = self.usual_flush.excess_ns(flush_ns) + self.usual_lag.excess_ns(lag_ns);
+        let excess_ns = if delay_ns > context.timers.slow_margin_ns { excess_ns } else { 0 };
         Measure {
             condition: Condition::Healthy,
             response_ns: lag.base_ns.map(|base_ns| base_ns.saturating_add(delay_ns)),

@@ -120,6 +120,12 @@ impl Blobs {
     }
 
     fn response_time(&self, member: ReplicaId) -> Option<Duration> {
-        if member == self.replica { Some(Duration::ZERO) } else { self.links.response_time(member) }
+        if member == self.replica {
+            Some(Duration::ZERO)
+        } else if Duration::from_nanos(self.links.measure_of(member).delay_ns) < self.slow_margin() {
+            self.links.link_to(member)?.round_trip()
+        } else {
+            self.links.response_time(member)
+        }
     }
 }
