@@ -108,6 +108,8 @@ async fn a_vault_that_has_become_slow_is_replaced_by_copies_which_repair_removes
     create_bucket(&node, "photos").await;
     let clouds = code_over_three(&node, &[&node.config().keys]).await;
     put_next(&node, &mut objects).await;
+    // On a loaded machine the first write can be hedged too, and its late vault is avoided until it has the piece.
+    within(TIMEOUT, async || node.hedges().vaults.iter().all(|(_, is_lagging)| !is_lagging).then_some(())).await;
     clouds[1].state().rate = Some(8000);
     put_next(&node, &mut objects).await;
     assert!(node.hedges().writes.won > 0);

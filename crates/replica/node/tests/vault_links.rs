@@ -13,7 +13,9 @@ use crate::storage::{LEN, TIMEOUT, eager, reads_all};
 
 async fn start() -> (TempDir, Node, [Cloud; 3]) {
     let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(node::NodeConfig { storage: eager(), ..requests::config(&folder) }).unwrap();
+    // These tests are about the timeouts of vaults, which a hedge must not overtake.
+    let storage = node::StorageConfig { slow_margin: TIMEOUT, ..eager() };
+    let node = Node::start(node::NodeConfig { storage, ..requests::config(&folder) }).unwrap();
     create_bucket(&node, "photos").await;
     let clouds = code_over_three(&node, &[&node.config().keys]).await;
     (folder, node, clouds)

@@ -17,8 +17,9 @@ async fn prepare(cluster: &mut Groups, service: &KeyServer, nodes: &[&str]) {
         |(name, value): (&str, String)| format!("--kms-{}={value}", name["ENTANGLE_KMS_".len()..].to_lowercase());
     let flags: Vec<String> = service.environment().into_iter().map(flag).collect();
     for node in nodes {
-        // At least this member has no key service yet.
-        assert_ne!(cluster.run("root-1", &["kms", "add", "app", "--cache", "1s"]).code, 0);
+        // At least this member has no key service yet. The command only warns until a restarted root reaches the member.
+        let add = ["kms", "add", "app", "--cache", "1s"];
+        eventually(async || cluster.run("root-1", &add).provided(|ended| ended.code != 0)).await;
         cluster.stop(node);
         cluster.restart(node, &flags.iter().map(String::as_str).collect::<Vec<_>>()).await;
     }
@@ -55,7 +56,8 @@ async fn moves_forks_and_rollbacks_need_no_key_service() {
     }
     prepare(&mut cluster, &service, &["root-1", "eu-1"]).await;
     service.stop();
-    run(&cluster, "bucket move photos --location europe");
+    // The new group is degraded as soon as it has checked the key again.
+    run(&cluster, "bucket move photos --location europe --force");
     let client = cluster.client("eu-1");
     run(&cluster, "snapshot create s3://photos v1");
     call(&client, "DELETE /photos/10").await.ok();
