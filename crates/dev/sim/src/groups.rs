@@ -121,6 +121,7 @@ fn run_groups(arguments: &Arguments) -> Result<bool, String> {
             is_skewed: arguments.skew,
             has_batches: arguments.batches,
             is_narrow: arguments.narrow,
+            plot: arguments.plot,
             autopilot: arguments.autopilot,
             trace: arguments.trace,
             ..Options::new(seed, *nodes, *faults)
@@ -223,10 +224,16 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
         Some(group::Piloting::Hostile) => " --autopilot hostile",
         None => "",
     };
+    let plot = plot_flag(arguments.plot);
     eprintln!(
-        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{batches}{narrow}{reconfigs}{drift}{autopilot}",
+        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{batches}{narrow}{reconfigs}{drift}{autopilot}{plot}",
         failure.seed
     );
+}
+
+/// The argument that repeats a directed run.
+fn plot_flag(plot: Option<group::Plot>) -> String {
+    plot.map_or(String::new(), |plot| format!(" --plot {plot:?}").to_lowercase())
 }
 
 /// Looks for every rule that can be taken out, `--seeds` seeds each; with `--mutant`, for that one.
@@ -255,8 +262,10 @@ fn hunt(name: &str, arguments: &Arguments, catch: impl FnOnce() -> Option<(Optio
         Some((options, violation)) => {
             let reason: String = violation.reason.replace('\n', " ").chars().take(100).collect();
             let (nodes, faults, seed) = (options.nodes, options.faults, options.seed);
-            let check = violation.check;
-            println!("{name:28} caught by {check:16} n = {nodes} f = {faults} seed {seed} ({seconds:.1} s): {reason}");
+            let (check, plot) = (violation.check, plot_flag(options.plot));
+            println!(
+                "{name:28} caught by {check:16} n = {nodes} f = {faults} seed {seed}{plot} ({seconds:.1} s): {reason}"
+            );
             true
         }
         None => {

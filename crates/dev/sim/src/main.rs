@@ -66,6 +66,9 @@ struct Arguments {
     /// Of a group: links have a bandwidth, members a limited CPU, and many clients write large objects.
     #[arg(long)]
     narrow: bool,
+    /// Of a group: the only faults are sieges of a lease holder that follow this plot.
+    #[arg(long, value_enum, conflicts_with_all = ["calm", "autopilot"])]
+    plot: Option<sim::group::Plot>,
     /// Of a group: runs an autopilot, which chooses lease holders and homes.
     #[arg(long, value_enum)]
     autopilot: Option<sim::group::Piloting>,

@@ -2,7 +2,10 @@
 //! wrong order.
 
 use dace::Mutant;
-use sim::group::{Coverage, Defect, Drift, Options, catch, catch_defect, catch_drift, run};
+use sim::group::{Coverage, Defect, Drift, Options, Plot, catch, catch_defect, catch_drift, run};
+
+/// These searches use directed runs, so one of the first few seeds succeeds, even after a change shifts the random choices.
+const SEEDS: core::ops::Range<u64> = 0..100;
 
 #[test]
 fn leases_hold_and_are_used() {
@@ -21,9 +24,22 @@ fn leases_hold_and_are_used() {
     );
 }
 
+/// A search skips a seed that also fails without its mutant, so it would not report such a failure.
+#[test]
+fn directed_runs_hold() {
+    for plot in [Plot::Slow, Plot::Fresh, Plot::Grown, Plot::Excepted, Plot::Unaware, Plot::Attached, Plot::Executed] {
+        for seed in 0..3 {
+            match run(Options { plot: Some(plot), ..Options::new(seed, 3, 1) }) {
+                Ok(report) => assert!(report.coverage.sieges > 0, "{plot:?}, seed {seed}"),
+                Err(failure) => panic!("{plot:?}, seed {seed}: {:?}", failure.violation),
+            }
+        }
+    }
+}
+
 #[test]
 fn a_clock_beyond_the_bound_is_noticed() {
-    let (options, violation) = catch_drift(&[(3, 1)], 1014..1200).expect("a stale read under a lease that is over");
+    let (options, violation) = catch_drift(&[(3, 1)], SEEDS).expect("a stale read under a lease that is over");
     assert_eq!(violation.check, "serializability", "seed {}: {violation:?}", options.seed);
     assert_eq!(options.drift, Drift::Beyond);
     let again = run(options).expect_err("the same seed is the same run");
@@ -32,25 +48,20 @@ fn a_clock_beyond_the_bound_is_noticed() {
 
 #[test]
 fn defects_of_readers_are_caught() {
-    for (defect, seeds) in READERS {
-        let Some((options, violation)) = catch_defect(defect, &[(3, 1)], seeds) else {
+    for defect in READERS {
+        let Some((options, violation)) = catch_defect(defect, &[(3, 1)], SEEDS) else {
             panic!("{defect} survives");
         };
         assert!(defect.shows_as().contains(&violation.check), "{defect} in seed {}: {violation:?}", options.seed);
     }
 }
 
-/// Where to look for each. The first seed of a range shows it; the others are for when a change shifts the random choices.
-const READERS: [(Defect, core::ops::Range<u64>); 4] = [
-    (Defect::PublishesLate, 1010..1200),
-    (Defect::DeadlineLookedAtOnce, 20_656..22_500),
-    (Defect::ReadsExceptions, 1057..3000),
-    (Defect::ListsAcrossExceptions, 1057..3000),
-];
+const READERS: [Defect; 4] =
+    [Defect::PublishesLate, Defect::DeadlineLookedAtOnce, Defect::ReadsExceptions, Defect::ListsAcrossExceptions];
 
 #[test]
 fn a_renewal_that_extends_another_set_is_caught() {
-    let (options, violation) = catch(Mutant::RenewsAnySet, &[(3, 1)], 1037..2000).expect("a stale read");
+    let (options, violation) = catch(Mutant::RenewsAnySet, &[(3, 1)], SEEDS).expect("a stale read");
     assert_eq!(violation.check, "serializability", "seed {}: {violation:?}", options.seed);
 }
 

@@ -70,18 +70,13 @@ fn rules_of_reconfiguration_are_missed() {
     }
 }
 
-/// Those about leases show as stale reads, in sieges in which the epoch ends under one. The first seed of each shows it as things
-/// are; the others are there for when chance falls otherwise.
+/// Those about leases show as stale reads, in sieges in which the epoch ends under one. The runs are directed, so few seeds
+/// are needed.
 #[test]
 fn rules_about_leases_in_reconfigurations_are_missed() {
-    let rules = [
-        (Mutant::ReconfigInNoZone, 20_050),
-        (Mutant::LeasedReadAfterSeal, 20_332),
-        (Mutant::LeaseOutlivesEpoch, 20_017),
-    ];
-    for (mutant, seed) in rules {
-        let Some((options, violation)) = catch(mutant, &[(3, 1)], seed..seed + 400) else {
-            panic!("{mutant} survives 400 seeds");
+    for mutant in [Mutant::ReconfigInNoZone, Mutant::LeasedReadAfterSeal, Mutant::LeaseOutlivesEpoch] {
+        let Some((options, violation)) = catch(mutant, &[(3, 1)], 0..100) else {
+            panic!("{mutant} survives 100 seeds");
         };
         assert_eq!(violation.check, "serializability", "{mutant} in seed {}: {violation:?}", options.seed);
     }

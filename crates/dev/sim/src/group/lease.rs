@@ -90,7 +90,7 @@ impl Leases {
         let zones = zones.into_iter().map(|zone| Zone(Bytes::from_static(ZONES[zone].as_bytes()))).collect();
         let mut exceptions = Random::new(options.seed, "group lease exceptions");
         let has_exceptions = exceptions.one_in(2) && options.autopilot.is_none() && !options.is_calm;
-        Self {
+        let leases = Self {
             excepted: vec![Vec::new(); nodes],
             exceptions: has_exceptions.then_some(exceptions),
             is_on,
@@ -112,6 +112,21 @@ impl Leases {
             slow: (drift == Drift::Beyond).then(|| random.index(options.nodes)),
             wanted: vec![BTreeSet::new(); nodes],
             random,
+        };
+        if options.plot.is_some() { leases.directed(trip) } else { leases }
+    }
+
+    /// One siege follows the other, in a bucket that always exists, and a term is long enough for a whole plot.
+    fn directed(self, trip: u64) -> Self {
+        Self {
+            is_on: true,
+            timing: LeaseTiming { term_ns: 30 * trip, ..self.timing },
+            zones: vec![Zone(format!("{}/", client::STABLE_BUCKET).into())],
+            exceptions: None,
+            gap: 4 * trip,
+            sieges: 8,
+            readers: 1,
+            ..self
         }
     }
 

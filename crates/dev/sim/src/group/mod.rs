@@ -49,6 +49,7 @@ pub use clock_scene::{ClockScene, SceneWrite};
 pub use coverage::Coverage;
 pub use defect::Defect;
 pub use holder_scene::HolderScene;
+pub use siege::Plot;
 
 /// How far clocks go astray where there are leases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -89,6 +90,8 @@ pub struct Options {
     pub drift: Drift,
     /// There are leases whatever the seed says: else in half of the runs.
     pub is_leased: bool,
+    /// Directs the run: all its faults are sieges with this plot, in a world that suits them. It implies leases.
+    pub plot: Option<Plot>,
     /// The autopilot, if one runs. It implies leases.
     pub autopilot: Option<Piloting>,
     /// Whether the group changes; `None`: the seed decides.
@@ -117,6 +120,7 @@ impl Options {
             defect: None,
             drift: Drift::Within,
             is_leased: false,
+            plot: None,
             autopilot: None,
             is_reconfigured: None,
             is_skewed: false,
@@ -164,11 +168,21 @@ pub fn catch(
     groups: &[(usize, usize)],
     seeds: core::ops::Range<u64>,
 ) -> Option<(Options, Violation)> {
-    // Rules of leases in reconfigurations need both.
-    let of_both = [dace::Mutant::LeasedReadAfterSeal, dace::Mutant::LeaseOutlivesEpoch, dace::Mutant::ReconfigInNoZone];
-    let is_leased = dace::Mutant::OF_LEASES.contains(&mutant) || of_both.contains(&mutant);
+    let plot = match mutant {
+        dace::Mutant::RenewsAnySet => Some(Plot::Grown),
+        dace::Mutant::ReconfigInNoZone => Some(Plot::Unaware),
+        dace::Mutant::LeasedReadAfterSeal => Some(Plot::Attached),
+        dace::Mutant::LeaseOutlivesEpoch => Some(Plot::Executed),
+        _ => None,
+    };
+    let is_leased = dace::Mutant::OF_LEASES.contains(&mutant);
     let is_reconfigured = dace::Mutant::OF_RECONFIG.contains(&mutant);
-    first_caught((is_leased, is_reconfigured), |options| Options { mutant: Some(mutant), ..options }, groups, seeds)
+    first_caught(
+        (is_leased, is_reconfigured, plot),
+        |options| Options { mutant: Some(mutant), ..options },
+        groups,
+        seeds,
+    )
 }
 
 /// The same for a rule of execution.
@@ -179,25 +193,31 @@ pub fn catch_defect(
     seeds: core::ops::Range<u64>,
 ) -> Option<(Options, Violation)> {
     let is_leased = Defect::OF_READERS.contains(&defect);
-    let kind = (is_leased, defect.is_of_epochs());
+    let plot = match defect {
+        Defect::DeadlineLookedAtOnce => Some(Plot::Attached),
+        Defect::ReadsExceptions | Defect::ListsAcrossExceptions => Some(Plot::Excepted),
+        Defect::PublishesLate => Some(Plot::Fresh),
+        _ => None,
+    };
+    let kind = (is_leased, defect.is_of_epochs(), plot);
     first_caught(kind, |options| Options { defect: Some(defect), ..options }, groups, seeds)
 }
 
 /// The same for clocks that run beyond the bound on which leases rest.
 #[must_use]
 pub fn catch_drift(groups: &[(usize, usize)], seeds: core::ops::Range<u64>) -> Option<(Options, Violation)> {
-    first_caught((true, false), |options| Options { drift: Drift::Beyond, ..options }, groups, seeds)
+    first_caught((true, false, Some(Plot::Slow)), |options| Options { drift: Drift::Beyond, ..options }, groups, seeds)
 }
 
 fn first_caught(
-    (is_leased, is_reconfigured): (bool, bool),
+    (is_leased, is_reconfigured, plot): (bool, bool, Option<Plot>),
     spoil: impl Fn(Options) -> Options,
     groups: &[(usize, usize)],
     seeds: core::ops::Range<u64>,
 ) -> Option<(Options, Violation)> {
     seeds.zip(groups.iter().cycle()).find_map(|(seed, (nodes, faults))| {
         let is_reconfigured = Some(is_reconfigured);
-        let right = Options { is_leased, is_reconfigured, ..Options::new(seed, *nodes, *faults) };
+        let right = Options { is_leased, plot, is_reconfigured, ..Options::new(seed, *nodes, *faults) };
         let spoilt = spoil(right);
         let failure = run(spoilt).err()?;
         run(right).is_ok().then_some((spoilt, failure.violation))

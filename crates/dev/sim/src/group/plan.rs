@@ -3,6 +3,7 @@
 
 use driver::Timers;
 
+use super::Options;
 use super::queue::MS;
 use crate::latency::Regions;
 use crate::random::Random;
@@ -121,12 +122,17 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// The plan of a seed.
-    pub(crate) fn new(seed: u64, nodes: usize, is_calm: bool) -> Self {
+    pub(crate) fn new(options: &Options, nodes: usize) -> Self {
+        let Options { seed, is_calm, plot, .. } = *options;
         let mut random = Random::new(seed, "group plan");
         let drawn = delays(&mut random, nodes);
-        let measured = regions(seed, nodes);
+        let measured = regions(seed, nodes).filter(|_| plot.is_none());
         let is_earthly = measured.is_some();
-        let delays = measured.unwrap_or(drawn);
+        let mut delays = measured.unwrap_or(drawn);
+        if plot.is_some() {
+            // A term is a multiple of the round trip, and must be long enough to suspect the holder and go on without it.
+            delays.iter_mut().flatten().for_each(|delay| *delay = 30 * MS + *delay / 8);
+        }
         let longest = delays.iter().flatten().copied().max().unwrap_or(MS);
         let base = longest.max(2 * MS);
         let flush_least = *random.pick(&[MS / 10, MS / 2, MS]);
@@ -140,7 +146,7 @@ impl Plan {
         // In some runs nobody waits for anybody: recoveries meet commits, and one another, all the time.
         let is_hasty = random.one_in(3);
         let haste = |usual: u64| if is_hasty { usual / 8 + MS / 10 } else { usual };
-        Self {
+        let plan = Self {
             jitter: *random.pick(&[0, 50, 300, 2000, 20_000]),
             loss: *random.pick(&[0, 0, 20, 200]),
             doubling: *random.pick(&[0, 20, 200]),
@@ -168,6 +174,22 @@ impl Plan {
             delays,
             is_earthly,
             faults: weights,
+        };
+        if plot.is_some() { plan.directed() } else { plan }
+    }
+
+    /// Removes what would disturb a plot.
+    fn directed(self) -> Self {
+        Self {
+            jitter: self.jitter.min(50),
+            loss: 0,
+            give_up: self.calm_give_up,
+            recover: self.calm_recover,
+            round_trip_factor: 1,
+            operations: 10,
+            storm: 2 * self.storm,
+            faults: [0; Fault::ALL.len()],
+            ..self
         }
     }
 }

@@ -14,6 +14,7 @@ use super::check::{Ask, Checked, ensure};
 use super::event::Event;
 use super::machine::{Fate, Life};
 use super::plan::Plan;
+use super::siege::Plot;
 use super::world::{EPOCH, Phase, World};
 use crate::random::Random;
 
@@ -98,8 +99,9 @@ impl Reconfigs {
     pub(crate) fn new(options: &Options) -> Self {
         let mut random = Random::new(options.seed, "group reconfigs");
         let is_drawn = random.one_in(3);
-        let is_on = options.is_reconfigured.unwrap_or(is_drawn && options.nodes > 2);
-        let spares = if !is_on { 0 } else { if options.nodes <= 3 { 3 } else { 2 } };
+        let is_on = options.is_reconfigured.unwrap_or(is_drawn && options.nodes > 2)
+            || options.plot.is_some_and(Plot::is_turnover);
+        let spares = if !is_on || options.plot.is_some() { 0 } else { if options.nodes <= 3 { 3 } else { 2 } };
         let usual = [4, 3, 5, 2, 1];
         let weights = usual.map(|weight| if random.one_in(4) { 0 } else { weight * (1 + random.below(3)) });
         let members = (1..=options.nodes).map(|number| ReplicaId(u32::try_from(number).expect("few replicas")));
@@ -113,12 +115,14 @@ impl Reconfigs {
         let recent = if is_narrow { dace::LOGIC_WITH_WIDE_SLOTS - 1 } else { catalog::LOGIC_VERSION };
         let newer = if is_before_echo { dace::LOGIC_WITH_ECHO - 1 } else { recent };
         let logic = if is_oldest { 1 } else { newer };
+        let logic = if options.plot.is_some() { catalog::LOGIC_VERSION } else { logic };
         let first = Membership { epoch: EPOCH, members: members.collect(), f, logic, entry: None };
-        let traps = if options.is_calm { 0 } else { *random.pick(&[0, 1, 3]) };
+        let traps = if options.is_calm || options.plot.is_some() { 0 } else { *random.pick(&[0, 1, 3]) };
         Self {
             is_on,
             spares,
-            left: 2 + random.below(5),
+            // In a directed run, only the plot changes the group.
+            left: if options.plot.is_some() { 0 } else { 2 + random.below(5) },
             gap: 0,
             weights,
             twins: *random.pick(&[0, 2, 4]),

@@ -28,8 +28,8 @@ pub(super) const CALMS_MAX: u64 = 160;
 const AGE_MAX: u64 = 400;
 
 /// What a siege is about.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Plot {
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Plot {
     /// Links go down and up.
     Links,
     /// The holder is cut off until behind the end of its lease, its clock as slow as it may be and the others' as fast.
@@ -170,6 +170,7 @@ impl World {
         let plot = *self.leases.random.pick(plots);
         let usual = (self.draw_set_plot().unwrap_or(plot), writer);
         let (plot, writer) = self.draw_turnover(at).unwrap_or(usual);
+        let plot = self.options.plot.unwrap_or(plot);
         if plot == Plot::Namesake && !self.is_term_long() {
             return Ok(());
         }
@@ -217,7 +218,7 @@ impl World {
             cuts,
         });
         self.queue.after(0, Event::Siege);
-        if self.leases.random.one_in(2) { self.want_zone(at, zone) } else { Ok(()) }
+        if self.leases.random.one_in(2) || self.options.plot.is_some() { self.want_zone(at, zone) } else { Ok(()) }
     }
 
     /// Whether sieges are to come yet before a storm may end.

@@ -70,7 +70,7 @@ impl World {
     pub(crate) fn new(options: Options) -> Self {
         let mut reconf = Reconfigs::new(&options);
         let nodes = options.nodes + reconf.spares;
-        let mut plan = Plan::new(options.seed, nodes, options.is_calm);
+        let mut plan = Plan::new(&options, nodes);
         let (mut mix, mut capacity) = (Mix::new(options.seed, nodes, options.has_batches), Capacity::unlimited(nodes));
         if options.is_narrow {
             (mix.has_large_bodies, capacity) = (true, Capacity::narrow(options.seed, nodes));
@@ -90,7 +90,7 @@ impl World {
             judge: Judge::new(nodes, options.faults),
             trace: Trace::new(options.trace),
             coverage: Coverage::default(),
-            losses: Losses::new(options.seed, options.is_calm),
+            losses: Losses::new(options.seed, options.is_calm || options.plot.is_some()),
             leases: Leases::new(&options, &plan, nodes),
             flight: Flight::new(&options),
             reconf,
