@@ -18,7 +18,7 @@ from support import rounds, stores, suite
 
 BUCKET, KEY, RATIO_MIN = "encrypted", "bench", 0.9
 ALGORITHMS = {"SSE-S3": "AES256", "SSE-KMS": "aws:kms"}
-# The operation, the size and the number of clients.
+# The operation, the size and the number of clients and of objects to read.
 LOADS = {f"{op.upper()} {size}": (op, size, clients) for size, clients in (("1KiB", 96), ("1MiB", 12)) for op in ("put", "get")}
 KEY_SERVICE = """if [ "$1" = wrap ]; then mode=-e; else mode=-d; fi
 exec openssl enc "$mode" -aes-256-cbc -pbkdf2 -pass "pass:$2"
@@ -48,10 +48,10 @@ def measure(name: str, options: argparse.Namespace) -> rounds.Figures:
     figures: rounds.Figures = {"failed": 0}
     with rounds.local_cluster(WithKeyService, saturation.NODES, options.folder) as store:
         create_bucket(store, ALGORITHMS[name])
-        command = ["bench", "--json", "--bucket", BUCKET, "--objects", 100, "--warm-up", 1, "--seconds", options.seconds]
+        command = ["bench", "--json", "--bucket", BUCKET, "--warm-up", 1, "--seconds", options.seconds]
         command += [f"--at=here={store.cluster.url(node)}" for node in store.cluster.processes]
         for row, (op, size, clients) in LOADS.items():
-            report = json.loads(store.ask(*command, "--op", op, "--size", size, "--clients", clients))["bench"]
+            report = json.loads(store.ask(*command, "--op", op, "--size", size, "--clients", clients, "--objects", clients))["bench"]
             figures[row] = report["per_second"]
             figures["failed"] += sum(report["errors"].values())
     return figures
