@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -21,6 +21,8 @@ use crate::{Endpoint, Error};
 const HEADERS_MAX: usize = 160;
 /// Idle connections that are kept; further ones are closed.
 const IDLE_MAX: usize = 256;
+/// A node closes an idle connection after 60 s. A request that crosses the close fails, so older connections are not used.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -31,7 +33,8 @@ pub(crate) type Connection = SendRequest<Full<Bytes>>;
 pub(crate) struct Pool {
     endpoint: Endpoint,
     tls: Option<Arc<ClientConfig>>,
-    idle: Mutex<Vec<Connection>>,
+    /// Each with the time at which it expires.
+    idle: Mutex<Vec<(Connection, Instant)>>,
 }
 
 impl Pool {
@@ -48,8 +51,8 @@ impl Pool {
     /// An idle connection that still looks alive: the one used last.
     pub(crate) fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
-        while let Some(connection) = idle.pop() {
-            if connection.is_ready() {
+        while let Some((connection, expiry)) = idle.pop() {
+            if connection.is_ready() && Instant::now() < expiry {
                 return Some(connection);
             }
         }
@@ -60,7 +63,7 @@ impl Pool {
     pub(crate) fn put_back(&self, connection: Connection) {
         let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX && !connection.is_closed() {
-            idle.push(connection);
+            idle.push((connection, Instant::now() + IDLE_TIMEOUT));
         }
     }
 
@@ -102,5 +105,23 @@ impl Pool {
             let _ = driver.await;
         });
         Ok(sender)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_expired_connection_is_not_reused() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let pool = Pool::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap(), None);
+        let mut connection: Connection = pool.dial().await.unwrap();
+        connection.ready().await.unwrap();
+        pool.put_back(connection);
+        pool.put_back(pool.take_idle().unwrap());
+        pool.idle.lock()[0].1 = Instant::now();
+        assert!(pool.take_idle().is_none());
     }
 }
