@@ -162,7 +162,7 @@ impl Blobs {
             read.map_err(|error| *failure.lock() = Some(error)).ok()
         };
         let elsewhere = async {
-            // After an error the caller goes on, with the cache and with the repair of a damaged copy.
+            // After an error the caller continues with the cache and with the repair of a damaged copy.
             let has_failed = failure.lock().is_some();
             if has_failed { None } else { self.fetch(chunk, None, whereabouts).await.ok() }
         };

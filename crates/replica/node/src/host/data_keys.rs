@@ -205,7 +205,7 @@ impl DataKeys {
         Ok(DataKey(Zeroizing::new(key)))
     }
 
-    /// Whoever disabled such a key to revoke objects would also keep the node from starting.
+    /// Disabling such a key to revoke objects would also keep the node from starting.
     async fn refuse_sealing_key(&self, scope: &Scope) -> Result<(), KeyError> {
         let Some(directory) = self.keys_directory.clone() else { return Ok(()) };
         match blocking(move || Record::read(&directory)).await {
