@@ -195,6 +195,12 @@ pub fn rotation_order(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadErr
     Ok(row::<RotationRow>(state, &key::rotation())?.map(|row| row.order))
 }
 
+/// When the newest rotation began, if it is complete and has recorded that. Nodes that joined later may have its keys.
+pub fn complete_rotation_start(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
+    let newest = row::<RotationRow>(state, &key::rotation())?;
+    Ok(newest.filter(|row| row.rotation.stage == types::identity::RotationStage::Done).and_then(|row| row.began))
+}
+
 /// What became of a request, as the retry window has it: see [`Recollection`]. An empty key asks for what was done with the bucket
 /// itself.
 pub fn recollect(

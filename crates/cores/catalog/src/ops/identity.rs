@@ -16,6 +16,7 @@ use types::{Outcome, Refusal};
 use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::context::{Run, Stop};
 use crate::draft::Draft;
+use crate::logic::LOGIC_WITH_SEALED_KEYS;
 use crate::query;
 use crate::rows::{AccessKeyRow, KmsKeyRow, RoleRow, RotationRow, key};
 
@@ -139,13 +140,17 @@ fn put_kms_key(run: &mut Run<'_>, put: &KmsKey) -> Result<(), Stop> {
 /// A new rotation may replace one whose keys no member uses yet, because the only copy of those keys may be lost.
 fn rotate(run: &mut Run<'_>, next: Rotation) -> Result<(), Stop> {
     use RotationStage::{Active, Done, Prepared};
-    let may_follow = match query::rotation(&run.draft)? {
+    let last = run.draft.row::<RotationRow>(&key::rotation())?;
+    let may_follow = match last.as_ref().map(|row| row.rotation) {
         None => next.stage == Prepared,
         Some(before) if before.commitment != next.commitment => next.stage == Prepared && before.stage != Active,
         Some(before) => before == next || matches!((before.stage, next.stage), (Prepared, Active) | (Active, Done)),
     };
     ensure(may_follow, "another key rotation is in progress")?;
-    run.draft.put_row(key::rotation(), &RotationRow { order: run.order(0), rotation: next });
+    let order = run.order(0);
+    let began = if next.stage == Prepared { Some(order) } else { last.and_then(|row| row.began) };
+    let began = began.filter(|_| run.command.logic >= LOGIC_WITH_SEALED_KEYS);
+    run.draft.put_row(key::rotation(), &RotationRow { order, rotation: next, began });
     Ok(())
 }
 

@@ -104,4 +104,7 @@ pub struct RotationRow {
     /// The rotation.
     #[n(1)]
     pub rotation: Rotation,
+    /// The command that prepared it, if that was at cluster version 8 or later.
+    #[n(2)]
+    pub began: Option<OrderKey>,
 }

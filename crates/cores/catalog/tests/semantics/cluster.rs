@@ -3,7 +3,7 @@
 use catalog::query;
 use types::command::{AdmitNode, BeginEpoch, Genesis, Member, PutNode};
 use types::fact::{FactKind, FactOutcome};
-use types::identity::{IdentityChange, Role, TrustedClaim, WebIdentity};
+use types::identity::{IdentityChange, Role, Rotation, RotationStage, TrustedClaim, WebIdentity};
 use types::{ClusterId, Command, Op, Outcome, Refusal, ReplicaId};
 
 use crate::common::World;
@@ -68,6 +68,21 @@ fn no_fact_tells_a_secret_not_even_a_sealed_one() {
     let fact = &world.last.as_ref().unwrap().facts[0];
     assert_eq!((fact.kind, fact.bucket.as_str(), fact.key.as_str()), (FactKind::KeyPut, "", "one"));
     assert_eq!(fact.detail.configuration, None);
+}
+
+#[test]
+fn a_complete_rotation_counts_from_its_first_stage() {
+    for logic in [7, 8] {
+        let (mut world, mut first) = (World::empty(), None);
+        world.logic = logic;
+        for stage in [RotationStage::Prepared, RotationStage::Active, RotationStage::Done] {
+            assert_eq!(query::complete_rotation_start(&world.state).unwrap(), None);
+            let change = IdentityChange::Rotate(Rotation { commitment: [1; 32], stage });
+            assert_eq!(world.run(Op::ChangeIdentity(Box::new(change))), Outcome::Done);
+            first = first.or(query::rotation_order(&world.state).unwrap());
+        }
+        assert_eq!(query::complete_rotation_start(&world.state).unwrap(), first.filter(|_| logic == 8));
+    }
 }
 
 fn admit(token: u8, identity: u8, label: &str) -> AdmitNode {

@@ -4,7 +4,6 @@ use async_recursion::async_recursion as boxed;
 use catalog::query;
 use kms::seal::{Policy, SealError};
 use types::ReplicaId;
-use types::identity::RotationStage;
 use types::state::ReadError;
 use types::versions::LOGIC_WITH_SEALED_KEYS;
 
@@ -37,14 +36,11 @@ impl Node {
         self.group().host.key_seal.check(self.config()).await
     }
 
-    /// The nodes that are not members and joined before the last complete key rotation, which gave them no new keys.
+    /// The nodes that are not members and joined before the last complete key rotation began, so that they lack its keys.
     pub fn locked_out_nodes(&self) -> Result<Vec<ReplicaId>, ReadError> {
-        let state = &self.group().state;
-        // In this order, a rotation that begins between the two reads does not count.
-        let rotated = state.read_shared(query::rotation_order)?;
-        let is_done = state.read_shared(query::rotation)?.is_some_and(|last| last.stage == RotationStage::Done);
+        let began = self.group().state.read_shared(query::complete_rotation_start)?;
         let (membership, nodes) = (self.membership(), self.nodes()?);
-        let earlier = nodes.iter().filter(|row| is_done && Some(row.order) < rotated);
+        let earlier = nodes.iter().filter(|row| Some(row.order) < began);
         Ok(earlier.map(|row| row.node.member.replica).filter(|node| !membership.has(*node)).collect())
     }
 
