@@ -24,7 +24,7 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
             request.cache_s = Some(u32::try_from(args.cache.as_secs()).unwrap_or(u32::MAX));
             let remote = Remote::open(&args.key.remote, environment)?;
             let key = remote.request(|api| api.put_kms_key(&args.key.name, &request)).await?;
-            Box::pin(check_members(&remote, &key.name, console)).await?;
+            Box::pin(check_members(&remote, &key.name)).await?;
             let text = format!(
                 "Registered the KMS key {} for {}.\nDisabling it in the key service ends reads within {}.",
                 escaped(&key.name),
@@ -51,23 +51,29 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
     })
 }
 
-/// Fails if a member cannot use the key. With a service that is bound to one machine, objects would be lost with that machine.
-async fn check_members(remote: &Remote, key: &str, console: Console) -> Result<(), Failure> {
-    let unchecked = |name: &str, failure: &Failure| {
-        console.remark(&format!("warning: the key was not checked at {}: {}", escaped(name), failure.sentence));
+/// Fails unless every member can use the key. With a service that is bound to one machine, objects would be lost with that machine.
+async fn check_members(remote: &Remote, key: &str) -> Result<(), Failure> {
+    let unchecked = |place: &str, failure: Failure| {
+        let sentence = format!(
+            "the KMS key {key} is registered, but was not checked at {} ({}). Run the command again before you write objects",
+            escaped(place),
+            failure.sentence
+        );
+        Failure::new(failure.exit, sentence)
     };
-    for group in remote.groups().await? {
+    for group in remote.groups().await.map_err(|failure| unchecked("the other members", failure))? {
         let listed = remote.for_group(group.id)?.request(|api| api.members()).await;
-        let Ok(listed) = listed.inspect_err(|failure| unchecked(&group.name, failure)) else { continue };
-        for node in listed.nodes.iter().filter(|node| listed.members.contains(&node.replica)) {
-            let checked = remote.at_replica(node.replica).request(|api| api.check_kms_key(key)).await;
-            if let Ok(checked) = checked.inspect_err(|failure| unchecked(&node.name, failure))
-                && let Some(error) = &checked.error
-            {
+        let listed = listed.map_err(|failure| unchecked(&format!("the group {}", group.name), failure))?;
+        for &replica in &listed.members {
+            let node = listed.nodes.iter().find(|node| node.replica == replica);
+            let name = node.map_or_else(|| format!("r{replica}"), |node| node.name.clone());
+            let checked = remote.at_replica(replica).request(|api| api.check_kms_key(key)).await;
+            let checked = checked.map_err(|failure| unchecked(&name, failure))?;
+            if let Some(error) = &checked.error {
                 return Err(Failure::failed(format!(
                     "the KMS key {key} is registered, but {} cannot use it: {}. Give all members the same key service \
                      before you write objects, or run `entangle kms remove {key}`",
-                    escaped(&node.name),
+                    escaped(&name),
                     escaped(error)
                 )));
             }

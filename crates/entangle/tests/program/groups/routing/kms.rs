@@ -1,50 +1,73 @@
 //! SSE-KMS objects in moves, forks, exports and backups.
 
-use client::Client;
+use client::{Client, Request};
 use testkit::kms::KeyServer;
-use testkit::wait::{ensure, eventually};
+use testkit::wait::eventually;
 
-use super::{call, request, send};
+use super::{Reply, call, request, send};
 use crate::groups::Groups;
 use crate::support::Ended;
 
 const KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+const ADD: &str = "kms add app --cache 1s";
 const LENS: [usize; 2] = [10, 300_000];
 
-/// Restarts all nodes with the key service, registers the key `app`, and writes objects with it to the bucket `photos`.
-async fn prepare(cluster: &mut Groups, service: &KeyServer, nodes: &[&str]) {
+/// Restarts a node with the key service.
+async fn configure(cluster: &mut Groups, service: &KeyServer, node: &str) {
     let flag =
         |(name, value): (&str, String)| format!("--kms-{}={value}", name["ENTANGLE_KMS_".len()..].to_lowercase());
     let flags: Vec<String> = service.environment().into_iter().map(flag).collect();
-    for node in nodes {
-        // At least this member has no key service yet. The command only warns until a restarted root reaches the member.
-        let add = ["kms", "add", "app", "--cache", "1s"];
-        eventually(async || cluster.run("root-1", &add).provided(|ended| ended.code != 0)).await;
-        cluster.stop(node);
-        cluster.restart(node, &flags.iter().map(String::as_str).collect::<Vec<_>>()).await;
-    }
-    eventually(async || cluster.run(nodes[nodes.len() - 1], &["kms", "add", "app", "--cache", "1s"]).succeeded()).await;
+    cluster.stop(node);
+    cluster.restart(node, &flags.iter().map(String::as_str).collect::<Vec<_>>()).await;
+}
+
+/// Registers the key `app`, and writes objects with it to the bucket `photos`.
+async fn prepare(cluster: &Groups) {
+    run(cluster, ADD).await;
     let client = cluster.client("root-1");
     for len in LENS {
-        let put = request(&format!("PUT /photos/{len}"), &[("x-amz-server-side-encryption", "aws:kms"), (KEY, "app")]);
-        send(&client, put.body("x".repeat(len))).await.ok();
+        let headers = [("x-amz-server-side-encryption", "aws:kms"), (KEY, "app")];
+        served(&client, || request(&format!("PUT /photos/{len}"), &headers).body("x".repeat(len))).await;
     }
+}
+
+/// Repeats a request after 503: a node remembers an outage for a moment, and groups reconnect after a restart.
+async fn served(client: &Client, build: impl Fn() -> Request) -> Reply {
+    eventually(async || {
+        let reply = send(client, build()).await;
+        if reply.status == 503 { Err(reply) } else { Ok(reply.ok()) }
+    })
+    .await
 }
 
 async fn expect_objects(client: &Client, bucket: &str) {
     for len in LENS {
-        // A node remembers an outage for a moment.
-        let reply = eventually(async || {
-            let reply = call(client, &format!("GET /{bucket}/{len}")).await;
-            if reply.status == 503 { Err(reply) } else { Ok(reply.ok()) }
-        })
-        .await;
+        let reply = served(client, || request(&format!("GET /{bucket}/{len}"), &[])).await;
         assert!(reply.header(KEY) == "app" && reply.text() == "x".repeat(len), "{bucket}/{len}");
     }
 }
 
-fn run(cluster: &Groups, line: &str) -> serde_json::Value {
-    cluster.json("root-1", &line.split(' ').collect::<Vec<_>>())
+/// Repeats a command while the cluster is unavailable.
+async fn run(cluster: &Groups, line: &str) {
+    let words: Vec<_> = line.split(' ').collect();
+    eventually(async || cluster.run("root-1", &words).provided(|ended| ended.code != 5)).await.succeeded().unwrap();
+}
+
+/// Repeats a command until it prints `text`, and returns its exit code.
+async fn until_printed(cluster: &Groups, line: &str, text: &str) -> i32 {
+    let words: Vec<_> = line.split(' ').collect();
+    let has_text = |ended: &Ended| ended.out.contains(text) || ended.err.contains(text);
+    eventually(async || cluster.run("root-1", &words).provided(has_text)).await.code
+}
+
+#[tokio::test]
+async fn adding_a_key_fails_while_a_member_cannot_be_asked() {
+    let (mut cluster, service) = (Groups::start(&[("root", 3)]).await, KeyServer::start());
+    for node in ["root-1", "root-2"] {
+        configure(&mut cluster, &service, node).await;
+    }
+    cluster.stop("root-3");
+    assert_eq!(until_printed(&cluster, ADD, "not checked at root-3").await, 5);
 }
 
 #[tokio::test]
@@ -54,15 +77,18 @@ async fn moves_forks_and_rollbacks_need_no_key_service() {
     for bucket in ["PUT /photos", "PUT /home"] {
         call(&cluster.client("root-1"), bucket).await.ok();
     }
-    prepare(&mut cluster, &service, &["root-1", "eu-1"]).await;
+    configure(&mut cluster, &service, "root-1").await;
+    assert_eq!(until_printed(&cluster, ADD, "eu-1 cannot use it").await, 1);
+    configure(&mut cluster, &service, "eu-1").await;
+    prepare(&cluster).await;
     service.stop();
     // The new group is degraded as soon as it has checked the key again.
-    run(&cluster, "bucket move photos --location europe --force");
+    run(&cluster, "bucket move photos --location europe --force").await;
     let client = cluster.client("eu-1");
-    run(&cluster, "snapshot create s3://photos v1");
-    call(&client, "DELETE /photos/10").await.ok();
-    run(&cluster, "snapshot rollback s3://photos v1 --yes --wait");
-    run(&cluster, "snapshot fork s3://photos v1 s3://trial");
+    run(&cluster, "snapshot create s3://photos v1").await;
+    served(&client, || request("DELETE /photos/10", &[])).await;
+    run(&cluster, "snapshot rollback s3://photos v1 --yes --wait").await;
+    run(&cluster, "snapshot fork s3://photos v1 s3://trial").await;
     service.resume();
     let gateway = cluster.gateway("root-1");
     let through = crate::support::client(gateway.endpoint(), Some(cluster.credentials()));
@@ -72,11 +98,7 @@ async fn moves_forks_and_rollbacks_need_no_key_service() {
         for len in LENS {
             let source = format!("{from}/{len}");
             let headers = [("x-amz-server-side-encryption", "aws:kms"), (KEY, "app"), ("x-amz-copy-source", &source)];
-            eventually(async || {
-                let reply = send(&client, request(&format!("PUT /{to}/{len}"), &headers)).await;
-                ensure(reply.status == 200, reply)
-            })
-            .await;
+            served(&client, || request(&format!("PUT /{to}/{len}"), &headers)).await;
         }
         expect_objects(&client, to).await;
     }
@@ -86,15 +108,17 @@ async fn moves_forks_and_rollbacks_need_no_key_service() {
 async fn backups_need_no_key_service_and_open_only_with_it() {
     let (mut cluster, service) = (Groups::start(&[("root", 1)]).await, KeyServer::start());
     call(&cluster.client("root-1"), "PUT /photos").await.ok();
-    prepare(&mut cluster, &service, &["root-1"]).await;
+    configure(&mut cluster, &service, "root-1").await;
+    prepare(&cluster).await;
     for line in ["create s3://photos v1", "seal s3://photos v1", "export s3://photos v1 export"] {
-        run(&cluster, &format!("snapshot {line}"));
+        run(&cluster, &format!("snapshot {line}")).await;
     }
     service.stop();
     std::fs::write(cluster.place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
-    run(&cluster, "scrub");
-    run(&cluster, "backup --to repository --key-file backup.key");
+    run(&cluster, "scrub").await;
+    run(&cluster, "backup --to repository --key-file backup.key").await;
     service.resume();
+    expect_objects(&cluster.client("root-1"), "photos").await;
     let restore = ["bucket", "restore", "s3://photos", "--from", "repository", "--key-file", "backup.key"];
     assert!(cluster.run("root-1", &restore).err.contains("ENTANGLE_KMS_"));
     let mut command = cluster.place.command(&restore);
