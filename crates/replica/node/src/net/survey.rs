@@ -1,5 +1,7 @@
 //! What a group tells the root before a move is planned (`docs/formats/moves.md`).
 
+use std::collections::BTreeMap;
+
 use minicbor::{Decode, Encode};
 use types::storage::Rule;
 
@@ -8,7 +10,7 @@ use super::health::GroupVerdict;
 /// The state of a group that is to give or to take buckets.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct Survey {
-    /// Its health.
+    /// Its health, apart from KMS keys.
     #[n(0)]
     pub health: GroupVerdict,
     /// The bytes that moves may still store on all its members together.
@@ -23,6 +25,9 @@ pub struct Survey {
     /// An estimate of the bytes of its ledger, with those that it has inherited.
     #[n(4)]
     pub ledger_len: u64,
+    /// The KMS keys that a member cannot use, each with `true` if no member can. Absent before release 0.5.0.
+    #[n(5)]
+    pub unusable_keys: Option<BTreeMap<String, bool>>,
 }
 
 /// How a group stores a bucket, or would store it.

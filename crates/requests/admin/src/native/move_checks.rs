@@ -31,6 +31,8 @@ struct Leg<'a> {
     /// What the source reports.
     stored: BucketSurvey,
     is_witnessed: bool,
+    /// The source's [`Survey::unusable_keys`].
+    unusable_keys: BTreeMap<String, bool>,
 }
 
 #[derive(Default)]
@@ -78,6 +80,7 @@ impl Findings {
         for (leg, stored) in legs.into_iter().zip(survey.buckets) {
             self.note_obstacle(leg.bucket, &survey.health.name, &stored);
             (leg.stored, leg.is_witnessed) = (stored, survey.has_witnesses);
+            leg.unusable_keys = survey.unusable_keys.clone().unwrap_or_default();
         }
     }
 
@@ -87,6 +90,14 @@ impl Findings {
             HealthState::Healthy => {}
             HealthState::Unknown => _ = self.warnings.insert(describe_health(survey)),
             _ => _ = self.objections.insert(describe_health(survey)),
+        }
+        // A move needs no KMS key, but must not make readable objects unreadable.
+        for key in survey.unusable_keys.iter().flat_map(BTreeMap::keys) {
+            if legs.iter().any(|leg| leg.unusable_keys.get(key) != Some(&true)) {
+                self.objections.insert(format!(
+                    "a member of the group {name} cannot use the KMS key {key}, so it could not read objects with that key"
+                ));
+            }
         }
         for (Leg { bucket, share, stored, is_witnessed, .. }, there) in legs.iter().copied().zip(&survey.buckets) {
             self.note_obstacle(bucket, name, there);
@@ -124,7 +135,15 @@ fn legs_of(journey: &Journey) -> Vec<Leg<'_>> {
     for (&(from, to), &count) in hashes.iter().filter(|((from, to), _)| from != to) {
         let held: u32 = hashes.iter().filter(|((source, _), _)| *source == from).map(|(_, count)| count).sum();
         let (share, stored) = (f64::from(count) / f64::from(held), BucketSurvey::default());
-        legs.push(Leg { bucket: &journey.bucket, from, to, share, stored, is_witnessed: false });
+        legs.push(Leg {
+            bucket: &journey.bucket,
+            from,
+            to,
+            share,
+            stored,
+            is_witnessed: false,
+            unusable_keys: BTreeMap::new(),
+        });
     }
     legs
 }

@@ -79,11 +79,15 @@ async fn moves_forks_and_rollbacks_need_no_key_service() {
     }
     configure(&mut cluster, &service, "root-1").await;
     assert_eq!(until_printed(&cluster, ADD, "eu-1 cannot use it").await, 1);
+    let dry_run = "bucket move photos --location europe --dry-run";
+    assert_ne!(until_printed(&cluster, dry_run, "cannot use the KMS key app").await, 0);
     configure(&mut cluster, &service, "eu-1").await;
     prepare(&cluster).await;
     service.stop();
-    // The new group is degraded as soon as it has checked the key again.
-    run(&cluster, "bucket move photos --location europe --force").await;
+    for node in ["root-1", "eu-1"] {
+        until_printed(&cluster, "status", &format!("app is unavailable at {node}")).await;
+    }
+    run(&cluster, "bucket move photos --location europe").await;
     let client = cluster.client("eu-1");
     run(&cluster, "snapshot create s3://photos v1").await;
     served(&client, || request("DELETE /photos/10", &[])).await;

@@ -23,9 +23,12 @@ pub(crate) async fn of(group: &Group, buckets: &[(String, Option<Rule>)]) -> Res
     let name = group.cluster.map().group(group.identity.group).map(|own| own.name.clone()).unwrap_or_default();
     let buckets = buckets.iter().map(|(bucket, rule)| of_bucket(group, &facts, bucket, rule.as_ref()));
     let archive = group.state.read(|rows| query::archive(rows)).map_err(WriteError::unreadable)?;
+    let unusable = facts.pulses.values().flat_map(|pulse| pulse.kms_faults.keys());
+    let fails_everywhere = |key: &str| facts.pulses.values().all(|pulse| pulse.kms_faults.contains_key(key));
     Ok(Survey {
+        unusable_keys: Some(unusable.map(|key| (key.clone(), fails_everywhere(key))).collect()),
         ledger_len: archive.bytes + group.ledger.head().size.saturating_sub(archive.end) * ENTRY_LEN_ESTIMATE,
-        health: verdict::of_own_group(group, name),
+        health: verdict::without_kms_keys(group, name),
         free_len: free_len(group, &facts.pulses).saturating_mul(facts.membership.members.len() as u64),
         has_witnesses: !group.host.config.cosigning.witnesses.is_empty(),
         buckets: buckets.collect::<Result<_, _>>().map_err(WriteError::unreadable)?,

@@ -25,12 +25,21 @@ use crate::net::repair::Report;
 pub(super) const PROBLEMS_MAX: usize = 20;
 
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
+    evaluate(group, name, Facts::kms_problems)
+}
+
+/// The verdict for a move or the handover of a ledger, which need no KMS key.
+pub(super) fn without_kms_keys(group: &Group, name: String) -> GroupVerdict {
+    evaluate(group, name, |_| Vec::new())
+}
+
+fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem>) -> GroupVerdict {
     let report = group.blobs.health.report.lock().clone();
     let pulses = pulse::recent(group);
     let sealed = pulses.values().any(|pulse| pulse.seal != SealState::Plain).then_some(true);
     let (mut problems, tolerates) = match Facts::read(group, pulses, report) {
         Ok(facts) => (
-            [facts.problems(group), facts.job_problems(), facts.kms_problems(), facts.seal_problems()].concat(),
+            [facts.problems(group), facts.job_problems(), kms_problems(&facts), facts.seal_problems()].concat(),
             facts.tolerance(),
         ),
         Err(error) => {
