@@ -42,7 +42,7 @@ pub use walk::{ObjectPlace, body_referenced, each_object, each_part, each_placem
 
 use core::ops::ControlFlow;
 
-use types::identity::Rotation;
+use types::identity::{Rotation, RotationStage};
 use types::kms::{KmsKey, is_key_name};
 use types::limits::{KEY_LEN_MAX, LIST_PAGE_MAX, ROLE_NAME_LEN_MAX};
 use types::state::{ReadError, StateRead, Table};
@@ -198,7 +198,7 @@ pub fn rotation_order(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadErr
 /// When the newest rotation began, if it is complete and has recorded that. Nodes that joined later may have its keys.
 pub fn complete_rotation_start(state: &dyn StateRead) -> Result<Option<OrderKey>, ReadError> {
     let newest = row::<RotationRow>(state, &key::rotation())?;
-    Ok(newest.filter(|row| row.rotation.stage == types::identity::RotationStage::Done).and_then(|row| row.began))
+    Ok(newest.filter(|row| row.rotation.stage == RotationStage::Done).and_then(|row| row.began))
 }
 
 /// What became of a request, as the retry window has it: see [`Recollection`]. An empty key asks for what was done with the bucket
