@@ -15,6 +15,7 @@ mod adversary;
 mod allocations;
 mod epoch_trims;
 mod format;
+mod hedges;
 mod lease_passes;
 mod lease_rules;
 mod leases;
