@@ -162,6 +162,7 @@ impl Core {
         let is_released = |key: &(Member, Zone)| key.0 == member && (key.1 == zone || ends_all);
         for (_, grant) in self.grants.given.iter_mut().filter(|(key, _)| is_released(key)) {
             grant.until = if ends_restored { 0 } else { grant.restored_until };
+            self.counters.releases += 1;
         }
         self.grants.asked.retain(|key, _| !is_released(key));
         self.grant_ends();

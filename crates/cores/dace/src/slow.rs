@@ -146,6 +146,7 @@ impl Core {
         let rank = before.filter(|member| unfit & bit(*member) == 0).count() as u64;
         let known = self.commands.at_mut(id).expect("it was found above");
         (known.is_taken_over, known.yields_until) = (true, 0);
+        self.counters.takeovers += 1;
         self.recover_in(self.timing.recover_ns / 8 * rank, id);
     }
 

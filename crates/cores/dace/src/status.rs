@@ -70,6 +70,10 @@ pub struct Counters {
     pub withheld: u64,
     /// Held-back votes that were given because the grant had ended.
     pub outwaited: u64,
+    /// Releases that named a grant of this replica.
+    pub releases: u64,
+    /// Recoveries that were brought forward because a slow member led the command.
+    pub takeovers: u64,
     /// Leased reads answered.
     pub leased_reads: u64,
     /// Leased reads that waited for a pending write.

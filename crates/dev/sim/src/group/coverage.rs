@@ -97,6 +97,8 @@ coverage! {
     flushes,
     /// Flushes that failed.
     failed_flushes,
+    /// Times that a flush was postponed because its disk hung.
+    hung_flushes,
     /// Deadlines of cores met.
     ticks,
     /// Lives begun.
@@ -225,9 +227,12 @@ const MUST_MEET: &[&str] = &[
     "lost",
     "doubled",
     "failed_flushes",
+    "hung_flushes",
     "items_lost",
     "links_down",
     "suspicions",
+    "conditions_changed",
+    "votes_hedged",
     "brief_silences",
     "bases",
     "behind",
@@ -282,6 +287,8 @@ const MUST_MEET_IN_CORE: &[&str] = &[
     "activations_waited",
     "withheld",
     "outwaited",
+    "releases",
+    "takeovers",
     "leased_reads",
     "leased_reads_waited",
 ];
@@ -370,6 +377,8 @@ impl Coverage {
             ("activations_waited", counters.activations_waited),
             ("withheld", counters.withheld),
             ("outwaited", counters.outwaited),
+            ("releases", counters.releases),
+            ("takeovers", counters.takeovers),
             ("leased_reads", counters.leased_reads),
             ("leased_reads_waited", counters.leased_reads_waited),
         ] {

@@ -64,6 +64,13 @@ impl World {
             let has_echo = self.reconf.epochs.get(&epoch).is_none_or(|of| of.logic >= dace::LOGIC_WITH_ECHO);
             ensure(has_echo, "epochs", || format!("r{} echoes in epoch {epoch}, which may have older builds", at + 1))?;
         }
+        // An older build would take a release for a request, and grant it.
+        if kind == RecordKind::LeaseRequest && header.aux != 0 {
+            let logic = self.reconf.epochs.get(&epoch).map(|of| of.logic);
+            ensure(logic.is_none_or(|logic| logic >= types::versions::LOGIC_WITH_LEASE_RELEASE), "epochs", || {
+                format!("r{} releases a lease in epoch {epoch}, which may have older builds", at + 1)
+            })?;
+        }
         *self.coverage.records.entry(kind).or_default() += 1;
         self.tail(at, epoch).push(record.clone());
         self.machines[at].disk.append(epoch, Item::Said(record));

@@ -32,6 +32,7 @@ impl World {
     pub(crate) fn flushed(&mut self, at: usize) -> Checked {
         let (now, clock) = (self.queue.now(), self.clock(at));
         if self.machines[at].disk.hung_until > now {
+            self.coverage.hung_flushes += 1;
             self.turn_after(at, 10 * MS, Turn::Flushed);
             return Ok(());
         }
