@@ -76,8 +76,12 @@ async fn it_stays_until_it_is_told_to_go() {
     let endpoints = staying.document["endpoints"].as_array().unwrap().clone();
     assert_eq!(endpoints.len(), 3);
     assert!(staying.text("console").ends_with("/console"));
+    let first = client(endpoints[0]["endpoint"].as_str().unwrap(), Some(credentials.clone()));
     for (number, endpoint) in endpoints.iter().enumerate() {
         let client = client(endpoint["endpoint"].as_str().unwrap(), Some(credentials.clone()));
+        // The console's Graphs and Jobs ask every member through one node.
+        let replica = client.api().jobs().await.unwrap().replica;
+        assert_eq!(first.for_member(1, replica).api().jobs().await.unwrap().replica, replica);
         let letter = client.read_object("demo", "letters/first.txt", 1000).await.unwrap();
         assert!(letter.starts_with(b"Nothing here travels faster than light"));
         if number > 0 {

@@ -11,14 +11,17 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::Bytes;
 use client::{Client, Credentials, Error, Options, Put};
-use frontend::{BindError, Ports, PortsConfig};
+use frontend::{BindError, OtherGroups, Ports, PortsConfig};
 use mesh::links::emulate::{Path as Passage, Sea};
+use mesh::links::gateway::Accepted;
 use mesh::links::identity::Authority;
 use mesh::links::{Clock, Config, Endpoint};
 use node::keys::{Keys, random};
 use node::{GroupConfig, Node, NodeConfig, Secret};
 use server::Server;
+use server::gateways::{ACCEPT_QUEUE_MAX, GroupPools, serve_accepted};
 use tempfile::TempDir;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use types::command::{Member, PutNode};
 use types::sign::Signer as _;
@@ -69,6 +72,8 @@ pub(super) struct Region {
     place: Place,
     server: Server,
     endpoint: Endpoint,
+    /// Serves the requests that other members forward, until the region is dropped.
+    _acceptor: JoinSet<()>,
 }
 
 #[derive(Clone, Copy)]
@@ -82,6 +87,7 @@ struct Place {
 struct Started {
     node: Node,
     endpoint: Endpoint,
+    accepted: mpsc::Receiver<Accepted>,
 }
 
 impl World {
@@ -151,7 +157,7 @@ impl World {
         let entry = PutNode {
             member: member.clone(),
             region: name.to_owned(),
-            mesh: String::new(),
+            mesh: here.mesh.to_string(),
             label: format!("{name}-new"),
         };
         self.regions[0].node.put_node("", entry).await?;
@@ -174,12 +180,13 @@ impl World {
         Ok(())
     }
 
-    /// Enters the founders that are still members in the directory, so that the console can name them.
+    /// Enters the founders that are still members in the directory, so that the console can name and reach them.
+    /// A node has one address there, so requests for a named member bypass the emulated delay.
     pub(super) async fn name_founders(&self) -> anyhow::Result<()> {
         for (member, region) in self.founding.members.iter().zip(&self.regions) {
             if member.replica == region.node.replica() {
-                let name = region.name.to_owned();
-                let entry = PutNode { member: member.clone(), region: name.clone(), mesh: String::new(), label: name };
+                let (name, mesh) = (region.name.to_owned(), region.place.mesh.to_string());
+                let entry = PutNode { member: member.clone(), region: name.clone(), mesh, label: name };
                 self.regions[0].node.put_node("", entry).await?;
             }
         }
@@ -314,9 +321,12 @@ impl Started {
         config.group = Some(group);
         let node = tokio::task::spawn_blocking(move || Node::start(config)).await.context("a node panicked")??;
         let identity = authority.issue_identity(replica, name, &Clock::system())?;
-        let (endpoint, events) = Endpoint::bind(Config::new((Ipv4Addr::LOCALHOST, 0).into()), identity)?;
+        let mut links = Config::new((Ipv4Addr::LOCALHOST, 0).into());
+        let (connecting, accepted) = mpsc::channel(ACCEPT_QUEUE_MAX);
+        links.gateways = Some(connecting);
+        let (endpoint, events) = Endpoint::bind(links, identity)?;
         tokio::spawn(node::peer::links::carry(events, node.peers().clone()));
-        Ok(Self { node, endpoint })
+        Ok(Self { node, endpoint, accepted })
     }
 
     async fn open(
@@ -326,12 +336,13 @@ impl Started {
         port: u16,
         credentials: &Credentials,
     ) -> anyhow::Result<Region> {
-        let Self { node, endpoint } = self;
+        let Self { node, endpoint, accepted } = self;
         let place = Place { number, place, mesh: endpoint.local_address() };
         let mut config = PortsConfig::new((Ipv4Addr::LOCALHOST, port).into());
         config.region = name.to_owned();
         config.admin = Some((Ipv4Addr::LOCALHOST, 0).into());
         config.links = Some(server::cluster::links_report(endpoint.clone(), node.clone()));
+        config.groups = Some(OtherGroups(GroupPools::of_node(node.clone(), endpoint.group_dialer())));
         let ports = Ports::bind(config, node.clone()).await.map_err(|error| not_bound(&error))?;
         let console = ports.admin_address().map(url).unwrap_or_default() + "/console";
         let url = url(ports.s3_address());
@@ -340,8 +351,10 @@ impl Started {
         options.region = name.to_owned();
         options.timeout = PATIENCE;
         let client = Client::new(options)?;
+        let mut acceptor = JoinSet::new();
+        acceptor.spawn(serve_accepted(node.clone(), ports.forwarded(), accepted));
         let server = Server::run(node.clone(), ports);
-        Ok(Region { name, node, url, console, client, place, server, endpoint })
+        Ok(Region { name, node, url, console, client, place, server, endpoint, _acceptor: acceptor })
     }
 }
 

@@ -23,7 +23,7 @@ use types::{GroupId, ReplicaId};
 use super::{Heartbeat, call, groups};
 
 /// Gateways that have proved their token and wait to be served.
-pub(crate) const ACCEPT_QUEUE_MAX: usize = 64;
+pub const ACCEPT_QUEUE_MAX: usize = 64;
 /// Gateways that are connected to one member.
 const GATEWAYS_MAX: usize = 1024;
 /// Nodes of other groups that are connected to one member. They have their own limit, so that gateways cannot keep them out.
@@ -36,6 +36,11 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member is busy if writes wait this long for the consensus loop, or tasks for a thread. Neither depends on the network.
 const BUSY_DELAY: Duration = Duration::from_millis(50);
+
+/// Serves the connections that the mesh endpoint accepts, for a node that its caller has linked.
+pub async fn serve_accepted(node: Node, requests: ForwardedRequests, accepted: mpsc::Receiver<Accepted>) {
+    Box::pin(Acceptor { node, requests, connected: Connected::default() }.run(accepted)).await;
+}
 
 /// The connected gateways, with the IDs of their tokens. Nothing else is kept of a gateway.
 #[derive(Clone, Default)]

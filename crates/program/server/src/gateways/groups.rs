@@ -64,7 +64,9 @@ impl GroupPools {
         Self::new(Owner::Gateway(home))
     }
 
-    pub(crate) fn of_node(node: Node, dialer: GroupDialer) -> Arc<Self> {
+    /// For a node, which also dials the other members of its own group.
+    #[must_use]
+    pub fn of_node(node: Node, dialer: GroupDialer) -> Arc<Self> {
         Self::new(Owner::Node(node, dialer))
     }
 

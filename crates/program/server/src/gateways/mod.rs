@@ -12,7 +12,8 @@ mod probe;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-pub(crate) use accept::{ACCEPT_QUEUE_MAX, Acceptor, Connected};
+pub use accept::{ACCEPT_QUEUE_MAX, serve_accepted};
+pub(crate) use accept::{Acceptor, Connected};
 pub use groups::GroupPools;
 pub use pool::{MemberPool, Rejected};
 pub(crate) use probe::is_serving;
