@@ -141,6 +141,17 @@ test("the diagram titles a member by its name", async () => {
   await expect(page.locator(".diagram .member text")).toHaveText(["node-1", "us-east · this node"]);
 });
 
+test("the diagram keeps wide names inside their box", async () => {
+  const margins = await page.locator("body").evaluate(async (body, url) => {
+    const { diagram } = await import(url);
+    const drawing = body.appendChild(diagram([{ name: "W".repeat(18), region: "W".repeat(22), up: true }]));
+    const [box, ...texts] = [...drawing.querySelectorAll("rect, text")].map((shape) => shape.getBoundingClientRect());
+    drawing.remove();
+    return texts.map((text) => box.right - text.right);
+  }, "/console/assets/charts.js");
+  expect(margins.map(Math.sign)).toEqual([1, 1]);
+});
+
 test("warns once the key of the backup job has a new secret", async () => {
   cluster.credentials = await cluster.native("POST", "keys", { access_key: "nightly", rights: { admin: true } });
   writeFileSync(cluster.path("backup.key"), "ab".repeat(32), { mode: 0o600 });

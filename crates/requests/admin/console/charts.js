@@ -66,13 +66,32 @@ export function diagram(unordered) {
   });
   const label = pairs.map(({ description }) => description).join("; ") || "A single node";
   const attributes = { class: "diagram", viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": label };
-  return svg(
+  const drawing = svg(
     "svg",
     attributes,
     pairs.map(({ line }) => line),
     pairs.map(({ label }) => label),
     boxes,
   );
+  condense(drawing);
+  return drawing;
+}
+
+/**
+ * Narrows each text that is too wide for its box. Widths depend on the installed fonts, and are known only inside the document.
+ * @param {SVGElement} drawing
+ */
+function condense(drawing) {
+  document.body.append(drawing);
+  const texts = [...drawing.querySelectorAll("text")].map((text) => ({ text, width: text.getComputedTextLength() }));
+  drawing.remove();
+  for (const { text, width } of texts) {
+    const box = Number(text.parentElement?.querySelector("rect")?.getAttribute("width"));
+    const limit = box - (text.closest(".member") ? 32 : 12);
+    if (width <= limit) continue;
+    text.setAttribute("textLength", String(limit));
+    text.setAttribute("lengthAdjust", "spacingAndGlyphs");
+  }
 }
 
 /**
