@@ -1,13 +1,12 @@
 //! The vectors of `docs/formats.md`, computed and compared: document and code cannot drift apart.
-#![allow(clippy::unwrap_used)]
-
-mod documented;
 
 use sha2::{Digest as _, Sha256};
 use types::journal::{
     BatchHead, RecordHeader, RecordKind, body_hash, decode_proposal, encode_proposal, encode_reconfig, reconfig_of,
 };
 use types::{ClusterId, CommandId, Epoch, GroupId, Incarnation, OrderKey, ReplicaId, Slot, SlotSet, Timestamp};
+
+use crate::documented;
 
 const DOCUMENT: &str = include_str!("../../../../docs/formats.md");
 

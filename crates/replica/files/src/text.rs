@@ -52,28 +52,3 @@ pub fn decode(bytes: &[u8]) -> Zeroizing<String> {
     }
     plain
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_encoding_and_line_ending_gives_the_same_text() {
-        let expected = "key = é\n— two\n";
-        for ending in ["\n", "\r\n", "\r", "\r\r\n"] {
-            for mark in ["", "\u{feff}"] {
-                let text = format!("{mark}{}", expected.replace('\n', ending));
-                let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-                let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-                for bytes in [text.as_bytes(), &little, &big] {
-                    assert_eq!(decode(bytes).as_str(), expected, "{bytes:?}");
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn endless_input_is_refused() {
-        assert!(read_text_from(io::repeat(b'a')).is_err_and(|error| error.kind() == ErrorKind::InvalidData));
-    }
-}

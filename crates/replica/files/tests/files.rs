@@ -1,4 +1,4 @@
-//! Locks and atomic replacement on a real file system.
+//! Locks and atomic replacement on a real file system, and the decoding of text files.
 #![allow(clippy::unwrap_used)]
 
 use std::fs::{self, File};
@@ -35,4 +35,24 @@ fn a_failed_replacement_leaves_no_temporary_file() {
     fs::create_dir(&occupied).unwrap();
     assert_eq!(files::write_durably(&occupied, b"text").unwrap_err().kind(), ErrorKind::IsADirectory);
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn every_encoding_and_line_ending_gives_the_same_text() {
+    let expected = "key = é\n— two\n";
+    for ending in ["\n", "\r\n", "\r", "\r\r\n"] {
+        for mark in ["", "\u{feff}"] {
+            let text = format!("{mark}{}", expected.replace('\n', ending));
+            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for bytes in [text.as_bytes(), &little, &big] {
+                assert_eq!(files::decode(bytes).as_str(), expected, "{bytes:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn endless_input_is_refused() {
+    assert!(files::read_text_from(std::io::repeat(b'a')).is_err_and(|error| error.kind() == ErrorKind::InvalidData));
 }

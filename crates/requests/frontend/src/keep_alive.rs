@@ -15,13 +15,13 @@ use s3s::Body;
 use tokio::time::timeout;
 
 /// Nothing may precede the declaration, so it is sent first.
-const DECLARATION: &[u8] = b"<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
+pub const DECLARATION: &[u8] = b"<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 
 /// An operation that is still running. Its response has a complete XML document as its body.
-pub(crate) type Work = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
+pub type Work = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
 /// A response that sends a space after every `interval` until the work is done.
-pub(crate) fn respond(work: Work, interval: Duration) -> Response<Body> {
+pub fn respond(work: Work, interval: Duration) -> Response<Body> {
     let rest = stream::unfold(Some(work), move |work| async move {
         let mut work = work?;
         Some(match timeout(interval, &mut work).await {
@@ -43,28 +43,5 @@ fn without_declaration(document: Bytes) -> Bytes {
     match memchr::memmem::find(&document, b"?>") {
         Some(at) if document.starts_with(b"<?xml") => document.slice(at + 2..),
         _ => document,
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use http_body_util::BodyExt;
-    use s3s::s3_error;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn spaces_are_sent_until_the_error_follows() {
-        let (finish, finished) = tokio::sync::oneshot::channel();
-        let work = Box::pin(async { s3wire::response::of_error(finished.await.unwrap()) });
-        let response = respond(work, Duration::from_millis(1));
-        assert_eq!(response.status(), 200);
-        let mut body = response.into_body();
-        for expected in [DECLARATION, b" ", b" "] {
-            assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), expected);
-        }
-        finish.send(s3_error!(NoSuchKey)).unwrap();
-        assert!(BodyExt::collect(body).await.unwrap().to_bytes().starts_with(b"<Error><Code>NoSuchKey</Code>"));
     }
 }

@@ -22,13 +22,15 @@ mod error_fields;
 mod forwarded;
 mod health;
 mod hosts;
-mod keep_alive;
+#[doc(hidden)]
+pub mod keep_alive;
 pub mod limits;
 mod minio_admin;
 mod pipeline;
 mod ports;
 mod response;
-mod routing;
+#[doc(hidden)]
+pub mod routing;
 mod waiting;
 mod website;
 mod witness_port;

@@ -26,7 +26,7 @@ pub(crate) fn is_watch(head: &Parts) -> bool {
 
 /// Whether a request is worth a place in a batch: its body is short, and its response is likely to be short and prompt.
 /// `body` is the size of the body on the wire.
-pub(crate) fn is_small(head: &Parts, body: &SizeHint) -> bool {
+pub fn is_small(head: &Parts, body: &SizeHint) -> bool {
     let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
     // SDKs send aws-chunked bodies with trailers in chunked transfer encoding.
     let decoded_len = || text("transfer-encoding").and(text("x-amz-decoded-content-length"))?.parse().ok();
@@ -128,37 +128,4 @@ fn abandon(link: Arc<dyn MemberLink>, ticket: Ticket) {
         stream.write_all(&[&[COLLECT_MARK][..], &ticket.0].concat()).await.ok()?;
         stream.shutdown().await.ok()
     });
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_and_slow_requests_stay_out_of_batches() {
-        let (expect, key) = (("expect", "100-continue"), ("authorization", "AWS4-HMAC-SHA256 ..."));
-        let chunked = [("transfer-encoding", "chunked"), ("x-amz-decoded-content-length", "1024")];
-        for (method, target, headers, len, expected) in [
-            ("GET", "/b/k", &[][..], Some(0), true),
-            ("GET", "/b/k", &[("range", "bytes=0-8388607")][..], Some(0), true),
-            ("GET", "/b/k", &[("range", "bytes=8388608-16777215")][..], Some(0), false),
-            ("GET", "/_entangle/v1/watch", &[][..], Some(0), false),
-            ("PUT", "/_entangle/v1/o/b/k", &[][..], Some(131_072), true),
-            ("PUT", "/b/k", &[][..], Some(131_073), false),
-            ("PUT", "/b/k", &[][..], None, false),
-            ("PUT", "/b/k", &chunked[..], None, true),
-            ("PUT", "/b/k", &[expect, key][..], Some(9), true),
-            ("PUT", "/b/k", &[expect][..], Some(9), false),
-            ("PUT", "/b/k", &[("x-amz-copy-source", "/b/j")][..], Some(0), false),
-            ("POST", "/b/k?uploadId=1", &[][..], Some(90), false),
-            ("OPTIONS", "*", &[][..], Some(0), false),
-        ] {
-            let request = http::Request::builder().method(method).uri(target);
-            let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-            let body = len.map_or_else(SizeHint::default, SizeHint::with_exact);
-            let head = request.body(()).unwrap().into_parts().0;
-            assert_eq!(is_small(&head, &body), expected, "{method} {target} {headers:?} {len:?}");
-        }
-    }
 }

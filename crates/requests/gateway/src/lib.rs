@@ -15,12 +15,14 @@
 //! | the admin port | `admin` |
 
 mod admin;
-mod batches;
+#[doc(hidden)]
+pub mod batches;
 mod exchange;
 mod forward;
 mod groups;
 mod hop;
-mod load;
+#[doc(hidden)]
+pub mod load;
 mod members;
 mod ports;
 mod replay;

@@ -12,13 +12,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) const SAMPLE_INTERVAL_MS: u64 = 100;
 /// Samples that the figures average over: five seconds.
-const SAMPLES: usize = 50;
+pub const SAMPLES: usize = 50;
 /// Requests that may wait for admission.
 const QUEUE_MAX: u64 = 4096;
 /// Time that a request waits for admission before it gets `SlowDown`.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) struct Load {
+pub struct Load {
     slots: Arc<Semaphore>,
     slots_max: usize,
     queued: AtomicU64,
@@ -46,7 +46,7 @@ impl Drop for Queued<'_> {
 }
 
 impl Load {
-    pub(crate) fn new(slots_max: usize) -> Self {
+    pub fn new(slots_max: usize) -> Self {
         Self {
             slots: Arc::new(Semaphore::new(slots_max)),
             slots_max,
@@ -58,7 +58,7 @@ impl Load {
     }
 
     /// Waits for a slot. `None` if the queue is full or the wait is too long.
-    pub(crate) async fn admit(&self) -> Option<OwnedSemaphorePermit> {
+    pub async fn admit(&self) -> Option<OwnedSemaphorePermit> {
         let ahead = self.queued.fetch_add(1, Relaxed);
         let _queued = Queued(self, Instant::now());
         if ahead >= QUEUE_MAX {
@@ -72,7 +72,7 @@ impl Load {
         self.slots_max - self.slots.available_permits()
     }
 
-    pub(crate) fn sample(&self) {
+    pub fn sample(&self) {
         let demand = self.in_flight() as u64 + self.queued.load(Relaxed);
         let mut samples = self.samples.lock();
         if samples.len() == SAMPLES {
@@ -82,32 +82,12 @@ impl Load {
         samples.push_back(Sample { demand, dequeued, waited_us });
     }
 
-    pub(crate) fn figures(&self) -> Figures {
+    pub fn figures(&self) -> Figures {
         let samples = self.samples.lock();
         let sum = |field: fn(&Sample) -> u64| samples.iter().map(field).sum::<u64>() as f64;
         Figures {
             requests_in_flight: sum(|sample| sample.demand) / samples.len().max(1) as f64,
             queue_delay_seconds: sum(|sample| sample.waited_us) / 1e6 / sum(|sample| sample.dequeued).max(1.0),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt as _;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn demand_counts_forwarded_and_waiting_requests_and_decays() {
-        let load = Load::new(1);
-        let slot = load.admit().await;
-        let mut waiting = Box::pin(load.admit());
-        assert!(waiting.as_mut().now_or_never().is_none());
-        load.sample();
-        assert_eq!(load.figures().requests_in_flight, 2.0);
-        drop((waiting, slot));
-        (0..SAMPLES).for_each(|_| load.sample());
-        assert_eq!(load.figures().requests_in_flight, 0.0);
     }
 }

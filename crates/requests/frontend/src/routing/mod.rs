@@ -13,8 +13,8 @@
 
 mod locate;
 mod metrics;
-mod native;
-mod need;
+pub mod native;
+pub mod need;
 mod peek;
 mod relay;
 

@@ -104,7 +104,7 @@ fn expect_forwardable(node: &Node, other: ReplicaId) -> S3Result<()> {
     Err(error)
 }
 
-fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
+pub fn by_route(method: &Method, route: &str, query: &Query) -> Plan {
     let (name, rest) = route.split_once('/').unwrap_or((route, ""));
     let (first, second) = rest.split_once('/').unwrap_or((rest, ""));
     let decode = |text| percent_decode_str(text).decode_utf8_lossy();
@@ -148,39 +148,5 @@ pub(super) fn object(name: Option<&str>, key: Option<&str>) -> Need {
     match bucket(name) {
         Need::Bucket(bucket) => Need::Object(bucket, key.unwrap_or_default().to_owned()),
         need => need,
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use types::CommandId;
-
-    use super::*;
-
-    #[test]
-    fn routes_go_to_the_root_to_an_owner_or_nowhere() {
-        let id = CommandId { replica: GroupId(3).first_replica(), ..CommandId::default() };
-        let proof = format!("proof/{}", OrderKey { id, ..OrderKey::default() }.to_hex());
-        let object = || Need::Object("bkt".to_owned(), "a b".to_owned());
-        for (method, target, expected) in [
-            (Method::GET, "status", Need::Here),
-            (Method::GET, "groups", Need::Here),
-            (Method::POST, "groups/eu/resync", Need::Root),
-            (Method::DELETE, "keys/app", Need::Root),
-            (Method::POST, "tokens", Need::Here),
-            (Method::DELETE, "tokens/1", Need::Root),
-            (Method::GET, proof.as_str(), Need::Named { group: GroupId(3), bucket: None }),
-            (Method::GET, "receipt/bkt/a%20b", object()),
-            (Method::GET, "receipt/bkt?key=a+b", object()),
-            (Method::GET, "outcome?bucket=bkt&key=a+b&id=1", object()),
-            (Method::POST, "snapshots/bkt/diff", Need::Bucket("bkt".to_owned())),
-            (Method::GET, "watch?bucket=other&bucket=bkt", Need::Bucket("bkt".to_owned())),
-            (Method::GET, "imports/-", Need::Root),
-            (Method::GET, "log", Need::Here),
-        ] {
-            let uri: http::Uri = format!("/{target}").parse().unwrap();
-            assert_eq!(by_route(&method, &uri.path()[1..], &Query::of(&uri)).need, expected, "{method} {target}");
-        }
     }
 }

@@ -43,7 +43,7 @@ const SETTINGS: [&str; 22] = [
 
 /// The group that must serve a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Need {
+pub enum Need {
     /// A health probe of this node.
     Probe,
     /// Any group.
@@ -78,8 +78,8 @@ pub(super) enum Peek {
 
 /// How to route a request.
 #[derive(Debug)]
-pub(super) struct Plan {
-    pub(super) need: Need,
+pub struct Plan {
+    pub need: Need,
     pub(super) peek: Option<Peek>,
     /// The only member that may serve it.
     pub(super) member: Option<u32>,
@@ -154,7 +154,7 @@ pub(super) fn is_internal(pipeline: &Pipeline, head: &Parts) -> bool {
         && head.extensions.get::<access::ConditionValues>().is_some()
 }
 
-fn of_bucket(head: &Parts, Addressed { bucket, key, is_alias }: Addressed, query: &Query) -> Plan {
+pub fn of_bucket(head: &Parts, Addressed { bucket, key, is_alias }: Addressed, query: &Query) -> Plan {
     let has_any = |names: &[&str]| query.pairs().any(|(name, _)| names.contains(&name));
     // Only the owner has the history.
     let has_point = is_alias || head.headers.contains_key(SNAPSHOT_HEADER);
@@ -167,35 +167,5 @@ fn of_bucket(head: &Parts, Addressed { bucket, key, is_alias }: Addressed, query
         Method::POST if !has_any(&["delete"]) => Need::Bucket(bucket).peeking(Peek::Form),
         Method::PUT | Method::DELETE if !has_point => Need::Root.into(),
         _ => Need::Bucket(bucket).into(),
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use s3wire::host::Domains;
-
-    use super::*;
-
-    #[test]
-    fn the_root_changes_buckets_and_their_groups_list_them() {
-        let [settings, bucket] = [Need::Settings, Need::Bucket].map(|need| need("bkt".to_owned()));
-        for (method, target, expected) in [
-            ("PUT", "/bkt", &Need::Root),
-            ("PUT", "/bkt?policy", &Need::Root),
-            ("DELETE", "/bkt/", &Need::Root),
-            ("HEAD", "/bkt", &settings),
-            ("GET", "/bkt?location", &settings),
-            ("OPTIONS", "/bkt", &settings),
-            ("OPTIONS", "/bkt/key", &Need::Object("bkt".to_owned(), "key".to_owned())),
-            ("HEAD", "/bkt--v1-s3alias", &bucket),
-            ("GET", "/bkt", &bucket),
-            ("GET", "/bkt?versions&acl", &bucket),
-            ("POST", "/bkt?delete", &bucket),
-        ] {
-            let head = http::Request::builder().method(method).uri(target).body(()).unwrap().into_parts().0;
-            let addressed = Addressed::of(&head, &Domains::new(&[]).unwrap()).unwrap();
-            assert_eq!(of_bucket(&head, addressed, &Query::of(&head.uri)).need, *expected, "{method} {target}");
-        }
     }
 }

@@ -1,0 +1,11 @@
+//! Tests of the shared types and their formats.
+#![allow(clippy::unwrap_used)]
+
+// Test support.
+mod documented;
+
+// Tests.
+mod arena;
+mod batch;
+mod formats;
+mod storage;
