@@ -9,7 +9,7 @@ use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;
 
 use crate::cloud::{Cloud, code_over, code_over_three};
-use crate::storage::{LEN, TIMEOUT, eager, reads_all};
+use crate::storage::{LEN, TIMEOUT, eager, erase, reads_all};
 
 async fn start() -> (TempDir, Node, [Cloud; 3]) {
     let folder = tempfile::tempdir().unwrap();
@@ -77,6 +77,23 @@ async fn a_hung_vault_is_passed_over_before_its_timeout_and_gets_its_piece_later
     reads_all(&node, 1).await;
     clouds[1].state().is_hung = false;
     within(TIMEOUT, async || (clouds[1].pieces().len() == 1).then_some(())).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_waits_for_a_write_that_was_given_up() {
+    let (folder, grace) = (tempfile::tempdir().unwrap(), Duration::from_secs(8));
+    let storage = node::StorageConfig { slow_margin: TIMEOUT, grace, ..eager() };
+    let node = Node::start(node::NodeConfig { storage, ..requests::config(&folder) }).unwrap();
+    create_bucket(&node, "photos").await;
+    let clouds = code_over_three(&node, &[&node.config().keys]).await;
+    clouds[1].state().is_hung = true;
+    let began = Instant::now();
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    clouds[1].state().is_hung = false;
+    requests::write(&node, erase("o0")).await;
+    within(TIMEOUT, async || clouds.iter().all(|cloud| cloud.pieces().is_empty()).then_some(())).await;
+    assert!(began.elapsed() >= grace);
     node.shutdown().await;
 }
 

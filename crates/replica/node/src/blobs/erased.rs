@@ -18,6 +18,7 @@ use types::state::{ReadError, StateRead};
 
 use super::pins::Pin;
 use super::{Blobs, ChunkError};
+use crate::host::progress;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -41,8 +42,8 @@ impl Blobs {
         if self.with_rows(|rows| is_erased(rows, chunk)).unwrap_or(false) { Err(ChunkError::Erased) } else { Ok(pin) }
     }
 
-    /// Waits for the repairs that have a permit, and for the late transfers of these bodies.
-    pub(crate) async fn await_writes(&self, bodies: &BTreeSet<PlacementId>) {
+    /// Waits for the repairs that have a permit, and for the late and unconfirmed transfers of these bodies.
+    pub(crate) async fn await_writes(&self, bodies: &BTreeSet<PlacementId>) -> Result<(), ReadError> {
         drop(self.rewrites.write().await);
         let began = Instant::now();
         // The system calls of a cancelled write continue without a permit. After the timeout, the removal reports the disk.
@@ -54,6 +55,11 @@ impl Blobs {
         while bodies.iter().any(|body| self.hedging.writing.has(*body)) || has_older_call() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        let time_left = self.vaults()?.own().filter_map(|vault| vault.unconfirmed().time_left(bodies)).max();
+        if let Some(time_left) = time_left {
+            progress::waiting("a write that was given up may still reach a vault", tokio::time::sleep(time_left)).await;
+        }
+        Ok(())
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) mod store;
 mod successor;
 mod surplus;
 pub(crate) mod topology;
+mod unconfirmed;
 pub(crate) mod vaults;
 pub(crate) mod writer;
 

@@ -24,6 +24,7 @@ use super::admission::{Gate, VaultLimit};
 use super::backup::Backup;
 use super::hedging::Histories;
 use super::topology::Stripe;
+use super::unconfirmed::UnconfirmedWrites;
 use crate::host::Host;
 use crate::host::folder::{MARKED, RESTORED, write_durably};
 use crate::host::keys::random;
@@ -138,6 +139,7 @@ struct Shared {
     is_checked: watch::Sender<bool>,
     seen: Mutex<Seen>,
     histories: Histories,
+    unconfirmed: UnconfirmedWrites,
 }
 
 #[derive(Default)]
@@ -167,6 +169,7 @@ impl Handle {
             is_checked: watch::Sender::new(false),
             seen,
             histories: Histories::default(),
+            unconfirmed: UnconfirmedWrites::new(host.config.storage.grace),
         });
         Self { is_remote: row.spec.region != host.config.region, row, key, marked_file, shared }
     }
@@ -206,6 +209,10 @@ impl Handle {
         &self.shared.histories
     }
 
+    pub(super) fn unconfirmed(&self) -> &UnconfirmedWrites {
+        &self.shared.unconfirmed
+    }
+
     /// Sorts working vaults first, then those that do not lag, then those in this node's region, then the fastest.
     pub(crate) fn distance(&self) -> (bool, bool, bool, Duration) {
         let seen = self.shared.seen.lock();
@@ -235,6 +242,7 @@ impl Handle {
         let sealed = blocking(move || key.seal(&name, &chunk.chunk.digest, &plain)).await;
         let sealed = sealed.map_err(|error| self.failure(ExternalError::Failed(error.to_string())))?;
         let (len, progress) = (sealed.len(), self.shared.connection.progress());
+        let mut attempt = self.unconfirmed().begin(chunk.placement);
         let upload = async {
             self.await_first_check().await;
             self.shared.connection.put(name, sealed, &progress).await
@@ -243,6 +251,7 @@ impl Handle {
             stored = upload => stored.map_err(|error| self.note_down(error))?,
             failure = self.hangs(&progress, stripe) => return Err(failure),
         }
+        attempt.confirm();
         self.count(0, len);
         Ok(())
     }

@@ -228,7 +228,11 @@ impl BodyWriter {
     #[boxed]
     pub async fn store_for_gateway(&mut self, bytes: Bytes) -> Result<(), WriteError> {
         // What the watch has found out stays with the vaults' connections.
-        self.watches.pop_front().flatten().inspect(JoinHandle::abort);
+        if let Some(watch) = self.watches.pop_front().flatten() {
+            watch.abort();
+            // The gateway had a grant, and has given up its own writes.
+            self.stripe.iter().flat_map(|stripe| &stripe.vaults).for_each(|vault| vault.unconfirmed().note(self.id));
+        }
         self.filling = bytes.into();
         self.launch().await
     }

@@ -304,7 +304,7 @@ async fn remove_bodies(
             unused.insert(*placement);
         }
     }
-    crate::group::repair::while_running(&group.host, group.blobs.await_writes(&unused)).await?;
+    crate::group::repair::while_running(&group.host, group.blobs.await_writes(&unused)).await??;
     group.blobs.vault.remove_bodies(&unused).await?;
     let removed =
         crate::group::repair::while_running(&group.host, Box::pin(collect_vaults::remove(group, &unused))).await?;
