@@ -86,7 +86,7 @@ impl Blobs {
     /// Sorts the members that a read should ask first to the front.
     pub(super) fn source_rank(&self, member: ReplicaId) -> (Availability, Duration) {
         let by_history = if self.hedging.of(member).is_lagging() { Availability::Slow } else { Availability::Up };
-        (self.availability(member).max(by_history), self.response_time(member).unwrap_or_default())
+        (self.availability(member).max(by_history), self.rank(member).unwrap_or_default())
     }
 
     /// The plan for a chunk of `len` bytes on the present members.
@@ -98,6 +98,7 @@ impl Blobs {
                 member: *member,
                 is_local,
                 availability: if is_full { Availability::Down } else { self.availability(*member) },
+                rank: self.rank(*member),
                 response_time: self.response_time(*member),
                 write_time: writes.established(len),
                 is_avoided: writes.is_lagging(),
@@ -119,13 +120,16 @@ impl Blobs {
         });
     }
 
-    fn response_time(&self, member: ReplicaId) -> Option<Duration> {
+    pub(super) fn response_time(&self, member: ReplicaId) -> Option<Duration> {
+        if member == self.replica { Some(Duration::ZERO) } else { self.links.response_time(member) }
+    }
+
+    /// The value that quorums are ordered by too. Unlike the response time, it ignores the usual variation of flushes.
+    fn rank(&self, member: ReplicaId) -> Option<Duration> {
         if member == self.replica {
-            Some(Duration::ZERO)
-        } else if Duration::from_nanos(self.links.measure_of(member).delay_ns) < self.slow_margin() {
-            self.links.link_to(member)?.round_trip()
-        } else {
-            self.links.response_time(member)
+            return Some(Duration::ZERO);
         }
+        let measured = self.links.measure_of(member).rank_ns.map(Duration::from_nanos);
+        measured.or_else(|| self.links.link_to(member)?.round_trip())
     }
 }

@@ -21,6 +21,8 @@ pub(super) struct Candidate {
     pub(super) member: ReplicaId,
     pub(super) is_local: bool,
     pub(super) availability: Availability,
+    /// Its round trip, plus any delay that is unusual in its group.
+    pub(super) rank: Option<Duration>,
     /// Its time to respond durably. That covers its journal, and not its disks for bodies.
     pub(super) response_time: Option<Duration>,
     /// What it has lately taken to store a chunk of this length.
@@ -38,14 +40,14 @@ pub(super) struct MemberPlan<'a> {
 }
 
 impl<'a> MemberPlan<'a> {
-    /// Prefers the writer, and then the members that respond soonest.
+    /// Prefers the writer, and then the members with the lowest rank.
     pub(super) fn new(
         mut candidates: Vec<Candidate>,
         copies: usize,
         code: Option<(&'a Layout, PlacementId)>,
         margin: Duration,
     ) -> Self {
-        candidates.sort_by_key(|one| (one.availability, !one.is_local, one.response_time.unwrap_or(Duration::MAX)));
+        candidates.sort_by_key(|one| (one.availability, !one.is_local, one.rank.unwrap_or(Duration::MAX)));
         let local = candidates.iter().find(|one| one.is_local).and_then(|own| own.write_time);
         let expected =
             |one: &Candidate| one.write_time.or_else(|| Some(local? + one.response_time? * RESPONSES_PER_WRITE));
@@ -100,12 +102,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_usual_variation_of_flushes_does_not_choose_a_farther_holder() {
+        let candidate = |at: usize| Candidate {
+            member: ReplicaId(at as u32),
+            is_local: at == 0,
+            availability: Availability::Up,
+            rank: Some(Duration::from_millis([0, 10, 14][at])),
+            response_time: Some(Duration::from_millis([0, 19, 17][at])),
+            write_time: None,
+            is_avoided: false,
+        };
+        let plan = MemberPlan::new((0..3).rev().map(candidate).collect(), 2, None, Duration::ZERO);
+        assert_eq!(plan.split(&plan.assign(&[true; 3])).0, [ReplicaId(0), ReplicaId(1)]);
+    }
+
+    #[test]
     fn a_holder_is_avoided_only_if_a_spare_member_would_be_much_faster() {
         let is_avoided = |write_ms: [Option<u64>; 3], spare_response_ms: u64| {
             let candidate = |at: usize| Candidate {
                 member: ReplicaId(at as u32),
                 is_local: at == 0,
                 availability: Availability::Up,
+                rank: Some(Duration::from_millis([0, 2, spare_response_ms][at])),
                 response_time: Some(Duration::from_millis([0, 2, spare_response_ms][at])),
                 write_time: write_ms[at].map(Duration::from_millis),
                 is_avoided: false,

@@ -22,7 +22,7 @@ use crate::blobs::fetch::Failures;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{AskError, Raw, ShardRequest};
 
-/// Response times count in steps of this length. Within a step, data shards come first, because they need no decoding.
+/// The ranks of members count in steps of this length. Within a step, data shards come first, because they need no decoding.
 const DISTANCE_STEP_MS: u128 = 10;
 
 impl Blobs {
@@ -109,13 +109,8 @@ impl Blobs {
         shards.iter().for_each(|shard| codes.entry(shard.1.code()).or_default().push(*shard));
         for mut shards in codes.into_values().filter(|shards| are_enough(shards)) {
             shards.sort_by_cached_key(|(member, shape)| {
-                let (availability, response_time) = self.source_rank(*member);
-                (
-                    availability,
-                    response_time.as_millis() / DISTANCE_STEP_MS,
-                    shape.shard >= shape.data,
-                    *member != self.replica,
-                )
+                let (availability, rank) = self.source_rank(*member);
+                (availability, rank.as_millis() / DISTANCE_STEP_MS, shape.shard >= shape.data, *member != self.replica)
             });
             if let Some(blocks) = blocks
                 && let Some(bytes) = self.read_blocks(chunk, blocks, &shards, failures).await
@@ -193,7 +188,12 @@ impl Blobs {
             let Raw(bytes) = read.map_err(|error| note_outage(failures, member, &error)).ok()?;
             (bytes.len() == len).then_some((shape, bytes))
         };
-        Source::new(self.hedging.of(member).reads, len, self.source_rank(member).1 * 2, read.boxed())
+        Source::new(
+            self.hedging.of(member).reads,
+            len,
+            self.response_time(member).unwrap_or_default() * 2,
+            read.boxed(),
+        )
     }
 }
 
