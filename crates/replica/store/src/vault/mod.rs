@@ -192,6 +192,12 @@ impl Vault {
         Box::pin(write::shards(&self.volumes, shards, may_share, self.reserve_len)).await
     }
 
+    /// Whether a copy or shard of this chunk is being written to a readable disk. Its file can be read before it is durable.
+    #[must_use]
+    pub fn is_writing(&self, body: PlacementId, index: u32) -> bool {
+        self.volumes.all().iter().any(|volume| volume.is_readable() && volume.flushes.is_writing(body, index))
+    }
+
     /// Whether a disk in service holds a chunk. It is only a hint: a chunk that is moving between disks can be missed.
     pub async fn has_chunk(&self, name: ChunkName) -> bool {
         Box::pin(listing::has(&self.volumes, Name::Chunk(name))).await

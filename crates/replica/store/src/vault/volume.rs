@@ -31,7 +31,7 @@ pub(super) struct Volume {
     /// The hash of the path, for ranking.
     pub(super) seed: u64,
     pub(super) running: Outstanding,
-    flushes: Arc<SharedFlushes>,
+    pub(super) flushes: Arc<SharedFlushes>,
     changes: Arc<Changes>,
 }
 

@@ -30,7 +30,7 @@ impl Blobs {
             ShardRequest::Locate(chunk, codes, reply) => respond(reply, self.locate_shards(chunk, codes).await),
             ShardRequest::Confirm(chunk, shape, epoch, reply) => {
                 let is_good = self.own_shard(chunk, checked(shape)?).await.is_ok();
-                respond(reply, is_good && self.is_reliable(epoch).await)
+                respond(reply, is_good && self.is_reliable(chunk, epoch).await)
             }
             ShardRequest::Discard(order, reply) => respond(reply, self.discard_coded(&order).await?),
         })
