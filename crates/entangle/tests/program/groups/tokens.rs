@@ -1,6 +1,8 @@
 //! Data-only gateway tokens, join tokens for one node, and strict mode.
 
+use client::Request;
 use gateway::{Gateway, GatewayConfig};
+use http::{HeaderName, HeaderValue, Method};
 use serde_json::json;
 use server::gateways::MemberPool;
 use testkit::wait::eventually;
@@ -53,6 +55,14 @@ async fn a_data_only_token_and_strict_mode_hold_in_every_group() {
         let status = cluster.run("eu-1", &["status"]);
         assert!(status.out.contains(&line), "{status:?}");
     }
+
+    // Not even the parameters of a listener send an STS request on to a group, which would not know the gateway's token.
+    let request = Request::new(Method::GET, "/")
+        .query("Action", "Unknown")
+        .query("events", "s3:ObjectCreated:*")
+        .header(HeaderName::from_static("x-entangle-group"), HeaderValue::from_static("absent"));
+    let body = cluster.client("root-1").send(request).await.unwrap().bytes(4096).await.unwrap();
+    assert!(String::from_utf8_lossy(&body).contains("InvalidAction"), "{body:?}");
 
     let implied = cluster.run("eu-1", &["keys", "add", "before"]);
     assert!(implied.code == 0 && implied.err.contains("this key is an administrator"), "{implied:?}");

@@ -135,10 +135,11 @@ pub(super) fn of(pipeline: &Pipeline, head: &Parts, is_trusted: bool) -> S3Resul
     Ok(match addressed {
         _ if health::probe(&pipeline.node, head, &address, &query).is_some() => Need::Probe.into(),
         _ if address.resource == Resource::Native => return native::of(&pipeline.node, head, &query, is_trusted),
+        // Never forwarded: only this node knows whether the gateway's token is data-only.
+        _ if sts::is_addressed(head, &address, &query) => Need::Here.into(),
         _ if is_listening && head.headers.contains_key(GROUP_HEADER) => {
             return native::named(&pipeline.node, head, addressed.map(|addressed| addressed.bucket));
         }
-        _ if sts::is_addressed(head, &address, &query) => Need::Here.into(),
         Some(addressed) => of_bucket(head, addressed, &query),
         None if address.resource == Resource::Service && head.method == Method::GET && !is_listening => {
             Need::Root.into()
