@@ -73,10 +73,7 @@ impl Meter {
         let (now_ns, mut flush_ns) = (context.now.mono_ns, self.flushes.typical_ns());
         if !self.mutates(SlowMutant::IgnoresOutstanding) {
             flush_ns = flush_ns.max(self.flushes.outstanding_ns(now_ns));
-            // As of the last update: after a pause of the process, the end of the flush may not have been reported yet.
-            if self.flushes.stuck_ns(self.updated_ns) >= context.timers.stall_ns {
-                self.stalled_until_ns = now_ns + HOLD_NS;
-            }
+            self.detect_stall(now_ns, context.timers.stall_ns);
         }
         // Only the peers can tell, since a member with a bad link sees the same lag to all of them.
         let slow_votes = reachable(context, peers).filter(|(_, peer)| report(peer).finds_slow).count();
@@ -90,6 +87,15 @@ impl Meter {
         let (own, response_ns) = (context.replica, Some(flush_ns));
         let measure = Measure { condition, response_ns, delay_ns: flush_ns, flush_ns, rank_ns: response_ns };
         publish(context, own, &mut peers.own, measure);
+    }
+
+    fn detect_stall(&mut self, now_ns: u64, stall_ns: u64) {
+        // As of the last update, because the time since then may have been a pause of the process.
+        if self.flushes.stuck_ns(self.updated_ns) >= stall_ns {
+            self.stalled_until_ns = now_ns + HOLD_NS;
+        } else if now_ns.saturating_sub(self.updated_ns) >= stall_ns / 2 {
+            self.flushes.resume(now_ns);
+        }
     }
 
     /// Returns whether any delay is unusual.
@@ -242,4 +248,22 @@ fn reachable<'a, W, R>(
 /// What a peer has last said on its current link.
 fn report(peer: &Peer) -> Probe {
     peer.probes.newest.map(|(probe, _)| probe).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_of_the_process_neither_begins_nor_ends_a_stall() {
+        let mut meter = Meter::default();
+        meter.flushes.begin(0, types::Epoch(1), 1);
+        let stalled = [1, 60, 61, 63, 65, 66, 120, 122, 124].map(|second: u64| {
+            let now_ns = second * 1_000 * MS;
+            meter.detect_stall(now_ns, 5_000 * MS);
+            meter.updated_ns = now_ns;
+            now_ns < meter.stalled_until_ns
+        });
+        assert_eq!(stalled, [false, false, false, false, false, true, true, true, true]);
+    }
 }

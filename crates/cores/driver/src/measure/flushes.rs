@@ -16,6 +16,8 @@ pub(crate) struct Flushes {
     /// The durations of the last flushes, newest first.
     samples_ns: [u64; SAMPLES],
     ended_ns: u64,
+    /// When the process last resumed after a pause.
+    resumed_ns: u64,
     /// The bytes that were read from peers since a flush last ended.
     pub(crate) read_len: usize,
 }
@@ -54,9 +56,14 @@ impl Flushes {
         self.pending.front().map_or(0, |(.., began_ns)| now_ns.saturating_sub(*began_ns))
     }
 
-    /// For how long a request has waited without any flush ending.
+    /// The process was paused until now, so no flush could end.
+    pub(crate) fn resume(&mut self, now_ns: u64) {
+        self.resumed_ns = now_ns;
+    }
+
+    /// For how long a request has waited without any flush ending, since the last pause.
     pub(crate) fn stuck_ns(&self, now_ns: u64) -> u64 {
-        self.outstanding_ns(now_ns).min(now_ns.saturating_sub(self.ended_ns))
+        self.outstanding_ns(now_ns).min(now_ns.saturating_sub(self.ended_ns.max(self.resumed_ns)))
     }
 
     /// Whether another flush is needed to keep the typical time current: the last one is old, or was much quicker.

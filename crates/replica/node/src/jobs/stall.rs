@@ -118,8 +118,9 @@ struct Sample {
 /// Follows the ages of a disk's operations.
 #[derive(Default)]
 struct Hang {
-    /// The last sample exceeded the timeout. One such sample may only mean that the process was frozen.
-    was_late: bool,
+    /// The ages of the last sample, without the time for which the process was frozen.
+    flush: Duration,
+    longest: Duration,
     is_overdue: bool,
     is_refusing: bool,
     hold: Duration,
@@ -129,8 +130,10 @@ struct Hang {
 
 impl Hang {
     fn observe(&mut self, Sample { flush, longest, is_spare }: Sample, timeout: Duration, now: Instant) {
-        self.is_overdue = self.was_late && longest >= timeout;
-        self.was_late = longest >= timeout;
+        // An age that has grown by more since the last sample includes a pause of the process or its virtual machine.
+        let growth_max = (2 * TICK).min(timeout / 2);
+        let (flush, longest) = (flush.min(self.flush + growth_max), longest.min(self.longest + growth_max));
+        (self.flush, self.longest, self.is_overdue) = (flush, longest, longest >= timeout);
         if self.is_refusing && longest >= timeout / WORKING_DIVISOR {
             self.troubled_at = Some(now);
         }
@@ -199,7 +202,7 @@ mod tests {
     fn each_relapse_keeps_a_member_out_for_longer() {
         let disk = &mut (Hang::default(), Instant::now());
         for (hold_s, calm_s) in [(5, 100), (10, 100), (20, 700), (5, 100)] {
-            assert_eq!(run(disk, 3, (15, 15), true), 2);
+            assert_eq!(run(disk, 16, (15, 15), true), 2);
             assert_eq!(run(disk, 50, (6, 6), true), 50, "the disk is still very slow");
             assert_eq!(run(disk, calm_s, (0, 0), true), hold_s - 1);
         }
@@ -208,13 +211,15 @@ mod tests {
     #[test]
     fn a_slow_disk_and_a_frozen_process_are_no_stall() {
         let disk = &mut (Hang::default(), Instant::now());
-        assert_eq!(run(disk, 50, (14, 14), true) + run(disk, 1, (90, 90), true) + run(disk, 5, (0, 0), true), 0);
+        assert_eq!(run(disk, 50, (14, 14), true) + run(disk, 1, (0, 0), true), 0);
+        assert_eq!(run(disk, 14, (90, 90), true), 0, "an operation gets the whole timeout after a pause");
+        assert_eq!(run(disk, 1, (90, 90), true), 1);
     }
 
     #[test]
     fn a_member_that_the_group_needs_refuses_only_while_it_cannot_flush() {
         let disk = &mut (Hang::default(), Instant::now());
-        assert_eq!(run(disk, 5, (1, 60), false), 0);
+        assert_eq!(run(disk, 20, (14, 60), false), 0);
         assert!(disk.0.is_overdue, "health still names the disk");
         assert_eq!(run(disk, 5, (15, 60), false), 5);
         assert_eq!(run(disk, 5, (0, 0), false), 0);
