@@ -220,6 +220,30 @@ fn trimming_and_erasing_go_through_the_thread() {
 }
 
 #[test]
+fn a_trim_is_queued_while_the_writer_hangs() {
+    let disk = MemDisk::new();
+    let (journal, _) = open(&disk, SEGMENT).unwrap();
+    let (hang, hung) = mpsc::channel();
+    let (release, released) = mpsc::channel::<()>();
+    let writer = Writer::start(journal, WriterOptions::default(), move |_| {
+        let _ = hang.send(());
+        let _ = released.recv_timeout(PATIENCE);
+    });
+    let writer = writer.unwrap();
+    writer.append(one(1)).unwrap();
+    hung.recv_timeout(PATIENCE).unwrap();
+    let (done, outcomes) = mpsc::channel();
+    for below in [2, 9] {
+        let done = done.clone();
+        writer.begin_trim(GROUP, base(below), move |trimmed| done.send(trimmed.is_ok()).unwrap());
+    }
+    assert_eq!(outcomes.try_iter().count(), 0);
+    drop(release);
+    assert_eq!(writer.stop().unwrap().base(GROUP), Some(base(2)));
+    assert_eq!(outcomes.try_iter().collect::<Vec<_>>(), [true, false]);
+}
+
+#[test]
 fn a_full_disk_stalls_the_writer_until_there_is_room() {
     let disk = MemDisk::new();
     disk.set_budget(Some(SEGMENT + 1000));

@@ -31,10 +31,12 @@ const PASSED_OVER_MAX: u32 = 63;
 /// How much of the usual time of a flush is the newest one: a single slow flush does not make the next ones wait.
 const USUAL_PART: u32 = 4;
 
+type TrimReply = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
+
 /// What is done between flushes.
 pub(super) enum Control {
     /// See [`Journal::trim`](super::Journal::trim).
-    Trim { group: GroupId, base: Base, reply: SyncSender<Result<(), AppendError>> },
+    Trim { group: GroupId, base: Base, reply: TrimReply },
     /// See [`Journal::erase`](super::Journal::erase).
     Erase { group: GroupId, position: u64, reply: SyncSender<Result<bool, EraseError>> },
     /// See [`Journal::renew`](super::Journal::renew).

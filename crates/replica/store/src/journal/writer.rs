@@ -172,8 +172,14 @@ impl Writer {
     /// Replaces a group's records below the base by it. Waits until that is done. See [`Journal::trim`].
     pub fn trim(&self, group: GroupId, base: Base) -> Result<(), AppendError> {
         let (reply, answer) = mpsc::sync_channel(1);
-        self.queue.control(Control::Trim { group, base, reply });
+        self.begin_trim(group, base, move |trimmed| _ = reply.send(trimmed));
         answer.recv().unwrap_or(Err(AppendError::Poisoned))
+    }
+
+    /// Queues a trim, which precedes all later appends; never waits. The writer's thread calls `done`, unless the writer
+    /// has failed or is stopping.
+    pub fn begin_trim(&self, group: GroupId, base: Base, done: impl FnOnce(Result<(), AppendError>) + Send + 'static) {
+        self.queue.control(Control::Trim { group, base, reply: Box::new(done) });
     }
 
     /// Erases a body. Waits until that is done. See [`Journal::erase`].
@@ -367,8 +373,7 @@ impl Worker {
             Control::Trim { group, base, reply } => {
                 let trimmed = self.journal.trim(group, &base).map(|_| ());
                 self.spare_retry = None;
-                // Whoever asked may have gone.
-                let _ = reply.send(trimmed);
+                reply(trimmed);
             }
             Control::Erase { group, position, reply } => {
                 let _ = reply.send(self.journal.erase(group, position));

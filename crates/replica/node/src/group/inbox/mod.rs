@@ -100,6 +100,8 @@ pub(crate) enum Event {
     JournalFailed(String),
     /// State and log are durable up to this cut: make the base that lets the journal be trimmed.
     Trim(Timestamp),
+    /// The journal of an epoch could not be trimmed.
+    TrimFailed(Epoch),
     /// Keep this head of the log: with the next records, or soon.
     Keep(Kept),
     /// This node has signed heads of the log.

@@ -13,7 +13,7 @@ use super::report;
 use super::run::{Loop, Reader};
 use super::sealing::SealingMessage;
 use crate::error::{StopReason, WriteError};
-use crate::group::inbox::{Proposal, Write};
+use crate::group::inbox::{Event, Proposal, Write};
 use crate::group::readiness::refusal;
 use crate::host::clock;
 use crate::net::seals::PeerBatch;
@@ -176,12 +176,15 @@ impl Loop {
     fn trim(&mut self, epoch: Epoch, base: dace::Base) -> Result<(), StopReason> {
         self.flush()?;
         let base = Base { below: base.position + 1, bytes: base.bytes.into() };
-        let trimmed =
-            self.journals.by_epoch.get(&epoch).map(|journal| journal.writer.trim(self.group.identity.group, base));
-        if let Some(Err(error)) = trimmed {
-            tracing::warn!(%error, "the journal was not trimmed; trying again in 30 s");
-            self.driver.handle_trim_failed(epoch);
-        }
+        let Some(journal) = self.journals.by_epoch.get(&epoch) else { return Ok(()) };
+        let inbox = self.group.inbox.clone();
+        // A loop that waited for a slow or hung disk would send no heartbeats, and could not report the stall.
+        journal.writer.begin_trim(self.group.identity.group, base, move |trimmed| {
+            if let Err(error) = trimmed {
+                tracing::warn!(%error, "the journal was not trimmed; trying again in 30 s");
+                inbox.tell(Event::TrimFailed(epoch));
+            }
+        });
         Ok(())
     }
 
