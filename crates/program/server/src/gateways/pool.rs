@@ -312,13 +312,16 @@ impl MemberPool {
     /// The ready members outside `tried` that are about as near as the nearest of them. Slow members count only if all are slow.
     fn nearest(&self, tried: &[u32]) -> Vec<Arc<Connection>> {
         let links = self.links.lock();
-        let usable = || links.values().filter(|(_, heartbeat)| heartbeat.ready && !tried.contains(&heartbeat.replica));
-        let ranks: Vec<_> =
-            usable().map(|(connection, _)| (connection.is_slow(), connection.link.round_trip())).collect();
-        let limit = ranks.iter().min().map(|(is_slow, round_trip)| (*is_slow, *round_trip + NEAR_MARGIN));
-        let near = usable().zip(ranks).filter(|(_, rank)| Some(*rank) <= limit);
-        near.map(|((connection, _), _)| Arc::clone(connection)).collect()
+        let usable = links.values().filter(|(_, heartbeat)| heartbeat.ready && !tried.contains(&heartbeat.replica));
+        let ranked = usable.map(|(member, _)| (member, (member.is_slow(), member.link.round_trip())));
+        best_ranked(ranked.collect()).map(Arc::clone).collect()
     }
+}
+
+/// The members within [`NEAR_MARGIN`] of the best. A rank is whether the member is slow, and then its round trip.
+fn best_ranked<T>(members: Vec<(T, (bool, Duration))>) -> impl Iterator<Item = T> {
+    let limit = members.iter().map(|(_, (is_slow, round_trip))| (*is_slow, *round_trip + NEAR_MARGIN)).min();
+    members.into_iter().filter(move |(_, rank)| Some(*rank) <= limit).map(|(member, _)| member)
 }
 
 fn is_permanent(kind: RefusalKind) -> bool {
@@ -341,5 +344,23 @@ impl Members for MemberPool {
             round_trip_us: u64::try_from(connection.link.round_trip().as_micros()).unwrap_or(u64::MAX),
         };
         self.links.lock().iter().map(status).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_member_is_chosen_only_if_all_are_slow() {
+        let chosen = |slow: &[u32]| -> Vec<u32> {
+            let members = [(1, 1), (2, 4), (3, 200)];
+            let ranked = members.map(|(member, ms)| (member, (slow.contains(&member), Duration::from_millis(ms))));
+            best_ranked(ranked.to_vec()).collect()
+        };
+        assert_eq!(chosen(&[]), [1, 2]);
+        assert_eq!(chosen(&[1]), [2]);
+        assert_eq!(chosen(&[1, 2]), [3]);
+        assert_eq!(chosen(&[1, 2, 3]), [1, 2]);
     }
 }
