@@ -8,7 +8,7 @@ use crate::console::{Align, Style, bytes, escaped, table};
 const CLOCK_OFFSET_MS_MAX: u64 = 500;
 
 /// One row for each member, and below them what is wrong. Empty for a single node that describes only itself.
-pub(super) fn describe(status: &Status, style: Style) -> String {
+pub(super) fn describe(status: &Status, slow: &[u32], style: Style) -> String {
     let members = status.member_health.as_deref().unwrap_or_default();
     let name = |replica: u32| {
         let mesh = status.mesh.as_ref();
@@ -17,7 +17,7 @@ pub(super) fn describe(status: &Status, style: Style) -> String {
         name.map_or_else(|| format!("r{replica}"), |name| format!("{} (r{replica})", escaped(name)))
     };
     let has_others = members.iter().any(|member| member.replica != status.replica);
-    let mut text = if has_others { members_table(members, name, style) } else { String::new() };
+    let mut text = if has_others { members_table(members, slow, name, style) } else { String::new() };
     if let Some(clock) = status.clock.as_ref().filter(|clock| clock.cluster_time_offset_ms > 60_000 && !clock.wrong) {
         let ahead = offset(clock.cluster_time_offset_ms);
         text.push_str(&format!("  writes are stamped {ahead} from this node's clock: cluster time never goes back\n"));
@@ -25,7 +25,7 @@ pub(super) fn describe(status: &Status, style: Style) -> String {
     text
 }
 
-fn members_table(members: &[MemberHealth], name: impl Fn(u32) -> String, style: Style) -> String {
+fn members_table(members: &[MemberHealth], slow: &[u32], name: impl Fn(u32) -> String, style: Style) -> String {
     let (mut rows, mut notes) = (Vec::new(), String::new());
     for member in members {
         let name = name(member.replica);
@@ -36,6 +36,7 @@ fn members_table(members: &[MemberHealth], name: impl Fn(u32) -> String, style: 
             _ if member.disk_states.iter().flatten().any(|(_, state)| state == "stalled") => "stalled",
             Some(false) => "not ready",
             Some(true) if is_full => "disk full",
+            Some(true) if slow.contains(&member.replica) => "slow",
             Some(true) => "ready",
         };
         let mut note = |text: &str| notes.push_str(&format!("  {}: {text}\n", style.bad(&name)));
@@ -98,15 +99,17 @@ mod tests {
             MemberHealth { disk_free: Some(10), clock_offset_ms: Some(-2_500), ..healthy(2) },
             MemberHealth { ready: Some(false), reason, clock_offset_ms: Some(28_799_998), ..healthy(3) },
             MemberHealth { replica: 4, ..MemberHealth::default() },
+            healthy(5),
         ];
         assert_eq!(
-            members_table(&members, |replica| format!("r{replica}"), Style::default()),
+            members_table(&members, &[3, 4, 5], |replica| format!("r{replica}"), Style::default()),
             "
   member           state  version  free space  clock offset
   r1               ready    0.3.0     3.0 GiB          0 ms
   r2           disk full    0.3.0        10 B        -2.5 s
   r3           not ready    0.3.0     3.0 GiB    +8 h 0 min
   r4      not responding        -           -             -
+  r5                slow    0.3.0     3.0 GiB          0 ms
   r1: its disk /mnt/a is hung
   r2: its clock differs from the other members' clocks; check NTP
   r2: its disk is full, so it refuses writes; add space or delete objects

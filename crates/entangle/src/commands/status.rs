@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use api::health::{ClusterHealth, HealthState};
 use api::mesh::{PeerLink, RoundTrip};
-use api::status::{Peer, Status, Witness};
+use api::status::{Peer, SlowMembers, Status, Witness};
+use client::Parsed;
 use serde_json::json;
 
 use crate::cli::{RemoteArgs, StatusArgs};
@@ -15,10 +16,12 @@ use crate::settings::Environment;
 
 pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
-    let status = remote.request(|api| api.status_with_members()).await?;
+    let response = remote.request(|api| api.status_with_members()).await?;
+    let status = Box::new(Status::clone(&response));
+    let response = Parsed::<SlowMembers>::from_json(response.into_json())?;
     let endpoint = remote.client.endpoint().to_string();
     let seal = if console.json { None } else { Box::pin(super::seal::describe_status(&remote, status.replica)).await };
-    let mut text = describe(&status, &endpoint, seal, args.verbose, console.style);
+    let mut text = describe(&status, &response.slow_members, &endpoint, seal, args.verbose, console.style);
     if status.groups.is_some() && !console.json {
         // Only the root knows of moves, whichever group and node the command is about.
         let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
@@ -33,7 +36,7 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     };
     let has_gateways = status.mesh.as_ref().and_then(|mesh| mesh.gateways.as_ref()).is_some_and(|all| !all.is_empty());
     let checks_backup = status.ready && cluster_health(&status).is_some_and(|health| health.last_backup_ms.is_some());
-    let mut report = Report { exit, json: json!({ "endpoint": endpoint, "status": status.into_json() }), text };
+    let mut report = Report { exit, json: json!({ "endpoint": endpoint, "status": response.into_json() }), text };
     if has_gateways {
         Box::pin(super::gateway_status::add_to_status(&remote, &mut report)).await;
     }
@@ -49,7 +52,14 @@ fn cluster_health(status: &Status) -> Option<&ClusterHealth> {
     status.health.as_ref()?.cluster.as_ref()
 }
 
-fn describe(status: &Status, endpoint: &str, seal: Option<String>, verbose: bool, style: Style) -> String {
+fn describe(
+    status: &Status,
+    slow: &[u32],
+    endpoint: &str,
+    seal: Option<String>,
+    verbose: bool,
+    style: Style,
+) -> String {
     let state = if status.ready {
         style.good("ready")
     } else {
@@ -100,7 +110,7 @@ fn describe(status: &Status, endpoint: &str, seal: Option<String>, verbose: bool
     head + &columns(style, &rows)
         + &super::groups::describe_status(status.groups.as_ref(), style)
         + &super::disks::describe(disks.unwrap_or_default(), style)
-        + &super::member_health::describe(status, style)
+        + &super::member_health::describe(status, slow, style)
         + &super::storage::describe_health(status.health.as_ref(), style)
         + &super::targets::describe(status.targets.as_deref().unwrap_or_default(), style)
         + &super::autopilot::node_summary(status, style)

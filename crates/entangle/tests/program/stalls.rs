@@ -63,6 +63,7 @@ async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns()
     for node in [&sick, second] {
         assert_ne!(prints(&place, node, "status --check", "/data of sick has stalled").await.code, 0);
     }
+    prints(&place, second, "status --json", "slow_members").await;
     prints(&place, second, "jobs", "which is on duty").await;
     prints(&place, second, "autopilot status", "sick is slow").await;
     let permit = prints(&place, second, "cluster maintenance begin third --force", "the data disk of sick").await;

@@ -147,6 +147,7 @@ interface Target {
 interface Status {
   version: string;
   quarantined?: boolean;
+  slow_members?: number[];
   ready: boolean;
   reason: string | null;
   group: number;

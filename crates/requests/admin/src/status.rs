@@ -4,9 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use api::mesh::Mesh;
-use api::status::Status;
+use api::status::{SlowMembers, Status};
 use api::tokens::Gateways;
 use node::Node;
+use types::ReplicaId;
 
 use crate::{documents, groups};
 
@@ -62,4 +63,22 @@ pub(crate) fn of(node: &Node, links: Option<&LinksReport>) -> Status {
 pub(crate) async fn with_members(node: &Node, links: Option<&LinksReport>) -> Status {
     let members = node.member_health().await;
     Status { member_health: Some(members.into_iter().map(documents::member_health).collect()), ..of(node, links) }
+}
+
+/// The response of the native route. The released [`Status`] cannot gain a field.
+#[derive(serde::Serialize)]
+pub(crate) struct NativeStatus {
+    #[serde(flatten)]
+    status: Status,
+    #[serde(flatten)]
+    slow: SlowMembers,
+}
+
+impl NativeStatus {
+    pub(crate) fn new(node: &Node, status: Status) -> Self {
+        let is_slow = |member: &u32| node.measure_of(ReplicaId(*member)).is_slow();
+        let mut slow = SlowMembers::default();
+        slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
+        Self { status, slow }
+    }
 }

@@ -134,6 +134,15 @@ pub struct Clock {
     pub wrong: bool,
 }
 
+/// The members that a node finds slow. Parse it from the same JSON as [`Status`]. Since 0.5.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SlowMembers {
+    /// The slow and stalled members, which may include the node itself; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slow_members: Vec<u32>,
+}
+
 /// The health of one member. What the member has not reported is `null`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberHealth {

@@ -31,6 +31,7 @@ export function membersPage({ session, signal }) {
     const memberRow = (/** @type {import("../cluster.js").Member} */ member) => {
       const report = activity.members.find(({ replica }) => replica === member.replica);
       const isInMaintenance = directory.maintenance === member.replica;
+      const isSlow = member.up && !stalledDiskOf(member.replica) && now.slow_members?.includes(member.replica);
       const state = member.up
         ? badge(report?.reason ? "warn" : "good", report?.reason ? "Not ready" : "Up")
         : badge("bad", "Unreachable");
@@ -46,6 +47,7 @@ export function membersPage({ session, signal }) {
             "div",
             "inline",
             state,
+            isSlow && badge("warn", "Slow"),
             stalledDiskOf(member.replica) && badge("bad", "Disk stalled"),
             report && isFull(report) && badge("bad", "Disk full"),
             isInMaintenance && badge("info", "Maintenance"),

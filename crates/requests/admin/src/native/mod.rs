@@ -114,10 +114,7 @@ impl NativeRoutes {
         match (request.method.clone(), route) {
             (Method::POST, Route::Transaction) => Box::pin(self.transact(&context, request)).await,
             (Method::GET, Route::Outcome) => self.outcome(&context, &request).await,
-            (Method::GET, Route::Status) if has_parameter(&request.uri, "members") => {
-                json(StatusCode::OK, &Box::pin(status::with_members(&self.node, self.links.as_ref())).await)
-            }
-            (Method::GET, Route::Status) => json(StatusCode::OK, &status::of(&self.node, self.links.as_ref())),
+            (Method::GET, Route::Status) => self.status_response(has_parameter(&request.uri, "members")).await,
             (Method::GET, Route::Activity) => {
                 let members = Box::pin(self.node.activity()).await;
                 json(StatusCode::OK, &serde_json::json!({ "members": members }))
@@ -241,6 +238,13 @@ impl NativeRoutes {
             (Method::DELETE, Route::Key(key)) => Box::pin(self.remove_key(&context, &decode(key)?)).await,
             _ => Err(s3_error!(MethodNotAllowed)),
         }
+    }
+
+    async fn status_response(&self, asks_members: bool) -> S3Result<S3Response<Body>> {
+        let (node, links) = (&self.node, self.links.as_ref());
+        let status =
+            if asks_members { Box::pin(status::with_members(node, links)).await } else { status::of(node, links) };
+        json(StatusCode::OK, &status::NativeStatus::new(node, status))
     }
 }
 
