@@ -201,6 +201,8 @@ pub struct Group {
     pub disks: usize,
     /// The node that starts without free space.
     pub full: Option<u32>,
+    /// The [`NodeConfig::flush_delay`] of the nodes that start from now on.
+    pub flush_delay: Duration,
     /// Replica 1 comes first. A stopped node is `None`.
     pub nodes: Vec<Option<Node>>,
 }
@@ -274,6 +276,7 @@ impl Group {
             disks: 0,
             kms: None,
             full: None,
+            flush_delay: Duration::ZERO,
             nodes: empty,
         }
     }
@@ -323,6 +326,7 @@ impl Group {
         config.first_checkpoint_after = self.first_checkpoint_after.unwrap_or(config.first_checkpoint_after);
         config.write_timeout = self.write_timeout;
         config.lifecycle_every = Duration::from_millis(50);
+        config.flush_delay = self.flush_delay;
         config.engine = self.engine;
         config.kms.clone_from(&self.kms);
         config.storage = node::StorageConfig { slow_margin: self.slow_margin, ..self.storage };

@@ -16,7 +16,10 @@ const HOME: u32 = 3;
 
 /// Three members, of which the third is the home of the bucket `photos`.
 async fn group() -> Group {
-    let group = Group::start(3, 1, Duration::from_millis(10)).await;
+    with_home(Group::start(3, 1, Duration::from_millis(10)).await).await
+}
+
+async fn with_home(group: Group) -> Group {
     create_bucket(group.node(1), "photos").await;
     group.node(1).change(Change::Upgrade).await.unwrap();
     for node in group.nodes.iter().flatten() {
@@ -99,4 +102,26 @@ async fn create_keys(node: &Node, writer: usize, written: &AtomicUsize, is_done:
         }
         written.fetch_add(1, Ordering::SeqCst);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_home_gets_no_writes_and_forwards_its_own() {
+    let mut group = Group::found(3, 1, Duration::from_millis(10));
+    group.slow_margin = Duration::from_millis(400);
+    (1..=3).for_each(|node| group.start_node(node));
+    join_all((1..=3).map(|node| group.is_ready(node))).await;
+    let mut group = with_home(group).await;
+    group.stop_node(HOME).await;
+    group.flush_delay = Duration::from_millis(800);
+    group.start_node(HOME);
+    group.is_ready(HOME).await;
+    for node in [group.node(HOME), group.node(1)] {
+        within(DEADLINE, async || {
+            let taken_over = node.status().counters.taken_over_writes;
+            let coordinator = put(node, "photos", "key", b"1").await.order.id.replica;
+            (coordinator.0 != HOME && node.status().counters.taken_over_writes == taken_over).then_some(())
+        })
+        .await;
+    }
+    group.stop().await;
 }

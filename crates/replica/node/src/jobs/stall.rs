@@ -82,7 +82,6 @@ impl StallCheck {
         let is_needed = used_up >= f || (lacking >= f && free >= least / 2);
         self.is_exhausted = free < needed && !is_needed;
 
-        self.slow_since = group.links.own_measure().is_slow().then(|| self.slow_since.unwrap_or(now));
         let cause = if self.is_exhausted {
             Some(format!("has only {} MiB free, so the node has stopped storing its cluster's writes", free >> 20))
         } else if !self.hang.is_refusing {
@@ -100,8 +99,14 @@ impl StallCheck {
             is_paused: self.is_exhausted || (self.hang.is_overdue && self.hang.is_refusing && lacks_memory()),
             is_group_full: count(&|peer| peer.disk_free < 2 * floor(peer.disk_reserve)) > f
                 || (used_up > 0 && lacking > f),
-            is_lagging: self.slow_since.is_some_and(|since| now - since >= LAGGING_AFTER),
+            is_lagging: self.observe_slowness(group.links.own_measure().is_slow(), now),
         }
+    }
+
+    /// Returns whether the member has been slow for long enough to give up duty.
+    fn observe_slowness(&mut self, is_slow: bool, now: Instant) -> bool {
+        self.slow_since = is_slow.then(|| self.slow_since.unwrap_or(now));
+        self.slow_since.is_some_and(|since| now - since >= LAGGING_AFTER)
     }
 }
 
@@ -196,6 +201,14 @@ mod tests {
             refused += usize::from(hang.is_refusing);
         }
         refused
+    }
+
+    #[test]
+    fn only_a_member_that_stays_slow_gives_up_duty() {
+        let (mut check, began) = (StallCheck::default(), Instant::now());
+        let lagging = [(0, true), (29, false), (30, true), (59, true), (60, true), (61, false)]
+            .map(|(second, is_slow)| check.observe_slowness(is_slow, began + Duration::from_secs(second)));
+        assert_eq!(lagging, [false, false, false, false, true, false]);
     }
 
     #[test]
