@@ -58,6 +58,27 @@ async fn a_failing_job_degrades_the_cluster_until_its_cause_ends_and_does_not_bl
 }
 
 #[tokio::test]
+async fn files_that_cannot_be_saved_after_a_join_are_reported_and_saved_later() {
+    let place = Place::new();
+    let first = founded(&place);
+    let _second = join(&place, "second", "data");
+    // Directories take the names of the temporary files.
+    let obstacles = ["data/handovers/2.new", "second-keys/credentials.partial"].map(|path| place.path(path));
+    for obstacle in &obstacles {
+        fs::create_dir_all(obstacle).unwrap();
+    }
+    change(&place, &first, &["add", "second"]);
+    for (node, error) in [("first", "the handover of epoch 2"), ("second", "the first access key was not saved")] {
+        let words = ["jobs", "--json", "--node", node, "--endpoint", first.endpoint(), "--keys", "data-keys"];
+        blocking(|| place.run(&words).provided(|listed| listed.out.contains(error)));
+    }
+    for obstacle in &obstacles {
+        fs::remove_dir(obstacle).unwrap();
+        blocking(|| fs::metadata(obstacle.with_extension("")));
+    }
+}
+
+#[tokio::test]
 async fn the_timeline_survives_a_restart() {
     let place = Place::new();
     let node = place.serve(&[]);

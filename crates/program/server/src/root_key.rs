@@ -75,14 +75,16 @@ pub(crate) fn expect_credentials(keys: &Path) -> Result<(), ClusterError> {
 /// Writes the credentials file of a joined node once it is a member. Later starts do not, so that an operator can delete
 /// the file.
 async fn save_when_ready(node: Node, keys: PathBuf) {
-    while node.ready().is_err() {
+    loop {
+        match node.ready().map(|()| save_generated(&node, &credentials::path_in(&keys))) {
+            Ok(Ok(())) => break,
+            Ok(Err(error)) => node.job_failed(&format!("the first access key was not saved at this node: {error}")),
+            Err(reason) => node.job_waits(&reason),
+        }
         node::clock::poll_pause(GIVE_EVERY).await;
     }
-    match save_generated(&node, &credentials::path_in(&keys)) {
-        // If the marker stays, the next start finds the file and tries again.
-        Ok(()) => _ = std::fs::remove_file(keys.join(PENDING)),
-        Err(error) => tracing::warn!("the first access key was not saved at this node: {error}"),
-    }
+    // If the marker stays, the next start finds the file and tries again.
+    let _ = std::fs::remove_file(keys.join(PENDING));
 }
 
 /// Saves the generated key, with its current secret, while it is an administrator. This discloses nothing new:
@@ -112,6 +114,8 @@ async fn give_root_key(node: Node, given: Credentials) {
                 Ok(()) => return,
                 Err(error) => node.job_failed(&error),
             }
+        } else {
+            node.job_waits(&"the node is not ready");
         }
         tokio::select! {
             _ = node.failed() => return,

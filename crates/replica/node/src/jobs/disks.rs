@@ -18,7 +18,7 @@ use crate::host::pacing::RateLimit;
 const TICK: Duration = Duration::from_millis(500);
 /// Between two passes when nothing has changed. They find what a write left in the data directory as the first disk was added.
 const MOVE_EVERY: Duration = Duration::from_secs(3600);
-/// The shortest pause after a pass that left files behind.
+/// The shortest pause after a pass that left files behind, and the pause after a disk was refused.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The disks and their faults. A change calls for a pass of moves, and for a repair pass.
@@ -61,9 +61,10 @@ async fn add_after_upgrade(group: AtWork) -> Step {
     if !may_have_disks(&group) {
         return Err(JobError::waiting("--disk takes effect after `entangle cluster upgrade`"));
     }
-    if let Err(error) = blocking(move || disks::configure(&group.blobs.vault, &group.host.config.disks)).await? {
-        tracing::error!(%error, "a disk was not added; correct this, and run `entangle disk add`");
-    }
+    let added = blocking(move || disks::configure(&group.blobs.vault, &group.host.config.disks)).await?;
+    added.map_err(|error| {
+        JobError::failed(format!("a disk of --disk was not added: {error}")).retry_after(RETRY_AFTER)
+    })?;
     Ok(Next::Finished)
 }
 

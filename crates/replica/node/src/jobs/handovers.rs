@@ -7,22 +7,19 @@ use ledger::handover::Handover;
 use types::Epoch;
 
 use super::background::AtWork;
-use super::job::{Job, Next, Schedule, Step};
+use super::job::{Job, JobError, Next, Schedule, Step};
 use super::runner;
 use crate::group::handle::Group;
 use crate::group::ledger::Ledger;
 use crate::host::lifetime::{Stopping, blocking};
+use crate::host::pacing::Backoff;
 use crate::host::progress;
 use crate::net::requests::{Raw, Request};
 
 /// What is missing is looked for this soon after a start or a change, and then ever more rarely.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-
-/// The longest pause between two tries to form a handover.
-const FORM_PAUSE_MAX: Duration = Duration::from_secs(3);
-
-/// The longest pause between two tries to fetch one.
-const FETCH_PAUSE_MAX: Duration = Duration::from_secs(300);
+const FORM_RETRY: Backoff = Backoff::new(PAUSE_MIN, Duration::from_secs(3));
+const FETCH_RETRY: Backoff = Backoff::new(PAUSE_MIN, Duration::from_secs(300));
 
 /// How long an answer may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,8 +28,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) fn spawn(group: &Arc<Group>) {
     if group.host.config.ledger {
         for (name, fetches) in [("handover-form", false), ("handover-fetch", true)] {
-            let new = move || Handovers { fetches, epoch: Epoch(1), pause: Duration::MAX, tried: Instant::now() };
-            runner::start(group, name, Schedule::every(PAUSE_MIN).cancellable(), new);
+            let new = move || Handovers { fetches, epoch: Epoch(1), attempts: 0, due: None };
+            runner::start(group, name, Schedule::every(PAUSE_MIN).retry(FORM_RETRY).cancellable(), new);
         }
     }
 }
@@ -40,44 +37,51 @@ pub(crate) fn spawn(group: &Arc<Group>) {
 struct Handovers {
     fetches: bool,
     epoch: Epoch,
-    pause: Duration,
-    tried: Instant,
+    attempts: u32,
+    /// `None` in the first epoch, which has no handover.
+    due: Option<Instant>,
 }
 
 impl Job for Handovers {
     async fn step(&mut self, group: &AtWork) -> Step {
         let present = group.members.current().epoch;
         if present != self.epoch {
-            (self.epoch, self.pause) = (present, Duration::ZERO);
+            (self.epoch, self.attempts, self.due) = (present, 0, Some(Instant::now()));
         }
-        if self.tried.elapsed() >= self.pause {
+        if self.due.is_some_and(|due| Instant::now() >= due) {
             for epoch in with_ledger(group, Ledger::missing_handovers).await? {
                 if self.fetches {
                     fetch(group, epoch).await?;
-                } else {
-                    with_ledger(group, move |ledger| ledger.keep_handover(epoch, &ledger.form_handover(epoch)?))
-                        .await?;
+                } else if let Some(handover) = with_ledger(group, move |ledger| ledger.form_handover(epoch)).await? {
+                    keep(group, epoch, handover).await?;
                 }
                 progress::advance();
             }
-            let pause_max = if self.fetches { FETCH_PAUSE_MAX } else { FORM_PAUSE_MAX };
-            (self.tried, self.pause) = (Instant::now(), (self.pause * 3 / 2).clamp(PAUSE_MIN, pause_max));
+            let retry = if self.fetches { FETCH_RETRY } else { FORM_RETRY };
+            self.attempts = self.attempts.saturating_add(1);
+            self.due = Some(Instant::now() + retry.pause(self.attempts));
         }
         Ok(Next::Done)
     }
 }
 
-async fn fetch(group: &AtWork, epoch: Epoch) -> Result<(), Stopping> {
+async fn fetch(group: &AtWork, epoch: Epoch) -> Result<(), JobError> {
     let links = group.links.links_to(&group.members.current().members);
     for link in links {
         // Older builds do not know the question.
         let Ok(Raw(text)) = Request::handover(epoch).send(link.as_ref(), REQUEST_TIMEOUT).await else { continue };
-        let keep = move |ledger: &Ledger| ledger.keep_handover(epoch, &Handover::from_bytes(&text).ok()?);
-        if with_ledger(group, keep).await?.is_some() {
+        let Ok(handover) = Handover::from_bytes(&text) else { continue };
+        if keep(group, epoch, handover).await? {
             break;
         }
     }
     Ok(())
+}
+
+/// Returns whether the handover is valid.
+async fn keep(group: &AtWork, epoch: Epoch, handover: Handover) -> Result<bool, JobError> {
+    let kept = with_ledger(group, move |ledger| ledger.keep_handover(epoch, &handover)).await?;
+    kept.map_err(|error| JobError::unsaved(&format!("the handover of epoch {epoch}"), &error))
 }
 
 /// Blocking work with files, which a shutdown waits for.

@@ -167,16 +167,15 @@ impl Ledger {
         (2..=self.members.current().epoch.0).map(Epoch).filter(|epoch| !held.contains_key(epoch)).collect()
     }
 
-    /// Writes a handover down, if it holds.
-    pub(crate) fn keep_handover(&self, epoch: Epoch, handover: &Handover) -> Option<()> {
-        let text = handover.to_text().ok().filter(|_| holds(handover, epoch, &self.state.view(), &self.log))?;
+    /// Saves a handover if it is valid, and returns whether it is.
+    pub(crate) fn keep_handover(&self, epoch: Epoch, handover: &Handover) -> std::io::Result<bool> {
+        let text = handover.to_text().ok().filter(|_| holds(handover, epoch, &self.state.view(), &self.log));
+        let Some(text) = text else { return Ok(false) };
         let folder = self.host.config.data.join(HANDOVERS);
         // One that forms and one that fetches may meet here.
         let _writing = self.writing_handover.lock();
-        std::fs::create_dir_all(&folder)
-            .and_then(|()| write_durably(&folder.join(epoch.to_string()), text.as_bytes()))
-            .inspect_err(|error| tracing::warn!(%epoch, %error, "a handover could not be written; trying again"))
-            .ok()
+        std::fs::create_dir_all(&folder)?;
+        write_durably(&folder.join(epoch.to_string()), text.as_bytes()).map(|()| true)
     }
 
     pub(crate) fn form_handover(&self, epoch: Epoch) -> Option<Handover> {
