@@ -207,6 +207,8 @@ pub(super) async fn remove_others(group: &Arc<Group>) -> Result<(), RewriteError
     let (_turn, began) =
         (progress::waiting("another job is rewriting the state", group.state.rewriting.lock()).await, Instant::now());
     loop {
+        // A reader can outlast the time for which a shutdown waits, and the data directory is then no longer this node's.
+        group.host.running().map_err(|_| RewriteError::Stopping)?;
         group.transfer.snapshots.expire();
         group.transfer.fetcher.forget();
         let folder = group.state.folder();
@@ -217,5 +219,21 @@ pub(super) async fn remove_others(group: &Arc<Group>) -> Result<(), RewriteError
             Ok(false) => tokio::time::sleep(Duration::from_millis(200)).await,
             Err(error) => return Err(RewriteError::Remove(error)),
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::{RewriteError, remove_others};
+    use crate::{Node, NodeConfig};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_stopping_node_removes_no_state() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        node.group().host.lifetime.begin_shutdown();
+        assert!(matches!(remove_others(node.group()).await, Err(RewriteError::Stopping)));
+        node.shutdown().await;
     }
 }
