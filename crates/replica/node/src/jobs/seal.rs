@@ -23,6 +23,7 @@ use crate::error::HistoryError;
 use crate::group::handle::Group;
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::lifetime::blocking;
+use crate::host::progress;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// A seal that failed does not hold up the others meanwhile.
@@ -134,6 +135,8 @@ impl Scan {
         let (mut len, mut result) = (0, Ok(None));
         let after = Some(after).filter(|after| !after.is_empty());
         history::each_object_at(state, &self.bucket, self.position, after, |key, row| {
+            // Each leaf may need a call to the key service.
+            progress::advance();
             match self.leaf(state, group, key, &row) {
                 Ok(leaf) => {
                     let line = leaf.to_line();
