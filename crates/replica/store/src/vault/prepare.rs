@@ -59,16 +59,8 @@ pub(super) fn make(folder: &Path) -> io::Result<()> {
 }
 
 pub(super) fn write_version(folder: &Path, has_disks: bool) -> io::Result<()> {
-    replace_file(folder, VERSION_FILE, if has_disks { VERSION_WITH_DISKS } else { VERSION })
-}
-
-/// Writes a small file atomically and durably.
-pub(super) fn replace_file(folder: &Path, name: &str, text: &str) -> io::Result<()> {
-    let staged = folder.join(format!("{name}.new"));
-    fs::write(&staged, text)?;
-    File::open(&staged)?.sync_all()?;
-    fs::rename(&staged, folder.join(name))?;
-    sync(folder)
+    let version = if has_disks { VERSION_WITH_DISKS } else { VERSION };
+    files::write_durably(&folder.join(VERSION_FILE), version.as_bytes())
 }
 
 /// Removes half-written chunks: names with `#` and a number behind it.

@@ -67,7 +67,8 @@ impl Registry {
 
     /// Writes the list and then the vault's version, so version 2 always has a list.
     pub(super) fn save(&self, folder: &Path) -> Result<(), VaultError> {
-        prepare::replace_file(folder, FILE, &self.to_text()).map_err(|error| io_failed(&folder.join(FILE), &error))?;
+        let path = folder.join(FILE);
+        files::write_durably(&path, self.to_text().as_bytes()).map_err(|error| io_failed(&path, &error))?;
         self.save_version(folder)
     }
 
