@@ -60,6 +60,10 @@ fn a_background_task_outside_the_job_runner_is_refused() {
         assert_refused("crates/replica/node/src/api/a.rs", &source(code), "jobs::runner");
         assert!(errors_with("crates/replica/node/src/jobs/runner.rs", &source(code)).is_empty());
     }
+    assert_refused(job, &source("JoinSet::spawn(tasks, f)"), "jobs::runner");
+    for other in ["crates/replica/kms/src/a.rs", "crates/requests/admin/src/a.rs"] {
+        assert_refused(other, &source("tokio::spawn(f)"), "jobs::runner");
+    }
     let server = "crates/program/server/src/a.rs";
     assert_refused(server, &source("tasks.spawn(f)"), "run_job");
     assert!(errors_with(server, &source("tasks.spawn(node.run_job(name, f))")).is_empty());

@@ -1,20 +1,25 @@
 //! Background work of a node starts on the job runner, which notices when it panics, fails or hangs.
 
-use super::layers::NODE_SOURCES;
 use super::tokens::{closing, starts_with, tokens};
 use super::{Finding, Tree};
 
-const CHECKED: [&str; 3] = [NODE_SOURCES, "crates/program/server/src/", "crates/requests/events/src/"];
+const CHECKED: [&str; 3] = ["crates/replica/", "crates/requests/", "crates/program/"];
 
-/// The files and directories that may start tasks and threads.
+/// The crates, directories and files in those that may start tasks and threads.
 #[rustfmt::skip]
 const ALLOWED: &[&str] = &[
-    "jobs/runner.rs",
+    "node/src/jobs/runner.rs",
     // The engines and their links.
-    "group/runtime/", "group/raft/", "group/transfer/", "api/links.rs", "faults.rs", "cluster/links.rs", "gateways/",
+    "node/src/group/runtime/", "node/src/group/raft/", "node/src/group/transfer/", "node/src/api/links.rs",
+    "node/src/faults.rs", "server/src/cluster/links.rs", "server/src/gateways/", "mesh/src/links/",
+    // Threads for disks.
+    "store/src/journal/writer.rs", "store/src/vault/calls.rs",
     // Work for a request.
-    "blobs/hedging.rs",
-    "blobs/successor.rs", "blobs/writer.rs", "group/read/stale.rs", "group/watch/tail.rs", "host/lifetime.rs",
+    "node/src/blobs/hedging.rs", "node/src/blobs/successor.rs", "node/src/blobs/writer.rs",
+    "node/src/group/read/stale.rs", "node/src/group/watch/tail.rs", "node/src/host/lifetime.rs",
+    "bodies/src/connection.rs", "kms/src/command.rs", "admin/src/native/detached.rs", "frontend/src/forwarded/", "s3wire/",
+    // Code that also runs without a node, and so has no runner.
+    "gateway/", "serving/src/port.rs", "frontend/src/access_log.rs", "qkd/src/kme/", "recovery/", "import/", "bench/",
 ];
 /// Calls whose futures may be spawned: jobs of the runner, and the HTTP server, whose end stops the node.
 const SUPERVISED: [[&str; 3]; 3] = [["node", ".", "run_job"], ["events", "::", "dispatch"], ["ports", ".", "run"]];
@@ -22,7 +27,8 @@ const SUPERVISED: [[&str; 3]; 3] = [["node", ".", "run_job"], ["events", "::", "
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.ending(".rs") {
-        let is_checked = |file: &&str| !ALLOWED.iter().any(|allowed| file.starts_with(allowed));
+        let is_checked =
+            |file: &&str| file.contains("/src/") && !ALLOWED.iter().any(|allowed| file.starts_with(allowed));
         let Some(file) = CHECKED.iter().find_map(|sources| path.strip_prefix(sources)).filter(is_checked) else {
             continue;
         };
@@ -31,13 +37,13 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             let before = |distance: usize| at.checked_sub(distance).map_or("", |index| tokens[index].text);
             if starts_with(&tokens[at..], &["mod", "tests", "{"]) {
                 at = closing(&tokens, at + 2);
-            } else if token.text == "spawn_blocking" && file.starts_with("jobs/") {
+            } else if token.text == "spawn_blocking" && file.starts_with("node/src/jobs/") {
                 let text = "use `host::lifetime::blocking`, which passes progress and panics on to the job runner";
                 findings.push(Finding::error(path, token.line, text));
             } else if matches!(token.text, "spawn" | "spawn_local" | "spawn_on")
                 // Each module of `jobs` has a function `spawn`, which starts its jobs on the runner.
                 && before(1) != "fn"
-                && (before(1) != "::" || matches!(before(2), "tokio" | "task" | "thread" | "Handle"))
+                && (before(1) != "::" || matches!(before(2), "tokio" | "task" | "thread") || before(2).starts_with(char::is_uppercase))
                 && !SUPERVISED.iter().any(|call| starts_with(tokens.get(at + 2..).unwrap_or_default(), call))
             {
                 findings.push(Finding::error(
