@@ -94,11 +94,16 @@ async fn a_member_takes_its_first_disks_only_after_the_upgrade() {
     let refused = group.node(2).change_disk("", disk(&group, 2, 0), DiskAction::Add).await;
     assert!(matches!(refused, Err(DiskChangeError::Write(WriteError::Outdated { .. }))), "{refused:?}");
     assert!(group.node(2).disks().is_empty() && !disk(&group, 2, 0).exists());
+    // A disk that is not empty is refused. The job reports that, and tries again.
+    let foreign = disk(&group, 2, 0).join("foreign");
+    fs::create_dir_all(&foreign).unwrap();
     within(TIMEOUT, async || {
         let _ = group.node(1).change(Change::Upgrade).await;
-        (group.node(2).disks().len() == 2).then_some(())
+        group.node(2).jobs().iter().any(|job| job.name == "disk-add" && job.failures > 0).then_some(())
     })
     .await;
+    fs::remove_dir(&foreign).unwrap();
+    within(TIMEOUT, async || (group.node(2).disks().len() == 2).then_some(())).await;
     within(TIMEOUT, async || chunks(&group, 2).is_empty().then_some(())).await;
     assert_eq!(files(&group, 2) as u64, OBJECTS);
     reads_all(group.node(2), OBJECTS).await;
