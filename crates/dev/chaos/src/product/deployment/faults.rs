@@ -8,6 +8,8 @@ use rustix::process::Signal;
 use testkit::flushes::HUNG;
 
 use super::Deployment;
+use super::cli::items;
+use crate::product::model::verdict::Check;
 use crate::rig::clock;
 use crate::rig::disks::Disk;
 use crate::rig::relay::Rule;
@@ -61,12 +63,17 @@ impl Fault {
         self.member == member && is_stopping
     }
 
-    fn is_of_storage(&self) -> bool {
-        match self.damage {
-            Damage::Slow(Storage::Directory(_), delay) => delay == HUNG,
-            Damage::Full { .. } | Damage::LostDisk(_) | Damage::LostVault(_) => true,
-            _ => false,
+    /// The name of the disk or vault that hangs.
+    pub(crate) fn hung_directory(&self) -> Option<&str> {
+        match &self.damage {
+            Damage::Slow(Storage::Directory(name), delay) if *delay == HUNG => Some(name.as_str()),
+            _ => None,
         }
+    }
+
+    fn is_of_storage(&self) -> bool {
+        self.hung_directory().is_some()
+            || matches!(self.damage, Damage::Full { .. } | Damage::LostDisk(_) | Damage::LostVault(_))
     }
 }
 
@@ -131,6 +138,24 @@ impl Deployment {
                 _ => continue,
             };
             self.cli(*member, &line)?.required()?;
+        }
+        faults.iter().filter_map(Fault::hung_directory).try_for_each(|name| self.await_in_service(name))
+    }
+
+    /// A disk or vault that has hung returns with its next probe. Until then, commands that need it may be refused.
+    fn await_in_service(&mut self, name: &str) -> Result<()> {
+        for member in 0..self.members.len() {
+            self.wait(|this| {
+                let (disks, storage) = (this.document_at(member, "disks")?, this.document_at(member, "storage")?);
+                let trouble = items(&disks["disks"])
+                    .iter()
+                    .chain(items(&storage["health"]["vaults"]))
+                    .find(|found| {
+                        found["name"] == name || found["path"].as_str().is_some_and(|path| path.ends_with(name))
+                    })
+                    .and_then(|found| found["trouble"].as_str());
+                Ok(Check::Recovery.that(trouble.is_none(), "a disk or vault stays out after a hang", (name, trouble)))
+            })??;
         }
         Ok(())
     }

@@ -30,7 +30,10 @@ pub(super) fn follow(run: &mut Run, group: &str, cause: &str, states: &[&str]) -
     let (member, began, mut deleted) = (run.live.serving_in(group)?, Instant::now(), Vec::new());
     // Until a scrub has read everything, `status` may not know of the damage.
     let mut text = investigate(run, member, "scrub")?;
-    super::sealing::return_to_service(&mut run.live)?;
+    // A member that is killed right after a scrub may not have saved its findings.
+    if super::sealing::return_to_service(&mut run.live)? {
+        text = investigate(run, member, "scrub")?;
+    }
     loop {
         let commands = commands_in(&text);
         if let Some(line) = REMEDIES.iter().find_map(|remedy| commands.iter().find(|line| line.starts_with(remedy))) {

@@ -18,6 +18,8 @@ use crate::product::run::Run;
 const NODES_MAX: usize = 8;
 /// Members ask each other for their health every 3 s.
 const DETECTED_WITHIN: Duration = Duration::from_secs(4);
+/// An idle disk gets a test write every 30 s, which must then exceed `--disk-timeout`.
+const HANG_NOTICED_WITHIN: Duration = Duration::from_secs(41);
 
 pub(super) fn add(run: &mut Run, step: &Step) -> Result<()> {
     if run.live.members.len() >= NODES_MAX {
@@ -76,6 +78,14 @@ pub(super) fn maintain(run: &mut Run, step: &Step) -> Result<()> {
     let (member, group) = run.member(step);
     if run.live.faults.iter().any(|fault| fault.member == member) {
         return Ok(());
+    }
+    // A hung disk still serves reads until its node notices the hang, so an earlier permit could rely on it.
+    let hung_disk = run.live.faults.iter().find(|fault| {
+        let is_disk = |name: &str| run.live.vaults.iter().all(|vault| vault.1 != name);
+        fault.hung_directory().is_some_and(is_disk) && run.live.members[fault.member].group == group
+    });
+    if hung_disk.is_some() {
+        std::thread::sleep(HANG_NOTICED_WITHIN);
     }
     if !run.live.faults.is_empty() {
         std::thread::sleep(DETECTED_WITHIN);

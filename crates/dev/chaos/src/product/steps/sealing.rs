@@ -67,18 +67,21 @@ pub(super) fn start_without_service(run: &mut Run, step: &Step) -> Result<()> {
 }
 
 /// Ends what keeps a cluster degraded: an outage of the service, and members that still run with the recovery key.
-pub(super) fn return_to_service(live: &mut Deployment) -> Result<()> {
+/// Returns whether it has restarted a member.
+pub(super) fn return_to_service(live: &mut Deployment) -> Result<bool> {
     live.end_outage();
     if live.seal.is_none() {
-        return Ok(());
+        return Ok(false);
     }
+    let mut has_restarted = false;
     for listed in items(&status(live)?["members"]).iter().filter(|listed| listed["state"] == "recovery") {
         if let Some(member) = live.members.iter().position(|member| listed["name"] == member.node.name().as_str()) {
             live.restart(member)?;
             live.await_ready()?;
+            has_restarted = true;
         }
     }
-    Ok(())
+    Ok(has_restarted)
 }
 
 /// No member of a sealed cluster has the cluster key in the clear, however it became a member.
