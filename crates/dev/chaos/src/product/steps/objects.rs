@@ -37,6 +37,7 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
     }
     run.model.bucket(&bucket).touch(&key);
     let actor = Some(step.get("as")).filter(|actor| !actor.is_empty()).unwrap_or(ADMIN);
+    let outage = run.live.outage();
     let mut call = Call { run, step, actor, bucket: &bucket, key: &key, path: format!("{bucket}/{key}") };
     match step.kind.name {
         "put" => call.put(),
@@ -47,6 +48,10 @@ pub(super) fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "tag" | "acl" | "lock" => call.change_attribute(),
         other => bail!("the step {other} is not implemented"),
     }?;
+    // The condition `match` reads the current object first.
+    let may_need_key = matches!(step.kind.name, "copy" | "begin-upload") || step.get("if") == "match";
+    let is_spared = may_need_key || run.live.outage() == outage;
+    run.note(&key, Check::Outcome.that(is_spared, "a write that uses no KMS key needs the key service", outage));
     audit::key(run, &bucket, &key)
 }
 
@@ -118,16 +123,10 @@ impl Call<'_> {
         if self.step.get("digest") == "signature" {
             request.headers.remove("content-md5");
         }
-        let outage = self.run.live.outage();
-        if outage.is_some() && version.encryption == Encryption::Kms {
+        if self.run.live.outage().is_some() && version.encryption == Encryption::Kms {
             return Ok(self.run.live.check_key_refused(&request)??);
         }
-        self.store(request, self.run.model.may_write(self.actor, version.is_public), version)?;
-        // The condition `match` reads the current object first.
-        let is_spared = self.run.live.outage() == outage || self.step.get("if") == "match";
-        self.run
-            .note(&self.path, Check::Outcome.that(is_spared, "a write without SSE-KMS needs the key service", outage));
-        Ok(())
+        self.store(request, self.run.model.may_write(self.actor, version.is_public), version).map(drop)
     }
 
     fn copy(&mut self) -> Result<()> {
