@@ -48,6 +48,8 @@ impl Drop for Balancer {
 
 async fn listen(listener: TcpListener, backends: Backends) {
     while let Ok((stream, _)) = listener.accept().await {
+        // Otherwise a body can wait for the delayed acknowledgement of its head. A failure costs only that time.
+        let _ = stream.set_nodelay(true);
         let backends = backends.clone();
         let service = service_fn(move |request| respond(backends.clone(), request));
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
@@ -80,6 +82,7 @@ async fn forward(backends: &Backends, mut request: Request<Incoming>) -> Result<
     };
     for endpoint in endpoints {
         let Ok(stream) = TcpStream::connect(endpoint.trim_start_matches("http://")).await else { continue };
+        stream.set_nodelay(true)?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         return Ok(sender.send_request(request).await?);

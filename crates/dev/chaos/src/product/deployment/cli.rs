@@ -143,6 +143,15 @@ impl Deployment {
 }
 
 impl Running {
+    /// Waits until the command has exited, or for `limit`.
+    pub(crate) fn wait_at_most(&mut self, limit: Duration) -> Result<()> {
+        let began = Instant::now();
+        while self.child.try_wait()?.is_none() && began.elapsed() < limit {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }

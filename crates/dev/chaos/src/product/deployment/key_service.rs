@@ -16,7 +16,9 @@ use super::Deployment;
 /// The key of SSE-KMS objects.
 pub(crate) const OBJECT_KEY: &str = "objects";
 pub(crate) const SEAL_KEY: &str = "nodes";
-/// Longer than a node remembers a key, or the failure to get it.
+/// How long a node keeps using a key.
+const CACHE_TIME: Duration = Duration::from_secs(1);
+/// Longer than a node remembers the failure to get a key.
 pub(crate) const FORGOTTEN_AFTER: Duration = Duration::from_millis(1500);
 const RECOVERY_VARIABLE: &str = "ENTANGLE_SEAL_RECOVERY_FILE";
 const COMMANDS_WITH_SERVICE: [&str; 6] =
@@ -25,6 +27,16 @@ const COMMANDS_WITH_SERVICE: [&str; 6] =
 pub(super) struct KeyService {
     server: KeyServer,
     outage: Cell<Option<Outage>>,
+    /// Without it, the nodes cache nothing that the run has to wait for.
+    has_object_key: Cell<bool>,
+}
+
+impl KeyService {
+    fn outlast_caches(&self, time: Duration) {
+        if self.has_object_key.get() {
+            std::thread::sleep(time);
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,12 +57,14 @@ impl std::error::Error for Outage {}
 impl Deployment {
     /// Applies to the nodes that are created later.
     pub(crate) fn start_key_service(&mut self) {
-        let start = || KeyService { server: KeyServer::start(), outage: Cell::new(None) };
+        let start =
+            || KeyService { server: KeyServer::start(), outage: Cell::new(None), has_object_key: Cell::new(false) };
         self.make.environment.extend(self.host.key_service.get_or_init(start).server.environment());
     }
 
     pub(crate) fn register_object_key(&mut self) -> Result<()> {
-        self.require(&format!("kms add {OBJECT_KEY} --cache 1s")).map(drop)
+        self.host.key_service.get().context("no key service runs")?.has_object_key.set(true);
+        self.require(&format!("kms add {OBJECT_KEY} --cache {}s", CACHE_TIME.as_secs())).map(drop)
     }
 
     pub(crate) fn outage(&self) -> Option<Outage> {
@@ -68,7 +82,7 @@ impl Deployment {
                 Outage::Disabled => service.server.disable(OBJECT_KEY),
             }
             service.outage.set(Some(outage));
-            std::thread::sleep(FORGOTTEN_AFTER);
+            service.outlast_caches(CACHE_TIME);
         }
         self.offer_recovery_key(outage == Outage::Stopped && self.seal.is_some());
         Ok(())
@@ -82,7 +96,7 @@ impl Deployment {
             self.trace("  the outage of the key service ends");
             service.server.resume();
             service.server.enable(OBJECT_KEY);
-            std::thread::sleep(FORGOTTEN_AFTER);
+            service.outlast_caches(FORGOTTEN_AFTER);
         }
     }
 

@@ -35,10 +35,10 @@ pub(super) fn operate_at(run: &mut Run, step: &Step, member: usize, line: &str) 
         drop(running);
         run.live.await_ready()?;
     }
-    let running = run.live.spawn(run.live.command(member, line))?;
+    let mut running = run.live.spawn(run.live.command(member, line))?;
     states.extend(overlap(run, step)?);
     if lacks_service {
-        std::thread::sleep(FORGOTTEN_AFTER);
+        running.wait_at_most(FORGOTTEN_AFTER)?;
         run.live.end_outage();
     }
     let mut ran = run.live.finish(running)?;
