@@ -102,7 +102,16 @@ impl S3Api {
             Box::pin(self.copy_bytes(&mut call, (copy, &place), requested, encryption)).await?
         } else {
             let Derived { checksum, expect, anew } =
-                self.derive(&call, &copy, requested, is_encrypted, data_key).await?;
+                match self.derive(&call, &copy, requested, is_encrypted, data_key).await {
+                    Ok(derived) => derived,
+                    Err(error) => {
+                        // The command gives a retry its first outcome, even if the source can no longer be copied.
+                        if !Box::pin(self.is_retried_copy(&call, &copy, &place)).await? {
+                            return Err(error);
+                        }
+                        Derived::default()
+                    }
+                };
             let source = copy.source.clone();
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
             let (outcome, headers) = match self.write(&call, op).await {

@@ -115,6 +115,15 @@ async fn a_retry_gets_the_first_outcome() {
     assert_eq!(first.header("x-entangle-order"), retry.header("x-entangle-order"));
     put(1, "b").await.expect_error(400, "InvalidRequest");
     put(2, "a").await.expect_error(400, "InvalidRequest");
+
+    client.put("/bkt/source").body("plain").send().await.expect_status(200);
+    let copy = client.put("/bkt/copy").header("x-amz-copy-source", "bkt/source");
+    let once = copy.clone().header("x-entangle-request-id", "copy");
+    let first = once.clone().send().await.expect_status(200);
+    keyed(client.put("/bkt/source"), OBJECT, 1).body("secret").send().await.expect_status(200);
+    let retry = once.send().await.expect_status(200);
+    assert_eq!(first.header("x-entangle-order"), retry.header("x-entangle-order"));
+    copy.header("x-entangle-request-id", "another").send().await.expect_error(400, "InvalidRequest");
     server.stop().await;
 }
 
