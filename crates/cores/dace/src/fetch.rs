@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::message::Message;
 use crate::mutant::Mutant;
 use crate::output::Output;
+use crate::slow::SlowMutant;
 
 /// The interval between requests for a decision starts at a quarter of the fetch timeout, and doubles this often.
 /// A response may carry the whole command, so a command that cannot be decided must not be asked for at a high rate.
@@ -23,7 +24,7 @@ impl Core {
 
     /// Asks for a command once its coordinator's journal has had time to deliver it.
     pub(crate) fn fetch_soon(&mut self, id: CommandId) {
-        let is_urgent = self.suspects_coordinator(id) || self.is_slow(id.replica);
+        let is_urgent = self.suspects_coordinator(id) || self.hedges_fetch(id);
         self.arm_fetch(if is_urgent { 0 } else { self.timing.fetch_ns }, id);
     }
 
@@ -50,6 +51,10 @@ impl Core {
         }
     }
 
+    fn hedges_fetch(&self, id: CommandId) -> bool {
+        self.is_slow(id.replica) && self.budget.mutant != Some(SlowMutant::NoHedgedFetch)
+    }
+
     fn needs_fetch(&self, id: CommandId) -> bool {
         self.commands.at(id).is_some_and(|known| {
             let is_undecided = known.stage == Stage::Undecided && known.decision.is_none();
@@ -61,7 +66,7 @@ impl Core {
     /// coordinator is suspected, every other request goes to the first of them that is not.
     pub(crate) fn fetch(&mut self, id: CommandId) {
         let (is_needed, is_urgent) = (self.needs_fetch(id), self.suspects_coordinator(id));
-        let is_hedged = is_needed && self.is_slow(id.replica) && self.budget.spend(0);
+        let is_hedged = is_needed && self.hedges_fetch(id) && self.budget.spend(0);
         let is_on_its_way = !is_hedged && self.is_proposal_on_its_way(id);
         let Some(known) = self.commands.at_mut(id) else { return };
         known.fetches_at = None;

@@ -10,6 +10,7 @@ use types::{CommandId, ReplicaId};
 use crate::command::{Known, Lead, bit};
 use crate::config::Member;
 use crate::core::Core;
+use crate::slow::SlowMutant;
 
 /// How often the recovery of one command is postponed, each time by half the recovery timeout. The limit keeps a
 /// member that is busy but decides nothing from blocking the others for good.
@@ -151,7 +152,9 @@ impl Core {
         let is_trusted = self.heeds_progress && self.suspects & bit(member) == 0;
         let Progress { advanced_ns, durable_ns, .. } = self.journals[member].progress;
         // A member with a hung disk keeps sending records that never count.
-        let is_hung = self.slow & bit(member) != 0 && !durable_ns.is_some_and(is_recent);
+        let is_hung = self.slow & bit(member) != 0
+            && !durable_ns.is_some_and(is_recent)
+            && self.budget.mutant != Some(SlowMutant::WaitsForHungDisk);
         is_trusted && !is_hung && advanced_ns.is_some_and(is_recent)
     }
 

@@ -10,6 +10,7 @@ use crate::core::Core;
 use crate::grant::Withheld;
 use crate::mutant::Mutant;
 use crate::readings::Verdict;
+use crate::slow::SlowMutant;
 use crate::status::Phase;
 use crate::stream::{ACCEPTED, ATTACHED_BY_ACK, ATTACHED_BY_REPORT, COMMITTED, said};
 use crate::timer::Timer;
@@ -38,7 +39,7 @@ impl Core {
         let unit = self.timing.recover_ns;
         let again = unit / 2 * ((1 << attempts) - 1);
         // A slow member's suspicions are often false, and its recovery would hold the command up.
-        if suspected && self.slow & bit(self.me) == 0 {
+        if suspected && (self.slow & bit(self.me) == 0 || self.budget.mutant == Some(SlowMutant::SlowMemberHastens)) {
             // The time-out is over already: the first behind the coordinator begins at once, the next one soon.
             return unit / 8 * rank.saturating_sub(1) + again;
         }

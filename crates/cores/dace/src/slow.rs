@@ -39,6 +39,16 @@ pub enum SlowMutant {
     NoTakeover,
     /// Hedges and takeovers are unlimited.
     NoBudget,
+    /// A slow coordinator's command is fetched from others no sooner than any other command.
+    NoHedgedFetch,
+    /// A slow member recovers the commands of a suspect at once.
+    SlowMemberHastens,
+    /// A slow member's records postpone timeouts even if none becomes durable.
+    WaitsForHungDisk,
+    /// A slow member has several barriers in flight.
+    OverlapsBarriers,
+    /// Acks to a slow coordinator count towards the promise lag.
+    PromisesWaitForSlow,
     /// A slow member keeps requesting its leases.
     KeepsAsking,
     /// The same, and the others grant them.

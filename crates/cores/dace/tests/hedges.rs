@@ -1,4 +1,4 @@
-//! Late votes are hedged within a budget.
+//! The core's rules about slow members, step by step, each with its mutant.
 
 use dace::SlowMutant;
 use types::{ReplicaId, Slot, SlotSet};
@@ -30,4 +30,67 @@ fn hedges(mutant: Option<SlowMutant>) -> [u64; 3] {
 fn hedges_spend_the_saved_budget_and_then_follow_its_rate() {
     assert_eq!(hedges(None), [0, 256, 5]);
     assert_eq!(hedges(Some(SlowMutant::NoBudget)), [0, 270, 0]);
+}
+
+/// Three members, of which `observer` runs `mutant` and finds `slow` slow.
+fn with_slow_member(observer: u32, slow: u32, mutant: Option<SlowMutant>) -> Group {
+    let mut group = Group::new(3, 1);
+    group.start_all();
+    let now = group.node(observer).now;
+    group.core(observer).hedge(now, &[], mutant);
+    group.core(observer).set_slow(now, ReplicaId(slow), true);
+    group
+}
+
+/// Member 1 durably proposes a command with `voter` in its quorum.
+fn propose(group: &mut Group, voter: u32, slots: Vec<Slot>) {
+    group.core(1).prefer(&[ReplicaId(voter)]);
+    group.submit(1, &SlotSet::of(slots), b"x").0.unwrap();
+    group.flush(1, None);
+}
+
+#[test]
+fn a_command_of_a_slow_coordinator_is_fetched_at_once_although_its_journal_advances() {
+    let fetches = [None, Some(SlowMutant::NoHedgedFetch)].map(|mutant| {
+        let mut group = with_slow_member(3, 1, mutant);
+        propose(&mut group, 2, vec![Slot(0)]);
+        group.deliver(1, 3).unwrap();
+        // Member 3 learns only the id of the second command, from the ack of member 2.
+        propose(&mut group, 2, vec![Slot(1)]);
+        group.deliver(1, 2).unwrap();
+        group.flush(2, None);
+        group.deliver(2, 3).unwrap();
+        group.tick(3);
+        group.core(3).counters().fetches
+    });
+    assert_eq!(fetches, [1, 0]);
+}
+
+#[test]
+fn a_slow_member_does_not_hasten_recovery_when_it_suspects_the_coordinator() {
+    let recoveries = [None, Some(SlowMutant::SlowMemberHastens)].map(|mutant| {
+        let mut group = with_slow_member(2, 2, mutant);
+        propose(&mut group, 3, vec![Slot(0)]);
+        group.deliver(1, 2).unwrap();
+        let now = group.node(2).now;
+        group.core(2).suspect(now, ReplicaId(1), true);
+        group.tick(2);
+        group.core(2).counters().prepares
+    });
+    assert_eq!(recoveries, [0, 1]);
+}
+
+#[test]
+fn records_that_a_slow_member_never_flushes_do_not_postpone_recovery() {
+    let recoveries = [None, Some(SlowMutant::WaitsForHungDisk)].map(|mutant| {
+        let mut group = with_slow_member(1, 2, mutant);
+        propose(&mut group, 2, vec![Slot(0)]);
+        group.deliver(1, 2).unwrap();
+        // The unflushed ack arrives just as the recovery is due.
+        group.advance(dace::Timing::default().recover_ns);
+        group.deliver(2, 1).unwrap();
+        group.tick(1);
+        group.core(1).counters().prepares
+    });
+    assert_eq!(recoveries, [1, 0]);
 }

@@ -225,7 +225,7 @@ impl Meter {
         }
     }
 
-    fn mutates(&self, mutant: SlowMutant) -> bool {
+    pub(crate) fn mutates(&self, mutant: SlowMutant) -> bool {
         self.mutant == Some(mutant)
     }
 }

@@ -30,7 +30,7 @@ impl ProposalAge {
     }
 
     /// The peak, which then fades a little.
-    fn take(&mut self) -> u64 {
+    pub(crate) fn take(&mut self) -> u64 {
         let peak_ns = self.peak_ns;
         self.peak_ns -= peak_ns / 16;
         peak_ns

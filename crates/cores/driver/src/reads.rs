@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use dace::{SubmitError, Zone};
+use dace::{SlowMutant, SubmitError, Zone};
 use types::limits::{READS_MAX, SUBMIT_QUEUE_MAX};
 use types::{CommandId, Epoch, Op, SlotSet};
 
@@ -69,6 +69,7 @@ pub(crate) struct Reads<R> {
     barrier_due_ns: u64,
     /// To be tried again. New reads are rejected once [`SUBMIT_QUEUE_MAX`] wait here.
     held: Vec<Waiting<R>>,
+    pub(crate) mutant: Option<SlowMutant>,
 }
 
 impl<R> Reads<R> {
@@ -79,6 +80,7 @@ impl<R> Reads<R> {
             unordered: Vec::new(),
             barrier_due_ns: 0,
             held: Vec::new(),
+            mutant: None,
         }
     }
 
@@ -125,8 +127,8 @@ impl<R> Reads<R> {
     /// Proposes one barrier for all listings that wait for one.
     fn propose_barrier<W>(&mut self, context: &mut Context<W, R>) {
         // A slow member's barrier delays the writes of all members for longer, so it has only one in flight.
-        let is_slow =
-            context.consensus.core(context.membership.epoch).is_some_and(|core| core.is_slow(context.replica));
+        let is_slow = self.mutant != Some(SlowMutant::OverlapsBarriers)
+            && context.consensus.core(context.membership.epoch).is_some_and(|core| core.is_slow(context.replica));
         let is_early = !self.barriers.is_empty() && (is_slow || context.now.mono_ns < self.barrier_due_ns);
         if self.unordered.is_empty() || is_early {
             return;
@@ -228,4 +230,63 @@ fn has_barriers<W, R>(context: &Context<W, R>) -> bool {
 
 fn reject<W, R>(context: &mut Context<W, R>, waiting: Waiting<R>, rejection: Rejection) {
     context.emit(Effect::ReadRejected(waiting.read.reader, rejection));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::sync::Arc;
+
+    use dace::{Membership, Remains, Replica, Stored};
+    use types::{GroupId, Now, ReplicaId, Timestamp};
+
+    use super::*;
+    use crate::clock_watch::ClockOffset;
+    use crate::config::Timers;
+    use crate::context::Entropy;
+
+    /// A running group of one whose member is slow.
+    fn slow_member() -> Context<(), ()> {
+        let (replica, epoch, now) = (ReplicaId(1), Epoch(1), Now { mono_ns: 0, wall_ns: 1_700_000_000_000_000_000 });
+        let logic = catalog::LOGIC_WITH_BARRIERS;
+        let membership = Membership { epoch, members: vec![replica], f: 0, logic, entry: None };
+        let stored = Some(Stored { cut: Timestamp::ZERO, membership: membership.clone() });
+        let remains = Remains { stored, ..Remains::default() };
+        let mut consensus = Replica::new(GroupId(1), replica, remains, Arc::new(|_| {})).expect("a valid group");
+        consensus.handle_start(now).expect("a group of one needs no rollback check");
+        let appended = consensus.core(epoch).expect("the epoch is served").status().appended;
+        consensus.handle_durable(now, epoch, appended);
+        consensus.set_slow(now, replica, true);
+        Context {
+            replica,
+            consensus,
+            membership,
+            now,
+            clock_offset: ClockOffset::of(now),
+            timers: Timers::DEFAULT,
+            is_started: true,
+            effects: VecDeque::new(),
+            entropy: Entropy::new([0; 32]),
+        }
+    }
+
+    #[test]
+    fn a_slow_member_has_one_barrier_in_flight() {
+        for (mutant, in_flight) in [(None, 1), (Some(SlowMutant::OverlapsBarriers), 3)] {
+            let (mut context, mut reads) = (slow_member(), Reads { mutant, ..Reads::new() });
+            for _ in 0..3 {
+                let read =
+                    Read { slots: SlotSet::All, zone: None, keys: None, is_atomic: true, since_ns: 0, reader: () };
+                reads.unordered.push(Waiting { read, tries: 1 });
+                reads.retry(&mut context);
+                context.now.mono_ns += BARRIER_GAP_NS;
+                context.now.wall_ns += BARRIER_GAP_NS;
+            }
+            assert_eq!(reads.barriers.len(), in_flight);
+            let first = *reads.barriers.keys().next().expect("a barrier is in flight");
+            reads.executed(&mut context, first);
+            reads.retry(&mut context);
+            assert!(!reads.has_held(), "the waiting listings share the next barrier");
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Routes each output of the consensus core to the part of the driver that it concerns, or on to the runtime.
 
 use bytes::Bytes;
-use dace::{Entry, Membership, Message, Output, Reconfig, Record, ReplicaOutput};
+use dace::{Entry, Membership, Message, Output, Reconfig, Record, ReplicaOutput, SlowMutant};
 use types::journal::RecordKind;
 use types::{CommandId, Epoch, ReplicaId, Timestamp};
 
@@ -115,7 +115,8 @@ impl<W, R> Driver<W, R> {
         match header.kind {
             RecordKind::Propose => self.deliveries.handle_proposal(context.now.mono_ns, epoch, &record),
             // Promises that waited for a slow coordinator would delay the cuts of all members.
-            RecordKind::Ack if self.peers.is_slow(header.id.replica) => {}
+            RecordKind::Ack
+                if self.peers.is_slow(header.id.replica) && !self.meter.mutates(SlowMutant::PromisesWaitForSlow) => {}
             RecordKind::Ack => self.proposal_age.handle_ack(context, epoch, header.timestamp),
             _ => {}
         }

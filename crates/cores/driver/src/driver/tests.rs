@@ -1,11 +1,13 @@
 //! Tests of the driver through its inputs and effects. The simulator covers its behaviour in a group.
 
-use dace::{Beat, Membership, Remains};
+use dace::{Beat, Membership, Output, Record, Remains, ReplicaOutput, SlowMutant};
 use types::ClusterId;
 use types::command::Genesis;
+use types::journal::{RecordHeader, RecordKind};
 
 use super::*;
 use crate::frame::Piece;
+use crate::measure::Condition;
 
 const NOW: Now = Now { mono_ns: 1, wall_ns: 1 };
 const PEER: ReplicaId = ReplicaId(2);
@@ -82,4 +84,33 @@ fn a_replica_that_has_released_its_leases_keeps_the_homes_and_requests_no_lease(
     driver.release_leases(NOW);
     driver.handle_zones(zones);
     assert_eq!((driver.leases.table().leases.len(), driver.leases.home("b", "k")), (0, Some(PEER)));
+}
+
+#[test]
+fn acks_to_a_slow_coordinator_are_left_out_of_the_promise_lag() {
+    const AGE_NS: u64 = 100_000_000;
+    let counted_ns = |condition: Condition, mutant: Option<SlowMutant>| {
+        let (mut driver, epoch) = (linked(), Epoch(1));
+        driver.set_slow_mutant(mutant);
+        driver.peers.by_id.get_mut(&PEER).expect("it has a link").measure.condition = condition;
+        let header = RecordHeader {
+            kind: RecordKind::Ack,
+            flags: 0,
+            epoch,
+            position: 1,
+            id: CommandId { replica: PEER, ..CommandId::default() },
+            timestamp: driver.context.consensus.core(epoch).expect("the epoch is served").reading_at(NOW),
+            ballot: 0,
+            aux: 0,
+            body_len: 0,
+            body_hash: [0; 32],
+        };
+        driver.context.now.mono_ns += AGE_NS;
+        let output = Output::Append(Record { header, salt: [0; 32], body: bytes::Bytes::new() });
+        driver.handle_output(ReplicaOutput::Core { epoch, output });
+        driver.proposal_age.take()
+    };
+    assert_eq!(counted_ns(Condition::Healthy, None), AGE_NS);
+    assert_eq!(counted_ns(Condition::Slow, None), 0);
+    assert_eq!(counted_ns(Condition::Slow, Some(SlowMutant::PromisesWaitForSlow)), AGE_NS);
 }
