@@ -33,6 +33,17 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
+async fn only_a_stored_chunk_can_be_flushed() {
+    let folder = tempfile::tempdir().unwrap();
+    let vault = Vault::local(&folder.path().join("vault")).unwrap();
+    let placement = place(&vault, 1, Timestamp(7), &[b"chunk"]).await;
+    let name = vault.list().await.unwrap()[0];
+    vault.flush_chunk(name).await.unwrap();
+    vault.delete(&placement).await.unwrap();
+    assert!(matches!(vault.flush_chunk(name).await, Err(VaultError::Missing(_))));
+}
+
+#[tokio::test]
 async fn a_body_is_read_back_chunk_by_chunk() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("vault");

@@ -44,18 +44,16 @@ impl Blobs {
         }
     }
 
-    /// Whether the local copy is good. With an epoch: and whether others may rely on it to remove theirs.
+    /// Whether the local copy is good. With an epoch: and whether it is durable, and others may rely on it to remove theirs.
     pub(crate) async fn confirm(&self, chunk: WireChunk, epoch: Option<Epoch>) -> bool {
-        self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok() && self.is_reliable(chunk, epoch).await
+        self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok()
+            && (epoch.is_none() || self.vault.flush_chunk(chunk.name()).await.is_ok())
+            && self.is_reliable(epoch).await
     }
 
-    /// Whether others may rely on a copy or shard that this member has just read, during an epoch.
-    pub(super) async fn is_reliable(&self, chunk: WireChunk, epoch: Option<Epoch>) -> bool {
+    /// Whether others may rely on this member's copies and shards during an epoch.
+    pub(super) async fn is_reliable(&self, epoch: Option<Epoch>) -> bool {
         let Some(epoch) = epoch else { return true };
-        // A late write whose last flush hangs is readable, but must not replace the durable copy of its hedge.
-        if self.vault.is_writing(chunk.placement, chunk.index) {
-            return false;
-        }
         let fence = *self.fence.0.lock().await;
         self.membership().epoch == epoch && !is_fenced(fence, epoch)
     }

@@ -18,20 +18,11 @@ const BATCH_CHUNKS: u32 = 4;
 /// The result of the flush, once it has run.
 type Batch = RwLock<Option<Result<(), VaultError>>>;
 
+/// The newest batch of each run of chunks that is being written to one volume. The files of a body share a directory.
 #[derive(Default)]
-pub(super) struct SharedFlushes {
-    /// The newest batch of each run of chunks that is being written to one volume. The files of a body share a directory.
-    batches: Mutex<BTreeMap<(PlacementId, u32), Weak<Batch>>>,
-    /// The body and the chunk's index of each running write.
-    running: Mutex<Vec<Weak<(PlacementId, u32)>>>,
-}
+pub(super) struct SharedFlushes(Mutex<BTreeMap<(PlacementId, u32), Weak<Batch>>>);
 
 impl SharedFlushes {
-    /// Whether a file of this chunk is being written or awaits its flush.
-    pub(super) fn is_writing(&self, body: PlacementId, index: u32) -> bool {
-        self.running.lock().iter().filter_map(Weak::upgrade).any(|chunk| *chunk == (body, index))
-    }
-
     /// Runs `write`, and returns the result of a flush that began after it. That may be another caller's `flush`. Blocks.
     pub(super) fn run(
         &self,
@@ -39,10 +30,9 @@ impl SharedFlushes {
         write: impl FnOnce() -> Result<(), VaultError>,
         flush: impl FnOnce() -> Result<(), VaultError>,
     ) -> Result<(), VaultError> {
-        let _running = self.begin(name);
         let Name::Shard(shard) = name else { return write().and_then(|()| flush()) };
         let key = (shard.placement, shard.index / BATCH_CHUNKS);
-        let mut batches = self.batches.lock();
+        let mut batches = self.0.lock();
         batches.retain(|_, batch| batch.strong_count() > 0);
         let (newest, fresh) = (batches.get(&key).and_then(Weak::upgrade), Arc::new(Batch::new(None)));
         let joined = newest.as_deref().and_then(|batch| Some((batch, batch.try_read()?)));
@@ -55,15 +45,6 @@ impl SharedFlushes {
         drop(writing);
         let mut flushed = batch.write();
         flushed.get_or_insert_with(flush).clone()
-    }
-
-    /// The write counts as running until the result is dropped.
-    fn begin(&self, name: Name) -> Arc<(PlacementId, u32)> {
-        let (body, _, index) = name.chunk();
-        let (chunk, mut running) = (Arc::new((body, index)), self.running.lock());
-        running.retain(|other| other.strong_count() > 0);
-        running.push(Arc::downgrade(&chunk));
-        chunk
     }
 }
 
@@ -109,17 +90,6 @@ mod tests {
         assert_eq!(flush_together(&flushes, &[shard(1, 0), shard(1, 1), shard(1, 2)]), [3]);
         assert_eq!(flush_together(&flushes, &[shard(1, 3)]), [1], "an earlier flush does not cover a later write");
         assert_eq!(flush_together(&flushes, &[shard(1, 0), shard(2, 0), shard(1, BATCH_CHUNKS)]).len(), 3);
-    }
-
-    #[test]
-    fn a_chunk_is_being_written_until_its_directory_is_flushed() {
-        let (flushes, body) = (SharedFlushes::default(), PlacementId([1; 16]));
-        let flush = || {
-            assert!(flushes.is_writing(body, 0) && !flushes.is_writing(body, 1));
-            Ok(())
-        };
-        flushes.run(shard(1, 0), || Ok(()), flush).unwrap();
-        assert!(!flushes.is_writing(body, 0));
     }
 
     #[test]

@@ -43,6 +43,19 @@ pub(super) async fn has(volumes: &Volumes, name: Name) -> bool {
     held.is_ok_and(|(held, _)| held.iter().any(|(_, names)| !names.is_empty()))
 }
 
+/// Flushes a file's directory on each volume that holds the file.
+pub(super) async fn flush(volumes: &Volumes, name: Name) -> Result<(), VaultError> {
+    let (mut held, _) = on_each(volumes, |volume| async move { volume.holds(vec![name]).await }).await?;
+    held.retain(|(_, names)| !names.is_empty());
+    if held.is_empty() {
+        return Err(VaultError::Missing(name.path()));
+    }
+    for (volume, _) in held {
+        volume.flush_name(name).await?;
+    }
+    Ok(())
+}
+
 pub(super) async fn find_shards(volumes: &Volumes, names: Vec<PieceName>) -> Vec<PieceName> {
     let wanted: Vec<Name> = names.into_iter().map(Name::Shard).collect();
     let ask = |volume: Arc<Volume>| {

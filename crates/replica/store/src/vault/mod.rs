@@ -192,10 +192,14 @@ impl Vault {
         Box::pin(write::shards(&self.volumes, shards, may_share, self.reserve_len)).await
     }
 
-    /// Whether a copy or shard of this chunk is being written to a readable disk. Its file can be read before it is durable.
-    #[must_use]
-    pub fn is_writing(&self, body: PlacementId, index: u32) -> bool {
-        self.volumes.all().iter().any(|volume| volume.is_readable() && volume.flushes.is_writing(body, index))
+    /// Makes a stored chunk durable. A chunk is readable even if the last flush of its write hangs, has failed or never ran.
+    pub async fn flush_chunk(&self, name: ChunkName) -> Result<(), VaultError> {
+        Box::pin(listing::flush(&self.volumes, Name::Chunk(name))).await
+    }
+
+    /// The same for a shard.
+    pub async fn flush_shard(&self, name: PieceName) -> Result<(), VaultError> {
+        Box::pin(listing::flush(&self.volumes, Name::Shard(name))).await
     }
 
     /// Whether a disk in service holds a chunk. It is only a hint: a chunk that is moving between disks can be missed.

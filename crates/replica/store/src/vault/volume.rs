@@ -31,7 +31,7 @@ pub(super) struct Volume {
     /// The hash of the path, for ranking.
     pub(super) seed: u64,
     pub(super) running: Outstanding,
-    pub(super) flushes: Arc<SharedFlushes>,
+    flushes: Arc<SharedFlushes>,
     changes: Arc<Changes>,
 }
 
@@ -115,6 +115,15 @@ impl Volume {
             _ => {}
         }
         written
+    }
+
+    /// Flushes the directory of a file. Its contents were flushed before it got its name.
+    pub(super) async fn flush_name(&self, name: Name) -> Result<(), VaultError> {
+        let flushed = self.run(Kind::Write(0), move |folder, _, _| directory::flush_name(folder, name)).await;
+        if let (Some(disk), Err(error @ VaultError::Io { .. })) = (&self.disk, &flushed) {
+            disk.note_failure(error);
+        }
+        flushed
     }
 
     pub(super) async fn read(&self, name: Name, options: ReadOptions) -> Result<Verified, VaultError> {

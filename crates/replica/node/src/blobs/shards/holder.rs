@@ -29,8 +29,10 @@ impl Blobs {
             }
             ShardRequest::Locate(chunk, codes, reply) => respond(reply, self.locate_shards(chunk, codes).await),
             ShardRequest::Confirm(chunk, shape, epoch, reply) => {
-                let is_good = self.own_shard(chunk, checked(shape)?).await.is_ok();
-                respond(reply, is_good && self.is_reliable(chunk, epoch).await)
+                let shape = checked(shape)?;
+                let is_good = self.own_shard(chunk, shape).await.is_ok()
+                    && (epoch.is_none() || self.vault.flush_shard(chunk.piece(shape)).await.is_ok());
+                respond(reply, is_good && self.is_reliable(epoch).await)
             }
             ShardRequest::Discard(order, reply) => respond(reply, self.discard_coded(&order).await?),
         })
