@@ -449,6 +449,14 @@ async fn what_a_killed_writer_leaves_in_a_vault_is_no_piece_and_is_collected_and
     let erasure = requests::write(&node, erase("o0")).await.order;
     within(TIMEOUT, async || node.erasure(erasure).await.unwrap().filter(node::Erasure::is_final)).await;
     assert_eq!([&piece, &unfinished, &foreign].map(|file| file.exists()), [false, false, true]);
+
+    // A piece that arrives after the erasure does not stay for the two hours of an orphan.
+    fs::write(&piece, "late").unwrap();
+    within(TIMEOUT, async || {
+        sweep(&node).await;
+        (!piece.exists()).then_some(())
+    })
+    .await;
     node.shutdown().await;
 }
 

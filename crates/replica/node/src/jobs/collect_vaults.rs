@@ -99,7 +99,7 @@ pub(super) async fn sweep(group: &Group, inherited: Vec<String>) -> Result<Left,
     Ok(left)
 }
 
-/// Deletes erased bodies at once.
+/// Deletes erased bodies at once. They become new candidates, so that a sweep looks for pieces that have arrived late.
 pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Result<(), SweepError> {
     let (vaults, plan): (_, Vec<_>) = (group.blobs.vaults()?, bodies.iter().copied().map(Listing::Body).collect());
     for vault in vaults.own() {
@@ -109,7 +109,11 @@ pub(super) async fn remove(group: &Group, bodies: &BTreeSet<PlacementId>) -> Res
     }
     // A sweep may have listed them before, and the erasure would wait until it looks again.
     let _turn = await_turn(&group.blobs.health.sweeping).await;
-    group.blobs.health.garbage.lock().candidates.retain(|body, _| !bodies.contains(body));
+    let mut garbage = group.blobs.health.garbage.lock();
+    for body in bodies {
+        garbage.candidates.remove(body);
+        garbage.note(*body, None);
+    }
     Ok(())
 }
 
@@ -176,6 +180,9 @@ fn due(group: &Group, view: &dyn StateRead, removed: BodySet, rules: &Rules) -> 
             .entry(body)
             .and_modify(|candidate| (candidate.since, candidate.is_released) = (Instant::now(), knows_readers));
     }
+    if knows_readers {
+        release_erased(group, view)?;
+    }
     let (candidates, mut due) = (health.garbage.lock().candidates.clone(), Vec::new());
     for (body, candidate) in candidates {
         if query::body_referenced(view, body)? {
@@ -186,6 +193,24 @@ fn due(group: &Group, view: &dyn StateRead, removed: BodySet, rules: &Rules) -> 
         }
     }
     Ok(due)
+}
+
+/// Marks the candidates that an erasure names as released. As orphans, they would wait for hours for a command that cannot come.
+fn release_erased(group: &Group, view: &dyn StateRead) -> Result<(), ReadError> {
+    let garbage = &group.blobs.health.garbage;
+    if garbage.lock().candidates.values().all(|candidate| candidate.is_released) {
+        return Ok(());
+    }
+    query::erasures(view, OrderKey::default(), |row| {
+        let mut garbage = garbage.lock();
+        for body in &row.placements {
+            if let Some(candidate) = garbage.candidates.get_mut(body).filter(|candidate| !candidate.is_released) {
+                (candidate.since, candidate.is_released) = (Instant::now(), true);
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(())
 }
 
 /// Deletes the old enough pieces of the unused bodies, and adds to `kept` those that have others. Every other unreferenced
