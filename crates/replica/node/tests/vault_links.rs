@@ -98,6 +98,20 @@ async fn an_erasure_waits_for_a_write_that_was_given_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_waits_for_the_writes_that_a_restart_has_forgotten() {
+    let (folder, node, clouds) = start().await;
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    node.shutdown().await;
+    drop(node);
+    let (began, storage) = (Instant::now(), node::StorageConfig { grace: Duration::from_secs(8), ..eager() });
+    let node = Node::start(node::NodeConfig { storage, ..requests::config(&folder) }).unwrap();
+    requests::write(&node, erase("o0")).await;
+    within(TIMEOUT, async || clouds.iter().all(|cloud| cloud.pieces().is_empty()).then_some(())).await;
+    assert!(began.elapsed() >= storage.grace);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_vault_does_not_fail_when_its_first_check_overtakes_its_marker() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(requests::config(&folder)).unwrap();

@@ -12,6 +12,8 @@ const LANDING_TIME_MAX: Duration = Duration::from_secs(120);
 
 pub(super) struct UnconfirmedWrites {
     landing_time: Duration,
+    /// When this node started, if it had used the vault before. Until then, it may have begun a write of any body.
+    restarted_at: Option<Instant>,
     /// When each was given up, oldest first. A new entry evicts those that are older than `landing_time`.
     writes: Mutex<VecDeque<(Instant, PlacementId)>>,
 }
@@ -21,8 +23,8 @@ pub(super) struct Attempt<'a>(&'a UnconfirmedWrites, Option<PlacementId>);
 
 impl UnconfirmedWrites {
     /// Repair already relies on requests to vaults ending within `grace`.
-    pub(super) fn new(grace: Duration) -> Self {
-        Self { landing_time: LANDING_TIME_MAX.min(grace), writes: Mutex::default() }
+    pub(super) fn new(grace: Duration, restarted_at: Option<Instant>) -> Self {
+        Self { landing_time: LANDING_TIME_MAX.min(grace), restarted_at, writes: Mutex::default() }
     }
 
     pub(super) fn begin(&self, body: PlacementId) -> Attempt<'_> {
@@ -38,8 +40,8 @@ impl UnconfirmedWrites {
 
     /// For how much longer a piece of one of these bodies may appear.
     pub(super) fn time_left(&self, bodies: &BTreeSet<PlacementId>) -> Option<Duration> {
-        let (newest, _) = *self.writes.lock().iter().rfind(|(_, body)| bodies.contains(body))?;
-        self.landing_time.checked_sub(newest.elapsed())
+        let newest = self.writes.lock().iter().rfind(|(_, body)| bodies.contains(body)).map(|(at, _)| *at);
+        self.landing_time.checked_sub(newest.or(self.restarted_at)?.elapsed())
     }
 }
 
@@ -63,14 +65,14 @@ mod tests {
 
     #[test]
     fn only_unconfirmed_writes_are_awaited_and_old_ones_are_forgotten() {
-        let (writes, body) = (UnconfirmedWrites::new(Duration::MAX), PlacementId([1; 16]));
+        let (writes, body) = (UnconfirmedWrites::new(Duration::MAX, None), PlacementId([1; 16]));
         writes.begin(body).confirm();
         writes.note(PlacementId([2; 16]));
         assert!(writes.time_left(&[body].into()).is_none());
         drop(writes.begin(body));
         assert!(writes.time_left(&[body].into()).is_some());
 
-        let writes = UnconfirmedWrites::new(Duration::ZERO);
+        let writes = UnconfirmedWrites::new(Duration::ZERO, None);
         (0..3).for_each(|_| writes.note(body));
         assert_eq!(writes.writes.lock().len(), 1);
     }

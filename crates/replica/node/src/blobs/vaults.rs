@@ -163,13 +163,14 @@ impl Handle {
         let connection = Connection::new(VaultAddress::new(&row.spec, &row.folder), Some(&directory));
         let place = format!("{}\n{}\n{}", row.spec.url, row.spec.endpoint.as_deref().unwrap_or_default(), row.folder);
         let marked_file = host.config.data.join(MARKED).join(blake3::hash(place.as_bytes()).to_hex().as_str());
-        let seen = Mutex::new(Seen { was_marked: marked_file.exists(), ..Seen::default() });
+        let was_marked = marked_file.exists();
+        let seen = Mutex::new(Seen { was_marked, ..Seen::default() });
         let shared = Arc::new(Shared {
             connection,
             is_checked: watch::Sender::new(false),
             seen,
             histories: Histories::default(),
-            unconfirmed: UnconfirmedWrites::new(host.config.storage.grace),
+            unconfirmed: UnconfirmedWrites::new(host.config.storage.grace, was_marked.then_some(host.started_at)),
         });
         Self { is_remote: row.spec.region != host.config.region, row, key, marked_file, shared }
     }

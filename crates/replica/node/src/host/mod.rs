@@ -63,6 +63,8 @@ pub(crate) struct Host {
     pub(crate) departure: Departure,
     /// When the node started, in Unix milliseconds.
     pub(crate) started_ms: u64,
+    /// The same on the monotonic clock.
+    pub(crate) started_at: std::time::Instant,
     /// Holds the lock on the data directory until shutdown.
     folder: Mutex<Option<DataFolder>>,
 }
@@ -86,6 +88,7 @@ impl Host {
             jobs: JobBoard::default(),
             departure: Departure::default(),
             started_ms: clock::now().wall_ns / 1_000_000,
+            started_at: std::time::Instant::now(),
             folder: Mutex::new(Some(folder)),
         }
     }
