@@ -10,11 +10,13 @@ use parking_lot::Mutex;
 
 use super::clock;
 
-/// A job is failing once this many attempts in a row have failed, over at least [`FAILING_AFTER_S`].
+/// A job is failing once this many attempts have failed without a success, over at least [`FAILING_AFTER_S`].
 const FAILURES_MIN: u32 = 3;
 const FAILING_AFTER_S: u64 = 60;
 /// A panic is reported for at least this long, so that a job that panics in every other step does not make health flap.
 const PANIC_SHOWN_S: u64 = 60;
+/// A failing job that begins to wait is reported for this long, for the same reason.
+const FAILING_SHOWN_S: u64 = 60;
 /// The default time without progress after which a step is stalled.
 pub(crate) const STALLED_AFTER_S: u64 = 600;
 /// An attempt that has run for this long, and has come twice as far as the failed one, ends the fault before it completes.
@@ -125,7 +127,13 @@ impl JobBoard {
         for record in self.0.lock().iter() {
             let (history, progress) = (&mut *record.history.lock(), record.progress.load(Relaxed));
             history.panic_shown_s = history.panic_shown_s.saturating_sub(speed.into());
-            history.streak.iter_mut().for_each(|streak| streak.lasted_s += u64::from(speed));
+            if let Some(streak) = &mut history.streak {
+                if history.last.state == JobState::Waiting {
+                    streak.shown_s = streak.shown_s.saturating_sub(speed.into());
+                } else {
+                    streak.lasted_s += u64::from(speed);
+                }
+            }
             let Some(step) = &mut history.step else { continue };
             step.running_s += 1;
             if std::mem::replace(&mut step.progress_seen, progress) != progress || step.blocked.is_some() {
@@ -192,11 +200,14 @@ struct RunningStep {
     blocked: Option<&'static str>,
 }
 
-/// Failures in a row.
+/// The failures since the job last succeeded or was off duty.
 #[derive(Default)]
 struct Streak {
     count: u32,
+    /// Without the time spent waiting, so that an outage does not turn a few failures into a fault.
     lasted_s: u64,
+    /// What remains of [`FAILING_SHOWN_S`].
+    shown_s: u64,
     /// The most progress that one of the attempts made.
     progress_max: u64,
 }
@@ -226,6 +237,7 @@ impl JobRecord {
             }
             StepEnd::OffDuty => (JobState::OffDuty, None),
             StepEnd::Waiting(reason) => {
+                history.streak = streak;
                 history.waits = waits.saturating_add(1);
                 if history.waits > 1 && history.waits.is_power_of_two() {
                     tracing::info!(job, reason, "a background job is waiting");
@@ -247,6 +259,7 @@ impl JobRecord {
                 }
                 // Decided only when an attempt fails: during a pause, the cause may have ended already.
                 let is_failing = streak.count >= FAILURES_MIN && streak.lasted_s >= FAILING_AFTER_S;
+                streak.shown_s = if is_failing { FAILING_SHOWN_S } else { 0 };
                 (if is_failing { JobState::Failing } else { JobState::Retrying }, None)
             }
         };
@@ -288,8 +301,10 @@ impl JobRecord {
 
 impl History {
     fn state(&self, progress: u64) -> JobState {
+        let streak = self.streak.as_ref().filter(|streak| self.last.state != JobState::Waiting || streak.shown_s > 0);
+        let last = if streak.is_some_and(|streak| streak.shown_s > 0) { JobState::Failing } else { self.last.state };
         let Some(step) = &self.step else {
-            return if self.panic_shown_s > 0 { JobState::Panicked } else { self.last.state };
+            return if self.panic_shown_s > 0 { JobState::Panicked } else { last };
         };
         let done = progress.saturating_sub(step.progress_before);
         let is_unresolved = |streak: &Streak| step.running_s < RECOVERED_AFTER_S || done <= 2 * streak.progress_max;
@@ -297,8 +312,8 @@ impl History {
             JobState::Stalled
         } else if self.panic_shown_s > 0 {
             JobState::Panicked
-        } else if self.streak.as_ref().is_some_and(is_unresolved) {
-            self.last.state
+        } else if streak.is_some_and(is_unresolved) {
+            last
         } else if step.blocked.is_some() || (self.last.state == JobState::Waiting && done == 0) {
             JobState::Waiting
         } else {
@@ -310,4 +325,44 @@ impl History {
 fn shortened(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(ERROR_LEN_MAX));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FAILURE: StepEnd = StepEnd::Failure(String::new());
+    const WAIT: StepEnd = StepEnd::Waiting(String::new());
+
+    /// The state after a step and the pause that follows it.
+    fn step(board: &JobBoard, end: StepEnd, pause_s: u64) -> JobState {
+        let record = board.register("sample");
+        record.begin(STALLED_AFTER_S);
+        record.end(end);
+        (0..pause_s).for_each(|_| board.tick(true, 1));
+        record.status().state
+    }
+
+    #[test]
+    fn waits_between_failures_hide_no_fault_and_the_fault_can_end() {
+        for (end, pause_s) in [(StepEnd::Success, 0), (StepEnd::OffDuty, 0), (WAIT, FAILING_SHOWN_S)] {
+            let board = JobBoard::default();
+            for _ in 0..2 {
+                assert_eq!(step(&board, FAILURE, 30), JobState::Retrying);
+                assert_eq!(step(&board, WAIT, 30), JobState::Waiting);
+            }
+            assert_eq!(step(&board, FAILURE, 30), JobState::Failing);
+            assert_eq!(step(&board, WAIT, 30), JobState::Failing);
+            assert!(!step(&board, end, pause_s).is_fault());
+        }
+    }
+
+    #[test]
+    fn an_outage_does_not_count_as_time_of_failure() {
+        let board = JobBoard::default();
+        for _ in 0..5 {
+            assert_eq!(step(&board, FAILURE, 1), JobState::Retrying);
+            assert_eq!(step(&board, WAIT, 600), JobState::Waiting);
+        }
+    }
 }

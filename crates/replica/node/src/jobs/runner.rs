@@ -344,8 +344,11 @@ mod tests {
         assert_degraded(&node, "keeps failing");
 
         FAILS.store(false, Relaxed);
-        until(async || status(&node).state == JobState::Waiting).await;
-        add_seconds(&node, 120);
+        until(async || {
+            add_seconds(&node, 60);
+            status(&node).state == JobState::Waiting
+        })
+        .await;
         becomes_healthy(&node).await;
         assert_eq!(status(&node).last_error.unwrap().1, "bad sector");
         node.shutdown().await;
