@@ -105,7 +105,7 @@ impl Server {
         tasks.spawn(node.run_job("key-recovery", move |node| key_recovery::serve(node, directory.clone())));
         // A single node has its buckets before it accepts the first request.
         let is_alone = node.membership().members == [node.replica()] && !node.has_groups();
-        if !config.buckets.is_empty() && (!is_alone || buckets::create(node, &config.buckets).await.is_err()) {
+        if !config.buckets.is_empty() && (!is_alone || !buckets::create_all(node, &config.buckets).await) {
             tasks.spawn(
                 node.run_job("first-buckets", move |node| buckets::create_when_ready(node, config.buckets.clone())),
             );

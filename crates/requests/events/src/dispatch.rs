@@ -85,7 +85,7 @@ async fn prune(node: Node, last_replacement: watch::Sender<Timestamp>) {
         last_replacement.send_replace(last);
         for bucket in buckets {
             if let Err(error) = Box::pin(node.notify("", Notify::Prune(bucket))).await {
-                node.job_waits(&error);
+                node.job_write_failed(error);
                 break;
             }
         }

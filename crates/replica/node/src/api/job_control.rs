@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use types::ReplicaId;
 
 use super::Node;
+use crate::error::WriteError;
 use crate::host::job_board::JobStatus;
 use crate::jobs::job::JobError;
 use crate::jobs::{drains, runner};
@@ -33,7 +34,7 @@ impl Node {
 
     /// Runs `work` as a background job until it returns or is dropped, and starts it again after a panic.
     ///
-    /// It must end each turn of its loop with one of the three methods below, or it is reported as stalled.
+    /// It must end each turn of its loop with one of the methods below, or it is reported as stalled.
     pub fn run_job<F: Future<Output = ()> + Send + 'static>(
         &self,
         name: &'static str,
@@ -51,6 +52,11 @@ impl Node {
     /// The calling job cannot work now, for a reason outside this member.
     pub fn job_waits(&self, reason: &dyn Display) {
         runner::end_step(self.group(), Err(JobError::waiting(reason)));
+    }
+
+    /// A write of the calling job has returned an error, whose kind decides whether the job waits or has failed.
+    pub fn job_write_failed(&self, error: WriteError) {
+        runner::end_step(self.group(), Err(error.into()));
     }
 
     /// A step of the calling job has failed. If that lasts, the group is degraded.

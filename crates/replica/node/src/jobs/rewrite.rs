@@ -16,6 +16,8 @@ use tokio::sync::oneshot;
 use types::Timestamp;
 use types::state::{ReadError, Table, Write};
 
+use super::job::{JobError, Next, Schedule};
+use super::runner;
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::state::Copied;
@@ -202,6 +204,17 @@ fn is_used(path: &Path) -> bool {
     path.exists() && matches!(FjallState::open(path, FjallOptions::default()), Err(StateError::Locked(_)))
 }
 
+/// After a repair: repeats [`remove_others`] in the background until it succeeds, as a reader may hold the files for minutes.
+pub(super) fn start_removal(group: &Arc<Group>) {
+    runner::repeat(group, "heal", Schedule::every(READERS).at_start().cancellable(), |group| async move {
+        match remove_others(&group).await {
+            Ok(()) => Ok(Next::Finished),
+            Err(error @ RewriteError::OldStateInUse) => Err(JobError::waiting(error)),
+            Err(error) => Err(JobError::failed(error)),
+        }
+    });
+}
+
 /// Removes the files of states that are not used any more, once nobody reads them.
 pub(super) async fn remove_others(group: &Arc<Group>) -> Result<(), RewriteError> {
     let (_turn, began) =
@@ -225,8 +238,21 @@ pub(super) async fn remove_others(group: &Arc<Group>) -> Result<(), RewriteError
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{RewriteError, remove_others};
+    use testkit::wait::until;
+
+    use super::{RewriteError, remove_others, start_removal};
     use crate::{Node, NodeConfig};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_old_state_that_cannot_be_removed_is_a_failure() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        until(async || node.ready().is_ok()).await;
+        std::fs::write(folder.path().join("data/state-9"), "not a directory").unwrap();
+        start_removal(node.group());
+        until(async || node.jobs().iter().any(|job| job.name == "heal" && job.failures > 0)).await;
+        node.shutdown().await;
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_stopping_node_removes_no_state() {

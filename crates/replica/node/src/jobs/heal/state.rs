@@ -15,7 +15,6 @@ use crate::blobs::metadata::Supplied;
 use crate::group::handle::Group;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::jobs::rewrite::{self, Batch, RewriteError, copy_table};
-use crate::jobs::runner;
 use crate::net::repair::inline_loss;
 use crate::replica::check::{DamagedBody, StateDamage, check_state, inline_body};
 use crate::replica::seal::CopyView;
@@ -56,8 +55,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
     };
     match rewritten {
         Some(Ok(_)) => {
-            // A reader may hold the old files for minutes. A start removes them too.
-            runner::once(&group, "heal", |group| async move { rewrite::remove_others(&group).await.is_ok() });
+            rewrite::start_removal(&group);
             damage = check(pass).await?;
             pass.report.repaired += found.saturating_sub(places(&damage));
         }

@@ -62,21 +62,32 @@ enum MoveError {
     Read(#[from] ReadError),
 }
 
+impl From<MoveError> for JobError {
+    fn from(error: MoveError) -> Self {
+        match error {
+            MoveError::Read(_) | MoveError::Refused(_) => Self::failed(error),
+            MoveError::Write(error) => error.into(),
+            MoveError::Call(_) | MoveError::Waiting(_) => Self::waiting(error),
+        }
+    }
+}
+
 pub(super) fn spawn(group: &Arc<Group>) {
     let copies = Arc::new(Semaphore::new(COPIES_MAX));
-    let new = move || Supervisor { copies: copies.clone(), tasks: BTreeMap::new(), discarding: None };
+    let new = move || Supervisor { copies: copies.clone(), tasks: BTreeMap::new() };
     runner::start(group, "move-watch", Schedule::every(IDLE_INTERVAL).at_start().cancellable(), new);
+    let schedule = Schedule::every(IDLE_INTERVAL).on_duty().cancellable().unscaled();
+    runner::repeat(group, "move-spares", schedule, |group| async move { spares::discard_released(&group).await });
 }
 
 struct Supervisor {
     copies: Arc<Semaphore>,
     tasks: BTreeMap<String, JoinHandle<Option<()>>>,
-    discarding: Option<JoinHandle<Option<()>>>,
 }
 
 impl Job for Supervisor {
     async fn step(&mut self, group: &AtWork) -> Step {
-        let (overlay, Self { copies, tasks, discarding }) = (&group.state.overlay, self);
+        let (overlay, Self { copies, tasks }) = (&group.state.overlay, self);
         let (seen, began) = (overlay.shared_generation(), Instant::now());
         if !group.cluster.has_groups() {
             progress::waiting("the cluster has one group", overlay.shared_changed(seen)).await;
@@ -85,7 +96,7 @@ impl Job for Supervisor {
         group.cluster.moves.note_ledger_size(group.ledger.head().size);
         tasks.retain(|_, task| !task.is_finished());
         let holdings = group.state.read_shared(moves::holdings)?;
-        let (mut interval, mut idle_spares) = (IDLE_INTERVAL, Vec::new());
+        let mut interval = IDLE_INTERVAL;
         for (bucket, holding) in holdings {
             if holding.outgoing.as_ref().is_some_and(|outgoing| outgoing.frozen.is_some()) {
                 interval = FROZEN_INTERVAL;
@@ -95,16 +106,6 @@ impl Job for Supervisor {
                 let start = || runner::once(group, "move", |group| drive(group, bucket.clone(), copies.clone()));
                 tasks.entry(bucket.clone()).or_insert_with(start);
             }
-            if holding.spare_since().is_some() && !holding.is_busy() {
-                idle_spares.push((bucket, holding));
-            }
-        }
-        if !idle_spares.is_empty() && group.duty.is_mine() && discarding.as_ref().is_none_or(JoinHandle::is_finished) {
-            *discarding = Some(runner::once(group, "move-spares", |group| async move {
-                if let Err(failure) = Box::pin(spares::discard_released(&group, idle_spares)).await {
-                    tracing::debug!(%failure, "the spare copies stay until the root responds");
-                }
-            }));
         }
         let pause = LOOK_PAUSE.max(began.elapsed() * 10);
         let _ = tokio::join!(sleep(pause), timeout(interval, overlay.shared_changed(seen)));
@@ -150,11 +151,7 @@ impl Job for Mover<'_> {
             }
             group.cluster.moves.set_trouble(bucket, Some(error.to_string()));
         }
-        Err(match error {
-            MoveError::Read(_) | MoveError::Refused(_) => JobError::failed(error),
-            MoveError::Write(error) => error.into(),
-            _ => JobError::waiting(error),
-        })
+        Err(error.into())
     }
 }
 

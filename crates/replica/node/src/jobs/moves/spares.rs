@@ -3,15 +3,16 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 
 use catalog::groups::backups::{self, Coverage};
+use catalog::groups::moves;
 use catalog::query;
-use catalog::rows::Holding;
-use types::groups::{GroupOp, MoveStep, Route};
+use types::groups::{MoveStep, Route};
 use types::state::ReadError;
 use types::{GroupId, OrderKey};
 
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
 use crate::host::progress;
+use crate::jobs::job::{JobError, Next, Step};
 use crate::net::groups::{Call, Failure, GroupMoves};
 
 /// The buckets that need no spare copy, each with its creation and the route for which that holds.
@@ -37,12 +38,20 @@ pub(crate) async fn released(group: &Group, buckets: &[String]) -> Result<Releas
 }
 
 /// A copy stays if the root or one of its owners does not respond.
-pub(super) async fn discard_released(group: &Group, spares: Vec<(String, Holding)>) -> Result<(), Failure> {
+pub(super) async fn discard_released(group: &Group) -> Step {
+    if !group.cluster.has_groups() {
+        return Ok(Next::Done);
+    }
+    let mut spares = group.state.read_shared(moves::holdings)?;
+    spares.retain(|(_, holding)| holding.spare_since().is_some() && !holding.is_busy());
+    if spares.is_empty() {
+        return Ok(Next::Done);
+    }
     let buckets: Vec<String> = spares.iter().map(|(bucket, _)| bucket.clone()).collect();
     let released: Released = if group.cluster.is_root() {
-        released(group, &buckets).await?
+        released(group, &buckets).await.map_err(JobError::waiting)?
     } else {
-        group.cluster.call(GroupId::ROOT, &Call::Released(buckets), CALL_TIMEOUT).await?
+        group.cluster.call(GroupId::ROOT, &Call::Released(buckets), CALL_TIMEOUT).await.map_err(JobError::waiting)?
     };
     let mut reports: BTreeMap<GroupId, Option<GroupMoves>> = BTreeMap::new();
     for (bucket, holding) in spares {
@@ -57,14 +66,16 @@ pub(super) async fn discard_released(group: &Group, spares: Vec<(String, Holding
             is_served &= reports[&owner].as_ref().is_some_and(|report| !report.missing.contains(&bucket));
         }
         if is_served {
-            let discard = GroupOp::Move { bucket, step: MoveStep::Discard(since) };
-            group.writes.execute("", discard.into()).await.map_err(Failure::declined)?;
+            super::execute(group, &bucket, MoveStep::Discard(since)).await?;
             // Each deletion gets fresh reports, but a silent group is not asked again.
             reports.retain(|_, report| report.is_none());
         }
         progress::advance();
     }
-    Ok(())
+    match reports.into_iter().find(|(_, report)| report.is_none()) {
+        Some((owner, _)) => Err(JobError::waiting(format!("group {owner} does not respond"))),
+        None => Ok(Next::Done),
+    }
 }
 
 fn find_released(group: &Group, buckets: &[String]) -> Result<Released, ReadError> {
