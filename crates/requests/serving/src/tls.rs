@@ -32,6 +32,7 @@ pub struct Tls {
     files: Arc<TlsConfig>,
     current: Arc<ArcSwap<Loaded>>,
     stamps: [Stamp; 2],
+    has_failed: bool,
 }
 
 struct Loaded {
@@ -45,7 +46,12 @@ impl Tls {
     pub fn load(files: &TlsConfig) -> Result<Self, BindError> {
         let stamps = stamps(files);
         let config = server_config(files).map_err(|(path, reason)| BindError::Tls { path, reason })?;
-        Ok(Self { files: Arc::new(files.clone()), current: Arc::new(ArcSwap::from_pointee(config)), stamps })
+        Ok(Self {
+            files: Arc::new(files.clone()),
+            current: Arc::new(ArcSwap::from_pointee(config)),
+            stamps,
+            has_failed: false,
+        })
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
@@ -58,7 +64,7 @@ impl Tls {
     }
 
     /// Watches the files for as long as it is polled. New files that cannot be used leave the old ones in
-    /// place; they are tried again when they change again.
+    /// place; they are tried again each time, because correcting their permissions changes no stamp.
     pub(crate) async fn reload(mut self) {
         loop {
             tokio::time::sleep(TLS_RELOAD_INTERVAL).await;
@@ -68,15 +74,19 @@ impl Tls {
 
     fn check(&mut self) {
         let found = stamps(&self.files);
-        if found == self.stamps {
+        let is_changed = found != self.stamps;
+        if !is_changed && !self.has_failed {
             return;
         }
         self.stamps = found;
-        match server_config(&self.files) {
+        let loaded = server_config(&self.files);
+        self.has_failed = loaded.is_err();
+        match loaded {
             Ok(config) => {
                 self.current.store(Arc::new(config));
                 tracing::info!(cert = %self.files.cert.display(), "reloaded the certificate");
             }
+            Err(_) if !is_changed => {}
             Err((path, reason)) => {
                 tracing::error!(path = %path.display(), %reason, "the new certificate or key cannot be used; the old one stays");
             }
@@ -139,6 +149,19 @@ mod tests {
         write_pair(folder.path(), "two.longer.example");
         tls.check();
         assert!(!Arc::ptr_eq(&first, &tls.current.load_full()), "the new one is taken");
+    }
+
+    #[test]
+    fn a_failed_reload_is_repeated_although_the_stamps_are_the_same() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = write_pair(folder.path(), "one.example");
+        let mut tls = Tls::load(&files).unwrap();
+        let first = tls.current.load_full();
+        std::fs::write(&files.key, "").unwrap();
+        tls.check();
+        tls.stamps = stamps(&write_pair(folder.path(), "two.example"));
+        tls.check();
+        assert!(!Arc::ptr_eq(&first, &tls.current.load_full()));
     }
 
     #[test]
