@@ -389,6 +389,15 @@ groups:
           summary: A witness does not cosign for {{ $labels.instance }}
           runbook_url: docs/troubleshooting.md#entanglewitnessnotcosigning
 
+      - alert: EntangleAccessLogDropping
+        expr: increase(entangle_access_log_dropped_total[15m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The access log of {{ $labels.instance }} drops lines
+          runbook_url: docs/troubleshooting.md#entangleaccesslogdropping
+
       - alert: EntangleCertificateExpiring
         expr: entangle_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

@@ -655,6 +655,20 @@ tests:
               summary: A witness does not cosign for bad
               runbook_url: docs/troubleshooting.md#entanglewitnessnotcosigning
 
+  - name: EntangleAccessLogDropping
+    interval: 1m
+    input_series:
+      - { series: 'entangle_access_log_dropped_total{instance="bad"}', values: 0+1x30 }
+      - { series: 'entangle_access_log_dropped_total{instance="good"}', values: 5+0x30 }
+    alert_rule_test:
+      - alertname: EntangleAccessLogDropping
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: The access log of bad drops lines
+              runbook_url: docs/troubleshooting.md#entangleaccesslogdropping
+
   - name: EntangleCertificateExpiring
     interval: 1m
     input_series:
