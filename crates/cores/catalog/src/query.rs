@@ -16,7 +16,7 @@ mod versions;
 pub(crate) mod view;
 mod walk;
 
-pub use crate::retry::Recollection;
+pub use crate::retry::{Recollection, StoredOutcome, stored_outcomes};
 pub use archive::{Forgotten, archive, each_segment, forgotten, is_write_kept, ledger_gaps, segment_of};
 pub use archive::{inherited_gaps, inherited_ledger, inherited_ledgers};
 pub use body::{Segment, SegmentAt, inline_body, layout, part_rows, parts};

@@ -333,6 +333,37 @@ pub(crate) fn recollect(
     })
 }
 
+/// An outcome in the retry window of a key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredOutcome {
+    /// The token that a retry must have.
+    pub token: RequestToken,
+    /// The order key of the command's first entry.
+    pub order: OrderKey,
+    /// The command's outcome.
+    pub outcome: Outcome,
+}
+
+/// The outcomes that the retry window of an object key has for a principal.
+pub fn stored_outcomes(
+    state: &dyn StateRead,
+    (bucket, object): (&str, &str),
+    principal: &str,
+    now: Timestamp,
+) -> Result<Vec<StoredOutcome>, ReadError> {
+    if !check::is_bucket_name(bucket) || check::key(object).is_err() {
+        return Ok(Vec::new());
+    }
+    let row = read(&Draft::new(state), &key::window(bucket, object))?;
+    let own = row.items.into_iter().filter(|item| item.principal == principal && item.visible(now));
+    let stored = |WindowItem { id, digest, order, outcome, .. }| StoredOutcome {
+        token: RequestToken { id, digest },
+        order,
+        outcome,
+    };
+    Ok(own.map(stored).collect())
+}
+
 /// Removes what the windows hold of a key. What is past its time is not looked at: another replica may have removed it.
 pub(crate) fn forget(draft: &mut Draft<'_>, (bucket, object): (&str, &str), now: Timestamp) -> Result<(), ReadError> {
     draft.delete(Table::Retry, key::window(bucket, object));

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use access::{Permission, RequestContext};
 use http::HeaderMap;
 use s3s::header::X_AMZ_ACL;
-use s3s::{S3Request, S3Result};
+use s3s::{S3Error, S3Request, S3Result};
+use types::Op;
 use types::attributes::CannedAcl;
 use types::command::RequestToken;
 
-use crate::{conditions, headers};
+use crate::{conditions, headers, retries};
 
 /// The context of one write operation.
 pub(crate) struct Call {
@@ -26,6 +27,8 @@ pub(crate) struct Call {
     pub(crate) default_keys: Vec<(String, Option<String>)>,
     /// The retry token, if it must not depend on the command that is proposed.
     pub(crate) token: Option<Box<RequestToken>>,
+    /// Why the write must not be proposed. It can only get the outcome of an earlier attempt.
+    pub(crate) refusal: Option<S3Error>,
     /// The second write of a request, which must not reuse the request ID.
     pub(crate) is_follow_up: bool,
     /// The write makes an imported version, or a part of one. That needs an administrator.
@@ -53,6 +56,7 @@ impl Call {
             fingerprint: None,
             default_keys: Vec::new(),
             token: None,
+            refusal: None,
             is_follow_up: false,
             is_import: false,
         })
@@ -61,6 +65,31 @@ impl Call {
     /// The caller's name in commands and in the ledger.
     pub(crate) fn principal(&self) -> &str {
         self.context.caller.name()
+    }
+
+    /// The token that identifies the write among its retries. `op` is unchanged afterwards.
+    pub(crate) fn retry_token(&self, op: &mut Op) -> S3Result<Option<RequestToken>> {
+        let invocation = self.context.summary.invocation.as_ref().filter(|_| !self.is_follow_up);
+        match self.token.as_deref() {
+            Some(token) => Ok(Some(token.clone())),
+            None => invocation.map(|id| retries::token(id, op, self.fingerprint)).transpose(),
+        }
+    }
+
+    /// Fails with a copy of the deferred refusal, if there is one.
+    pub(crate) fn expect_prepared(&self) -> S3Result<()> {
+        let Some(refusal) = &self.refusal else { return Ok(()) };
+        let mut copy = S3Error::new(refusal.code().clone());
+        if let Some(message) = refusal.message() {
+            copy.set_message(message.to_owned());
+        }
+        if let Some(status) = refusal.status_code() {
+            copy.set_status_code(status);
+        }
+        if let Some(headers) = refusal.headers() {
+            copy.set_headers(headers.clone());
+        }
+        Err(copy)
     }
 
     /// Takes the ACL for the new bucket or object.

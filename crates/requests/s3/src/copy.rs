@@ -82,7 +82,8 @@ impl S3Api {
         let mut attributes = self.attributes(&mut call, given)?;
         let requested =
             input.checksum_algorithm.as_ref().map(|name| checksums::named_algorithm(name.as_str())).transpose()?;
-        let data_key = self.choose_kms_key(&mut call, &input.bucket, &choice, &mut attributes).await?;
+        let data_key = self.choose_kms_key(&mut call, &input.bucket, &choice, &mut attributes).await;
+        let data_key = self.defer_refusal(&mut call, (&input.bucket, &input.key), data_key).await?;
         let (data_key, envelope) = (data_key.as_ref(), attributes.kms.clone());
         let is_encrypted = choice.is_by_node() || data_key.is_some() || self.demands_encryption(&input.bucket)?;
         let copy = CopyObject {
@@ -101,17 +102,13 @@ impl S3Api {
             let encryption = Encryption { by_node: is_encrypted, customer_key: customer_key.as_ref(), data_key };
             Box::pin(self.copy_bytes(&mut call, (copy, &place), requested, encryption)).await?
         } else {
+            let derived = if call.refusal.is_some() {
+                Ok(Derived::default())
+            } else {
+                self.derive(&call, &copy, requested, is_encrypted, data_key).await
+            };
             let Derived { checksum, expect, anew } =
-                match self.derive(&call, &copy, requested, is_encrypted, data_key).await {
-                    Ok(derived) => derived,
-                    Err(error) => {
-                        // The command gives a retry its first outcome, even if the source can no longer be copied.
-                        if !Box::pin(self.is_retried_copy(&call, &copy, &place)).await? {
-                            return Err(error);
-                        }
-                        Derived::default()
-                    }
-                };
+                self.defer_refusal(&mut call, (&copy.bucket, &copy.key), derived).await?;
             let source = copy.source.clone();
             let op = Op::CopyObject(CopyObject { checksum, expect, anew, ..copy });
             let (outcome, headers) = match self.write(&call, op).await {

@@ -92,14 +92,6 @@ impl S3Api {
         }
     }
 
-    /// Whether an earlier attempt of a copy without SSE-C has been executed.
-    pub(crate) async fn is_retried_copy(&self, call: &Call, copy: &CopyObject, place: &SourcePlace) -> S3Result<bool> {
-        let Some(token) = token(call, (copy, place), None)? else { return Ok(false) };
-        reads::catch_up(&self.node, &copy.bucket, &copy.key).await?;
-        let found = self.node.recollect(&copy.bucket, &copy.key, call.principal(), &token.id);
-        Ok(found.map_err(|error| error::read(&error))?.is_copy())
-    }
-
     fn was_attempted(&self, call: &Call, copy: &CopyObject) -> S3Result<bool> {
         let Some(token) = &call.token else { return Ok(false) };
         let found = self.node.recollect(&copy.bucket, &copy.key, call.principal(), &token.id);

@@ -46,6 +46,7 @@ mod permissions;
 mod prefetch;
 mod put;
 mod quota;
+mod replay;
 mod retries;
 mod service;
 mod shard_pages;

@@ -61,7 +61,8 @@ impl S3Api {
         let mut attributes = self.attributes(&mut call, given)?;
         attributes.customer_key = customer_key.as_ref().map(|key| key.key_check(None));
         call.fingerprint = customer_key.as_ref().map(|key| key.fingerprint(&[0; 16]));
-        self.choose_kms_key(&mut call, &input.bucket, &requested, &mut attributes).await?;
+        let chosen = self.choose_kms_key(&mut call, &input.bucket, &requested, &mut attributes).await;
+        self.defer_refusal(&mut call, (&input.bucket, &input.key), chosen).await?;
         let (requested, envelope) = (requested.is_by_node(), attributes.kms.clone());
         let op = Op::CreateUpload(CreateUpload {
             bucket: input.bucket.clone(),
@@ -101,9 +102,11 @@ impl S3Api {
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
         self.expect_repeated(&mut call, &requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
-        let data_key = self.data_key(&row.attributes).await?;
+        let data_key = self.data_key(&row.attributes).await;
+        let data_key = self.defer_refusal(&mut call, (&input.bucket, &input.key), data_key).await?;
         if attributes::locks(&row.attributes, &*reads::expect_bucket(&self.node, &input.bucket).await?) {
-            attributes::expect_checksum(&call, "Put Part")?;
+            let checked = attributes::expect_checksum(&call, "Put Part");
+            self.defer_refusal(&mut call, (&input.bucket, &input.key), checked).await?;
         }
         let default = row.checksum.map(|(algorithm, _)| algorithm);
         let encryption =
@@ -149,7 +152,8 @@ impl S3Api {
         let row = self.expect_upload(&input.bucket, &input.key, upload).await?;
         self.expect_repeated(&mut call, &requested, &row.attributes, row.encrypted)?;
         let customer_key = CustomerKey::verify(customer_key, &row.attributes)?;
-        let data_key = self.data_key(&row.attributes).await?;
+        let data_key = self.data_key(&row.attributes).await;
+        let data_key = self.defer_refusal(&mut call, (&input.bucket, &input.key), data_key).await?;
         let extent = Extent { range: input.copy_source_range.clone(), has_tags: false };
         let opened = self.open_source(&mut call, (&source, &place), extent).await?;
         let source_version = opened.row().version_id();

@@ -122,13 +122,15 @@ impl S3Api {
     async fn write_put(&self, put: &mut Put) -> S3Result<HeaderMap> {
         let bucket = reads::expect_bucket(&self.node, &put.object.bucket).await?;
         if attributes::locks(&put.object.attributes, &bucket) {
-            attributes::expect_checksum(&put.call, "Put Object")?;
+            let checked = attributes::expect_checksum(&put.call, "Put Object");
+            self.defer_refusal(&mut put.call, (&put.object.bucket, &put.object.key), checked).await?;
         }
         let customer_key = put.customer_key.as_ref();
         let (by_node, mut data_key) = (bucket.encrypted || put.requested.is_by_node(), None);
         if by_node {
-            let PutObject { bucket, attributes, .. } = &mut put.object;
-            data_key = self.choose_kms_key(&mut put.call, bucket, &put.requested, attributes).await?;
+            let PutObject { bucket, key, attributes, .. } = &mut put.object;
+            let chosen = self.choose_kms_key(&mut put.call, bucket, &put.requested, attributes).await;
+            data_key = self.defer_refusal(&mut put.call, (bucket.as_str(), key.as_str()), chosen).await?;
         }
         let encryption = Encryption { by_node, customer_key, data_key: data_key.as_ref() };
         let (stored, _) = self.take_body(&put.call, &put.object.bucket, Some(put.checksum), encryption).await?;

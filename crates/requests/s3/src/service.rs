@@ -79,8 +79,10 @@ impl S3Api {
             && !context.has_form_file()
             && let (Some(key), Some(len)) = (&permission.object, context.payload_len())
             && self.has_quota(&permission.bucket)?
+            && let Err(refusal) = self.check_growth(&permission.bucket, &Growth::object(key, len))
+            && self.earlier_attempts(context, &permission.bucket, key).await?.is_empty()
         {
-            self.check_growth(&permission.bucket, &Growth::object(key, len))?;
+            return Err(refusal);
         }
         context.set_permission(permission);
         Ok(())

@@ -39,12 +39,17 @@ impl Transactions for S3Api {
         self.resolve_names(&mut op).await?;
         // Authorize first, so that nothing is read or stored for a caller who will be refused.
         Box::pin(self.authorize_transaction(call.context.permission()?, &op, &mut Vec::new())).await?;
+        // The outcome is stored with the first key that is written.
+        let (bucket, key) = op.operations.first().map(Operation::key).unwrap_or_default();
+        let (bucket, key) = (bucket.to_owned(), key.to_owned());
+        let first = (bucket.as_str(), key.as_str());
         for index in 0..op.operations.len() {
             let (earlier, rest) = op.operations.split_at_mut(index);
             match &mut rest[0] {
-                Operation::Put(put) => self.place(&mut call, put).await?,
+                Operation::Put(put) => self.place(&mut call, first, put).await?,
                 Operation::Copy(copy) => {
-                    let derived = self.derive_copy(&mut call, earlier, copy).await?;
+                    let derived = self.derive_copy(&mut call, earlier, copy).await;
+                    let derived = self.defer_refusal(&mut call, first, derived).await?;
                     (copy.checksum, copy.expect, copy.anew) = (derived.checksum, derived.expect, derived.anew);
                 }
                 Operation::Delete { .. } => {}
@@ -88,14 +93,16 @@ impl S3Api {
     }
 
     /// Hashes the body of a put, and encrypts it where its bucket demands that.
-    async fn place(&self, call: &mut Call, put: &mut PutObject) -> S3Result<()> {
+    async fn place(&self, call: &mut Call, first: (&str, &str), put: &mut PutObject) -> S3Result<()> {
         let bucket = self.node.bucket(&put.bucket).map_err(|error| error::read(&error))?;
         if bucket.as_ref().is_some_and(|bucket| attributes::locks(&put.attributes, bucket)) {
-            attributes::expect_checksum(call, "transaction")?;
+            let checked = attributes::expect_checksum(call, "transaction");
+            self.defer_refusal(call, first, checked).await?;
         }
         let Body::Inline(bytes) = core::mem::take(&mut put.body) else { return Err(s3_error!(InternalError)) };
         let wanted = DigestChoice { payload_sha256: false, checksum: Some(ChecksumAlgorithm::Crc64Nvme) };
-        let data_key = self.choose_kms_key(call, &put.bucket, &Requested::Default, &mut put.attributes).await?;
+        let data_key = self.choose_kms_key(call, &put.bucket, &Requested::Default, &mut put.attributes).await;
+        let data_key = self.defer_refusal(call, first, data_key).await?;
         let is_encrypted = data_key.is_some() || bucket.is_some_and(|bucket| bucket.encrypted);
         let failed = |error| error::write(&error);
         let mut sink = Sink::new(&self.node, bytes.len() as u64, wanted, is_encrypted).map_err(failed)?;

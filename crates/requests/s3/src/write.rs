@@ -14,7 +14,6 @@ use types::{Op, OrderKey, Outcome, Refusal};
 
 use crate::call::Call;
 use crate::object_headers::{ObjectHeaders, VALUES_LEN};
-use crate::retries::token;
 use crate::state::S3Api;
 use crate::{conditions, headers, unimplemented};
 
@@ -49,7 +48,9 @@ impl S3Api {
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call, op).await?;
             self.expect_default_keys(call)?;
-            self.check_quota(op)?;
+            if let Err(refusal) = call.expect_prepared().and_then(|()| self.check_quota(op)) {
+                return self.replay(call, op, refusal).await;
+            }
             if let Ok(committed) = self.propose(call, op, versions).await? {
                 return Ok(committed);
             }
@@ -73,11 +74,7 @@ impl S3Api {
         op: &mut Op,
         versions: Vec<AccessVersion>,
     ) -> S3Result<Result<Committed, RulesChanged>> {
-        let invocation = call.context.summary.invocation.as_ref().filter(|_| !call.is_follow_up);
-        let request = match call.token.as_deref() {
-            Some(token) => Some(token.clone()),
-            None => invocation.map(|id| token(id, op, call.fingerprint)).transpose()?,
-        };
+        let request = call.retry_token(op)?;
         let wait = headers::wait(&call.headers)?;
         let is_change = matches!(*op, Op::ChangeObject(_));
         let principal = call.principal().to_owned();

@@ -35,7 +35,7 @@ use async_recursion::async_recursion as boxed;
 use bodies::chunk::{PlacedBody, inline_encrypted};
 use bodies::keys::BodyKey;
 use bytes::Bytes;
-use catalog::query::{self, Recollection};
+use catalog::query::{self, Recollection, StoredOutcome};
 use catalog::rows::{BucketRow, DocumentRow, UploadRow};
 use parking_lot::Mutex;
 use types::attributes::DocumentKind;
@@ -319,6 +319,12 @@ impl Node {
     pub fn recollect(&self, bucket: &str, key: &str, principal: &str, id: &str) -> Result<Recollection, ReadError> {
         let now = self.group().host.cluster_clock.now();
         self.group().state.read(|rows| query::recollect(rows, (bucket, key), (principal, id), now))
+    }
+
+    /// The outcomes that the local state keeps for the retries of a principal at an object key.
+    pub fn stored_outcomes(&self, bucket: &str, key: &str, principal: &str) -> Result<Vec<StoredOutcome>, ReadError> {
+        let now = self.group().host.cluster_clock.now();
+        self.group().state.read(|rows| query::stored_outcomes(rows, (bucket, key), principal, now))
     }
 
     /// The receipt of inclusion of the entry at an order key, in binary form; none where receipts are turned off, or the log is far

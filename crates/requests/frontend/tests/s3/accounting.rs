@@ -52,10 +52,12 @@ async fn a_quota_refuses_growth_and_nothing_else() {
     let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     admin.put("/bkt?versioning").body(versioning).send().await.expect_status(200);
     put("b", 1).await.expect_status(200);
-    put("b", 2).await.expect_status(200);
+    let last = admin.put("/bkt/b").header("x-entangle-request-id", "once").body(vec![0; 2]);
+    let first = last.clone().send().await.expect_status(200);
     admin.delete("/bkt/b").send().await.expect_status(204);
     wait_for_usage(&admin, 3, 93).await;
     put("c", 0).await.expect_error(403, "QuotaExceeded");
+    assert_eq!(last.send().await.expect_status(200).header("x-entangle-order"), first.header("x-entangle-order"));
     admin.delete("/bkt/b?versionId=null").send().await.expect_status(204);
     wait_for_usage(&admin, 2, 3).await;
     let metrics =

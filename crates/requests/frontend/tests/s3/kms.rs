@@ -147,6 +147,42 @@ async fn copies_and_transactions_get_the_key_of_their_destination() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_gets_its_first_outcome_after_its_key_was_disabled() {
+    let (service, server, client) = start(1).await;
+    set_default(&client, "/bkt", "red").await.expect_status(200);
+    client.put("/bkt/source").body("x").send().await.expect_status(200);
+    let created = client.post("/bkt/parts?uploads").send().await.expect_status(200);
+    let transaction =
+        |operation: Value| client.post("/_entangle/v1/txn").body(json!({ "operations": [operation] }).to_string());
+    let mut sent = Vec::new();
+    for request in [
+        client.put("/bkt/put").body("x"),
+        client.put("/bkt/copy").header(COPY, "bkt/source"),
+        client.post("/bkt/upload?uploads"),
+        client.put(&format!("/bkt/parts?partNumber=1&uploadId={}", created.element("UploadId"))).body("x"),
+        transaction(json!({"put": {"bucket": "bkt", "key": "a", "text": "x"}})),
+        transaction(json!({"copy": {"source": {"bucket": "bkt", "key": "source"}, "bucket": "other", "key": "b"}})),
+    ] {
+        for header in ["x-entangle-request-id", "amz-sdk-invocation-id"] {
+            let request = request.clone().header(header, "once");
+            sent.push((request.clone().send().await.expect_status(200), request));
+        }
+    }
+    service.disable("red");
+    for probe in [client.put("/bkt/probe"), client.get("/bkt/source")] {
+        until(async || probe.clone().send().await.text().contains("KMS.DisabledException")).await;
+    }
+    for (first, request) in sent {
+        let retry = request.send().await.expect_status(200);
+        assert_eq!(retry.header("x-entangle-order"), first.header("x-entangle-order"));
+    }
+    // Another request of the same SDK call must not be stored without the key.
+    let another = client.put("/bkt/put").header("amz-sdk-invocation-id", "once").body("y");
+    another.send().await.expect_error(400, "KMS.DisabledException");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_in_flight_does_not_get_a_replaced_default() {
     let (_service, server, client) = start(3600).await;
     set_default(&client, "/bkt", "red").await.expect_status(200);
