@@ -108,10 +108,10 @@ def measure(name: str, network: str, options: argparse.Namespace) -> Iterator[Tr
         if name == ETCD:
             follower = min((region for region in regions if region != system.leader), key=system.wan.matrix[system.leader].get)
             members = {"leader": system.leader, "follower": follower}
-            faults = [fault for fault in options.faults if fault in DISK_FAULTS]
+            faults = [fault for fault in options.impairments if fault in DISK_FAULTS]
         else:
             members = {region: region for region in regions if region in (options.members or regions)}
-            faults = ["dead", *options.faults]
+            faults = ["dead", *options.impairments]
         # In this order, a member's faults are far apart, so that they do not count as relapses.
         for fault in faults:
             for member, region in members.items():
@@ -217,7 +217,7 @@ def arguments() -> argparse.Namespace:
     parser = suite.parser(__doc__, seconds=10)
     parser.add_argument("--systems", nargs="+", choices=[ENTANGLE, ETCD], default=[ENTANGLE, ETCD])
     parser.add_argument("--networks", nargs="+", choices=list(wan.SETS), default=["gcp3", "aws5"], help="default: gcp3 aws5")
-    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS)
+    parser.add_argument("--faults", dest="impairments", nargs="+", choices=FAULTS, default=FAULTS)
     parser.add_argument("--members", nargs="+", metavar="REGION", help="the members of Entangle that become slow; default: all")
     parser.add_argument("--overwrite", action="store_true", help="small PUTs overwrite the keys that all regions read and list")
     options = parser.parse_args()
