@@ -25,6 +25,8 @@ const WINDOW_NS: u64 = 100_000_000;
 
 #[derive(Default)]
 pub(crate) struct Spacing {
+    /// The round trip to the nearest majority.
+    distance_ns: u64,
     /// The interval between flushes without queueing. Zero if nothing is spaced.
     shortest_ns: u64,
     /// The lowest latency of a write, and the epoch in which that was measured.
@@ -56,6 +58,7 @@ impl Bucket {
 impl Spacing {
     /// Takes the round trip to the nearest majority, and [`crate::Timers::flushes_per_round_trip`].
     pub(crate) fn set_distance(&mut self, distance_ns: u64, flushes: u64) {
+        self.distance_ns = distance_ns;
         self.shortest_ns = distance_ns.checked_div(flushes).filter(|_| distance_ns >= DISTANCE_NS_MIN).unwrap_or(0);
     }
 
@@ -70,8 +73,9 @@ impl Spacing {
     pub(crate) fn tick(&mut self, now_ns: u64) {
         if now_ns >= self.window_end_ns {
             self.window_end_ns = now_ns + WINDOW_NS;
-            let measured = self.window_lowest_ns.take().zip(self.fastest);
-            let queueing_ns = measured.map_or(0, |(lowest_ns, (_, fastest_ns))| lowest_ns.saturating_sub(fastest_ns));
+            // Without a near member that is slow or down, the majority is farther away. That is no queue.
+            let base_ns = self.fastest.map_or(0, |(_, fastest_ns)| fastest_ns).max(self.distance_ns);
+            let queueing_ns = self.window_lowest_ns.take().map_or(0, |lowest_ns| lowest_ns.saturating_sub(base_ns));
             self.queueing_ns = (3 * self.queueing_ns + queueing_ns) / 4;
         }
     }
@@ -144,5 +148,17 @@ mod tests {
             spacing.interval_ns() / MS
         });
         assert_eq!(intervals, [3, 7, 12, 3]);
+    }
+
+    #[test]
+    fn a_majority_that_moves_away_is_not_taken_for_a_queue() {
+        let mut spacing = at_distance(64);
+        spacing.observe(Epoch(1), 66 * MS);
+        spacing.set_distance(224 * MS, 32);
+        for window in 0..60 {
+            spacing.observe(Epoch(1), 226 * MS);
+            spacing.tick(window * WINDOW_NS);
+        }
+        assert_eq!(spacing.interval_ns() / MS, 7);
     }
 }
