@@ -6,8 +6,8 @@ at the leader's nearest follower.
 
 Each system has one cluster for each network. A trial waits until that cluster has recovered, and starts an open-loop load in
 every region, also at the slow member. The fault begins 3 s later, and the measurement 3 s after that. Each region sends
-40 requests a second to one bucket: PUTs and GETs of 1 KiB, and listings of 100 keys. For Entangle only, the regions together
-also send four PUTs of 1 MiB a second. A request fails after 5 s, and counts with the time that it took.
+40 requests a second to one bucket: PUTs of new 1 KiB objects, and GETs and listings of 100 others. For Entangle only, the regions
+together also send four PUTs of 1 MiB a second. A request fails after 5 s, and counts with the time that it took.
 
 A median is the mean of the regions' medians. A 99th percentile covers all their requests, and is the maximum if there are
 under 100. A trial passes if no request fails, and if each median is at most 1.15 times, and each 99th percentile 1.5 times,
@@ -43,10 +43,10 @@ ENTANGLE, ETCD = "entangle", "etcd"
 DISK_FAULTS = ["50ms", "500ms", "hung"]
 FAULTS = [*DISK_FAULTS, "loss", "cpu"]
 SMALL_PUT, LARGE_PUT = "PUT 1 KiB", "PUT 1 MiB"
-KINDS = {("1KiB", "put"): SMALL_PUT, ("1KiB", "update"): SMALL_PUT, ("1MiB", "put"): LARGE_PUT, ("1KiB", "get"): "GET", ("1KiB", "list"): "listing"}
+KINDS = {("small", "put"): SMALL_PUT, ("small", "update"): SMALL_PUT, ("large", "put"): LARGE_PUT, ("reads", "get"): "GET", ("reads", "list"): "listing"}
 # The autopilot learns the load during the warm-up.
 WARM_UP_S, LEAD_S, GRACE_S, TIMEOUT_S, RECOVERY_S_MAX = 15, 3, 3, 5, 300
-REGIONAL_SMALL_RATE, TOTAL_LARGE_RATE = 40, 4
+REGIONAL_WRITE_RATE, REGIONAL_READ_RATE, TOTAL_LARGE_RATE = 14, 26, 4
 OBJECTS: dict[str, Any] = {"objects": 100, "run": 1, "warm_up": 0}
 RATIOS_MAX, NOISE_MS = {"median": 1.15, "p99": 1.5}, 1
 
@@ -135,15 +135,16 @@ def load(system: Any, victim: str, fault: str, lead_s: float) -> list[Request]:
     """Runs one trial, and returns the requests of the other regions."""
     regions, seconds = system.wan.regions, lead_s + GRACE_S + system.options.seconds
     write = "update" if system.options.overwrite else "put"
-    loads: dict[str, tuple[str, float]] = {"1KiB": (f"{write}=35,get=45,list=20", REGIONAL_SMALL_RATE)}
+    # One generator for both would also read its new objects, whose directory is leased in some trials and not in others.
+    loads: dict[str, tuple[str, str, float]] = {"small": (write, "1KiB", REGIONAL_WRITE_RATE), "reads": ("get=70,list=30", "1KiB", REGIONAL_READ_RATE)}
     if not isinstance(system, systems.Etcd):
-        loads["1MiB"] = "put", TOTAL_LARGE_RATE / len(regions)
+        loads["large"] = "put", "1MiB", TOTAL_LARGE_RATE / len(regions)
     os.sync()
     running = {}
     for region in regions:
-        for size, (op, rate) in loads.items():
+        for part, (op, size, rate) in loads.items():
             flags = {"size": size, "rate": rate, "clients": round(2 * rate * TIMEOUT_S), "seconds": seconds, "timeout": TIMEOUT_S}
-            running[region, size] = wan.bench(system, region, op, log=log_of(system, region, size), **flags, **OBJECTS)
+            running[region, part] = wan.bench(system, region, op, log=log_of(system, region, part), **flags, **OBJECTS)
     others = [key for key in running if key[0] != victim]
     try:
         time.sleep(lead_s)
@@ -155,21 +156,21 @@ def load(system: Any, victim: str, fault: str, lead_s: float) -> list[Request]:
         for finish in running.values():
             with contextlib.suppress(wan.LoadFailed):
                 finish()
-    return [request for region, size in others for request in read_log(system, region, size, seconds, onset)]
+    return [request for region, part in others for request in read_log(system, region, part, seconds, onset)]
 
 
-def log_of(system: Any, region: str, size: str) -> pathlib.Path:
-    return pathlib.Path(system.folder, f"{region}-{size}.csv")
+def log_of(system: Any, region: str, part: str) -> pathlib.Path:
+    return pathlib.Path(system.folder, f"{region}-{part}.csv")
 
 
-def read_log(system: Any, region: str, size: str, seconds: float, onset: float) -> Iterator[Request]:
-    log = log_of(system, region, size)
+def read_log(system: Any, region: str, part: str, seconds: float, onset: float) -> Iterator[Request]:
+    log = log_of(system, region, part)
     rows = list(csv.DictReader(log.read_text().splitlines()))
     # The generator's clock starts after its preparations. It writes the log when its time is over and its last request has ended.
     began = log.stat().st_mtime - max(seconds, *(int(row["ended_us"]) / 1e6 for row in rows))
     for row in rows:
         due_us, ended_us = int(row["due_us"]), int(row["ended_us"])
-        yield Request(region, KINDS[size, row["op"]], began + due_us / 1e6 - onset, (ended_us - due_us) / 1000, row["status"] != "200")
+        yield Request(region, KINDS[part, row["op"]], began + due_us / 1e6 - onset, (ended_us - due_us) / 1000, row["status"] != "200")
 
 
 def summarise(member: str, fault: str, requests: list[Request]) -> Trial:
