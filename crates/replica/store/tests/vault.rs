@@ -35,7 +35,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 #[tokio::test]
 async fn only_a_stored_chunk_can_be_flushed() {
     let folder = tempfile::tempdir().unwrap();
-    let vault = Vault::local(&folder.path().join("vault")).unwrap();
+    let vault = Vault::local(folder.path().join("vault")).unwrap();
     let placement = place(&vault, 1, Timestamp(7), &[b"chunk"]).await;
     let name = vault.list().await.unwrap()[0];
     vault.flush_chunk(name).await.unwrap();

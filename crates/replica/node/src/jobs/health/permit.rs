@@ -124,7 +124,7 @@ fn check_disks(group: &Group, facts: &Facts, member: ReplicaId, waited: Duration
             None if !group.links.is_up(other) => {}
             // The stall may be what keeps the member from reporting.
             None if group.links.measure_of(other).is_stalled() => {
-                refusal = Some(StopRefusal::Stalled(facts.label(other)))
+                refusal = Some(StopRefusal::Stalled(facts.label(other)));
             }
             _ => continue,
         }
