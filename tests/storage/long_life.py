@@ -260,21 +260,22 @@ def garbage(cluster):
     put(cluster, "/box/read", body)
     fill(cluster, "unread", 1, MIB)
 
+    # The sizes of all copies in MiB. Hedges can add some, which repair removes again.
     def stored():
-        return sum(path.stat().st_size for name in cluster.processes for path in files(cluster.directory / name / "vault")) // MIB
+        return [path.stat().st_size // MIB for name in cluster.processes for path in files(cluster.directory / name / "vault")]
 
-    assert stored() >= 2 * 65
+    until("both objects have two copies", lambda: stored().count(1) >= 2 and sum(stored()) >= 2 * 65, ignoring=(OSError,))
     reader = min(cluster.processes, key=lambda name: len(files(cluster.directory / name / "vault")))
     with contextlib.closing(connect(cluster, reader)) as connection:
         download = connection.stream("GET", "/box/read")
         begin = download.read(MIB)
         for path in ["/box/read", "/box/unread0"]:
             assert cluster.request("n0", "DELETE", path).status == 204
-        until("only the body that is being read stays", lambda: stored() % 64 == 0, ignoring=(OSError,))
+        until("only the body that is being read stays", lambda: 1 not in stored(), ignoring=(OSError,))
         until("the bytes that wait are shown", lambda: sum(health(cluster, name)["garbage_bytes"] for name in cluster.processes) >= 2 * len(body))
         assert begin + download.read() == body
     began = time.monotonic()
-    until("the space returns", lambda: stored() == 0, ignoring=(OSError,))
+    until("the space returns", lambda: sum(stored()) == 0, ignoring=(OSError,))
     return f"a download outlived the deletion of its object, whose space returned {time.monotonic() - began:.0f} s later"
 
 
