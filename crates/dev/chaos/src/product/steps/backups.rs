@@ -1,6 +1,7 @@
 //! Backups, and the three ways to restore one.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
 
@@ -44,6 +45,16 @@ pub(super) fn back_up(run: &mut Run, step: &Step) -> Result<()> {
     let has_newest = backups.len() > known && backups.iter().rev().take(keep).all(|backup| kept.contains(&backup.id));
     backups.retain(|backup| kept.contains(&backup.id));
     run.note("", Check::Backup.that(has_newest, "a backup that must be kept is not listed", listing.to_string()));
+    Ok(())
+}
+
+/// A command that is killed while it deletes old backups blocks new ones for ten minutes. This lets that time pass.
+pub(super) fn expire_prune_locks(run: &Run) -> Result<()> {
+    let repository = run.directory.join("repository");
+    let files = if repository.is_dir() { testkit::disk::files(&repository) } else { Vec::new() };
+    for lock in files.iter().filter(|file| file.to_string_lossy().contains("locks/prune-")) {
+        fs::File::open(lock)?.set_modified(SystemTime::now() - Duration::from_secs(601))?;
+    }
     Ok(())
 }
 

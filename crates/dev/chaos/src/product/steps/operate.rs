@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::objects;
+use super::{backups, objects};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::cli::{Ran, UNAVAILABLE};
 use crate::product::deployment::key_service::FORGOTTEN_AFTER;
@@ -33,6 +33,7 @@ pub(super) fn operate_at(run: &mut Run, step: &Step, member: usize, line: &str) 
             run.live.restart(member)?;
         }
         drop(running);
+        backups::expire_prune_locks(run)?;
         run.live.await_ready()?;
     }
     let mut running = run.live.spawn(run.live.command(member, line))?;
