@@ -77,6 +77,24 @@ async fn a_stalled_member_is_named_gives_up_duty_blocks_the_permit_and_returns()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_removal_is_refused_if_the_rest_would_need_a_disk_that_has_just_hung() {
+    let place = Place::new();
+    let (first, _disk) = serve(&place, "data", &["--name=first", "--bootstrap", "--mesh", &free_address()]);
+    let [(_sick, disk), _third] = ["sick", "third"].map(|name| {
+        let token = token_of(&place, "data");
+        let node = serve(&place, name, &["--name", name, "--mesh", &free_address(), "--join", &token]);
+        change(&place, &first, &["add", name]);
+        node
+    });
+
+    disk.delay(HUNG);
+    assert_ne!(prints(&place, &first, "cluster remove third --force", "the data disk of sick").await.code, 0);
+    let client = first.client();
+    eventually(async || client.create_bucket("box").await).await;
+    disk.heal();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_single_node_refuses_writes_and_serves_reads() {
     let place = Place::new();
     let (node, disk) = serve(&place, "data", &["--disk-timeout=2s"]);

@@ -136,7 +136,10 @@ impl Node {
         }
         let Change::Remove(leaving) = change else { return reconfig::change(self.group(), change, force).await };
         let is_taken = self.take_permit_to_remove(leaving).await?;
-        let changed = reconfig::change(self.group(), change, force).await;
+        let changed = match Box::pin(permit::check_removal(self.group(), leaving)).await {
+            Ok(()) => reconfig::change(self.group(), change, force).await,
+            Err(refusal) => Err(refusal),
+        };
         // After a timeout the removal may still take effect.
         let is_over =
             !matches!(changed, Ok(_) | Err(ChangeError::Pending | ChangeError::Refused(WriteError::TimedOut)));

@@ -96,7 +96,7 @@ pub enum ChangeError {
         /// The members that have not confirmed a newer one.
         nodes: String,
     },
-    /// The core refused it.
+    /// The next epoch is malformed, or would have no quorum.
     #[error("{0}")]
     Consensus(String),
     /// It is not there.

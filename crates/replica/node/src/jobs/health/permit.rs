@@ -10,7 +10,9 @@ use types::state::ReadError;
 use types::versions::LOGIC_WITH_MEASURES;
 
 use super::verdict::Facts;
+use crate::error::ChangeError;
 use crate::group::handle::Group;
+use crate::group::identity::faults_of;
 use crate::group::repair::{self, Findings, Purpose, pulse};
 use crate::host::key_seal::SealState;
 use crate::jobs::background::AtWork;
@@ -70,7 +72,8 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
         let waited = began.elapsed().max(WAIT_MIN);
         let is_last = tokio::time::Instant::now() >= deadline;
         let facts = Facts::read(group, pulse::refresh(group).await, report.take())?;
-        match check_disks(group, &facts, member, waited).and_then(|()| decide(group, &facts, member, force)) {
+        let spare = facts.membership.f.saturating_sub(1);
+        match check_disks(group, &facts, member, waited, spare).and_then(|()| decide(group, &facts, member, force)) {
             Err(StopRefusal::Stalled(_)) if !is_last => {
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
@@ -95,6 +98,24 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
     }
 }
 
+/// The members that remain after a removal must be a quorum with working disks. Otherwise their epoch could not begin.
+pub(crate) async fn check_removal(group: &Arc<Group>, leaving: ReplicaId) -> Result<(), ChangeError> {
+    let present = group.members.current();
+    if !present.has(leaving) || present.members.len() == 1 {
+        return Ok(());
+    }
+    probe_disks(group, leaving).await;
+    let began = Instant::now();
+    loop {
+        let waited = began.elapsed().max(WAIT_MIN);
+        let facts = Facts::read(group, pulse::refresh(group).await, None)?;
+        match check_disks(group, &facts, leaving, waited, faults_of(present.members.len() - 1)) {
+            Err(_) if waited < LISTING_WAIT => tokio::time::sleep(RETRY_AFTER).await,
+            checked => return checked.map_err(|refusal| ChangeError::Consensus(refusal.to_string())),
+        }
+    }
+}
+
 /// The hung disk of an idle member shows only once that member writes.
 async fn probe_disks(group: &Group, except: ReplicaId) {
     let (membership, mut probes) = (group.members.current(), Vec::new());
@@ -112,8 +133,14 @@ async fn probe_disks(group: &Group, except: ReplicaId) {
 }
 
 /// A disk that has just begun to hang is not reported as stalled yet. So a member counts only once it has finished the
-/// operations that were running when the request arrived, `waited` ago.
-fn check_disks(group: &Group, facts: &Facts, member: ReplicaId, waited: Duration) -> Result<(), StopRefusal> {
+/// operations that were running when the request arrived, `waited` ago. Besides `member`, a quorum can do without `spare` more.
+fn check_disks(
+    group: &Group,
+    facts: &Facts,
+    member: ReplicaId,
+    waited: Duration,
+    spare: u32,
+) -> Result<(), StopRefusal> {
     let (mut lacking, mut refusal) = (0, None);
     for &other in facts.membership.members.iter().filter(|other| **other != member) {
         match facts.pulses.get(&other) {
@@ -130,7 +157,7 @@ fn check_disks(group: &Group, facts: &Facts, member: ReplicaId, waited: Duration
         }
         lacking += 1;
     }
-    refusal.filter(|_| lacking >= facts.membership.f.max(1)).map_or(Ok(()), Err)
+    refusal.filter(|_| lacking > spare).map_or(Ok(()), Err)
 }
 
 fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
