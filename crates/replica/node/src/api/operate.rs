@@ -134,12 +134,13 @@ impl Node {
         {
             return Err(ChangeError::Redundancy(reason));
         }
-        let Change::Remove(leaving) = change else { return reconfig::change(self.group(), change, force).await };
-        let is_taken = self.take_permit_to_remove(leaving).await?;
-        let changed = match Box::pin(permit::check_removal(self.group(), leaving)).await {
-            Ok(()) => reconfig::change(self.group(), change, force).await,
-            Err(refusal) => Err(refusal),
+        let changing = async {
+            Box::pin(permit::check_change(self.group(), change)).await?;
+            Box::pin(reconfig::change(self.group(), change, force)).await
         };
+        let Change::Remove(leaving) = change else { return changing.await };
+        let is_taken = self.take_permit_to_remove(leaving).await?;
+        let changed = changing.await;
         // After a timeout the removal may still take effect.
         let is_over =
             !matches!(changed, Ok(_) | Err(ChangeError::Pending | ChangeError::Refused(WriteError::TimedOut)));

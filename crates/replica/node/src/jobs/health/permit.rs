@@ -13,6 +13,7 @@ use super::verdict::Facts;
 use crate::error::ChangeError;
 use crate::group::handle::Group;
 use crate::group::identity::faults_of;
+use crate::group::reconfig::Change;
 use crate::group::repair::{self, Findings, Purpose, pulse};
 use crate::host::key_seal::SealState;
 use crate::jobs::background::AtWork;
@@ -66,14 +67,16 @@ pub enum StopRefusal {
 /// With `force`, only the quorum is checked.
 pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
     let (deadline, mut report) = (tokio::time::Instant::now() + LISTING_WAIT, None);
-    probe_disks(group, member).await;
+    probe_disks(group, Some(member)).await;
     let began = Instant::now();
     loop {
         let waited = began.elapsed().max(WAIT_MIN);
         let is_last = tokio::time::Instant::now() >= deadline;
         let facts = Facts::read(group, pulse::refresh(group).await, report.take())?;
         let spare = facts.membership.f.saturating_sub(1);
-        match check_disks(group, &facts, member, waited, spare).and_then(|()| decide(group, &facts, member, force)) {
+        match check_disks(group, &facts, Some(member), waited, spare)
+            .and_then(|()| decide(group, &facts, member, force))
+        {
             Err(StopRefusal::Stalled(_)) if !is_last => {
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
@@ -98,18 +101,21 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
     }
 }
 
-/// The members that remain after a removal must be a quorum with working disks. Otherwise their epoch could not begin.
-pub(crate) async fn check_removal(group: &Arc<Group>, leaving: ReplicaId) -> Result<(), ChangeError> {
+/// After a change that leaves fewer members to spare, a quorum must have working disks. Otherwise the new epoch could not begin.
+pub(crate) async fn check_change(group: &Arc<Group>, change: Change) -> Result<(), ChangeError> {
     let present = group.members.current();
-    if !present.has(leaving) || present.members.len() == 1 {
-        return Ok(());
-    }
+    let count = present.members.len();
+    let (leaving, spare) = match change {
+        Change::Remove(leaving) if present.has(leaving) && count > 1 => (Some(leaving), faults_of(count - 1)),
+        Change::Faults(faults) if faults < present.f => (None, faults),
+        _ => return Ok(()),
+    };
     probe_disks(group, leaving).await;
     let began = Instant::now();
     loop {
         let waited = began.elapsed().max(WAIT_MIN);
         let facts = Facts::read(group, pulse::refresh(group).await, None)?;
-        match check_disks(group, &facts, leaving, waited, faults_of(present.members.len() - 1)) {
+        match check_disks(group, &facts, leaving, waited, spare) {
             Err(_) if waited < LISTING_WAIT => tokio::time::sleep(RETRY_AFTER).await,
             checked => return checked.map_err(|refusal| ChangeError::Consensus(refusal.to_string())),
         }
@@ -117,10 +123,10 @@ pub(crate) async fn check_removal(group: &Arc<Group>, leaving: ReplicaId) -> Res
 }
 
 /// The hung disk of an idle member shows only once that member writes.
-async fn probe_disks(group: &Group, except: ReplicaId) {
+async fn probe_disks(group: &Group, except: Option<ReplicaId>) {
     let (membership, mut probes) = (group.members.current(), Vec::new());
     let can_ask = membership.logic >= LOGIC_WITH_MEASURES;
-    for member in membership.members.iter().copied().filter(|member| *member != except) {
+    for member in membership.members.iter().copied().filter(|member| Some(*member) != except) {
         probes.push(async move {
             if member == group.identity.replica {
                 let _ = stall::probe(group).await;
@@ -133,16 +139,16 @@ async fn probe_disks(group: &Group, except: ReplicaId) {
 }
 
 /// A disk that has just begun to hang is not reported as stalled yet. So a member counts only once it has finished the
-/// operations that were running when the request arrived, `waited` ago. Besides `member`, a quorum can do without `spare` more.
+/// operations that were running when the request arrived, `waited` ago. Besides `leaving`, a quorum can do without `spare` more.
 fn check_disks(
     group: &Group,
     facts: &Facts,
-    member: ReplicaId,
+    leaving: Option<ReplicaId>,
     waited: Duration,
     spare: u32,
 ) -> Result<(), StopRefusal> {
     let (mut lacking, mut refusal) = (0, None);
-    for &other in facts.membership.members.iter().filter(|other| **other != member) {
+    for &other in facts.membership.members.iter().filter(|other| Some(**other) != leaving) {
         match facts.pulses.get(&other) {
             Some(pulse) if pulse.stalled_disk.is_some() || pulse.disk_wait() >= waited => {
                 let path = pulse.stalled_disk.as_ref().map(|path| format!(" ({path})")).unwrap_or_default();
