@@ -31,6 +31,8 @@ pub(super) struct Memory {
     pub(super) tolerances: BTreeMap<String, Json>,
     /// A bucket has been given a placement without a code.
     pub(super) has_plain_placement: bool,
+    /// A bucket has been given a code that needs more disks than one node has.
+    pub(super) has_wide_code: bool,
     /// The text of the first cluster key.
     pub(super) cluster_key: String,
     pub(super) forks: usize,

@@ -145,8 +145,10 @@ fn prepare(run: &mut Run) -> Result<Option<&'static str>> {
     }
     run.memory.movers.extend(run.live.groups());
     add_root_location(run)?;
-    // Each group has vaults of its own, and may have fewer members than the others. Release 0.4.0 does not check the latter.
-    Ok(Some(match (run.live.document("status")?["version"] == "0.4.0", run.layout.has("vaults")) {
+    // Each group has vaults of its own, and a code that is forced on too few disks leaves the group degraded.
+    let drops_placement = run.layout.has("vaults") || run.memory.has_wide_code;
+    // A group may have fewer members than the others. Release 0.4.0 does not check that.
+    Ok(Some(match (run.live.document("status")?["version"] == "0.4.0", drops_placement) {
         (true, true) => "--default-placement",
         (true, false) => "",
         (false, true) => "--force --default-placement",

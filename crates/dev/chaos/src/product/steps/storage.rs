@@ -54,6 +54,8 @@ pub(super) fn place(run: &mut Run, step: &Step) -> Result<()> {
     let has_effect = if ran.is_ok() { is_as_asked } else { after != before };
     conclude(run, step, &ran, Verdict::surely_if(kind != "code"), has_effect);
     run.memory.has_plain_placement |= kind == "copies";
+    let fragments: u64 = ["data", "parity"].into_iter().filter_map(|part| after[part].as_u64()).sum();
+    run.memory.has_wide_code |= kind == "code" && fragments > run.live.make.disks as u64;
     Ok(())
 }
 
