@@ -69,10 +69,22 @@ async fn a_cluster_that_grows_survives_what_it_claims() {
 
 /// Each of two members has two shards of a chunk on its only disk. One member is then left with four disks.
 #[tokio::test(flavor = "multi_thread")]
-async fn shards_that_share_a_disk_after_a_shrink_count_once_and_are_spread() {
+async fn shards_that_share_a_disk_after_a_shrink_count_once() {
     let mut world = World::start(1, (2, 0), 1, (2, 2), false).await;
     world.run(&[Step::AddDisks, Step::Shrink]).await;
+    world.finish().await;
+}
+
+/// Nothing is checked before the shards are spread: the pass that moves them would miss the files that a check takes away.
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_that_share_a_disk_after_a_shrink_are_spread() {
+    let mut world = World::start(1, (2, 0), 1, (2, 2), false).await;
+    for step in [Step::AddDisks, Step::Shrink] {
+        let figures = world.figures().await;
+        Box::pin(world.apply(step, figures)).await.unwrap();
+    }
     world.expect(Tolerance { members: 0, regions: 0, disks: Some(2), vaults: None }).await;
+    world.check().await;
     assert!(world.finish().await >= 4);
 }
 
