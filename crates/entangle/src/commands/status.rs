@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::health::{ClusterHealth, HealthState};
+use api::health::{ClusterHealth, HealthState, RegionLoss, RegionLosses};
 use api::mesh::{PeerLink, RoundTrip};
 use api::status::{Peer, SlowMembers, Status, Witness};
 use client::Parsed;
@@ -18,10 +18,12 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
     let response = remote.request(|api| api.status_with_members()).await?;
     let status = Box::new(Status::clone(&response));
+    let response = Parsed::<RegionLosses>::from_json(response.into_json())?;
+    let regions = response.region_losses.clone();
     let response = Parsed::<SlowMembers>::from_json(response.into_json())?;
     let endpoint = remote.client.endpoint().to_string();
     let seal = if console.json { None } else { Box::pin(super::seal::describe_status(&remote, status.replica)).await };
-    let mut text = describe(&status, &response.slow_members, &endpoint, seal, args.verbose, console.style);
+    let mut text = describe(&status, &response.slow_members, &regions, &endpoint, seal, args.verbose, console.style);
     if status.groups.is_some() && !console.json {
         // Only the root knows of moves, whichever group and node the command is about.
         let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
@@ -55,6 +57,7 @@ fn cluster_health(status: &Status) -> Option<&ClusterHealth> {
 fn describe(
     status: &Status,
     slow: &[u32],
+    regions: &[RegionLoss],
     endpoint: &str,
     seal: Option<String>,
     verbose: bool,
@@ -107,11 +110,13 @@ fn describe(
     let mesh: &[PeerLink] = status.mesh.as_ref().map_or(&[], |mesh| &mesh.peers);
     let shows_links = verbose || mesh.iter().any(|link| needs_attention(link, &status.peers));
     let disks = status.health.as_ref().and_then(|health| health.disks.as_deref());
+    let regions = if regions.len() > 1 { super::health::region_losses(regions, style) } else { String::new() };
     head + &columns(style, &rows)
         + &super::groups::describe_status(status.groups.as_ref(), style)
         + &super::disks::describe(disks.unwrap_or_default(), style)
         + &super::member_health::describe(status, slow, style)
         + &super::storage::describe_health(status.health.as_ref(), style)
+        + &regions
         + &super::targets::describe(status.targets.as_deref().unwrap_or_default(), style)
         + &super::autopilot::node_summary(status, style)
         + &witnesses(&status.witnesses, ledger.witnessed_size, style)

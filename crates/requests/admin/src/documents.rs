@@ -132,6 +132,14 @@ pub(crate) fn cluster_health(health: node::ClusterHealth) -> api::health::Cluste
     })
 }
 
+pub(crate) fn region_loss(loss: node::RegionLoss) -> api::health::RegionLoss {
+    let node::RegionLoss { region, serves, keeps_writes, keeps_older_writes, reasons } = loss;
+    let mut loss = api::health::RegionLoss::default();
+    (loss.region, loss.serves, loss.reasons) = (region, serves, reasons);
+    (loss.keeps_writes, loss.keeps_older_writes) = (keeps_writes, keeps_older_writes);
+    loss
+}
+
 pub(crate) fn disk(disk: node::DiskStatus) -> api::disks::Disk {
     convert!(disk, node::DiskStatus => api::disks::Disk {
         state: state.into(),

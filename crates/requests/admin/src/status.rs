@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use api::health::RegionLosses;
 use api::mesh::Mesh;
 use api::status::{SlowMembers, Status};
 use api::tokens::Gateways;
@@ -72,6 +73,8 @@ pub(crate) struct NativeStatus {
     status: Status,
     #[serde(flatten)]
     slow: SlowMembers,
+    #[serde(flatten)]
+    regions: RegionLosses,
 }
 
 impl NativeStatus {
@@ -79,6 +82,8 @@ impl NativeStatus {
         let is_slow = |member: &u32| node.measure_of(ReplicaId(*member)).is_slow();
         let mut slow = SlowMembers::default();
         slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
-        Self { status, slow }
+        let mut regions = RegionLosses::default();
+        regions.region_losses.extend(node.health().cluster.region_losses().into_iter().map(documents::region_loss));
+        Self { status, slow, regions }
     }
 }

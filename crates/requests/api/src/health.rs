@@ -43,6 +43,31 @@ pub struct Tolerance {
     pub vaults: Option<u32>,
 }
 
+/// What the loss of each region would cost. Parse it from the same JSON as [`Status`](crate::status::Status). Since 0.5.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RegionLosses {
+    /// Each region with a member or a vault, by name, for all groups together; absent while none is known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub region_losses: Vec<RegionLoss>,
+}
+
+/// What the loss of one region would cost, in addition to what has failed already. `null` means unknown. Since 0.5.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RegionLoss {
+    /// The name of the region.
+    pub region: String,
+    /// Whether reads and writes of all sizes continue without the region.
+    pub serves: Option<bool>,
+    /// Whether every acknowledged write survives its destruction.
+    pub keeps_writes: Option<bool>,
+    /// Whether all but the newest writes survive its destruction, if necessary through a rescue.
+    pub keeps_older_writes: Option<bool>,
+    /// Why an answer is not `true`. Each sentence begins with `outage:`, `data loss:` or `unknown:`.
+    pub reasons: Vec<String>,
+}
+
 open_enum! {
     /// The state of a group or of the cluster.
     HealthState {

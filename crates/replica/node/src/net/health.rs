@@ -143,6 +143,50 @@ impl Tolerance {
     }
 }
 
+/// What the loss of one region would cost, in addition to what has failed already. `None` means unknown.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, Serialize)]
+pub struct RegionLoss {
+    /// The name of the region.
+    #[n(0)]
+    pub region: String,
+    /// Whether reads and writes of all sizes continue without the region.
+    #[n(1)]
+    pub serves: Option<bool>,
+    /// Whether every acknowledged write survives its destruction.
+    #[n(2)]
+    pub keeps_writes: Option<bool>,
+    /// Whether all but the newest writes survive its destruction, if necessary through a rescue.
+    #[n(3)]
+    pub keeps_older_writes: Option<bool>,
+    /// Why an answer is not `Some(true)`.
+    #[n(4)]
+    pub reasons: Vec<String>,
+}
+
+impl RegionLoss {
+    pub(crate) fn harmless(region: &str) -> Self {
+        let yes = Some(true);
+        Self { region: region.to_owned(), serves: yes, keeps_writes: yes, keeps_older_writes: yes, reasons: Vec::new() }
+    }
+
+    /// `serves`, `keeps_writes` and `keeps_older_writes`.
+    #[must_use]
+    pub fn answers(&self) -> [Option<bool>; 3] {
+        [self.serves, self.keeps_writes, self.keeps_older_writes]
+    }
+
+    /// Keeps the worse of each of the [answers](Self::answers): no is worse than unknown, and unknown is worse than yes.
+    pub(crate) fn lower(&mut self, answers: [Option<bool>; 3], reasons: impl IntoIterator<Item = String>) {
+        let own = [&mut self.serves, &mut self.keeps_writes, &mut self.keeps_older_writes];
+        for (own, other) in own.into_iter().zip(answers) {
+            if *own == Some(true) || other == Some(false) {
+                *own = other;
+            }
+        }
+        self.reasons.extend(reasons);
+    }
+}
+
 /// The health of one group.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, Serialize)]
 pub struct GroupVerdict {
@@ -165,6 +209,10 @@ pub struct GroupVerdict {
     #[n(5)]
     #[serde(skip)]
     pub sealed: Option<bool>,
+    /// Each region with a member or a vault of the group. Absent if the group has not reported, as before release 0.5.0.
+    #[n(6)]
+    #[serde(skip)]
+    pub regions: Option<Vec<RegionLoss>>,
 }
 
 /// The health of the whole cluster, as one node sees it.
@@ -194,6 +242,28 @@ impl ClusterHealth {
         Self { state, tolerates, groups, last_backup_ms }
     }
 
+    /// What the loss of each region would cost all groups together. A group that has not reported may be in any region.
+    #[must_use]
+    pub fn region_losses(&self) -> Vec<RegionLoss> {
+        let reported = self.groups.iter().flat_map(|group| group.regions.iter().flatten());
+        let names: BTreeSet<&str> = reported.map(|loss| loss.region.as_str()).collect();
+        let mut losses: Vec<RegionLoss> = names.into_iter().map(RegionLoss::harmless).collect();
+        for group in &self.groups {
+            let suffix = if self.groups.len() > 1 { format!(" (group {})", group.name) } else { String::new() };
+            for all in &mut losses {
+                let own = group.regions.iter().flatten().find(|own| own.region == all.region);
+                if let Some(own) = own {
+                    all.lower(own.answers(), own.reasons.iter().map(|reason| format!("{reason}{suffix}")));
+                } else if group.regions.is_none() {
+                    all.lower([None; 3], [format!("unknown: the group {} has not reported its regions", group.name)]);
+                } else if group.state == HealthState::Unavailable {
+                    all.lower([Some(false), None, None], [format!("outage: the group {} is unavailable", group.name)]);
+                }
+            }
+        }
+        losses
+    }
+
     /// The figures of the group with this number, unless they are unknown.
     #[must_use]
     pub fn tolerance_of(&self, group: u32) -> Option<Tolerance> {
@@ -211,7 +281,15 @@ mod tests {
     use super::*;
 
     fn verdict(state: HealthState, tolerates: Option<Tolerance>) -> GroupVerdict {
-        GroupVerdict { id: 2, name: "eu".to_owned(), state, tolerates, problems: Vec::new(), sealed: None }
+        GroupVerdict {
+            id: 2,
+            name: "eu".to_owned(),
+            state,
+            tolerates,
+            problems: Vec::new(),
+            sealed: None,
+            regions: None,
+        }
     }
 
     #[test]
@@ -226,6 +304,22 @@ mod tests {
         assert_eq!(with(HealthState::Degraded, figures(1, None, Some(1))), figures(1, Some(2), Some(1)));
         assert_eq!(with(HealthState::Unknown, None), None);
         assert_eq!(with(HealthState::Unavailable, None), Some(Tolerance::NOTHING));
+    }
+
+    #[test]
+    fn a_region_has_the_worst_answers_of_all_groups_and_a_silent_group_makes_it_unknown() {
+        let group = |regions| GroupVerdict { regions, ..verdict(HealthState::Healthy, None) };
+        let outage =
+            RegionLoss { serves: Some(false), reasons: vec!["outage: x".to_owned()], ..RegionLoss::harmless("a") };
+        let mut groups = vec![group(Some(vec![outage])), group(Some(["a", "b"].map(RegionLoss::harmless).to_vec()))];
+        let losses = ClusterHealth::new(groups.clone(), None).region_losses();
+        assert_eq!(losses[0].answers(), [Some(false), Some(true), Some(true)]);
+        assert_eq!(losses[0].reasons, ["outage: x (group eu)"]);
+        assert_eq!(losses[1], RegionLoss::harmless("b"));
+
+        groups.push(group(None));
+        let losses = ClusterHealth::new(groups, None).region_losses();
+        assert_eq!([losses[0].answers(), losses[1].answers()], [[Some(false), None, None], [None; 3]]);
     }
 
     #[test]

@@ -155,5 +155,6 @@ fn unmeasured(id: GroupId, name: &str, problem: Problem) -> GroupVerdict {
         tolerates,
         problems: vec![problem.into_text()],
         sealed: None,
+        regions: None,
     }
 }

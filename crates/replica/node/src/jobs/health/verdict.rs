@@ -55,6 +55,7 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
         tolerates: if state == Unavailable { Some(Tolerance::NOTHING) } else { tolerates },
         problems: problems.into_iter().take(PROBLEMS_MAX).map(Problem::into_text).collect(),
         sealed,
+        regions: None,
     }
 }
 
