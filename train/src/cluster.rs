@@ -121,7 +121,14 @@ fn clocks(now_ns: u64) -> Now {
 
 fn member(trace: &Trace, at: usize, control: Control<'_>) -> Member {
     let members = (0..trace.members).map(id).collect();
-    let membership = Membership { epoch: EPOCH, members, f: trace.faults as u32, logic: LOGIC_VERSION, entry: None };
+    let membership = Membership {
+        epoch: EPOCH,
+        members,
+        f: trace.faults as u32,
+        logic: LOGIC_VERSION,
+        entry: None,
+        arbiters: Vec::new(),
+    };
     let stored = Some(Stored { cut: Timestamp::ZERO, membership: membership.clone() });
     let set_up = Arc::new(|core: &mut dace::Core| {
         core.set_lease_timing(LeaseTiming { rate_error_ppm: 102_000, ..LeaseTiming::default() });

@@ -8,7 +8,8 @@ use api::autopilot::{Explanation, History, ModeSet, Overview, SetMode, Trace};
 use api::buckets::{Bucket, SetInlineLimit, SetLeadingSlash, SetQuota, Usage};
 use api::check::{AccessCheck, AccessResult};
 use api::cluster::{
-    ChangeMembers, Maintenance, Members, RevokedToken, Rotation, SetStrict, SetZone, Strict, Token, TokenRequest, Zones,
+    AssignRole, ChangeMembers, Maintenance, MemberRoles, Members, RevokedToken, Rotation, SetStrict, SetZone, Strict,
+    Token, TokenRequest, Zones,
 };
 use api::disks::{DiskChange, Disks};
 use api::gateway::GatewayStatus;
@@ -129,6 +130,21 @@ impl Api<'_> {
 
     /// Changes the membership.
     pub async fn change_members(self, request: &ChangeMembers) -> Result<Parsed<Members>, Error> {
+        self.send(Method::POST, "members", request).await
+    }
+
+    /// Like [`Api::members`], with the arbiters.
+    pub async fn member_roles(self) -> Result<Parsed<MemberRoles>, Error> {
+        self.get("members").await
+    }
+
+    /// Like [`Api::member_roles`], but linearizable, so it needs a quorum.
+    pub async fn current_member_roles(self) -> Result<Parsed<MemberRoles>, Error> {
+        self.get("maintenance").await
+    }
+
+    /// Adds a member with a role, or changes a member's role. An arbiter needs cluster version 8.
+    pub async fn assign_role(self, request: &AssignRole) -> Result<Parsed<MemberRoles>, Error> {
         self.send(Method::POST, "members", request).await
     }
 

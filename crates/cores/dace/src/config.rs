@@ -39,6 +39,9 @@ pub enum ConfigError {
     /// No member, or members that are not strictly rising.
     #[error("the members of the group must be at least one and strictly rising, and are {0:?}")]
     Members(Vec<ReplicaId>),
+    /// The arbiters are not a proper subset of the members, or are not strictly rising.
+    #[error("the arbiters must be members, strictly rising, and leave a full member, and are {0:?}")]
+    Arbiters(Vec<ReplicaId>),
     /// This replica is not a member.
     #[error("replica {replica} is not among the members {members:?}")]
     NotMember {

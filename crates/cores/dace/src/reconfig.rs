@@ -24,6 +24,9 @@ pub struct Reconfig {
     /// binaries change over at one place of the order.
     #[n(2)]
     pub logic: u32,
+    /// The members that are arbiters, strictly rising. Consensus treats them like any other member.
+    #[cbor(n(3), skip_if = "Vec::is_empty")]
+    pub arbiters: Vec<ReplicaId>,
 }
 
 impl Reconfig {
@@ -45,12 +48,22 @@ impl Reconfig {
         sound.then_some(change)
     }
 
+    /// The full members, strictly rising.
+    #[must_use]
+    pub fn holders(&self) -> Vec<ReplicaId> {
+        self.members.iter().copied().filter(|member| !self.arbiters.contains(member)).collect()
+    }
+
     /// Whether a group can be like this.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         let Some(first) = self.members.first() else { return Err(ConfigError::Members(Vec::new())) };
         let config =
             Config { group: GroupId(0), replica: *first, members: self.members.clone(), f: self.f, epoch: Epoch(0) };
-        config.check()
+        config.check()?;
+        let is_sound = self.arbiters.len() < self.members.len()
+            && self.arbiters.is_sorted_by(|left, right| left < right)
+            && self.arbiters.iter().all(|arbiter| self.members.contains(arbiter));
+        if is_sound { Ok(()) } else { Err(ConfigError::Arbiters(self.arbiters.clone())) }
     }
 }
 
@@ -94,6 +107,9 @@ pub struct Membership {
     /// How it began; `None`: it is the first.
     #[n(4)]
     pub entry: Option<Entry>,
+    /// The members that are arbiters, strictly rising. Consensus treats them like any other member.
+    #[cbor(n(5), skip_if = "Vec::is_empty")]
+    pub arbiters: Vec<ReplicaId>,
 }
 
 impl Membership {
@@ -103,8 +119,8 @@ impl Membership {
     #[must_use]
     pub fn after(epoch: Epoch, entry: Entry, change: Reconfig) -> Self {
         let epoch = Epoch(epoch.0.checked_add(1).expect("a group has fewer than 2^32 epochs"));
-        let Reconfig { members, f, logic } = change;
-        Self { epoch, members, f, logic, entry: Some(entry) }
+        let Reconfig { members, f, logic, arbiters } = change;
+        Self { epoch, members, f, logic, entry: Some(entry), arbiters }
     }
 
     /// For the head of the epoch's journal: a version byte, then CBOR.
@@ -127,7 +143,8 @@ impl Membership {
 
     /// Whether it can be the epoch of a group.
     pub(crate) fn is_sound(&self) -> bool {
-        let change = Reconfig { members: self.members.clone(), f: self.f, logic: self.logic };
+        let change =
+            Reconfig { members: self.members.clone(), f: self.f, logic: self.logic, arbiters: self.arbiters.clone() };
         let begins = match self.entry {
             None => self.epoch == Epoch(1),
             Some(entry) => self.epoch > Epoch(1) && entry.at > Timestamp::ZERO && entry.at <= SAID_MAX,
@@ -139,6 +156,24 @@ impl Membership {
     #[must_use]
     pub fn has(&self, replica: ReplicaId) -> bool {
         self.members.binary_search(&replica).is_ok()
+    }
+
+    /// Whether a replica is a member that votes, but holds no large bodies, leases or homes.
+    #[must_use]
+    pub fn is_arbiter(&self, replica: ReplicaId) -> bool {
+        self.arbiters.contains(&replica)
+    }
+
+    /// Whether a replica is a full member.
+    #[must_use]
+    pub fn is_holder(&self, replica: ReplicaId) -> bool {
+        self.has(replica) && !self.is_arbiter(replica)
+    }
+
+    /// The full members, strictly rising. There is at least one.
+    #[must_use]
+    pub fn holders(&self) -> Vec<ReplicaId> {
+        self.members.iter().copied().filter(|member| !self.is_arbiter(*member)).collect()
     }
 
     /// `n - f`: how many members hold the state of the epoch's beginning when the epoch before is not needed any more.
@@ -161,7 +196,7 @@ mod tests {
     use super::*;
 
     fn change() -> Reconfig {
-        Reconfig { members: vec![ReplicaId(1), ReplicaId(2), ReplicaId(4)], f: 1, logic: 1 }
+        Reconfig { members: vec![ReplicaId(1), ReplicaId(2), ReplicaId(4)], f: 1, logic: 1, arbiters: Vec::new() }
     }
 
     fn entry() -> Entry {
@@ -199,6 +234,20 @@ mod tests {
         let mut first = Membership::after(Epoch(1), entry(), change());
         first.entry = None;
         assert_eq!(Membership::from_bytes(&first.to_bytes()), None, "only the first epoch has no entry");
+    }
+
+    #[test]
+    fn arbiters_are_a_last_element_and_a_proper_subset_of_the_members() {
+        let with =
+            |arbiters: &[u32]| Reconfig { arbiters: arbiters.iter().copied().map(ReplicaId).collect(), ..change() };
+        let body = [0xff, 0xfe, 0x01, 0x84, 0x83, 0x01, 0x02, 0x04, 0x01, 0x01, 0x81, 0x04];
+        assert_eq!(with(&[4]).to_body(), body);
+        let membership = Membership::after(Epoch(1), entry(), Reconfig::from_body(&body).unwrap());
+        assert_eq!(membership.holders(), [ReplicaId(1), ReplicaId(2)]);
+        assert_eq!(Membership::from_bytes(&membership.to_bytes()), Some(membership));
+        for unsound in [with(&[3]), with(&[4, 2]), with(&[2, 2]), with(&[1, 2, 4])] {
+            assert_eq!(Reconfig::from_body(&unsound.to_body()), None, "{unsound:?}");
+        }
     }
 
     proptest! {

@@ -127,8 +127,14 @@ mod tests {
 
     /// The echo quorum of a member, where `round_trip` gives `None` for a link that is down.
     fn choice(of: u32, round_trip: impl Fn(u32, u32) -> Option<u64>) -> Vec<u32> {
-        let membership =
-            Membership { epoch: Epoch(1), members: (0..5).map(ReplicaId).collect(), f: 2, logic: 5, entry: None };
+        let membership = Membership {
+            epoch: Epoch(1),
+            members: (0..5).map(ReplicaId).collect(),
+            f: 2,
+            logic: 5,
+            entry: None,
+            arbiters: Vec::new(),
+        };
         let report = |from: u32| -> Vec<_> {
             (0..5).filter(|to| *to != from).filter_map(|to| Some((ReplicaId(to), round_trip(from, to)?))).collect()
         };

@@ -135,7 +135,7 @@ mod tests {
     /// The schedule of the first of three members, whose readers had a heartbeat at time 100.
     fn schedule() -> Schedule {
         let members = (1..=3).map(ReplicaId).collect();
-        let membership = Membership { epoch: Epoch(1), members, f: 1, logic: 1, entry: None };
+        let membership = Membership { epoch: Epoch(1), members, f: 1, logic: 1, entry: None, arbiters: Vec::new() };
         let mut schedule = Schedule::new(&membership, ReplicaId(1));
         assert_eq!(due(&mut schedule, 100, 0, false), [2, 3]);
         schedule

@@ -249,7 +249,7 @@ mod tests {
     fn slow_member() -> Context<(), ()> {
         let (replica, epoch, now) = (ReplicaId(1), Epoch(1), Now { mono_ns: 0, wall_ns: 1_700_000_000_000_000_000 });
         let logic = catalog::LOGIC_WITH_BARRIERS;
-        let membership = Membership { epoch, members: vec![replica], f: 0, logic, entry: None };
+        let membership = Membership { epoch, members: vec![replica], f: 0, logic, entry: None, arbiters: Vec::new() };
         let stored = Some(Stored { cut: Timestamp::ZERO, membership: membership.clone() });
         let remains = Remains { stored, ..Remains::default() };
         let mut consensus = Replica::new(GroupId(1), replica, remains, Arc::new(|_| {})).expect("a valid group");

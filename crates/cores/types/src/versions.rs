@@ -166,3 +166,5 @@ pub const LOGIC_WITH_PINNED_SNAPSHOTS: u32 = 8;
 pub const LOGIC_WITH_DELAYS: u32 = 8;
 /// The first cluster version whose members measure each other with `Frame::Probe`, and work around a slow one.
 pub const LOGIC_WITH_MEASURES: u32 = 8;
+/// The cluster version that knows arbiters, and whose members spread copies over regions.
+pub const LOGIC_WITH_SITES: u32 = 8;

@@ -125,7 +125,8 @@ impl Life {
         outside.trace.say(format_args!("state at {}", inspect::show(sealer.head())));
         outside.checker.restarted(sealer.cut())?;
         let cut = sealer.cut();
-        let membership = Membership { epoch: EPOCH, members: vec![REPLICA], f: 0, logic: 1, entry: None };
+        let membership =
+            Membership { epoch: EPOCH, members: vec![REPLICA], f: 0, logic: 1, entry: None, arbiters: Vec::new() };
         let base = journal.base(GROUP).map(|base| base.bytes.to_vec());
         let remains = Remains {
             stored: Some(Stored { cut, membership: membership.clone() }),

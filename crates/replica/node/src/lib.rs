@@ -97,7 +97,7 @@ pub use group::autopilot::{AutopilotStatus, Piloting};
 pub use group::identity::name_of;
 pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};
 pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Position, ReadView};
-pub use group::reconfig::Change;
+pub use group::reconfig::{Change, MemberRole};
 pub use group::repair::{Affected, Condition, Findings, MetadataTotals};
 pub use group::watch;
 pub use group::write::accept::{Wait, WriteRequest};

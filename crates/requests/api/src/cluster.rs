@@ -127,6 +127,70 @@ impl TryFrom<ChangeFields> for ChangeMembers {
     }
 }
 
+/// The response of `members` and `maintenance`, with the roles. Since 0.5.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberRoles {
+    /// The members and the other nodes.
+    #[serde(flatten)]
+    pub listed: Members,
+    /// The members that are arbiters; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub arbiters: Vec<u32>,
+}
+
+impl MemberRoles {
+    /// Adds the roles to a list of members.
+    #[must_use]
+    pub fn new(listed: Members, arbiters: Vec<u32>) -> Self {
+        Self { listed, arbiters }
+    }
+}
+
+/// What a member does besides voting. Since 0.5.0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum MemberRole {
+    /// Stores large bodies, and may hold leases and be a home.
+    #[default]
+    Full,
+    /// Holds no large bodies, leases or homes.
+    Arbiter,
+}
+
+/// The body of `POST members` that has a `role`, with either `add` or `member`. Since 0.5.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AssignRole {
+    /// The node that becomes a member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub add: Option<String>,
+    /// The member whose role changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+    /// The role.
+    pub role: MemberRole,
+    /// Proceed even if large objects lack copies.
+    #[serde(default)]
+    pub force: bool,
+}
+
+impl AssignRole {
+    /// Makes a node a member that has `role` from its first epoch.
+    #[must_use]
+    pub fn to_new(node: String, role: MemberRole) -> Self {
+        Self { add: Some(node), member: None, role, force: false }
+    }
+
+    /// Changes the role of a member.
+    #[must_use]
+    pub fn to_member(member: String, role: MemberRole) -> Self {
+        Self { add: None, member: Some(member), role, force: false }
+    }
+}
+
 /// The response of `POST upgrade`. Since 0.4.0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgraded {

@@ -122,14 +122,14 @@ pub(crate) fn failures(n: usize) -> u32 {
 /// What the next epoch is to be.
 pub(crate) fn of(members: &[u32]) -> Reconfig {
     let members: Vec<ReplicaId> = members.iter().map(|r| ReplicaId(*r)).collect();
-    Reconfig { f: failures(members.len()), members, logic: 1 }
+    Reconfig { f: failures(members.len()), members, logic: 1, arbiters: Vec::new() }
 }
 
 impl Cluster {
     /// A group of the replicas 1 to `n`, and strangers up to `all`; all of them started and connected.
     pub(crate) fn new(n: u32, f: u32, all: u32, set_up: impl Fn(&mut Core) + Send + Sync + 'static) -> Self {
         let members: Vec<ReplicaId> = (1..=n).map(ReplicaId).collect();
-        let first = Membership { epoch: Epoch(1), members, f, logic: 1, entry: None };
+        let first = Membership { epoch: Epoch(1), members, f, logic: 1, entry: None, arbiters: Vec::new() };
         let mut cluster = Self {
             nodes: BTreeMap::new(),
             messages: VecDeque::new(),
@@ -560,8 +560,9 @@ impl Cluster {
         }
         if let Some(next) = Reconfig::from_body(body) {
             let entry = dace::Entry { reconfig: id, at: timestamp };
-            let Reconfig { members, f, logic } = next;
-            node.membership = Some(Membership { epoch: Epoch(epoch.0 + 1), members, f, logic, entry: Some(entry) });
+            let Reconfig { members, f, logic, arbiters } = next;
+            node.membership =
+                Some(Membership { epoch: Epoch(epoch.0 + 1), members, f, logic, entry: Some(entry), arbiters });
         }
     }
 

@@ -15,7 +15,8 @@ const PEER: ReplicaId = ReplicaId(2);
 /// The first of two members, with a link to the second, before its rollback check.
 fn linked() -> Driver<(), ()> {
     let replica = ReplicaId(1);
-    let membership = Membership { epoch: Epoch(1), members: vec![replica, PEER], f: 0, logic: 1, entry: None };
+    let membership =
+        Membership { epoch: Epoch(1), members: vec![replica, PEER], f: 0, logic: 1, entry: None, arbiters: Vec::new() };
     let stored = Stored { cut: Timestamp::ZERO, membership: membership.clone() };
     let remains = Remains { stored: Some(stored), ..Remains::default() };
     let consensus = dace::Replica::new(types::GroupId(1), replica, remains, Arc::new(|_| {})).expect("a valid group");

@@ -99,8 +99,14 @@ impl Member {
         let log = Arc::new(LogFiles::open(Arc::new(MemDisk::new())).expect("an empty disk"));
         let (state, overlay) = (Arc::new(MemState::new()), Arc::new(Overlay::default()));
         let sealer = Sealer::resume(GROUP, state.clone(), log, overlay.clone(), true).expect("an empty state");
-        let membership =
-            Membership { epoch: EPOCH, members: MEMBERS.to_vec(), f: 1, logic: catalog::LOGIC_VERSION, entry: None };
+        let membership = Membership {
+            epoch: EPOCH,
+            members: MEMBERS.to_vec(),
+            f: 1,
+            logic: catalog::LOGIC_VERSION,
+            entry: None,
+            arbiters: Vec::new(),
+        };
         let remains = Remains { stored: Some(Stored { cut: Timestamp::ZERO, membership }), ..Remains::default() };
         let mut consensus = dace::Replica::new(GROUP, id, remains, Arc::new(|_| {})).expect("a group of three");
         for other in MEMBERS {

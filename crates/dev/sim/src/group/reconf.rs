@@ -116,7 +116,8 @@ impl Reconfigs {
         let newer = if is_before_echo { dace::LOGIC_WITH_ECHO - 1 } else { recent };
         let logic = if is_oldest { 1 } else { newer };
         let logic = if options.plot.is_some() { catalog::LOGIC_VERSION } else { logic };
-        let first = Membership { epoch: EPOCH, members: members.collect(), f, logic, entry: None };
+        let first =
+            Membership { epoch: EPOCH, members: members.collect(), f, logic, entry: None, arbiters: Vec::new() };
         let traps = if options.is_calm || options.plot.is_some() { 0 } else { *random.pick(&[0, 1, 3]) };
         Self {
             is_on,
@@ -288,7 +289,7 @@ impl World {
         if change == Change::Failures && f == newest.f {
             return None;
         }
-        let next = Reconfig { members, f, logic };
+        let next = Reconfig { members, f, logic, arbiters: Vec::new() };
         (self.lost_of(&next.members) <= usize::try_from(f).unwrap_or(0)).then_some(next)
     }
 
@@ -348,8 +349,8 @@ impl World {
         entry: Entry,
         next: Reconfig,
     ) -> Result<Membership, Box<super::Violation>> {
-        let Reconfig { members, f, logic } = next;
-        let made = Membership { epoch: Epoch(epoch.0 + 1), members, f, logic, entry: Some(entry) };
+        let Reconfig { members, f, logic, arbiters } = next;
+        let made = Membership { epoch: Epoch(epoch.0 + 1), members, f, logic, entry: Some(entry), arbiters };
         let is_first = !self.reconf.epochs.contains_key(&made.epoch);
         let known = self.reconf.epochs.entry(made.epoch).or_insert_with(|| made.clone());
         ensure(*known == made, "epochs", || {

@@ -151,7 +151,7 @@ impl<'a> World<'a> {
     fn new(scenario: &'a Changing) -> Self {
         let n = scenario.regions.count();
         let members: Vec<ReplicaId> = (0..n).map(replica).collect();
-        let first = Membership { epoch: Epoch(1), members, f: 1, logic: 1, entry: None };
+        let first = Membership { epoch: Epoch(1), members, f: 1, logic: 1, entry: None, arbiters: Vec::new() };
         let newcomer = if scenario.change == Change::Add { 1 } else { n - 1 };
         let machine = |at: usize| {
             let region = if at < n { at } else { newcomer };
@@ -329,7 +329,7 @@ impl<'a> World<'a> {
         let f = u32::from(members.len() > 2);
         let connected: Vec<ReplicaId> = (0..=n).map(replica).collect();
         let (clock, at) = (self.clock(), self.scenario.proposer);
-        let next = Reconfig { members, f, logic: 1 };
+        let next = Reconfig { members, f, logic: 1, arbiters: Vec::new() };
         self.machines[at].replica.handle_reconfig(clock, &next, &connected, [0; 32]).expect("nothing is in its way");
         self.drain(at);
     }
@@ -463,9 +463,10 @@ impl<'a> World<'a> {
             match output {
                 Output::Append(record) => machine.journals.entry(epoch).or_default().push(record),
                 Output::Execute { timestamp, id, body, .. } => {
-                    if let Some(Reconfig { members, f, logic }) = Reconfig::from_body(&body) {
+                    if let Some(Reconfig { members, f, logic, arbiters }) = Reconfig::from_body(&body) {
                         let entry = Some(Entry { reconfig: id, at: timestamp });
-                        machine.next = Some(Membership { epoch: Epoch(epoch.0 + 1), members, f, logic, entry });
+                        machine.next =
+                            Some(Membership { epoch: Epoch(epoch.0 + 1), members, f, logic, entry, arbiters });
                     }
                     if let Some(since) = machine.waiting.remove(&id) {
                         machine.answers.push((since, now - since));

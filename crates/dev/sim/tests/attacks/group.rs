@@ -124,7 +124,14 @@ impl Group {
     /// A group that has begun.
     pub(crate) fn new(secret: u8, count: u32) -> Self {
         let replicas: Vec<ReplicaId> = (1..=count).map(ReplicaId).collect();
-        let first = Membership { epoch: EPOCH, members: replicas, f: u32::from(count > 2), logic: 1, entry: None };
+        let first = Membership {
+            epoch: EPOCH,
+            members: replicas,
+            f: u32::from(count > 2),
+            logic: 1,
+            entry: None,
+            arbiters: Vec::new(),
+        };
         let nodes = (1..=count).map(|r| (r, Node::start(Key::new(secret, r), r, &first))).collect();
         let (apart, streams, messages) = Default::default();
         let mut group = Self { secret, nodes, apart, streams, messages };

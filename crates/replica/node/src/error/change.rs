@@ -36,6 +36,20 @@ pub enum ChangeError {
     /// It is the last one.
     #[error("node {0} is the only member, and removing it would lose the data; add another member first")]
     Last(ReplicaId),
+    /// Only arbiters would remain.
+    #[error(
+        "no full member would remain to store large objects; add one first, or run `entangle cluster role NODE full`"
+    )]
+    NoHolder,
+    /// A group that tolerates a failure would keep a single copy of each large object.
+    #[error(
+        "only one full member would store large objects, and its failure would lose them; add a full member first, or \
+         run `entangle cluster role NODE full`"
+    )]
+    OneHolder,
+    /// The Raft engine may elect any member as its leader.
+    #[error("the Raft engine does not support arbiters")]
+    ArbiterWithRaft,
     /// A group of so many survives no such number of failures.
     #[error(
         "a cluster of {members} members tolerates at most {most} failures, and at least one if it has three or more \

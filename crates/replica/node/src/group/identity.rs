@@ -106,7 +106,7 @@ pub fn genesis(group: &GroupConfig) -> Genesis {
 /// The first epoch of a group, which executes by this version of the logic.
 pub(crate) fn first(group: &GroupConfig, logic: u32) -> Membership {
     let members = group.members.iter().map(|member| member.replica).collect();
-    Membership { epoch: FIRST, members, f: group.faults, logic, entry: None }
+    Membership { epoch: FIRST, members, f: group.faults, logic, entry: None, arbiters: Vec::new() }
 }
 
 /// How many may fail by default: as many as possible.

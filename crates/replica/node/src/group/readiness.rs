@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn a_member_becomes_ready_step_by_step_and_notes_when_it_loses_the_quorum() {
         let members = [1, 2, 3].map(ReplicaId).to_vec();
-        let three = Membership { epoch: Epoch(1), members, f: 1, logic: 1, entry: None };
+        let three = Membership { epoch: Epoch(1), members, f: 1, logic: 1, entry: None, arbiters: Vec::new() };
         let state = |inputs: &ReadinessInputs| inputs.readiness(ReplicaId(1), &three);
         let mut inputs = ReadinessInputs::new(false, false);
         assert_eq!(inputs.readiness(ReplicaId(4), &three), Readiness::NotMember);

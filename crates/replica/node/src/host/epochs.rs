@@ -195,7 +195,7 @@ mod tests {
 
     fn membership(epoch: u32) -> Membership {
         let entry = Entry { reconfig: CommandId::default(), at: Timestamp(7) };
-        let next = Reconfig { members: vec![ReplicaId(1), ReplicaId(2)], f: 0, logic: 1 };
+        let next = Reconfig { members: vec![ReplicaId(1), ReplicaId(2)], f: 0, logic: 1, arbiters: Vec::new() };
         Membership::after(Epoch(epoch - 1), entry, next)
     }
 

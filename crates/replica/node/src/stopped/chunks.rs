@@ -41,7 +41,11 @@ impl ChunkReader {
         let config = NodeConfig { keys: keys_directory.to_owned(), ..NodeConfig::new(scratch.root()) };
         let (own, state) = (member.group.replica, member.state.clone());
         let catalog: Catalog = Box::new(move |read| read(state.as_ref()));
-        let (_, alone) = watch::channel(Arc::new(Membership { members: vec![own], ..member.membership.clone() }));
+        let (_, alone) = watch::channel(Arc::new(Membership {
+            members: vec![own],
+            arbiters: Vec::new(),
+            ..member.membership.clone()
+        }));
         let host = Arc::new(Host::new(config, keys, scratch));
         let blobs = Blobs::new(host, vault_in(data)?, Arc::default(), alone, (own, catalog));
         let disks =

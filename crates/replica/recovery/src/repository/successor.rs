@@ -45,7 +45,8 @@ pub(super) fn take_over(
     if let Some(taken) = query::nodes(rows)?.into_iter().find(|row| row.node.label == node.label) {
         return Err(RepositoryError::Name(taken.node.member.replica, node.label));
     }
-    let reconfig = Bytes::from(Reconfig { members: vec![node.member.replica], f: 0, logic }.to_body());
+    let reconfig =
+        Bytes::from(Reconfig { members: vec![node.member.replica], f: 0, logic, arbiters: Vec::new() }.to_body());
     // A node that had joined and was no member belongs to the source. Without an address it is not dialed.
     let ever = query::epoch(rows)?.map(|row| row.ever).unwrap_or_default();
     let founders = genesis(rows)?.members;

@@ -464,7 +464,7 @@ impl Left {
         if successor::has_groups(&self.recovered.layered())? {
             self.execute(GroupOp::Restored { founder: replica }.into())?;
         }
-        let next = Reconfig { members: vec![replica], f: 0, logic: present.logic };
+        let next = Reconfig { members: vec![replica], f: 0, logic: present.logic, arbiters: Vec::new() };
         self.recovered.replica.consensus().handle_reconfig(clock::now(), &next, &[replica], random())?;
         self.drain()?;
         let began = self.changed.take().filter(|changed| changed.members == [replica]);

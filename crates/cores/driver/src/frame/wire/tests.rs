@@ -71,7 +71,8 @@ fn frames() -> Vec<Frame> {
     };
     let claim = EpochClaim { epoch: Epoch(2), entry: Some(entry()), claim: Claim { last: hello(), position: 9 } };
     let members = [1, 2, 4].map(ReplicaId).to_vec();
-    let membership = Membership { epoch: Epoch(2), members, f: 1, logic: 1, entry: Some(entry()) };
+    let membership =
+        Membership { epoch: Epoch(2), members, f: 1, logic: 1, entry: Some(entry()), arbiters: Vec::new() };
     let standing = Standing { membership, entered: true, have: false };
     let message = |message| Frame::Message(Epoch(1), message);
     let answer = |watermark| Message::Answer { read: 1, by: hello(), pending: vec![id(1), id(2)], watermark };

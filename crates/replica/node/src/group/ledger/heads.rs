@@ -315,7 +315,7 @@ mod tests {
 
     fn epoch(epoch: u32, members: &[u32], logic: u32) -> Membership {
         let members = members.iter().copied().map(ReplicaId).collect();
-        Membership { epoch: Epoch(epoch), members, f: 1, logic, entry: None }
+        Membership { epoch: Epoch(epoch), members, f: 1, logic, entry: None, arbiters: Vec::new() }
     }
 
     /// Size and number of cosignatures of what is certified now, if that is news.

@@ -120,6 +120,6 @@ impl Engine {
 
 /// Whether an epoch is as a Reconfig wants it.
 fn is_of(membership: &Membership, wanted: &Reconfig) -> bool {
-    let Reconfig { members, f, logic } = wanted;
-    (&membership.members, &membership.f, &membership.logic) == (members, f, logic)
+    let Reconfig { members, f, logic, arbiters } = wanted;
+    (&membership.members, &membership.f, &membership.logic, &membership.arbiters) == (members, f, logic, arbiters)
 }

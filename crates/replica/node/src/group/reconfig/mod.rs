@@ -12,6 +12,7 @@ use std::time::Duration;
 use catalog::query;
 use dace::{Membership, Reconfig, ReconfigError};
 use tokio::sync::oneshot;
+use types::versions::LOGIC_WITH_SITES;
 use types::{CommandId, Epoch, Op, ReplicaId};
 
 use crate::error::{ChangeError, WriteError};
@@ -20,14 +21,28 @@ use crate::group::identity::faults_of;
 use crate::group::inbox::{Changing, Submitted};
 use crate::net::requests::Request;
 
+/// What a member does besides voting (`docs/arbiters.md`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum MemberRole {
+    /// Stores large bodies, and may hold leases and be a home.
+    #[default]
+    Full,
+    /// Holds no large bodies, leases or homes.
+    Arbiter,
+}
+
 /// What is to change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// This node becomes a member.
+    /// This node becomes a full member.
     Add(ReplicaId),
+    /// This node becomes an arbiter.
+    AddArbiter(ReplicaId),
+    /// This member gets the role.
+    SetRole(ReplicaId, MemberRole),
     /// This member leaves.
     Remove(ReplicaId),
-    /// The second takes the place of the first.
+    /// The second takes the place and the role of the first.
     Replace(ReplicaId, ReplicaId),
     /// So many may fail.
     Faults(u32),
@@ -49,7 +64,9 @@ const ABSENT_AFTER: Duration = Duration::from_secs(5);
 /// Whether the members are already as a change wants them.
 fn is_done(present: &Membership, change: Change) -> bool {
     match change {
-        Change::Add(new) => present.has(new),
+        Change::Add(new) | Change::AddArbiter(new) => present.has(new),
+        Change::SetRole(member, MemberRole::Full) => present.is_holder(member),
+        Change::SetRole(member, MemberRole::Arbiter) => present.is_arbiter(member),
         Change::Remove(old) => !present.has(old),
         Change::Replace(old, new) => present.has(new) && !present.has(old),
         Change::Faults(_) | Change::Upgrade => false,
@@ -63,7 +80,7 @@ fn needed(f: u32, members: usize) -> usize {
 
 /// The next epoch that a change asks for.
 fn next(present: &Membership, change: Change) -> Result<Reconfig, ChangeError> {
-    let mut members = present.members.clone();
+    let (mut members, mut arbiters) = (present.members.clone(), present.arbiters.clone());
     let leave = |members: &mut Vec<ReplicaId>, node: ReplicaId| {
         let at = members.binary_search(&node).map_err(|_| ChangeError::NoMember(node))?;
         members.remove(at);
@@ -79,11 +96,22 @@ fn next(present: &Membership, change: Change) -> Result<Reconfig, ChangeError> {
     let mut f = None;
     match change {
         Change::Add(node) => enter(&mut members, node)?,
+        Change::AddArbiter(node) => {
+            enter(&mut members, node)?;
+            arbiters.push(node);
+        }
+        Change::SetRole(node, _) if !present.has(node) => return Err(ChangeError::NoMember(node)),
+        Change::SetRole(node, role) => {
+            arbiters.retain(|arbiter| *arbiter != node);
+            arbiters.extend((role == MemberRole::Arbiter).then_some(node));
+            f = Some(present.f);
+        }
         Change::Remove(node) if members == [node] => return Err(ChangeError::Last(node)),
         Change::Remove(node) => leave(&mut members, node)?,
         Change::Replace(old, new) => {
             leave(&mut members, old)?;
             enter(&mut members, new)?;
+            arbiters.extend(present.is_arbiter(old).then_some(new));
             f = Some(present.f);
         }
         Change::Faults(faults) => f = Some(faults),
@@ -94,7 +122,27 @@ fn next(present: &Membership, change: Change) -> Result<Reconfig, ChangeError> {
     if f > most || (f == 0 && members.len() > 2) {
         return Err(ChangeError::Faults { members: members.len(), most });
     }
-    Ok(Reconfig { members, f, logic: present.logic })
+    arbiters.retain(|arbiter| members.contains(arbiter));
+    arbiters.sort_unstable();
+    // A removal may leave one full member, because the others may be lost for good.
+    let adds_arbiter = arbiters.len() > present.arbiters.len();
+    match members.len() - arbiters.len() {
+        0 => Err(ChangeError::NoHolder),
+        1 if adds_arbiter && f > 0 => Err(ChangeError::OneHolder),
+        _ => Ok(Reconfig { members, f, logic: present.logic, arbiters }),
+    }
+}
+
+/// Fails unless the group's engine and cluster version know arbiters.
+fn check_arbiter_support(group: &Group) -> Result<(), ChangeError> {
+    let has = group.cluster.logic();
+    if group.host.config.engine != crate::config::Engine::Dace {
+        Err(ChangeError::ArbiterWithRaft)
+    } else if has < LOGIC_WITH_SITES {
+        Err(ChangeError::Unready { has, needed: LOGIC_WITH_SITES })
+    } else {
+        Ok(())
+    }
 }
 
 /// Writes the entry by which a handover shows the key of a new member: that of its admission does not ([`ledger::handover::node_put`]).
@@ -137,11 +185,14 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     if is_done(&present, change) {
         // Whoever asks again may have been told that members lacked bodies.
         waive(force, secure_epoch(group, &present).await)?;
-        if let Change::Replace(..) = change {
+        if let Change::Replace(..) | Change::SetRole(..) = change {
             return Ok(present);
         }
     }
-    if let Change::Add(node) | Change::Replace(_, node) = change {
+    if let Change::AddArbiter(_) | Change::SetRole(_, MemberRole::Arbiter) = change {
+        check_arbiter_support(group)?;
+    }
+    if let Change::Add(node) | Change::AddArbiter(node) | Change::Replace(_, node) = change {
         let is_founder = group.identity.is_founder(node);
         let is_known = is_founder || group.members.nodes()?.iter().any(|row| row.node.member.replica == node);
         if !is_known {
@@ -153,7 +204,7 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
             return Err(ChangeError::Spent(node));
         }
     }
-    if let Change::Add(node) | Change::Replace(_, node) = change
+    if let Change::Add(node) | Change::AddArbiter(node) | Change::Replace(_, node) = change
         && node != group.identity.replica
     {
         // What cannot be is refused before anything is fetched for it.
@@ -176,8 +227,9 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
         let (needed, connected) = (next.members.len() - next.f as usize, next.members.len() - silent);
         return Err(ReconfigError::Connected { needed, connected }.into());
     }
+    // A member that becomes an arbiter gives up its bodies like one that leaves. An arbiter that leaves may still have some.
     let stay: Vec<ReplicaId> = present.members.iter().copied().filter(|of| next.members.contains(of)).collect();
-    if stay.len() < present.members.len() {
+    if stay.len() < present.members.len() || matches!(change, Change::SetRole(_, MemberRole::Arbiter)) {
         let secured = if next.logic >= catalog::LOGIC_WITH_VAULTS {
             Box::pin(secure::before(group, &next.members, next.f)).await
         } else {
@@ -362,7 +414,7 @@ mod tests {
 
     fn of(members: &[u32], f: u32) -> Membership {
         let members = members.iter().copied().map(ReplicaId).collect();
-        Membership { epoch: Epoch(1), members, f, logic: 1, entry: None }
+        Membership { epoch: Epoch(1), members, f, logic: 1, entry: None, arbiters: Vec::new() }
     }
 
     fn after(present: &Membership, change: Change) -> (Vec<u32>, u32) {
@@ -380,6 +432,40 @@ mod tests {
         );
         assert_eq!(after(&of(&[1, 2, 3], 1), Change::Remove(ReplicaId(1))), (vec![2, 3], 0));
         assert_eq!(after(&of(&[1, 2, 3, 4, 5], 1), Change::Faults(2)), (vec![1, 2, 3, 4, 5], 2));
+    }
+
+    #[test]
+    fn every_change_keeps_the_roles_of_the_other_members() {
+        let present = Membership { arbiters: vec![ReplicaId(5)], ..of(&[1, 2, 3, 4, 5], 1) };
+        for (change, expected) in [
+            (Change::Add(ReplicaId(6)), vec![5]),
+            (Change::AddArbiter(ReplicaId(6)), vec![5, 6]),
+            (Change::Remove(ReplicaId(1)), vec![5]),
+            (Change::Remove(ReplicaId(5)), vec![]),
+            (Change::Replace(ReplicaId(1), ReplicaId(6)), vec![5]),
+            (Change::Replace(ReplicaId(5), ReplicaId(6)), vec![6]),
+            (Change::Faults(2), vec![5]),
+            (Change::Upgrade, vec![5]),
+            (Change::SetRole(ReplicaId(2), MemberRole::Arbiter), vec![2, 5]),
+            (Change::SetRole(ReplicaId(5), MemberRole::Full), vec![]),
+        ] {
+            let arbiters: Vec<u32> = next(&present, change).unwrap().arbiters.iter().map(|node| node.0).collect();
+            assert_eq!(arbiters, expected, "{change:?}");
+        }
+        assert_eq!(after(&present, Change::SetRole(ReplicaId(5), MemberRole::Full)), (vec![1, 2, 3, 4, 5], 1));
+    }
+
+    #[test]
+    fn enough_full_members_must_remain() {
+        let demote = |node| Change::SetRole(ReplicaId(node), MemberRole::Arbiter);
+        let three = Membership { arbiters: vec![ReplicaId(3)], ..of(&[1, 2, 3], 1) };
+        assert!(matches!(next(&three, demote(2)), Err(ChangeError::OneHolder)));
+        assert!(matches!(next(&three, demote(4)), Err(ChangeError::NoMember(_))));
+        assert_eq!(after(&three, Change::Remove(ReplicaId(2))), (vec![1, 3], 0));
+        let two = Membership { arbiters: vec![ReplicaId(3)], ..of(&[1, 3], 0) };
+        assert!(matches!(next(&two, Change::AddArbiter(ReplicaId(4))), Err(ChangeError::OneHolder)));
+        assert!(matches!(next(&two, Change::Remove(ReplicaId(1))), Err(ChangeError::NoHolder)));
+        assert!(matches!(next(&two, demote(1)), Err(ChangeError::NoHolder)));
     }
 
     #[test]
