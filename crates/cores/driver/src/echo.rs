@@ -66,16 +66,42 @@ impl RoundTrips {
 
     /// The other members of the echo quorum, or none if the fast path is about as quick.
     fn choose(&self, membership: &Membership, own: &[(ReplicaId, u64)], margin_ns: u64) -> Vec<ReplicaId> {
-        let (half, f) = (membership.members.len() / 2, membership.f as usize);
-        let mut nearest: Vec<u64> = own.iter().map(|(_, round_trip_ns)| *round_trip_ns).collect();
-        nearest.sort_unstable();
-        let fast_ns = nearest.get(half + f - 2).copied().unwrap_or(u64::MAX);
         let reported = |from: ReplicaId, to: ReplicaId| {
             self.reported.get(&from)?.iter().find(|(id, _)| *id == to).map(|(_, round_trip_ns)| *round_trip_ns)
         };
-        let quorum = nearest_echo_quorum(own, half, |a, b| Some(reported(a, b)?.max(reported(b, a)?)));
-        quorum.filter(|(_, echo_ns)| echo_ns.saturating_add(margin_ns) <= fast_ns).unwrap_or_default().0
+        let between = |a, b| Some(reported(a, b)?.max(reported(b, a)?));
+        let path = commit_path((membership.members.len(), membership.f as usize), own, margin_ns, between);
+        path.map(|path| path.echo_quorum).unwrap_or_default()
     }
+}
+
+/// How a coordinator commits a write.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CommitPath<M> {
+    /// The other members of its echo quorum; empty on the fast path.
+    pub echo_quorum: Vec<M>,
+    /// The time that the commit spends in the network.
+    pub network_ns: u64,
+}
+
+/// Chooses the path of a coordinator in a group of `n` members, of which `f` may fail. Echoes must be quicker than the fast
+/// path by `margin_ns`. Returns `None` if neither quorum is reachable.
+///
+/// `others` and `between` are as for [`nearest_echo_quorum`].
+pub fn commit_path<M: Copy>(
+    (n, f): (usize, usize),
+    others: &[(M, u64)],
+    margin_ns: u64,
+    between: impl Fn(M, M) -> Option<u64>,
+) -> Option<CommitPath<M>> {
+    // The coordinator is the nearest member of its own quorum.
+    let mut nearest: Vec<u64> = others.iter().map(|(_, round_trip_ns)| *round_trip_ns).chain([0]).collect();
+    nearest.sort_unstable();
+    let fast_ns = nearest.get(n / 2 + f.max(1) - 1).copied();
+    let echo = if f >= 2 { nearest_echo_quorum(others, n / 2, between) } else { None };
+    let echo = echo.filter(|(_, echo_ns)| fast_ns.is_none_or(|fast_ns| echo_ns.saturating_add(margin_ns) <= fast_ns));
+    let (echo_quorum, network_ns) = echo.or_else(|| Some((Vec::new(), fast_ns?)))?;
+    Some(CommitPath { echo_quorum, network_ns })
 }
 
 /// Picks `count` members for a coordinator's echo quorum. Returns them with the network time of a commit, which is the

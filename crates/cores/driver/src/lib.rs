@@ -53,7 +53,7 @@ mod writes;
 pub use self::clocks::{ClockFault, ClockReport, PeerClock};
 pub use self::config::{Config, Timers};
 pub use self::driver::{Driver, ReconfigRefused};
-pub use self::echo::nearest_echo_quorum;
+pub use self::echo::{CommitPath, commit_path, nearest_echo_quorum};
 pub use self::effect::{Effect, Observation, Proposer, Rejection, Stop};
 pub use self::feed::{Feed, FeedBehind, FeedStep};
 pub use self::frame::{
