@@ -7,6 +7,7 @@ use types::{CommandId, ReplicaId, Slot, SlotSet};
 
 use crate::command::{Known, bit};
 use crate::core::Core;
+use crate::slow::SlowMutant;
 
 const EVERYONE: u64 = u64::MAX;
 /// With more pending commands than this in its slots, a vote goes to everyone. That bounds the search.
@@ -84,7 +85,8 @@ impl Core {
     /// Whether the coordinator needs this replica's ack, or the decisions that precede it in the journal.
     fn is_ack_awaited(&self, known: &Known, slots: &[Slot]) -> bool {
         let is_recent = |slot: &Slot| self.frontier.at(*slot).0.plus_ns(RECENT_NS) > known.t0;
-        known.quorum & (bit(self.me) | self.suspects | self.slow) != 0 || slots.iter().any(is_recent)
+        let slow = if self.budget.mutant == Some(SlowMutant::DefersSubstituteAck) { 0 } else { self.slow };
+        known.quorum & (bit(self.me) | self.suspects | slow) != 0 || slots.iter().any(is_recent)
     }
 
     /// The other coordinators with a pending command in these slots. `None` if there are too many commands to look at.

@@ -128,7 +128,10 @@ impl Core {
             let advancing = self.others().filter(|member| self.is_advancing(*member)).count();
             known.lead != Lead::None && advancing + 1 >= self.config.recovery_size()
         } else {
-            self.is_advancing(leader) && !(known.is_taken_over && self.slow & bit(leader) != 0)
+            let is_replaced = known.is_taken_over
+                && self.slow & bit(leader) != 0
+                && self.budget.mutant != Some(SlowMutant::PostponesTakeover);
+            self.is_advancing(leader) && !is_replaced
         };
         // Queues keep their order. If a later command is decided, this one waits for something else, unless it is on
         // the slow path, whose records pass through the same queues a second time.

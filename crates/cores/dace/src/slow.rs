@@ -49,6 +49,20 @@ pub enum SlowMutant {
     OverlapsBarriers,
     /// Acks to a slow coordinator count towards the promise lag.
     PromisesWaitForSlow,
+    /// An ack from outside the quorum is deferred although the quorum has a slow member.
+    DefersSubstituteAck,
+    /// Records that nobody waits for share a later flush although a peer is slow.
+    DefersFlush,
+    /// A takeover is postponed while the slow member's journal advances.
+    PostponesTakeover,
+    /// Admission pauses for a slow member that nearly keeps up.
+    AdmissionWaitsForSlow,
+    /// The tuned timeouts and the lease term follow slow members too.
+    TimeoutsFollowSlow,
+    /// Quorums prefer a slow member to a healthy one behind a narrow link.
+    PrefersSlowToLagging,
+    /// The added distance to a majority without the slow member counts as queueing, and spaces flushes further.
+    DistanceCountsAsQueue,
     /// A slow member keeps requesting its leases.
     KeepsAsking,
     /// The same, and the others grant them.

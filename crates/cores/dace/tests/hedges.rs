@@ -1,6 +1,7 @@
 //! The core's rules about slow members, step by step, each with its mutant.
 
-use dace::SlowMutant;
+use dace::{Output, SlowMutant};
+use types::journal::RecordKind;
 use types::{ReplicaId, Slot, SlotSet};
 
 use crate::group::Group;
@@ -91,6 +92,33 @@ fn records_that_a_slow_member_never_flushes_do_not_postpone_recovery() {
         group.deliver(2, 1).unwrap();
         group.tick(1);
         group.core(1).counters().prepares
+    });
+    assert_eq!(recoveries, [1, 0]);
+}
+
+#[test]
+fn an_ack_that_can_replace_a_slow_vote_goes_to_the_coordinator_at_once() {
+    let audiences = [None, Some(SlowMutant::DefersSubstituteAck)].map(|mutant| {
+        let mut group = with_slow_member(3, 2, mutant);
+        propose(&mut group, 2, vec![Slot(0)]);
+        let ack = group.deliver(1, 3).unwrap().into_iter().find_map(|output| match output {
+            (3, Output::Append(record)) if record.header.kind == RecordKind::Ack => Some(record.header),
+            _ => None,
+        });
+        group.core(3).audience(&ack.expect("member 3 acks from outside the quorum"))
+    });
+    assert_eq!(audiences, [0b001, 0]);
+}
+
+#[test]
+fn a_takeover_is_not_postponed_although_the_slow_journal_advances() {
+    let recoveries = [None, Some(SlowMutant::PostponesTakeover)].map(|mutant| {
+        let mut group = with_slow_member(2, 1, mutant);
+        propose(&mut group, 3, vec![Slot(0)]);
+        group.deliver(1, 2).unwrap();
+        group.tick(2);
+        assert_eq!(group.core(2).counters().takeovers, 1);
+        group.core(2).counters().prepares
     });
     assert_eq!(recoveries, [1, 0]);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dace::{Membership, Message, Notice};
+use dace::{Membership, Message, Notice, SlowMutant};
 use types::{Epoch, ReplicaId};
 
 use crate::config::Timers;
@@ -60,6 +60,7 @@ pub(crate) struct Peers {
     notice: Option<Notice>,
     notice_sent_ns: u64,
     pub(crate) notice_due_ns: u64,
+    pub(crate) mutant: Option<SlowMutant>,
 }
 
 impl Peers {
@@ -72,6 +73,7 @@ impl Peers {
             notice: None,
             notice_sent_ns: 0,
             notice_due_ns: now_ns,
+            mutant: None,
         }
     }
 
@@ -190,7 +192,8 @@ impl Peers {
     pub(crate) fn may_need_any_vote<W, R>(&self, context: &Context<W, R>) -> bool {
         let mut members = self.by_id.iter().filter(|(id, _)| context.membership.has(**id));
         members.any(|(_, peer)| {
-            peer.health.is_suspected || peer.measure.is_slow() || context.now.mono_ns < peer.reads_until_ns
+            let is_slow = peer.measure.is_slow() && self.mutant != Some(SlowMutant::DefersFlush);
+            peer.health.is_suspected || is_slow || context.now.mono_ns < peer.reads_until_ns
         })
     }
 
@@ -242,7 +245,7 @@ impl Peers {
     pub(crate) fn slowest_response_ns<W, R>(&self, context: &Context<W, R>) -> u64 {
         let members = self.by_id.iter().filter(|(id, peer)| context.membership.has(**id) && peer.health.is_reachable());
         members
-            .filter(|(_, peer)| !peer.measure.is_slow())
+            .filter(|(_, peer)| !peer.measure.is_slow() || self.mutant == Some(SlowMutant::TimeoutsFollowSlow))
             .map(|(_, peer)| peer.health.response_ns())
             .max()
             .unwrap_or(0)

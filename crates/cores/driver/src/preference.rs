@@ -1,5 +1,6 @@
 //! Quorum preference: tells the core which members respond soonest, and how far away its quorums are.
 
+use dace::SlowMutant;
 use types::limits::AHEAD_NS_MAX;
 use types::{Epoch, ReplicaId, Timestamp};
 
@@ -60,16 +61,20 @@ pub(crate) fn update<W, R>(
     members.sort_by_key(|(id, peer)| (peer.measure.rank_ns.unwrap_or(u64::MAX), **id));
     let (round_trips_ns, mut nearest_first): (Vec<_>, Vec<ReplicaId>) =
         members.into_iter().map(|(id, peer)| (peer.health.round_trip_ns, *id)).unzip();
-    // A near member behind a narrow link would delay every write. That must not move a slow member ahead of it.
-    let is_any_lagging =
-        nearest_first.iter().any(|id| peers.is_reachable(*id) && deliveries.is_lagging(now.mono_ns, *id));
-    nearest_first.sort_by_key(|id| deliveries.is_lagging(now.mono_ns, *id) || (peers.is_slow(*id) && is_any_lagging));
+    demote_lagging(&mut nearest_first, now.mono_ns, peers, deliveries);
     consensus.prefer(&nearest_first);
     let f = usize::try_from(membership.f).unwrap_or(0);
     let (ahead_ns, promise_lag_ns) = distances(membership.members.len(), f, &round_trips_ns, age.take());
     consensus.set_distances(ahead_ns, promise_lag_ns);
     let last_of_majority = (membership.members.len() / 2).checked_sub(1);
     last_of_majority.and_then(|index| *round_trips_ns.get(index)?).unwrap_or(0)
+}
+
+/// A near member behind a narrow link would delay every write, so it moves back. A slow member must not pass it that way.
+pub(crate) fn demote_lagging(order: &mut [ReplicaId], now_ns: u64, peers: &Peers, deliveries: &Deliveries) {
+    let is_any_lagging = order.iter().any(|id| peers.is_reachable(*id) && deliveries.is_lagging(now_ns, *id));
+    let demotes_slow = is_any_lagging && peers.mutant != Some(SlowMutant::PrefersSlowToLagging);
+    order.sort_by_key(|id| deliveries.is_lagging(now_ns, *id) || (peers.is_slow(*id) && demotes_slow));
 }
 
 /// How far ahead of the clock proposals for a busy slot begin, and how far promises stay behind it. The round trips are

@@ -5,6 +5,7 @@
 //! long round trip anyway, a short wait lets many records share that cost. Waits count from the previous flush or
 //! proposal and allow a burst, so a light load never waits.
 
+use dace::SlowMutant;
 use types::Epoch;
 
 /// Nearer quorums gain nothing: the waits would be shorter than a flush.
@@ -37,6 +38,7 @@ pub(crate) struct Spacing {
     queueing_ns: u64,
     flushes: Bucket,
     proposals: Bucket,
+    pub(crate) mutant: Option<SlowMutant>,
 }
 
 /// A token bucket.
@@ -74,7 +76,8 @@ impl Spacing {
         if now_ns >= self.window_end_ns {
             self.window_end_ns = now_ns + WINDOW_NS;
             // Without a near member that is slow or down, the majority is farther away. That is no queue.
-            let base_ns = self.fastest.map_or(0, |(_, fastest_ns)| fastest_ns).max(self.distance_ns);
+            let distance_ns = if self.mutant == Some(SlowMutant::DistanceCountsAsQueue) { 0 } else { self.distance_ns };
+            let base_ns = self.fastest.map_or(0, |(_, fastest_ns)| fastest_ns).max(distance_ns);
             let queueing_ns = self.window_lowest_ns.take().map_or(0, |lowest_ns| lowest_ns.saturating_sub(base_ns));
             self.queueing_ns = (3 * self.queueing_ns + queueing_ns) / 4;
         }
@@ -152,13 +155,16 @@ mod tests {
 
     #[test]
     fn a_majority_that_moves_away_is_not_taken_for_a_queue() {
-        let mut spacing = at_distance(64);
-        spacing.observe(Epoch(1), 66 * MS);
-        spacing.set_distance(224 * MS, 32);
-        for window in 0..60 {
-            spacing.observe(Epoch(1), 226 * MS);
-            spacing.tick(window * WINDOW_NS);
-        }
-        assert_eq!(spacing.interval_ns() / MS, 7);
+        let intervals = [None, Some(SlowMutant::DistanceCountsAsQueue)].map(|mutant| {
+            let mut spacing = Spacing { mutant, ..at_distance(64) };
+            spacing.observe(Epoch(1), 66 * MS);
+            spacing.set_distance(224 * MS, 32);
+            for window in 0..60 {
+                spacing.observe(Epoch(1), 226 * MS);
+                spacing.tick(window * WINDOW_NS);
+            }
+            spacing.interval_ns() / MS
+        });
+        assert_eq!(intervals, [7, 16]);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use dace::Record;
+use dace::{Record, SlowMutant};
 use types::journal::RecordKind;
 use types::limits::IN_FLIGHT_MAX;
 use types::{Epoch, ReplicaId};
@@ -146,8 +146,9 @@ impl Deliveries {
     /// The bytes that may be proposed now: the free window of the last member of the freest majority.
     pub(crate) fn free_len(&self, now_ns: u64, peers: &Peers) -> u64 {
         let free = |delivery: &Delivery| delivery.limit().saturating_sub(self.proposed - delivery.confirmed);
+        let is_excused = |member| peers.is_slow(member) && peers.mutant != Some(SlowMutant::AdmissionWaitsForSlow);
         let is_awaited = |(member, delivery): (&ReplicaId, &Delivery)| {
-            delivery.nearly_keeps_up(now_ns, self.proposed) && peers.is_reachable(*member) && !peers.is_slow(*member)
+            delivery.nearly_keeps_up(now_ns, self.proposed) && peers.is_reachable(*member) && !is_excused(*member)
         };
         if self.by_member.iter().any(is_awaited) {
             return 0;

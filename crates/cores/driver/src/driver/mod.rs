@@ -549,6 +549,7 @@ impl<W, R> Driver<W, R> {
     /// Removes a rule about slow members, for a simulation.
     pub fn set_slow_mutant(&mut self, mutant: Option<dace::SlowMutant>) {
         (self.meter.mutant, self.holder.mutant, self.reads.mutant) = (mutant, mutant, mutant);
+        (self.peers.mutant, self.intake.spacing.mutant) = (mutant, mutant);
     }
 
     /// What this replica knew about the clocks at the last [`crate::Observation::HealthUpdated`].

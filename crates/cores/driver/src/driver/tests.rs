@@ -4,13 +4,17 @@ use dace::{Beat, Membership, Output, Record, Remains, ReplicaOutput, SlowMutant}
 use types::ClusterId;
 use types::command::Genesis;
 use types::journal::{RecordHeader, RecordKind};
+use types::versions::LOGIC_WITH_MEASURES;
 
 use super::*;
-use crate::frame::Piece;
+use crate::frame::{Piece, Receipt};
 use crate::measure::Condition;
+use crate::preference::demote_lagging;
 
+const MS: u64 = 1_000_000;
 const NOW: Now = Now { mono_ns: 1, wall_ns: 1 };
 const PEER: ReplicaId = ReplicaId(2);
+const THIRD: ReplicaId = ReplicaId(3);
 
 /// The first of two members, with a link to the second, before its rollback check.
 fn linked() -> Driver<(), ()> {
@@ -94,24 +98,116 @@ fn acks_to_a_slow_coordinator_are_left_out_of_the_promise_lag() {
         let (mut driver, epoch) = (linked(), Epoch(1));
         driver.set_slow_mutant(mutant);
         driver.peers.by_id.get_mut(&PEER).expect("it has a link").measure.condition = condition;
-        let header = RecordHeader {
-            kind: RecordKind::Ack,
-            flags: 0,
-            epoch,
-            position: 1,
-            id: CommandId { replica: PEER, ..CommandId::default() },
-            timestamp: driver.context.consensus.core(epoch).expect("the epoch is served").reading_at(NOW),
-            ballot: 0,
-            aux: 0,
-            body_len: 0,
-            body_hash: [0; 32],
-        };
+        let mut ack = record(RecordKind::Ack, 1, 0);
+        ack.header.id.replica = PEER;
+        ack.header.timestamp = driver.context.consensus.core(epoch).expect("the epoch is served").reading_at(NOW);
         driver.context.now.mono_ns += AGE_NS;
-        let output = Output::Append(Record { header, salt: [0; 32], body: bytes::Bytes::new() });
+        let output = Output::Append(ack);
         driver.handle_output(ReplicaOutput::Core { epoch, output });
         driver.proposal_age.take()
     };
     assert_eq!(counted_ns(Condition::Healthy, None), AGE_NS);
     assert_eq!(counted_ns(Condition::Slow, None), 0);
     assert_eq!(counted_ns(Condition::Slow, Some(SlowMutant::PromisesWaitForSlow)), AGE_NS);
+}
+
+fn record(kind: RecordKind, position: u64, body_len: u32) -> Record {
+    let header = RecordHeader {
+        kind,
+        flags: 0,
+        epoch: Epoch(1),
+        position,
+        id: CommandId::default(),
+        timestamp: Timestamp::ZERO,
+        ballot: 0,
+        aux: 0,
+        body_len,
+        body_hash: [0; 32],
+    };
+    Record { header, salt: [0; 32], body: vec![0_u8; body_len as usize].into() }
+}
+
+/// A driver with two reachable peers, of which one may be slow. Its core is not started, and does not know `THIRD`.
+fn with_two_peers(slow: Option<ReplicaId>, mutant: Option<SlowMutant>) -> Driver<(), ()> {
+    let mut driver = linked();
+    driver.set_slow_mutant(mutant);
+    driver.context.membership.members.push(THIRD);
+    driver.context.membership.logic = LOGIC_WITH_MEASURES;
+    driver.handle_link_up(NOW, THIRD);
+    for (id, peer) in &mut driver.peers.by_id {
+        peer.health.is_suspected = false;
+        peer.measure.condition = if slow == Some(*id) { Condition::Slow } else { Condition::Healthy };
+    }
+    driver
+}
+
+/// Sends two proposals. `THIRD` confirms both within a round trip, and `PEER` only the first, and late. Returns a time
+/// at which `PEER` is past its allowance of 700 ms, but nearly keeps up.
+fn let_peer_lag(driver: &mut Driver<(), ()>) -> u64 {
+    let Driver { context, peers, deliveries, .. } = driver;
+    let epoch = context.membership.epoch;
+    deliveries.update(context, peers);
+    for position in [1, 2] {
+        deliveries.handle_proposal(0, epoch, &record(RecordKind::Propose, position, 64 * 1024));
+    }
+    for (member, position, at_ms) in [(THIRD, 2, 100), (PEER, 1, 600)] {
+        deliveries.handle_round_trip(member, 100 * MS);
+        deliveries.handle_receipt(at_ms * MS, member, Receipt { epoch, position, is_prompt: true, lag_ns: 0 });
+    }
+    800 * MS
+}
+
+#[test]
+fn a_record_that_nobody_awaits_is_flushed_at_once_while_a_peer_is_slow() {
+    let is_flushed = |slow, mutant| {
+        let mut driver = with_two_peers(slow, mutant);
+        driver.activity.is_hurried = false;
+        let output = Output::Append(record(RecordKind::Clock, 1, 0));
+        driver.handle_output(ReplicaOutput::Core { epoch: Epoch(1), output });
+        driver.run(Task::Flush);
+        core::iter::from_fn(|| driver.poll_effect(NOW)).any(|effect| matches!(effect, Effect::Flush))
+    };
+    assert!(!is_flushed(None, None));
+    assert!(is_flushed(Some(PEER), None));
+    assert!(!is_flushed(Some(PEER), Some(SlowMutant::DefersFlush)));
+}
+
+#[test]
+fn admission_pauses_for_a_lagging_member_unless_it_is_slow() {
+    let admits = |slow, mutant| {
+        let mut driver = with_two_peers(slow, mutant);
+        let now_ns = let_peer_lag(&mut driver);
+        driver.deliveries.free_len(now_ns, &driver.peers) > 0
+    };
+    assert!(!admits(None, None));
+    assert!(admits(Some(PEER), None));
+    assert!(!admits(Some(PEER), Some(SlowMutant::AdmissionWaitsForSlow)));
+}
+
+#[test]
+fn a_slow_member_does_not_lengthen_the_tuned_timeouts() {
+    let added_ms = |slow, mutant| {
+        let mut driver = with_two_peers(slow, mutant);
+        let silence_ns = driver.peers.slowest_response_ns(&driver.context);
+        driver.handle_round_trip(PEER, Some(700 * MS));
+        driver.handle_round_trip(THIRD, Some(20 * MS));
+        (driver.peers.slowest_response_ns(&driver.context) - silence_ns) / MS
+    };
+    assert_eq!(added_ms(None, None), 700);
+    assert_eq!(added_ms(Some(PEER), None), 20);
+    assert_eq!(added_ms(Some(PEER), Some(SlowMutant::TimeoutsFollowSlow)), 700);
+}
+
+#[test]
+fn a_lagging_member_gives_way_to_a_healthy_one_but_not_to_a_slow_one() {
+    let preferred = |slow, mutant| {
+        let mut driver = with_two_peers(slow, mutant);
+        let now_ns = let_peer_lag(&mut driver);
+        let mut order = [PEER, THIRD];
+        demote_lagging(&mut order, now_ns, &driver.peers, &driver.deliveries);
+        order[0]
+    };
+    assert_eq!(preferred(None, None), THIRD);
+    assert_eq!(preferred(Some(THIRD), None), PEER);
+    assert_eq!(preferred(Some(THIRD), Some(SlowMutant::PrefersSlowToLagging)), THIRD);
 }
