@@ -51,8 +51,8 @@ pub enum VaultState {
     Inherited,
 }
 
-/// How the chunks of a body are spread over vaults or members. `data == 1` means full copies: `1 + parity` in vaults, and
-/// as many as the cluster needs on members.
+/// How the chunks of a body are spread over vaults or members. `data == 1` means full copies: `1 + parity` of them or,
+/// on members and without parity, as many as the cluster needs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Rule {
     /// At least `data + parity` names. Empty: the disks of the members.
@@ -68,11 +68,21 @@ pub struct Rule {
     /// survived then. From cluster version 6 on.
     #[n(3)]
     pub accepted: Option<u8>,
+    /// The fewest full copies on members with which a write is acknowledged while members are down; `None`: two. From cluster
+    /// version 8 on.
+    #[n(4)]
+    pub min_copies: Option<u8>,
 }
 
 impl Rule {
     /// Full copies on the disks of the members.
-    pub const MEMBERS: Self = Self { vaults: Vec::new(), data: 1, parity: 0, accepted: None };
+    pub const MEMBERS: Self = Self { vaults: Vec::new(), data: 1, parity: 0, accepted: None, min_copies: None };
+
+    /// The number of full copies on the disks of the members, if the rule states one. From cluster version 8 on.
+    #[must_use]
+    pub fn member_copies(&self) -> Option<usize> {
+        (self.vaults.is_empty() && self.data == 1 && self.parity > 0).then(|| self.width())
+    }
 
     /// The data and parity shards, if this is a code on the disks of the members.
     #[must_use]
@@ -197,6 +207,9 @@ pub enum ConfigureStorage {
     /// Replaces the list of lost chunks of locked versions that an operator has accepted. From cluster version 8 on.
     #[n(11)]
     SetLostChunks(#[n(0)] Vec<(PlacementId, u32)>),
+    /// Sets the inline limit of the buckets that have none of their own; `None`: 128 KiB. From cluster version 8 on.
+    #[n(12)]
+    SetInlineLimit(#[n(0)] Option<u32>),
 }
 
 /// Chunks in [`ConfigureStorage::SetLostChunks`].

@@ -43,6 +43,9 @@ pub struct StorageRow {
     /// The longer retention that applied before `retention_seconds` was set.
     #[n(9)]
     pub former_retention: Option<FormerRetention>,
+    /// The inline limit of buckets without one of their own; `None`: 128 KiB.
+    #[n(10)]
+    pub inline_limit: Option<u32>,
 }
 
 /// A retention that stays in force for a day after it was shortened.

@@ -17,6 +17,7 @@ pub(crate) mod pins;
 pub(crate) mod released;
 pub(crate) mod renew;
 pub(crate) mod shards;
+pub(crate) mod sites;
 pub(crate) mod store;
 mod successor;
 mod surplus;
@@ -46,6 +47,7 @@ use crate::net::Links;
 use health::Health;
 use renew::Placed;
 use shards::layout::{Layout, Roster};
+use sites::Sites;
 use surplus::Fence;
 use topology::Stripe;
 use types::Timestamp;
@@ -170,6 +172,11 @@ impl Blobs {
             let Some(rule) = query::rule(rows, bucket)?.or(storage.default) else { return Ok(None) };
             Ok(self.roster(rows, &self.membership())?.layout(&rule))
         })
+    }
+
+    /// The present members, with their regions and roles.
+    pub(crate) fn sites(&self) -> Result<Sites, ReadError> {
+        self.with_rows(|rows| Sites::read(rows, &self.membership()))
     }
 
     /// The members of an epoch, as holders of shards.

@@ -31,6 +31,8 @@ pub(crate) struct Observed {
     pub(crate) assessment: Arc<tokio::sync::Mutex<Option<(Instant, Report)>>>,
     /// Held during a change of disks, so that two drains cannot each count on the other's disk.
     pub(crate) changing_disks: Mutex<()>,
+    /// See [`Pulse::degraded_writes`].
+    pub(crate) degraded_writes: Mutex<u64>,
     /// The disks that were out of service at the last look, and how often one has gone out of service.
     disk_losses: Mutex<(BTreeSet<PathBuf>, u32)>,
 }
@@ -84,6 +86,8 @@ pub(crate) struct Pulse {
     pub(crate) stalled_disk: Option<String>,
     /// The age of the oldest unfinished operation in its data directory.
     pub(crate) disk_wait_ms: u64,
+    /// Its writes since its start that got fewer copies or regions than their placement wants.
+    pub(crate) degraded_writes: u64,
 }
 
 impl Pulse {

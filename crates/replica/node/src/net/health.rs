@@ -25,6 +25,23 @@ pub struct Census {
     /// The members without which some chunk cannot be read.
     #[n(4)]
     pub(crate) indispensable: BTreeSet<ReplicaId>,
+    /// Absent before release 0.5.0.
+    #[n(5)]
+    pub(crate) regions: Option<RegionCensus>,
+}
+
+/// What a pass has found out about the loss of each region.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub(crate) struct RegionCensus {
+    /// The region of each member when the pass began.
+    #[n(0)]
+    pub(crate) members: BTreeMap<ReplicaId, String>,
+    /// The readable chunks that could not be read without the members and vaults of a region. Regions with none are left out.
+    #[n(1)]
+    pub(crate) lost_chunks: BTreeMap<String, u64>,
+    /// Each member's count of degraded writes when the pass began. The pass has seen those writes.
+    #[n(2)]
+    pub(crate) degraded_writes: BTreeMap<ReplicaId, u64>,
 }
 
 /// Changes whenever a member may have lost or regained files.

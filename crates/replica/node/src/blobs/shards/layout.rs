@@ -12,13 +12,13 @@ use types::storage::{PIECES_MAX, Rule};
 use types::{ReplicaId, Timestamp};
 
 use super::Shard;
+use crate::blobs::sites::Sites;
 use crate::blobs::topology::copies;
 
 /// Everything besides the rule that decides where shards belong.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Roster {
-    /// The members with their regions.
-    members: Vec<(ReplicaId, String)>,
+    pub(crate) sites: Sites,
     /// The member failures that full copies survive.
     tolerated: usize,
     /// The disks of this node. They matter only if it is the one member.
@@ -49,25 +49,26 @@ pub(crate) enum Shortfall {
     Members { code: (u8, u8), members: usize, survived: usize, tolerated: usize },
     #[error("the code {}+{} needs a disk for each shard on a single node, and this node has {disks}", code.0, code.1)]
     Disks { code: (u8, u8), disks: usize },
+    #[error("the code {}+{} does not survive the loss of every region, and full copies do", code.0, code.1)]
+    Regions { code: (u8, u8) },
 }
 
 impl Roster {
+    pub(crate) fn new(sites: Sites, disks: usize) -> Self {
+        Self { tolerated: sites.copies(&Rule::MEMBERS).saturating_sub(1), sites, disks, since: Timestamp::ZERO }
+    }
+
     pub(crate) fn read(rows: &dyn StateRead, membership: &Membership, disks: usize) -> Result<Self, ReadError> {
         let nodes = query::nodes(rows)?;
         let row_of = |member: ReplicaId| nodes.iter().find(|row| row.node.member.replica == member);
-        let region = |member| row_of(member).map(|row| row.node.region.clone()).unwrap_or_default();
         let changes = membership.members.iter().filter_map(|member| Some(row_of(*member)?.order.timestamp));
-        Ok(Self {
-            members: membership.members.iter().map(|member| (*member, region(*member))).collect(),
-            tolerated: copies(membership.f, membership.members.len()).saturating_sub(1),
-            disks,
-            since: changes.chain(membership.entry.map(|entry| entry.at)).max().unwrap_or(Timestamp::ZERO),
-        })
+        let since = changes.chain(membership.entry.map(|entry| entry.at)).max().unwrap_or(Timestamp::ZERO);
+        Ok(Self { since, ..Self::new(Sites::read(rows, membership)?, disks) })
     }
 
     /// `None` if the rule has no code, or if full copies are stored instead because they survive more.
     pub(crate) fn layout(&self, rule: &Rule) -> Option<Layout> {
-        let (code, members) = (rule.member_code()?, self.members.clone());
+        let (code, members) = (rule.member_code()?, self.holders());
         if members.len() == 1 {
             return (self.disks > 1).then_some(Layout { members, code, required: 1, promised: code.1.into() });
         }
@@ -77,12 +78,23 @@ impl Roster {
     }
 
     pub(crate) fn shortfall(&self, code: (u8, u8)) -> Option<Shortfall> {
-        let (members, tolerated, disks) = (self.members.len(), self.tolerated, self.disks);
+        let (members, tolerated, disks) = (self.sites.holders().len(), self.tolerated, self.disks);
         if members == 1 {
             return (disks < width(code)).then_some(Shortfall::Disks { code, disks });
         }
         let survived = survived(code, members);
-        (survived < tolerated).then_some(Shortfall::Members { code, members, survived, tolerated })
+        if survived < tolerated {
+            return Some(Shortfall::Members { code, members, survived, tolerated });
+        }
+        // Bodies differ in which region gets the most shards, but not in how many those are.
+        let shards = Layout { members: self.holders(), code, required: 0, promised: 0 }.assign(PlacementId([0; 16]));
+        let is_fatal = |region: &str| !self.sites.survives(&shards, region);
+        (self.sites.regions_matter() && self.sites.regions().into_iter().any(is_fatal))
+            .then_some(Shortfall::Regions { code })
+    }
+
+    fn holders(&self) -> Vec<(ReplicaId, String)> {
+        self.sites.holders().into_iter().map(|id| (id, self.sites.region(id).to_owned())).collect()
     }
 }
 
@@ -181,7 +193,7 @@ fn survived(code: (u8, u8), members: usize) -> usize {
 /// The bytes that a body takes on the disks of all members together, in a group that tolerates `faults` failures.
 #[must_use]
 pub fn stored_len(len: u64, rule: &Rule, members: usize, faults: u32) -> u64 {
-    let copies = copies(faults, members);
+    let copies = rule.member_copies().map_or(copies(faults, members), |count| count.min(members));
     let required = copies.saturating_sub(1).min(rule.accepted.map_or(usize::MAX, usize::from));
     match rule.member_code() {
         _ if !rule.vaults.is_empty() => 0,
@@ -223,8 +235,7 @@ mod tests {
 
     /// One member for each letter, which is its region.
     fn roster(regions: &str, tolerated: usize) -> Roster {
-        let members = (1..).map(ReplicaId).zip(regions.chars().map(String::from)).collect();
-        Roster { members, tolerated, disks: 1, since: Timestamp::ZERO }
+        Roster { tolerated, ..Roster::new(Sites::of_letters(regions, 1), 1) }
     }
 
     fn rule(data: u8, parity: u8) -> Rule {
@@ -285,6 +296,15 @@ mod tests {
                 assert_eq!(regions.bytes().map(count).max(), Some(most), "{regions}: {shards:?}");
             }
         }
+    }
+
+    #[test]
+    fn arbiters_get_no_shards_and_a_code_must_survive_a_region_if_copies_do() {
+        let layout = roster("aabbC", 2).layout(&rule(2, 2)).unwrap();
+        assert!(bodies().flat_map(|body| layout.assign(body)).all(|(member, _)| member != ReplicaId(5)));
+        assert_eq!(roster("aabbC", 2).shortfall((2, 2)), None);
+        assert_eq!(roster("aaa", 1).shortfall((2, 1)), None);
+        assert_eq!(roster("aab", 1).shortfall((2, 1)), Some(Shortfall::Regions { code: (2, 1) }));
     }
 
     #[test]

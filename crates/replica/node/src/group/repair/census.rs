@@ -1,6 +1,6 @@
 //! Measures during a pass how many failures the stored chunks survive, from the copies and shards that the pass has found.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bodies::chunk::WireChunk;
 use bodies::survival::survived;
@@ -9,11 +9,11 @@ use types::ReplicaId;
 use types::object::PlacementId;
 
 use super::inventory::{Found, Inventory, is_referenced};
-use super::pulse;
+use super::pulse::{self, Pulses};
 use crate::blobs::shards::Shard;
-use crate::blobs::topology::in_vaults;
+use crate::blobs::topology::{in_vaults, tolerance};
 use crate::group::handle::Group;
-use crate::net::health::{Census, DiskMark, Margins};
+use crate::net::health::{Census, DiskMark, Margins, RegionCensus};
 
 /// For a member whose listing failed, perhaps halfway. It matches no process, so nothing relies on that member's files.
 const UNLISTED: DiskMark = DiskMark { started_ms: u64::MAX, losses: 0, offline: 0 };
@@ -33,8 +33,14 @@ impl<'a> Tally<'a> {
     pub(super) async fn begin(group: &'a Group) -> Self {
         let members = group.members.current().members.clone();
         pulse::refresh(group).await;
-        let counted_members = pulse::marks(&pulse::recent(group));
-        Self { group, census: Census { members, counted_members, ..Census::default() }, locations: None }
+        let pulses = pulse::recent(group);
+        let regions = group.blobs.sites().ok().map(|sites| RegionCensus {
+            members: sites.members.into_iter().map(|member| (member.id, member.region)).collect(),
+            lost_chunks: BTreeMap::new(),
+            degraded_writes: pulses.iter().map(|(member, pulse)| (*member, pulse.degraded_writes)).collect(),
+        });
+        let census = Census { members, counted_members: pulse::marks(&pulses), regions, ..Census::default() };
+        Self { group, census, locations: None }
     }
 
     pub(super) fn note_listings(&mut self, inventory: &Inventory) {
@@ -58,6 +64,7 @@ impl<'a> Tally<'a> {
                 on_members = self.on_disks(chunk, &held, repaired).await.or(on_members);
             }
             self.count(chunk, &found, &held, on_members.map(|margin| margin as u32));
+            self.count_regions(chunk, &found, &held);
         }
     }
 
@@ -87,6 +94,23 @@ impl<'a> Tally<'a> {
         }
     }
 
+    fn count_regions(&mut self, chunk: WireChunk, found: &Found, held: &[Shard]) {
+        let Some(RegionCensus { members, lost_chunks, .. }) = &mut self.census.regions else { return };
+        let members = &*members;
+        let of_vaults = found.pieces.iter().map(|(vault, _)| vault.region());
+        let regions: BTreeSet<&str> = members.values().map(String::as_str).chain(of_vaults).collect();
+        for lost in regions {
+            let is_left = |(member, _): &Shard| members.get(member).is_some_and(|region| region != lost);
+            // Only the first chunk is looked up: in a cluster with one region, every chunk comes this far.
+            if survived(held.iter().copied().filter(is_left)).is_none()
+                && tolerance(found.pieces.iter().filter(|(vault, _)| vault.region() != lost)).is_none()
+                && (lost_chunks.contains_key(lost) || is_referenced(self.group, chunk.placement))
+            {
+                *lost_chunks.entry(lost.to_owned()).or_default() += 1;
+            }
+        }
+    }
+
     /// Shards that a node has received as a member of a cluster may share a disk, so their number says too little.
     async fn on_disks(&mut self, chunk: WireChunk, held: &[Shard], repaired: u64) -> Option<usize> {
         // Nothing can raise the figure again, so a node without a code is not listed twice.
@@ -113,4 +137,16 @@ pub(crate) fn uncounted(group: &Group) -> Vec<(ReplicaId, u64)> {
     let counted = |member: &ReplicaId| census.counted_members.get(member).map(|mark| mark.started_ms);
     let started = pulse::recent(group).into_iter().map(|(member, pulse)| (member, pulse.started_ms));
     started.filter(|(member, started_ms)| counted(member) != Some(*started_ms)).collect()
+}
+
+/// The members that have acknowledged a write with too few copies or regions since the pass of `census` began.
+pub(crate) fn degraded_writers(census: Option<&Census>, pulses: &Pulses) -> Vec<ReplicaId> {
+    let seen = |member: &ReplicaId, started_ms: u64| {
+        let census = census?;
+        census.counted_members.get(member).filter(|mark| mark.started_ms == started_ms)?;
+        census.regions.as_ref()?.degraded_writes.get(member).copied()
+    };
+    let newer =
+        pulses.iter().filter(|(member, pulse)| pulse.degraded_writes > seen(member, pulse.started_ms).unwrap_or(0));
+    newer.map(|(member, _)| *member).collect()
 }

@@ -32,6 +32,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
     let disks = blobs.vault.disks();
     let impaired = disks.iter().filter(|disk| disk.condition != DiskCondition::Online).take(DISKS_NAMED_MAX);
     let suspect_chunks = (suspects(group) + blobs.health.metadata.lock().report.unrepaired.len()) as u32;
+    let degraded_writes = *blobs.health.observed.degraded_writes.lock();
     Pulse {
         started_ms: host.started_ms,
         reason: group.ready().err().map(|error| error.to_string()),
@@ -44,6 +45,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         suspect_chunks,
         stalled_disk: host.stall.decision().is_stalled.then(|| host.data_path()),
         disk_wait_ms: disk_waits(group).longest().1.as_millis() as u64,
+        degraded_writes,
         seal: host.key_seal.status().state,
         kms_faults: host.data_keys.faults(),
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),

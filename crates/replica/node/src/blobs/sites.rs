@@ -1,0 +1,231 @@
+//! The members of a group with their regions and roles, and what follows for the copies of a chunk. No IO.
+//!
+//! Writes, repair, the removal of surplus copies, health and `cluster plan` all decide with [`Sites`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bodies::survival::{domains_within, survived};
+use catalog::query;
+use dace::Membership;
+use store::external::Shape;
+use types::ReplicaId;
+use types::object::PlacementId;
+use types::state::{ReadError, StateRead};
+use types::storage::Rule;
+use types::versions::LOGIC_WITH_SITES;
+
+use super::topology::{copies, ranked};
+
+/// Two members are equally near if their round trips differ by at most this, plus a tenth.
+const EQUALLY_NEAR: Duration = Duration::from_millis(2);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct SiteMember {
+    pub(crate) id: ReplicaId,
+    pub(crate) region: String,
+    pub(crate) is_arbiter: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Sites {
+    pub(crate) members: Vec<SiteMember>,
+    pub(crate) f: u32,
+    /// False below cluster version 8, whose members place and remove copies without regard to regions.
+    pub(crate) spans_regions: bool,
+}
+
+/// A number of copies on full members, and of regions that they are in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Spread {
+    pub(crate) copies: usize,
+    pub(crate) regions: usize,
+}
+
+impl Spread {
+    pub(crate) fn covers(self, other: Self) -> bool {
+        self.copies >= other.copies && self.regions >= other.regions
+    }
+}
+
+impl Sites {
+    pub(crate) fn new(members: Vec<SiteMember>, f: u32) -> Self {
+        Self { members, f, spans_regions: true }
+    }
+
+    pub(crate) fn read(rows: &dyn StateRead, membership: &Membership) -> Result<Self, ReadError> {
+        let nodes = query::nodes(rows)?;
+        let member = |id: &ReplicaId| {
+            let row = nodes.iter().find(|row| row.node.member.replica == *id);
+            let region = row.map(|row| row.node.region.clone()).unwrap_or_default();
+            SiteMember { id: *id, region, is_arbiter: membership.is_arbiter(*id) }
+        };
+        let sites = Self::new(membership.members.iter().map(member).collect(), membership.f);
+        Ok(Self { spans_regions: membership.logic >= LOGIC_WITH_SITES, ..sites })
+    }
+
+    /// The full members.
+    pub(crate) fn holders(&self) -> Vec<ReplicaId> {
+        self.full().map(|member| member.id).collect()
+    }
+
+    /// The regions of all members, arbiters included.
+    pub(crate) fn regions(&self) -> BTreeSet<&str> {
+        self.members.iter().map(|member| member.region.as_str()).collect()
+    }
+
+    /// Empty for a node that is not a member.
+    pub(crate) fn region(&self, id: ReplicaId) -> &str {
+        self.members.iter().find(|member| member.id == id).map_or("", |member| member.region.as_str())
+    }
+
+    /// Whether regions restrict the choice of holders: there are several, and one has several full members.
+    pub(crate) fn regions_matter(&self) -> bool {
+        let all = self.spread(&self.holders());
+        1 < all.regions && all.regions < all.copies
+    }
+
+    /// The full copies that a chunk should have. Under a code, those that it has while it cannot be coded.
+    pub(crate) fn copies(&self, rule: &Rule) -> usize {
+        let holders = self.full().count();
+        rule.member_copies().map_or(copies(self.f, holders), |count| count.min(holders))
+    }
+
+    /// The fewest copies with which a write is acknowledged.
+    pub(crate) fn min_copies(&self, rule: &Rule) -> usize {
+        self.copies(rule).min(self.holders_after_faults().max(rule.min_copies.map_or(2, usize::from)))
+    }
+
+    /// The full members that are left at least when `f` members have failed.
+    pub(crate) fn holders_after_faults(&self) -> usize {
+        self.full().count().saturating_sub(self.f as usize)
+    }
+
+    /// The spread that this many copies should have.
+    pub(crate) fn wanted(&self, copies: usize) -> Spread {
+        Spread { copies, regions: self.spread(&self.holders()).regions.min(copies) }
+    }
+
+    /// The spread of the copies on these nodes. Only full members count.
+    pub(crate) fn spread(&self, nodes: &[ReplicaId]) -> Spread {
+        let held = || self.full().filter(|member| nodes.contains(&member.id));
+        let regions: BTreeSet<&str> = held().map(|member| self.domain(member.id)).collect();
+        Spread { copies: held().count(), regions: regions.len() }
+    }
+
+    /// The losses of regions that a write waits to survive, even if that takes a slow member: one, or as many as the quorum survives.
+    pub(crate) fn regions_to_survive(&self) -> usize {
+        domains_within(self.members.iter().map(|member| &member.region), self.f as usize).max(1)
+    }
+
+    /// Up to `count` full members, in as many regions as possible, and otherwise the first of `preferred`.
+    pub(crate) fn choose(&self, preferred: &[ReplicaId], count: usize) -> Vec<ReplicaId> {
+        let mut chosen = Vec::new();
+        while chosen.len() < count
+            && let Some(next) = self.next_holder(&chosen, preferred)
+        {
+            chosen.push(next);
+        }
+        chosen
+    }
+
+    /// The full member that gets the next copy: the first of `preferred` in a region without a copy, or else the first.
+    pub(crate) fn next_holder(&self, held: &[ReplicaId], preferred: &[ReplicaId]) -> Option<ReplicaId> {
+        let has_copy = |id: ReplicaId| {
+            self.full().any(|other| held.contains(&other.id) && self.domain(other.id) == self.domain(id))
+        };
+        let is_free = |id: &ReplicaId| !held.contains(id) && self.full().any(|member| member.id == *id);
+        preferred.iter().copied().filter(is_free).min_by_key(|id| has_copy(*id))
+    }
+
+    /// A writer's order of preference: itself, and then the nearest. The body's hash orders equally near members, or one member
+    /// of a remote region would get all of that region's copies.
+    pub(crate) fn by_distance(
+        &self,
+        writer: ReplicaId,
+        body: PlacementId,
+        round_trip: impl Fn(ReplicaId) -> Duration,
+    ) -> Vec<ReplicaId> {
+        let (mut order, mut others): (Vec<_>, Vec<_>) = self.holders().into_iter().partition(|id| *id == writer);
+        others.sort_by_key(|id| round_trip(*id));
+        if self.regions_matter() {
+            while let Some(nearest) = others.first().map(|id| round_trip(*id)) {
+                let limit = nearest.saturating_add(nearest / 10 + EQUALLY_NEAR);
+                let farther = others.split_off(others.partition_point(|id| round_trip(*id) <= limit));
+                order.extend(ranked(&std::mem::replace(&mut others, farther), body));
+            }
+        }
+        order.extend(others);
+        order
+    }
+
+    /// Whether these copies and shards still give the chunk without a region.
+    pub(crate) fn survives(&self, pieces: &[(ReplicaId, Shape)], lost: &str) -> bool {
+        let is_left = |id: ReplicaId| self.full().any(|member| member.id == id && member.region != lost);
+        survived(pieces.iter().copied().filter(|(id, _)| is_left(*id))).is_some()
+    }
+
+    fn full(&self) -> impl Iterator<Item = &SiteMember> {
+        self.members.iter().filter(|member| !member.is_arbiter)
+    }
+
+    fn domain(&self, id: ReplicaId) -> &str {
+        if self.spans_regions { self.region(id) } else { "" }
+    }
+}
+
+#[cfg(test)]
+impl Sites {
+    /// One member for each letter, which is its region, from replica 1 on. A capital letter is an arbiter.
+    pub(crate) fn of_letters(regions: &str, f: u32) -> Self {
+        let member = |(id, letter): (u32, char)| SiteMember {
+            id: ReplicaId(id),
+            region: letter.to_ascii_lowercase().to_string(),
+            is_arbiter: letter.is_ascii_uppercase(),
+        };
+        Self::new((1..).zip(regions.chars()).map(member).collect(), f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_settles_for_fewer_copies_only_if_tolerated_failures_can_leave_too_few_holders() {
+        let (one, three) = (Rule { min_copies: Some(1), ..Rule::MEMBERS }, Rule { parity: 2, ..Rule::MEMBERS });
+        for (regions, f, rule, expected) in [
+            ("a", 0, &Rule::MEMBERS, (1, 1)),
+            ("aaaaa", 2, &Rule::MEMBERS, (3, 3)),
+            ("aabbC", 2, &Rule::MEMBERS, (3, 2)),
+            ("abC", 1, &Rule::MEMBERS, (2, 2)),
+            ("abC", 1, &one, (2, 1)),
+            ("abc", 1, &one, (2, 2)),
+            ("abc", 1, &three, (3, 2)),
+            ("abC", 1, &three, (2, 2)),
+        ] {
+            let sites = Sites::of_letters(regions, f);
+            assert_eq!((sites.copies(rule), sites.min_copies(rule)), expected, "{regions} {rule:?}");
+        }
+    }
+
+    #[test]
+    fn copies_span_regions_skip_arbiters_and_fill_equally_near_members_evenly() {
+        let (sites, mut counts) = (Sites::of_letters("aabbC", 2), [0; 6]);
+        let round_trip = |id: ReplicaId| Duration::from_millis([0, 0, 1, 20, 21, 5][id.0 as usize]);
+        for byte in 0..200 {
+            let order = sites.by_distance(ReplicaId(1), PlacementId([byte; 16]), round_trip);
+            sites.choose(&order, 3).iter().for_each(|id| counts[id.0 as usize] += 1);
+        }
+        assert_eq!((counts[1], counts[2], counts[5]), (200, 200, 0));
+        assert!(counts[3] > 70 && counts[4] > 70, "{counts:?}");
+    }
+
+    #[test]
+    fn regions_are_ignored_until_the_cluster_is_upgraded() {
+        let new = Sites::of_letters("aab", 1);
+        let old = Sites { spans_regions: false, ..new.clone() };
+        assert_eq!(new.choose(&new.holders(), 2), [ReplicaId(1), ReplicaId(3)]);
+        assert_eq!(old.choose(&old.holders(), 2), [ReplicaId(1), ReplicaId(2)]);
+    }
+}
