@@ -66,6 +66,17 @@ groups:
           summary: The health of the group {{ $labels.group }} is unknown
           runbook_url: docs/troubleshooting.md#entanglehealthunknown
 
+      - alert: EntangleRegionHoldsOnlyCopy
+        expr: >-
+          entangle_region_loss_keeps_older_writes == 0
+          and ignoring (lost_region) count without (lost_region) (entangle_region_loss_keeps_older_writes) > 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: Objects would be lost with the region {{ $labels.lost_region }}
+          runbook_url: docs/troubleshooting.md#entangleregionholdsonlycopy
+
       - alert: EntangleJobFaulty
         expr: entangle_job_faulty == 1
         for: 5m

@@ -105,6 +105,21 @@ tests:
               summary: The health of the group eu is unknown
               runbook_url: docs/troubleshooting.md#entanglehealthunknown
 
+  - name: EntangleRegionHoldsOnlyCopy
+    interval: 1m
+    input_series:
+      - { series: 'entangle_region_loss_keeps_older_writes{instance="bad",lost_region="east"}', values: 0+0x90 }
+      - { series: 'entangle_region_loss_keeps_older_writes{instance="bad",lost_region="west"}', values: 1+0x90 }
+      - { series: 'entangle_region_loss_keeps_older_writes{instance="good",lost_region="only"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleRegionHoldsOnlyCopy
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad, lost_region: east }
+            exp_annotations:
+              summary: Objects would be lost with the region east
+              runbook_url: docs/troubleshooting.md#entangleregionholdsonlycopy
+
   - name: EntangleJobFaulty
     interval: 1m
     input_series:

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use node::{HealthState, Node, NodeStatus};
+use node::{HealthState, Node, NodeStatus, RegionLoss};
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
 use s3wire::request::dates;
@@ -50,6 +50,27 @@ pub(super) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorE
                     .encode_family(&[("group", group.name.as_str()), ("kind", kind)])?
                     .encode_gauge(&i64::from(count))?;
             }
+        }
+    }
+    encode_regions(&health.region_losses(), encoder)
+}
+
+/// An unknown answer is -1, so that a rule which asks for 1 notices it.
+fn encode_regions(losses: &[RegionLoss], encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    let questions = [
+        ("region_loss_serves", "1 if the cluster serves without the region, 0 if not, -1 if unknown"),
+        ("region_loss_keeps_writes", "1 if all acknowledged writes survive the region, 0 if not, -1 if unknown"),
+        (
+            "region_loss_keeps_older_writes",
+            "1 if all but the newest writes survive the region, 0 if not, -1 if unknown",
+        ),
+    ];
+    for (at, (name, help)) in questions.into_iter().enumerate() {
+        let mut family = encoder.encode_descriptor(name, help, None, Gauge)?;
+        for loss in losses {
+            // Scrape configurations often set the label `region` themselves.
+            let labels = [("lost_region", loss.region.as_str())];
+            family.encode_family(&labels)?.encode_gauge(&loss.answers()[at].map_or(-1, i64::from))?;
         }
     }
     Ok(())
