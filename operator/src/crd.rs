@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::cluster::MemberRole;
 use k8s_openapi::api::core::v1::{Affinity, LocalObjectReference, ResourceRequirements, Toleration};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -17,6 +18,7 @@ use crate::tenants::crd::{EntangleAccessKey, EntangleBucket, Tenants};
 #[kube(status = "ClusterStatus")]
 #[kube(validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z][a-z0-9-]*$')").message("the name must be at most 40 lower-case letters, digits and hyphens, and start with a letter"))]
 #[kube(printcolumn = r#"{"name":"Members","type":"integer","jsonPath":".status.members"}"#)]
+#[kube(printcolumn = r#"{"name":"Arbiters","type":"integer","jsonPath":".status.arbiters"}"#)]
 #[kube(printcolumn = r#"{"name":"Ready","type":"integer","jsonPath":".status.readyMembers"}"#)]
 #[kube(printcolumn = r#"{"name":"Tolerates","type":"integer","jsonPath":".status.faults"}"#)]
 #[kube(
@@ -37,12 +39,18 @@ use crate::tenants::crd::{EntangleAccessKey, EntangleBucket, Tenants};
 #[x_kube(validation = Rule::new("!has(oldSelf.seal) || oldSelf.seal.key == 'off' || (has(self.seal) && (has(self.keyService) || has(self.seal.recoverySecret)))").message("to unseal, set seal.key to off, and wait for Settled before you remove seal or keyService"))]
 #[x_kube(validation = Rule::new("!has(self.keyService) || self.keyService.service != 'transit' || (has(self.keyService.url) && has(self.keyService.credentialsSecret))").message("the key service transit needs url and credentialsSecret"))]
 #[x_kube(validation = Rule::new("!has(self.keyService) || (self.keyService.service == 'command') == has(self.keyService.command)").message("keyService.command is required for the service command, and only for it"))]
+#[x_kube(validation = Rule::new("!has(self.role) || self.role != 'arbiter' || has(self.join)").message("arbiters need join: the first members of a store must be full members"))]
+#[x_kube(validation = Rule::new("!has(self.role) || self.role != 'arbiter' || self.members <= 2").message("a site of arbiters has at most two members; set members to 1"))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
     /// Voting members in this Kubernetes cluster. A store that has three members never shrinks below three.
     #[serde(default = "three")]
     #[schemars(range(min = 1, max = 9))]
     pub members: u32,
+    /// `full`, or `arbiter` for members that vote but store no large bodies. Without it, new members are full and no role is changed.
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = Rule::new("self in ['full', 'arbiter']").message("role must be full or arbiter"))]
+    pub role: Option<String>,
     /// The region that these members report.
     #[serde(default = "default_region")]
     #[schemars(length(max = 63), pattern(r"^[a-z0-9][a-z0-9-]*$"))]
@@ -112,6 +120,16 @@ pub struct ClusterSpec {
     /// Settings for the members' pods.
     #[serde(default)]
     pub pod: PodSettings,
+}
+
+impl ClusterSpec {
+    pub fn member_role(&self) -> Option<MemberRole> {
+        self.role.as_deref().map(|role| if role == "arbiter" { MemberRole::Arbiter } else { MemberRole::Full })
+    }
+
+    pub fn wants_arbiters(&self) -> bool {
+        self.member_role() == Some(MemberRole::Arbiter)
+    }
 }
 
 #[derive(JsonSchema, Clone, Debug, Deserialize, Serialize)]
@@ -310,6 +328,8 @@ pub struct PodSettings {
 pub struct ClusterStatus {
     /// Members in all regions.
     pub members: u32,
+    /// How many of those members are arbiters.
+    pub arbiters: u32,
     /// Ready pods in this Kubernetes cluster.
     pub ready_members: u32,
     /// Failures that the whole store is configured to tolerate.

@@ -38,6 +38,8 @@ pub enum Error {
     OtherVault(String),
     #[error("the Secret {secret} is an invitation to the group {group}; create the resource with that spec.group")]
     OtherGroup { secret: String, group: String },
+    #[error("arbiters cannot create the group {0}; join with an invitation of a resource that has its full members")]
+    ArbiterFirst(String),
     #[error("the resource is kept while the group {0} holds buckets; run `entangle group drain {0}`")]
     HoldsBuckets(String),
     #[error(

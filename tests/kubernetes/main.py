@@ -68,7 +68,7 @@ SCENARIOS = {
     ),
     "ipv6": ([platforms.ip_families], []),
     "dual": ([platforms.ip_families], []),
-    "simulated": ([machines.spread, machines.drain, machines.second_region], []),
+    "simulated": ([machines.spread, machines.drain, machines.second_region, machines.arbiter], []),
 }
 
 

@@ -42,6 +42,7 @@ pub async fn first_token(site: &Site<'_>, invitation: &Secret) -> Result<Value, 
     let spec = &site.cluster.spec;
     let name = match (&spec.group, secret_text(invitation, GROUP).ok()) {
         (wanted, invited) if *wanted == invited => return Ok(json!(secret_text(invitation, TOKEN)?)),
+        (Some(name), _) if spec.wants_arbiters() => return Err(Error::ArbiterFirst(name.clone())),
         (Some(name), _) => name.clone(),
         (None, invited) => {
             return Err(Error::OtherGroup { secret: invitation.name_any(), group: invited.unwrap_or_default() });

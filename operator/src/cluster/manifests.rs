@@ -6,12 +6,14 @@ use serde_json::{Value, json};
 
 use super::keys::{OWN_VOLUME_MARK, Protection};
 use super::site::{Site, data_owners};
-use crate::crd::Expose;
+use crate::crd::{ClusterSpec, Expose};
 use crate::kubernetes::with_hash;
 use crate::pods::{self, ADMIN_PORT, MESH_PORT, Mount, S3_PORT, Template, variable};
 
 /// The annotation on the claim of a member for which the operator takes the maintenance permit.
 pub const PERMIT_MARK: &str = "entangle.io/permit";
+/// The annotation on the claim of a member that is an arbiter, or is to join as one.
+pub const ARBITER_MARK: &str = "entangle.io/arbiter";
 /// Without it, the cluster autoscaler keeps every node with a pod of an unknown controller. The budget still applies.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const MEMBER_LABEL: &str = "entangle.io/member";
@@ -41,13 +43,17 @@ pub fn claim(site: &Site<'_>, member: &str) -> Value {
     if storage.keys.is_some() {
         claim["metadata"]["annotations"][OWN_VOLUME_MARK] = json!("true");
     }
+    if site.cluster.spec.wants_arbiters() {
+        claim["metadata"]["annotations"][ARBITER_MARK] = json!("true");
+    }
     claim
 }
 
 /// `claims` are the first claims of all members.
 pub fn pod(site: &Site<'_>, member: &str, claims: &[PersistentVolumeClaim]) -> Value {
     let (spec, labels) = (&site.cluster.spec, labels(site));
-    let keys = Protection::new(spec, claims.iter().find(|claim| claim.name_any() == member));
+    let claim = claims.iter().find(|claim| claim.name_any() == member);
+    let (keys, is_arbiter) = (Protection::new(spec, claim), runs_as_arbiter(spec, claim));
     let command: Vec<&str> = ["serve"].into_iter().chain(keys.flags.iter().map(String::as_str)).collect();
     let address = match &spec.expose {
         Some(expose) => expose.address.replace("{member}", member),
@@ -64,6 +70,8 @@ pub fn pod(site: &Site<'_>, member: &str, claims: &[PersistentVolumeClaim]) -> V
         variable("ENTANGLE_STANDALONE", "false"),
     ];
     env.extend(TICKET_VARIABLES.map(from_ticket));
+    env.extend(is_arbiter.then(|| variable("ENTANGLE_ROLE", "arbiter")));
+    let (cpu, memory) = if is_arbiter { ("250m", "512Mi") } else { ("500m", "1Gi") };
     let mut template = Template {
         image: site.image(),
         command: &command,
@@ -71,7 +79,7 @@ pub fn pod(site: &Site<'_>, member: &str, claims: &[PersistentVolumeClaim]) -> V
         settings: &spec.pod,
         platform: &site.platform,
         env,
-        default_resources: json!({ "requests": { "cpu": "500m", "memory": "1Gi" }, "limits": { "memory": "1Gi" } }),
+        default_resources: json!({ "requests": { "cpu": cpu, "memory": memory }, "limits": { "memory": memory } }),
         mounts: vec![Mount::claim("data", member, "/var/lib/entangle")],
     };
     if let Some(disks) = &spec.storage.disks {
@@ -97,6 +105,11 @@ pub fn pod(site: &Site<'_>, member: &str, claims: &[PersistentVolumeClaim]) -> V
     (pod["metadata"]["name"], pod["metadata"]["labels"][MEMBER_LABEL]) = (json!(member), json!(member));
     pod["metadata"]["ownerReferences"] = json!([site.cluster.controller_owner_ref(&())]);
     pod
+}
+
+/// A pod shrinks only after its member has become an arbiter, and grows before it becomes a full member.
+fn runs_as_arbiter(spec: &ClusterSpec, claim: Option<&PersistentVolumeClaim>) -> bool {
+    spec.wants_arbiters() && claim.is_some_and(|claim| claim.annotations().contains_key(ARBITER_MARK))
 }
 
 /// Gives each member a DNS name, also while it is not ready: it needs its peers to become ready.
@@ -146,4 +159,26 @@ pub fn disruption_budget(site: &Site<'_>, min_available: usize) -> Value {
         "metadata": metadata(site, &site.headless_service()),
         "spec": { "minAvailable": min_available, "selector": { "matchLabels": labels(site) } },
     })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::from_value;
+
+    use super::*;
+
+    #[test]
+    fn only_the_pod_of_a_member_that_is_and_stays_an_arbiter_is_small() {
+        let is_small = |role: Option<&str>, mark: &str| {
+            let spec: ClusterSpec = from_value(json!({ "role": role })).unwrap();
+            let claim: PersistentVolumeClaim =
+                from_value(json!({ "metadata": { "annotations": { mark: "true" } } })).unwrap();
+            runs_as_arbiter(&spec, Some(&claim))
+        };
+        assert!(is_small(Some("arbiter"), ARBITER_MARK));
+        assert!(!is_small(Some("arbiter"), PERMIT_MARK));
+        assert!(!is_small(Some("full"), ARBITER_MARK));
+        assert!(!is_small(None, ARBITER_MARK));
+    }
 }

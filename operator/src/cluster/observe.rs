@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::cluster::{Members, Node as ListedNode};
+use api::cluster::{MemberRoles, Members, Node as ListedNode};
 use k8s_openapi::api::core::v1::{self as core, Node, PersistentVolumeClaim, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, ResourceExt as _};
@@ -33,15 +33,17 @@ pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
     let members = ask_members(site, &pods).await;
     let mut seen = Observed {
         desired: site.cluster.spec.members as usize,
+        role: site.cluster.spec.member_role(),
         finalizes_upgrades: site.cluster.spec.finalize_upgrades,
         is_initialised: site.is_initialised,
-        store: members.as_ref().ok().map(|members| store(site, members)),
+        store: members.as_ref().ok().map(|(members, arbiters)| store(site, members, arbiters)),
         is_reconnecting: members.is_ok() && links::are_pending(site, &pods).await?,
         ..Observed::default()
     };
     for (serial, claim) in claims.iter().filter_map(|claim| Some((site.serial(&claim.name_any())?, claim))) {
         let found = seen.members.entry(serial).or_default();
         found.is_marked = claim.annotations().contains_key(manifests::PERMIT_MARK);
+        found.is_arbiter = claim.annotations().contains_key(manifests::ARBITER_MARK);
         found.claim = match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
             _ if claim.metadata.deletion_timestamp.is_some() => Claim::Deleting,
             Some("Lost") => Claim::Failed,
@@ -65,15 +67,17 @@ pub async fn observe(site: &Site<'_>) -> Result<Observation, Error> {
             found.claim = Claim::Failed;
         }
     }
-    Ok(Observation { seen, pods, claims, tickets, members })
+    Ok(Observation { seen, pods, claims, tickets, members: members.map(|(members, _)| members) })
 }
 
 /// Asks after Kubernetes was read, and linearizably, so that a node that is not listed as a member really is none.
-async fn ask_members(site: &Site<'_>, pods: &[core::Pod]) -> Result<Members, Error> {
-    let members = complete(site.ask_members(pods).await?.1)?;
+/// Also returns the arbiters.
+async fn ask_members(site: &Site<'_>, pods: &[core::Pod]) -> Result<(Members, Vec<u32>), Error> {
+    let MemberRoles { listed, arbiters, .. } = site.ask_members(pods).await?.1;
+    let members = complete(listed)?;
     // A new store lists its first node a moment after it starts.
     let is_listed = |member: &u32| members.nodes.iter().any(|node| node.replica == *member);
-    if members.members.iter().all(is_listed) { Ok(members) } else { Err(Error::NoMember) }
+    if members.members.iter().all(is_listed) { Ok((members, arbiters)) } else { Err(Error::NoMember) }
 }
 
 /// Refuses a list without the fields that the planner needs: a former member would look like a node that may be added.
@@ -87,13 +91,15 @@ fn complete(members: Members) -> Result<Members, Error> {
     }
 }
 
-fn store(site: &Site<'_>, members: &Members) -> Store {
+fn store(site: &Site<'_>, members: &Members, arbiters: &[u32]) -> Store {
     let local = |is_meant: &dyn Fn(&ListedNode) -> bool| -> BTreeSet<Serial> {
         members.nodes.iter().filter(|node| is_meant(node)).filter_map(|node| site.serial(&node.name)).collect()
     };
     Store {
         size: members.members.len(),
+        arbiter_count: arbiters.len(),
         members: local(&|node| node.member),
+        arbiters: local(&|node| arbiters.contains(&node.replica)),
         joined: local(&|node| !node.member && node.departed == Some(false)),
         departed: local(&|node| node.departed == Some(true)),
         permit: local(&|node| Some(node.replica) == members.maintenance).pop_first(),

@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use api::cluster::{Maintenance, MemberChange, TokenRequest, TokenRole};
+use api::cluster::{AssignRole, Maintenance, MemberChange, MemberRole, TokenRequest, TokenRole};
 use api::identity::{NewKey, NewRights};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::groups;
-use super::manifests::{self, PERMIT_MARK};
+use super::manifests::{self, ARBITER_MARK, PERMIT_MARK};
 use super::observe::Observation;
 use super::site::{ACCESS_KEY, SECRET_KEY, SHORT, Site, data_owners};
 use crate::error::Error;
@@ -52,6 +52,9 @@ async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(),
         }
         Step::MarkInitialised => site.mark_initialised().await,
         Step::Add(new) => change(site, None, MemberChange::Add(name(new))).await,
+        Step::AddArbiter(new) => assign(site, AssignRole::to_new(name(new), MemberRole::Arbiter)).await,
+        Step::SetRole(serial, role) => assign(site, AssignRole::to_member(name(serial), role)).await,
+        Step::RecordRole(serial, role) => set_mark(site, serial, ARBITER_MARK, role == MemberRole::Arbiter).await,
         Step::Replace { old, new } => change(site, Some(old), MemberChange::Replace(name(old), name(new))).await,
         // The permit may be old. Asking for it again makes the store check the other members, in all regions.
         Step::Remove(old) => {
@@ -67,8 +70,8 @@ async fn perform(site: &Site<'_>, found: &Observation, step: Step) -> Result<(),
             confirmed?;
             delete(site, &found.pods, serial).await
         }
-        Step::Mark(serial) => set_mark(site, serial, Some("true")).await,
-        Step::Unmark(serial) => set_mark(site, serial, None).await,
+        Step::Mark(serial) => set_mark(site, serial, PERMIT_MARK, true).await,
+        Step::Unmark(serial) => set_mark(site, serial, PERMIT_MARK, false).await,
         Step::Upgrade => change(site, None, MemberChange::Upgrade(true)).await,
         Step::TakePermit(serial) => maintain(site, Maintenance::Begin(name(serial))).await,
         Step::ReturnPermit(serial) => maintain(site, Maintenance::End(name(serial))).await,
@@ -93,6 +96,12 @@ pub fn describe(site: &Site<'_>, step: Step) -> (&'static str, String) {
         Step::CreatePod(serial) => ("Creating", format!("Create the pod {}", name(serial))),
         Step::MarkInitialised => ("Creating", "Record that the store exists".to_owned()),
         Step::Add(serial) => ("Growing", format!("Add {} as a member", name(serial))),
+        Step::AddArbiter(serial) => ("Growing", format!("Add {} as an arbiter", name(serial))),
+        Step::SetRole(serial, MemberRole::Arbiter) => ("ChangingRole", format!("Make {} an arbiter", name(serial))),
+        Step::SetRole(serial, _) => ("ChangingRole", format!("Make {} a full member", name(serial))),
+        Step::RecordRole(serial, _) => {
+            ("ChangingRole", format!("Record the role on the volume claim {}", name(serial)))
+        }
         Step::Replace { old, new } => ("Replacing", format!("Replace {} with {}", name(old), name(new))),
         Step::Remove(serial) => ("Shrinking", format!("Remove the member {}", name(serial))),
         Step::Mark(serial) => ("Maintenance", format!("Mark the volume claim {} for maintenance", name(serial))),
@@ -195,13 +204,18 @@ async fn change(site: &Site<'_>, leaving: Option<Serial>, change: MemberChange) 
     Ok(())
 }
 
+async fn assign(site: &Site<'_>, request: AssignRole) -> Result<(), Error> {
+    site.connect_any(None, CHANGE_TIMEOUT).await?.api().assign_role(&request).await?;
+    Ok(())
+}
+
 async fn maintain(site: &Site<'_>, request: Maintenance) -> Result<(), Error> {
     site.connect_any(None, SHORT).await?.api().maintain(&request).await?;
     Ok(())
 }
 
-async fn set_mark(site: &Site<'_>, serial: Serial, mark: Option<&str>) -> Result<(), Error> {
-    let patch = json!({ "metadata": { "annotations": { PERMIT_MARK: mark } } });
+async fn set_mark(site: &Site<'_>, serial: Serial, mark: &str, is_set: bool) -> Result<(), Error> {
+    let patch = json!({ "metadata": { "annotations": { mark: is_set.then_some("true") } } });
     site.namespace.merge::<PersistentVolumeClaim>(&site.member(serial), patch).await
 }
 

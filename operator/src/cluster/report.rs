@@ -16,7 +16,7 @@ use super::{backup, perform};
 use crate::crd::ClusterStatus;
 use crate::error::Error;
 use crate::kubernetes::{condition, secret_text};
-use crate::plan::{self, FLOOR, Step};
+use crate::plan::{self, FLOOR, FULL_FLOOR, Step};
 use crate::pods;
 
 const SPREAD: &str = "SpreadAcrossNodes";
@@ -25,6 +25,7 @@ const CERTIFICATE: &str = "CertificateCoversNames";
 /// Writes everything but the condition `Stalled`.
 pub async fn update(site: &Site<'_>, found: &Observation, step: Step, status: &mut ClusterStatus) -> Result<(), Error> {
     status.ready_members = found.pods.iter().filter(|pod| pods::is_ready(pod)).count() as u32;
+    status.arbiters = found.seen.store.as_ref().map_or(status.arbiters, |store| store.arbiter_count as u32);
     let mut verdicts = vec![match &found.members {
         Ok(members) => {
             (status.members, status.faults, status.cluster_version) =
@@ -40,7 +41,7 @@ pub async fn update(site: &Site<'_>, found: &Observation, step: Step, status: &m
     verdicts.push(match found.seen.store.as_ref().map(|store| plan::target(&found.seen, store)) {
         Some(target) if target > found.seen.desired => {
             let message = format!(
-                "Keeping {target} members here: with fewer than {FLOOR} in all, the store tolerates no failure"
+                "Keeping {target} members here: with fewer than {FLOOR} in all, or {FULL_FLOOR} full members, the store tolerates no failure"
             );
             ("ScalingLimited", true, "QuorumFloor", message)
         }

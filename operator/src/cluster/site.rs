@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use api::cluster::Members;
+use api::cluster::MemberRoles;
 use client::{Client, Credentials, Options};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -167,11 +167,11 @@ impl<'a> Site<'a> {
     }
 
     /// Asks all ready pods at once for the current members, linearizably, and returns the first response.
-    pub async fn ask_members<'p>(&self, pods: &'p [Pod]) -> Result<(&'p Pod, Members), Error> {
+    pub async fn ask_members<'p>(&self, pods: &'p [Pod]) -> Result<(&'p Pod, MemberRoles), Error> {
         let mut asking = FuturesUnordered::new();
         for pod in pods.iter().filter(|pod| pods::is_ready(pod)) {
             let client = self.connect(pod, SHORT).await?;
-            asking.push(async move { (pod, client.api().current_members().await) });
+            asking.push(async move { (pod, client.api().current_member_roles().await) });
         }
         let mut failure = Error::NoMember;
         while let Some((pod, response)) = asking.next().await {

@@ -8,8 +8,12 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::cluster::MemberRole;
+
 /// Members below which a store is not shrunk: with fewer it tolerates no failure.
 pub const FLOOR: usize = 3;
+/// The same for full members: with fewer, large bodies have one copy.
+pub const FULL_FLOOR: usize = 2;
 
 /// Numbers the members of one Kubernetes cluster. The number of a node that has joined is never used again.
 pub type Serial = u32;
@@ -17,6 +21,8 @@ pub type Serial = u32;
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     pub desired: usize,
+    /// `None` leaves the roles of members alone.
+    pub role: Option<MemberRole>,
     pub finalizes_upgrades: bool,
     /// The store has responded at least once. From then on it is never created again.
     pub is_initialised: bool,
@@ -35,6 +41,8 @@ pub struct Resources {
     pub has_ticket: bool,
     /// The claim records that the operator asked for this member's permit. An unmarked permit is an administrator's.
     pub is_marked: bool,
+    /// The claim records the role, so that a pod gets the right size even while the store does not respond.
+    pub is_arbiter: bool,
     pub pod: Option<Pod>,
 }
 
@@ -72,7 +80,10 @@ pub enum PodState {
 pub struct Store {
     /// Members in all regions.
     pub size: usize,
+    /// Arbiters in all regions.
+    pub arbiter_count: usize,
     pub members: BTreeSet<Serial>,
+    pub arbiters: BTreeSet<Serial>,
     /// Nodes that have joined and are not members yet.
     pub joined: BTreeSet<Serial>,
     pub departed: BTreeSet<Serial>,
@@ -92,6 +103,11 @@ pub enum Step {
     CreatePod(Serial),
     MarkInitialised,
     Add(Serial),
+    AddArbiter(Serial),
+    SetRole(Serial, MemberRole),
+    /// Copies the role from the store to the claim.
+    RecordRole(Serial, MemberRole),
+    /// The store gives the new member the role of the old one.
     Replace {
         old: Serial,
         new: Serial,
@@ -128,25 +144,31 @@ pub fn next(seen: &Observed) -> Step {
         None => without_store(seen),
         Some(_) if !seen.is_initialised => Some(Step::MarkInitialised),
         Some(store) => clean_up(seen, store)
+            .or_else(|| record_role(seen, store))
             .or_else(|| restore_pods(seen))
             .or_else(|| return_permit(seen, store))
             .or_else(|| grow(seen, store))
             .or_else(|| shrink(seen, store))
             .or_else(|| restart(seen, store))
+            .or_else(|| change_role(seen, store))
             .or_else(|| finish(seen, store)),
     };
     let step = match step.unwrap_or(Step::Settled) {
         Step::TakePermit(serial) if seen.is_reconnecting && is_ready(seen, serial) => Step::WaitForLinks,
         // A settled store allows an eviction.
         Step::Settled if seen.is_reconnecting => Step::WaitForLinks,
+        Step::SetRole(..) if seen.is_reconnecting => Step::WaitForLinks,
         step => step,
     };
     seen.store.as_ref().and_then(|store| update_marks(seen, store, step)).unwrap_or(step)
 }
 
-/// The local members to have: as desired, unless the store would then fall below [`FLOOR`].
+/// The local members to have: as desired, unless the store would then fall below [`FLOOR`] or [`FULL_FLOOR`].
 pub fn target(seen: &Observed, store: &Store) -> usize {
-    let removable = store.size.saturating_sub(FLOOR);
+    let mut removable = store.size.saturating_sub(FLOOR);
+    if store.members != store.arbiters {
+        removable = removable.min(store.size.saturating_sub(store.arbiter_count + FULL_FLOOR));
+    }
     seen.desired.max(store.members.len().saturating_sub(removable))
 }
 
@@ -239,6 +261,7 @@ fn grow(seen: &Observed, store: &Store) -> Option<Step> {
             _ if !store.joined.contains(&new) && !found.has_ticket => Step::CreateTicket(new),
             _ if !store.joined.contains(&new) || !is_running => Step::WaitFor(new),
             Some(old) => Step::Replace { old, new },
+            None if seen.role == Some(MemberRole::Arbiter) => Step::AddArbiter(new),
             None => Step::Add(new),
         });
     }
@@ -272,6 +295,27 @@ fn restart(seen: &Observed, store: &Store) -> Option<Step> {
     let first = due.max_by_key(|serial| (!is_ready(seen, *serial), *serial))?;
     let wait = store.permit.map(Step::WaitForPermit).or(other_down(seen, store, first).map(Step::WaitFor));
     Some(wait.unwrap_or(Step::TakePermit(first)))
+}
+
+/// Changes one member's role while all local members are ready. Restarts come first, because the change may need a newer image
+/// or a larger pod.
+fn change_role(seen: &Observed, store: &Store) -> Option<Step> {
+    let wanted = seen.role?;
+    let first = store.members.iter().copied().find(|serial| role_of(store, *serial) != wanted)?;
+    let down = store.members.iter().copied().find(|serial| !is_ready(seen, *serial));
+    let wait = store.permit.map(Step::WaitForPermit).or(down.map(Step::WaitFor));
+    Some(wait.unwrap_or(Step::SetRole(first, wanted)))
+}
+
+fn record_role(seen: &Observed, store: &Store) -> Option<Step> {
+    store.members.iter().find_map(|&serial| {
+        let found = seen.members.get(&serial).filter(|found| found.claim == Claim::Present)?;
+        (found.is_arbiter != store.arbiters.contains(&serial)).then(|| Step::RecordRole(serial, role_of(store, serial)))
+    })
+}
+
+fn role_of(store: &Store, serial: Serial) -> MemberRole {
+    if store.arbiters.contains(&serial) { MemberRole::Arbiter } else { MemberRole::Full }
 }
 
 fn finish(seen: &Observed, store: &Store) -> Option<Step> {

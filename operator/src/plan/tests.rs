@@ -19,6 +19,8 @@ struct Site {
 struct World {
     sites: [Site; 2],
     members: BTreeSet<Node>,
+    arbiters: BTreeSet<Node>,
+    role_changes: usize,
     joined: BTreeSet<Node>,
     departed: BTreeSet<Node>,
     /// Members that have not restarted since they were added. They vote before a probe finds them ready.
@@ -63,6 +65,8 @@ impl World {
         let store = responds.then(|| Store {
             size: self.members.len(),
             members: local(&self.members),
+            arbiter_count: self.arbiters.len(),
+            arbiters: local(&self.arbiters),
             joined: local(&self.joined),
             departed: local(&self.departed),
             permit: self.permit.filter(|node| node.0 == site && self.members.contains(node)).map(|node| node.1),
@@ -83,6 +87,7 @@ impl World {
 
     fn leave(&mut self, node: Node) {
         self.members.remove(&node);
+        self.arbiters.remove(&node);
         self.departed.insert(node);
     }
 
@@ -119,8 +124,21 @@ impl World {
             Step::Add(new) if has_quorum && self.joined.remove(&(site, new)) => self.add((site, new)),
             Step::Replace { old, new } if has_quorum && self.joined.remove(&(site, new)) => {
                 self.add((site, new));
+                if self.arbiters.contains(&(site, old)) {
+                    self.arbiters.insert((site, new));
+                }
                 self.leave((site, old));
             }
+            Step::AddArbiter(new) if has_quorum && self.joined.remove(&(site, new)) => {
+                self.add((site, new));
+                self.arbiters.insert((site, new));
+            }
+            Step::SetRole(serial, role) if has_quorum => {
+                self.role_changes += 1;
+                self.arbiters.remove(&(site, serial));
+                self.arbiters.extend((role == MemberRole::Arbiter).then_some((site, serial)));
+            }
+            Step::RecordRole(serial, role) => self.resources((site, serial)).is_arbiter = role == MemberRole::Arbiter,
             Step::Remove(serial) if has_quorum => {
                 assert_eq!(self.permit, Some((site, serial)), "a removal needs the permit");
                 if self.grants((site, serial)) {
@@ -162,7 +180,8 @@ impl World {
             };
             let claim = if found.claim == Claim::Deleting && state.is_none() { Claim::Missing } else { found.claim };
             let pod = found.pod.zip(state).map(|(pod, state)| Pod { state, ..pod });
-            *self.resources(node) = Resources { claim, pod, ..found };
+            *self.resources(node) =
+                Resources { claim, pod, is_arbiter: found.is_arbiter && claim != Claim::Missing, ..found };
         }
         self.sites[site].seen.members.retain(|_, found| *found != Resources::default());
     }
@@ -346,4 +365,42 @@ fn a_store_that_lacks_redundancy_allows_no_eviction() {
     let mut seen = with_permit(false);
     seen.store.iter_mut().for_each(|store| (store.permit, store.lacks_redundancy) = (None, true));
     assert!(!allows_eviction(&seen, Step::Settled));
+}
+
+#[test]
+fn a_site_changes_its_role_and_keeps_it_when_it_grows_or_replaces_a_member() {
+    let mut world = World::default();
+    (world.sites[0].seen.desired, world.sites[1].seen.desired) = (3, 1);
+    world.settle();
+    world.sites[1].seen.role = Some(MemberRole::Arbiter);
+    world.settle();
+    world.apply(Event::Scale(1, 2));
+    world.settle();
+    world.apply(Event::LoseVolume(1, 0));
+    world.settle();
+    assert_eq!(world.arbiters, BTreeSet::from([(1, 2), (1, 3)]));
+    assert_eq!(world.role_changes, 1, "new members were never full members");
+    assert!(world.resources((1, 3)).is_arbiter);
+
+    world.apply(Event::Scale(0, 1));
+    world.sites[1].seen.role = None;
+    world.settle();
+    assert_eq!((world.members.len(), world.arbiters.len()), (FULL_FLOOR + 2, 2));
+
+    world.sites[1].seen.role = Some(MemberRole::Full);
+    world.settle();
+    assert!(world.arbiters.is_empty() && !world.resources((1, 3)).is_arbiter);
+}
+
+#[test]
+fn a_change_of_role_waits_for_restarts_maintenance_and_failed_members() {
+    let mut seen = Observed { role: Some(MemberRole::Arbiter), ..with_permit(true) };
+    assert_eq!(next(&seen), Step::Restart(3));
+    seen.members.values_mut().filter_map(|found| found.pod.as_mut()).for_each(|pod| pod.is_outdated = false);
+    seen.members.entry(3).or_default().is_marked = false;
+    assert_eq!(next(&seen), Step::WaitForPermit(3));
+    seen.store.iter_mut().for_each(|store| store.permit = None);
+    assert_eq!(next(&seen), Step::SetRole(1, MemberRole::Arbiter));
+    seen.members.entry(2).or_default().pod = Some(Pod { state: PodState::Running, is_outdated: false });
+    assert_eq!(next(&seen), Step::WaitFor(2));
 }

@@ -6,6 +6,7 @@ from steps import (
     CORE,
     because,
     change,
+    claims,
     create,
     expect_refusal,
     pods,
@@ -64,3 +65,29 @@ def second_region(_):
     wait("two resources share one store of five", lambda: settled(5, "west") and settled(5))
     wait("the budget allows no eviction", lambda: allowed_evictions() == 0)
     expect_refusal(lambda: evict(pods("store")[0]), "disruption budget")
+
+
+def arbiter(_: object) -> None:
+    def has(arbiters: int, memory: str) -> bool:
+        limits = [pod["spec"]["containers"][0]["resources"]["limits"]["memory"] for pod in pods("third")]
+        return bool(settled(6, "third")) and call("GET", f"{CLUSTERS}/third")["status"]["arbiters"] == arbiters and limits == [memory]
+
+    before = {pod["metadata"]["uid"] for pod in pods("store")}
+    spec = {"members": 1, "role": "arbiter", "region": "us-east-2", "join": {"name": "store-invite-third"}}
+    expect_refusal(lambda: create(CLUSTERS, "third", {"members": 1, "role": "arbiter"}), "arbiters need join")
+    expect_refusal(lambda: create(CLUSTERS, "third", spec | {"members": 3}), "at most two members")
+    expect_refusal(lambda: create(CLUSTERS, "third", spec | {"role": "witness"}), "role must be")
+    change(invitations=["west", "third"])
+    secret("store-invite-third")
+    create(CLUSTERS, "third", spec)
+    wait("an arbiter joins", lambda: has(1, "512Mi"))
+    old = claims("third")[0]["metadata"]["name"]
+    call("DELETE", f"{CORE}/persistentvolumeclaims/{old}")
+    wait("an arbiter replaces it", lambda: has(1, "512Mi") and old not in [pod["metadata"]["name"] for pod in pods("third")])
+    events = call("GET", "/apis/events.k8s.io/v1/namespaces/default/events")["items"]
+    assert not any(event["reason"] == "ChangingRole" for event in events), "an arbiter began as a full member"
+    change("third", role="full")
+    wait("it becomes a full member", lambda: has(0, "1Gi"))
+    change("third", role="arbiter")
+    wait("it becomes an arbiter again", lambda: has(1, "512Mi"))
+    assert before == {pod["metadata"]["uid"] for pod in pods("store")}, "a member of another site restarted"
