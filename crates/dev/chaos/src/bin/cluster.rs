@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chaos::cluster::{BlockUdp, Code, Defect, Gaps, Options, Unfounded, Watching};
-use chaos::cluster::{attach, beside, has_hooks, lose_shards, measure, run, three_groups, watch};
+use chaos::cluster::{BlockUdp, Code, Defect, Gaps, Layout, Options, Unfounded, Watching};
+use chaos::cluster::{attach, beside, has_hooks, lose_shards, lose_sites, measure, run, three_groups, watch};
 use chaos::start;
 use clap::Parser;
 
@@ -87,6 +87,11 @@ struct Arguments {
     /// With --groups: imitate a defect. The run then succeeds only if the right check notices it.
     #[arg(long, requires = "groups")]
     defect: Option<Defect>,
+    /// Instead of the usual faults: run two data centres and an arbiter, cut off each site, and destroy and rebuild a centre.
+    #[arg(long, value_name = "LAYOUT")]
+    #[arg(conflicts_with_all = ["nodes", "gaps", "watch", "beside", "attach", "groups"])]
+    #[arg(conflicts_with_all = ["gateway", "without", "only", "code", "raft"])]
+    sites: Option<Layout>,
     /// Instead of faults: run this program beside the clients, as `tests/vaults/run.sh` does.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
@@ -176,11 +181,16 @@ fn main() -> anyhow::Result<ExitCode> {
     if arguments.groups {
         return groups(&runtime, &options, arguments.defect, folder);
     }
-    println!("cluster: {} nodes, {} s, seed {seed}", options.nodes, arguments.seconds);
-    let ended = match arguments.beside {
-        Some(program) => runtime.block_on(beside(&options, program, &mut |line| println!("{line}"))),
-        None if options.disks > 0 => runtime.block_on(lose_shards(&options, &mut |line| println!("{line}"))),
-        None => runtime.block_on(run(&options, &mut |line| println!("{line}"))),
+    let ended = if let Some(layout) = arguments.sites {
+        println!("cluster: two data centres and an arbiter, seed {seed}");
+        runtime.block_on(lose_sites(&options, layout, &mut |line| println!("{line}")))
+    } else {
+        println!("cluster: {} nodes, {} s, seed {seed}", options.nodes, arguments.seconds);
+        match arguments.beside {
+            Some(program) => runtime.block_on(beside(&options, program, &mut |line| println!("{line}"))),
+            None if options.disks > 0 => runtime.block_on(lose_shards(&options, &mut |line| println!("{line}"))),
+            None => runtime.block_on(run(&options, &mut |line| println!("{line}"))),
+        }
     };
     let violations = match ended {
         Ok(summary) => {

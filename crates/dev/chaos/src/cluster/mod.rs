@@ -17,6 +17,7 @@ mod history;
 mod plan;
 mod rolling;
 mod settle;
+mod sites;
 mod summary;
 mod watch;
 mod worker;
@@ -44,6 +45,7 @@ pub use coded::lose_shards;
 pub use gaps::{Gaps, measure};
 pub use groups::{Defect, GroupsReport, three_groups};
 pub use rolling::{Rolling, roll};
+pub use sites::{Layout, lose_sites};
 pub use summary::Summary;
 pub use watch::{Watched, Watching, watch};
 

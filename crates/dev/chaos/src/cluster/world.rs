@@ -1,5 +1,6 @@
 //! The cluster under test, and what is done to it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,6 +54,14 @@ pub(super) struct World {
 impl World {
     /// Founds a cluster, and lets nodes join until it is complete.
     pub(super) async fn found(options: &Options) -> anyhow::Result<Self> {
+        Self::found_with(options, BTreeMap::new()).await
+    }
+
+    /// Like [`Self::found`], with variables for every node.
+    pub(super) async fn found_with(
+        options: &Options,
+        environment: BTreeMap<&'static str, String>,
+    ) -> anyhow::Result<Self> {
         let network = Network::new(options.seed, options.way, options.blocks_udp);
         let mut random = Random::new(options.seed ^ 0x776f_726c_6400);
         let make = Make {
@@ -63,6 +72,7 @@ impl World {
             clock_offset_s: 0,
             flags: if options.code.is_some() { &CODED_FLAGS } else { &[] },
             disks: options.disks,
+            environment,
             ..Make::default()
         };
         let mut first = new_node(&make, &network, 1, &mut random).await?;
@@ -121,6 +131,17 @@ impl World {
             self.nodes.push(node);
         }
         Ok(())
+    }
+
+    /// Adds a place with a node that does not run yet.
+    pub(super) async fn add_place(&mut self) -> anyhow::Result<usize> {
+        self.nodes.push(new_node(&self.make, &self.network, self.next, &mut self.random).await?);
+        self.next += 1;
+        Ok(self.nodes.len() - 1)
+    }
+
+    pub(super) fn node(&mut self, place: usize) -> &mut Node {
+        &mut self.nodes[place]
     }
 
     /// Clients of all places.
@@ -314,8 +335,13 @@ impl World {
         }
     }
 
+    /// Restores all links.
+    pub(super) fn heal(&self) {
+        self.network.heal();
+    }
+
     /// Cuts these places from all others.
-    fn part(&self, side: &[usize]) {
+    pub(super) fn part(&self, side: &[usize]) {
         for place in side {
             for other in self.others(*place).filter(|other| !side.contains(other)) {
                 self.cut(&[(*place, other), (other, *place)]);
