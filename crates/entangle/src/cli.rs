@@ -36,9 +36,9 @@ pub(crate) use backup::{BackupArgs, BucketRestoreArgs, DrillArgs, GroupRepositor
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
 pub(crate) use cluster::{
-    ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs, ClusterReplaceArgs,
-    ClusterRescueArgs, ClusterRevokeArgs, ClusterSalvageArgs, ClusterStrictArgs, ClusterTokenArgs, ClusterZoneArgs,
-    MaintenanceCommand,
+    ClusterAddArgs, ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs,
+    ClusterReplaceArgs, ClusterRescueArgs, ClusterRevokeArgs, ClusterRoleArgs, ClusterSalvageArgs, ClusterStrictArgs,
+    ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
 };
 pub(crate) use disks::{DiskArgs, DiskCommand};
 pub(crate) use erase::EraseArgs;

@@ -19,14 +19,15 @@ pub(crate) struct Candidates {
 
 impl Candidates {
     /// The available members that pass `is_reader` may hold leases. `reads` ranks them. With `has_homes`, every available
-    /// member may be the home.
+    /// full member may be the home.
     pub(crate) fn new(network: &Network, reads: &[f64], is_reader: impl Fn(usize) -> bool, has_homes: bool) -> Self {
-        let up = || (0..network.size()).filter(|member| network.members[*member].is_available());
-        let mut readers: Vec<usize> = up().filter(|it| network.members[*it].may_hold && is_reader(*it)).collect();
+        let up = (0..network.size()).filter(|member| network.members[*member].is_available());
+        let mut readers: Vec<usize> = up.filter(|it| network.members[*it].may_hold && is_reader(*it)).collect();
         readers.sort_by(|a, b| reads[*b].total_cmp(&reads[*a]));
+        let homes = (0..network.size()).filter(|it| has_homes && network.members[*it].may_be_home());
         Self {
             holders: readers.iter().take(HOLDERS_MAX).fold(0, |mask, member| mask | 1 << member),
-            homes: [None].into_iter().chain(up().filter(|_| has_homes).map(Some)).collect(),
+            homes: [None].into_iter().chain(homes.map(Some)).collect(),
         }
     }
 

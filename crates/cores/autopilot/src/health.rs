@@ -99,6 +99,7 @@ impl Health {
             is_slow: record.is_slow,
             pauses_leases: record.report.as_ref().is_some_and(|report| report.responses.is_some()),
             is_up: record.report.is_some(),
+            is_arbiter: record.report.as_ref().is_some_and(|report| report.is_arbiter == Some(true)),
             may_hold: record.report.as_ref().is_some_and(|report| report.may_hold),
             failures_per_hour: Member::HEALTHY.failures_per_hour + record.failures * 3600.0 / FAILURE_ROUNDS,
         };

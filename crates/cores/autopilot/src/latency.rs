@@ -104,6 +104,9 @@ pub struct Member {
     /// Whether it pauses a lease that only delays writes, as members do from cluster version 8 on.
     #[serde(default)]
     pub pauses_leases: bool,
+    /// Whether it is an arbiter, which cannot be a home.
+    #[serde(default)]
+    pub is_arbiter: bool,
 }
 
 impl Member {
@@ -115,11 +118,16 @@ impl Member {
         delay_ms: 0.0,
         is_slow: false,
         pauses_leases: false,
+        is_arbiter: false,
     };
 
     /// Whether writes can wait for it: in a quorum, as a holder or as a home.
     pub(crate) fn is_available(&self) -> bool {
         self.is_up && !self.is_slow
+    }
+
+    pub(crate) fn may_be_home(&self) -> bool {
+        self.is_available() && !self.is_arbiter
     }
 }
 

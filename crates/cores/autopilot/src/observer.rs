@@ -61,6 +61,9 @@ pub struct Report {
     /// How each member responds, including itself. From cluster version 8 on.
     #[n(5)]
     pub responses: Option<Vec<Response>>,
+    /// `Some(true)` from an arbiter, which cannot be a home. From cluster version 8 on.
+    #[n(6)]
+    pub is_arbiter: Option<bool>,
 }
 
 /// How long a member takes to respond durably, as one member has measured it.

@@ -14,6 +14,7 @@ pub(crate) struct Node {
     pub(crate) follower: Follower,
     pub(crate) is_up: bool,
     pub(crate) may_hold: bool,
+    pub(crate) is_arbiter: Option<bool>,
     /// What all members measure of it.
     pub(crate) delay_ms: u32,
     pub(crate) is_slow: bool,
@@ -49,6 +50,7 @@ impl Cluster {
             follower: Follower::default(),
             is_up: true,
             may_hold: true,
+            is_arbiter: None,
             delay_ms: 2,
             is_slow: false,
             accuses: false,
@@ -116,6 +118,7 @@ impl Cluster {
                     responses: self.has_pauses.then(|| responses.iter().map(view).collect()),
                     round_trips_us: members.iter().zip(round_trips_ms).map(|(to, ms)| (*to, ms * 1000)).collect(),
                     may_hold: node.may_hold,
+                    is_arbiter: node.is_arbiter,
                     plan: plan.is_none().then(|| node.follower.plan().clone()),
                     ..node.observer.take(self.rounds * 1_000_000_000, node.follower.plan())
                 };

@@ -167,6 +167,16 @@ fn rarely_read_data_is_leased_soon_after_it_was_loaded() {
 }
 
 #[test]
+fn a_member_that_becomes_an_arbiter_is_no_longer_a_home() {
+    let mut cluster = Cluster::three();
+    for is_arbiter in [false, true] {
+        cluster.nodes[0].is_arbiter = Some(is_arbiter);
+        cluster.run(60, |cluster| (1..=3).for_each(|member| cluster.request(member, Access::Write, "hot/", 3, 150)));
+        assert_eq!(cluster.plan().iter().any(|placed| placed.ends_with("@1")), !is_arbiter);
+    }
+}
+
+#[test]
 fn contended_keys_get_a_home_and_keep_it() {
     let mut cluster = Cluster::three();
     cluster.run(60, |cluster| (1..=3).for_each(|member| cluster.request(member, Access::Write, "hot/", 3, 150)));

@@ -1,5 +1,5 @@
 //! Decides which leases this replica holds now: those of the zones that name it, less the paused ones, and none while it is
-//! slow. Only latency depends on this.
+//! slow or an arbiter. Only latency depends on this.
 
 use dace::SlowMutant;
 use types::command::{Holders, PutZone};
@@ -126,7 +126,7 @@ impl Holder {
                 zones[planned.index].holders = Holders::Nobody;
             }
         }
-        let holding = if self.is_retired || self.is_slow {
+        let holding = if self.is_retired || self.is_slow || context.membership.is_arbiter(context.replica) {
             Holding::Nothing
         } else if context.membership.logic >= catalog::LOGIC_WITH_RANGE_SETS {
             Holding::Combined(context.replica)

@@ -23,11 +23,13 @@ pub(crate) enum ClusterCommand {
     /// List the nodes and show which are members
     Nodes(ClusterNodesArgs),
     /// Make a node that has joined a member
-    Add(ClusterChangeArgs),
+    Add(ClusterAddArgs),
     /// Remove a member. Unless it is lost, keep it running until this returns
     Remove(ClusterChangeArgs),
     /// Replace a member, running or lost, with a node that has joined
     Replace(ClusterReplaceArgs),
+    /// Make a member an arbiter or a full member
+    Role(ClusterRoleArgs),
     /// List the key ranges (zones) that have read leases or a home
     Zones(ClusterNodesArgs),
     /// Set the read lease holders or the home of a key range (zone)
@@ -132,7 +134,7 @@ pub(crate) struct ClusterNodesArgs {
     pub(crate) remote: RemoteArgs,
 }
 
-/// `entangle cluster add` and `remove`
+/// `entangle cluster remove`
 #[derive(Args, Debug)]
 pub(crate) struct ClusterChangeArgs {
     /// Name or replica number of the node
@@ -141,6 +143,36 @@ pub(crate) struct ClusterChangeArgs {
     #[arg(long)]
     pub(crate) force: bool,
     /// A member that stays
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle cluster add`
+#[derive(Args, Debug)]
+pub(crate) struct ClusterAddArgs {
+    /// Name or replica number of the node
+    pub(crate) node: String,
+    /// An arbiter votes, but holds no large bodies, leases or homes
+    #[arg(long, value_parser = ["full", "arbiter"], default_value = "full")]
+    pub(crate) role: String,
+    /// Continue even if some large objects cannot be given enough copies
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle cluster role`
+#[derive(Args, Debug)]
+pub(crate) struct ClusterRoleArgs {
+    /// Name or replica number of the member
+    pub(crate) node: String,
+    /// An arbiter votes, but holds no large bodies, leases or homes
+    #[arg(value_parser = ["full", "arbiter"])]
+    pub(crate) role: String,
+    /// Continue even if large objects would have fewer copies, or lie in one region
+    #[arg(long)]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -108,6 +108,9 @@ pub(crate) struct ServeArgs {
     /// see flags, so prefer the file or ENTANGLE_JOIN
     #[arg(long, value_name = "TOKEN", help_heading = CLUSTER)]
     join: Option<String>,
+    /// Role of a node that joins with a member token: `full` or `arbiter`; ignored once it is a member [default: full]
+    #[arg(long, help_heading = CLUSTER)]
+    role: Option<String>,
     /// Create a cluster with this node as its first member, unless it belongs to one. Needs --mesh or --mesh-advertise
     /// [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = CLUSTER)]
@@ -304,6 +307,7 @@ impl ServeArgs {
             ("region", &self.region),
             ("name", &self.name),
             ("join", &self.join),
+            ("role", &self.role),
             ("bootstrap", &self.bootstrap),
             ("standalone", &self.standalone),
             ("buckets", &buckets),

@@ -24,6 +24,9 @@ pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> 
             Ok(token.role() == Role::Member || requests_membership()?)
         }
         None if is_in_cluster => requests_membership(),
+        None if settings.role == node::MemberRole::Arbiter && (settings.bootstrap || settings.standalone) => {
+            Err(Failure::usage("the first node of a cluster cannot be an arbiter; give --join, or leave out --role"))
+        }
         None if settings.bootstrap => bootstrap(settings).await.map(|()| false),
         None if settings.standalone => Ok(false),
         None => Err(Failure::new(

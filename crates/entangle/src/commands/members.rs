@@ -1,11 +1,14 @@
-//! `entangle cluster nodes`, `add`, `remove`, `replace`, `faults` and `upgrade`
+//! `entangle cluster nodes`, `add`, `remove`, `replace`, `role`, `faults` and `upgrade`
 
 use std::time::Duration;
 
-use api::cluster::{ChangeMembers, MemberChange, Members, Node};
+use api::cluster::{AssignRole, ChangeMembers, MemberChange, MemberRole, MemberRoles, Members, Node};
 use client::Parsed;
 
-use crate::cli::{ClusterChangeArgs, ClusterFaultsArgs, ClusterNodesArgs, ClusterReplaceArgs, RemoteArgs};
+use crate::cli::{
+    ClusterAddArgs, ClusterChangeArgs, ClusterFaultsArgs, ClusterNodesArgs, ClusterReplaceArgs, ClusterRoleArgs,
+    RemoteArgs,
+};
 use crate::console::{Console, Report, Style, columns};
 use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
@@ -21,16 +24,33 @@ pub(super) async fn run_nodes(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    Ok(report(Remote::open(&args.remote, environment)?.request(|api| api.members()).await?, console.style))
+    Ok(report(Remote::open(&args.remote, environment)?.request(|api| api.member_roles()).await?, console.style))
 }
 
 pub(super) async fn run_add(
-    args: &ClusterChangeArgs,
+    args: &ClusterAddArgs,
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
+    if args.role == "arbiter" {
+        let mut request = AssignRole::to_new(args.node.clone(), MemberRole::Arbiter);
+        request.force = args.force;
+        return assign_role(&args.remote, &request, console, environment).await;
+    }
+    // Releases before 0.5.0 refuse a request with a role.
     let request = ChangeMembers { change: MemberChange::Add(args.node.clone()), force: args.force };
     change(&args.remote, &request, console, environment).await
+}
+
+pub(super) async fn run_role(
+    args: &ClusterRoleArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let role = if args.role == "arbiter" { MemberRole::Arbiter } else { MemberRole::Full };
+    let mut request = AssignRole::to_member(args.node.clone(), role);
+    request.force = args.force;
+    assign_role(&args.remote, &request, console, environment).await
 }
 
 pub(super) async fn run_remove(
@@ -88,9 +108,9 @@ async fn upgrade(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let members = Remote::open(args, environment)?.request(|api| api.members()).await?;
-    let version = members.logic;
-    let is_current = version >= members.logic_max.unwrap_or(0).max(catalog::LOGIC_VERSION);
+    let members = Remote::open(args, environment)?.request(|api| api.member_roles()).await?;
+    let version = members.listed.logic;
+    let is_current = version >= members.listed.logic_max.unwrap_or(0).max(catalog::LOGIC_VERSION);
     let mut upgraded = if was_raised {
         report(members, console.style)
     } else if is_current {
@@ -123,7 +143,23 @@ async fn change(
 ) -> anyhow::Result<Report> {
     let has_transfer = matches!(request.change, MemberChange::Add(_) | MemberChange::Replace(..));
     let remote = Remote::open_for(args, environment, if has_transfer { TRANSFER_TIMEOUT } else { CHANGE_PATIENCE })?;
-    let members = remote.client.api().change_members(request).await.map_err(|error| match error {
+    let members = remote.client.api().change_members(request).await.map_err(|error| failure(&remote, &error))?;
+    Ok(report(Parsed::from_json(members.into_json())?, console.style))
+}
+
+async fn assign_role(
+    args: &RemoteArgs,
+    request: &AssignRole,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let remote = Remote::open_for(args, environment, TRANSFER_TIMEOUT)?;
+    let members = remote.client.api().assign_role(request).await.map_err(|error| failure(&remote, &error))?;
+    Ok(report(members, console.style))
+}
+
+fn failure(remote: &Remote, error: &client::Error) -> Failure {
+    match error {
         // The node may have proposed the change before the connection broke.
         client::Error::TimedOut { .. } | client::Error::Http { .. } => Failure::new(
             Exit::Unavailable,
@@ -131,23 +167,23 @@ async fn change(
                 "{error}; the change may still take effect, so check `entangle cluster nodes` before you try again"
             ),
         ),
-        error => remote.failure(&error),
-    })?;
-    Ok(report(members, console.style))
+        error => remote.failure(error),
+    }
 }
 
-fn report(members: Parsed<Members>, style: Style) -> Report {
-    let text = describe(&members, style);
+fn report(members: Parsed<MemberRoles>, style: Style) -> Report {
+    let text = describe(&members.listed, &members.arbiters, style);
     Report::done(members.into_json(), text)
 }
 
-fn describe(members: &Members, style: Style) -> String {
+fn describe(members: &Members, arbiters: &[u32], style: Style) -> String {
     let row = |node: &Node| {
         let is_absent = members.health.as_ref().is_some_and(|health| health.unreachable.contains(&node.replica));
+        let role = if arbiters.contains(&node.replica) { "arbiter" } else { "member" };
         let state = if is_absent {
-            style.bad("member, unreachable")
+            style.bad(&format!("{role}, unreachable"))
         } else if node.member {
-            style.good("member")
+            style.good(role)
         } else {
             style.dim("not a member")
         };

@@ -90,6 +90,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Upgrade(args)) => members::run_upgrade(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Zones(args)) => zones::run_zones(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Zone(args)) => zones::run_zone(&args, console, environment).await,
+        Command::Cluster(ClusterCommand::Role(args)) => members::run_role(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Faults(args)) => members::run_faults(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Release(args)) => release::run(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Rescue(args)) => rescue::run(args, console).await,

@@ -170,6 +170,7 @@ fn announce(console: Console, settings: &Settings, server: &Server, root_key: &R
 fn waits(console: Console, settings: &Settings, server: &Server, endpoint: &str) -> String {
     let style = console.style;
     let replica = server.node().replica().0;
+    let role = if settings.role == node::MemberRole::Arbiter { " --role arbiter" } else { "" };
     let mesh = server.mesh().map(|(listen, _)| listen.to_string()).unwrap_or_default();
     let rows = [
         ("S3", format!("{endpoint}, once it is a member")),
@@ -179,7 +180,7 @@ fn waits(console: Console, settings: &Settings, server: &Server, endpoint: &str)
     ];
     format!(
         "{} It is replica {replica}, and not a member yet.\n\n{}\nTo add it, run this at a member:\n\n  \
-         entangle cluster add {replica}\n\nLater starts need no token.",
+         entangle cluster add {replica}{role}\n\nLater starts need no token.",
         style.bold("This node has joined its cluster."),
         columns(style, &rows)
     )

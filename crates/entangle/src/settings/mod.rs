@@ -56,6 +56,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("region", "region", "ENTANGLE_REGION", "us-east-1"),
     setting("name", "name", "ENTANGLE_NAME", ""),
     setting("join", "join", "ENTANGLE_JOIN", ""),
+    setting("role", "role", "ENTANGLE_ROLE", "full"),
     setting("bootstrap", "bootstrap", "ENTANGLE_BOOTSTRAP", "false"),
     setting("standalone", "standalone", "ENTANGLE_STANDALONE", "true"),
     setting("buckets", "bucket", "ENTANGLE_BUCKETS", ""),
@@ -176,6 +177,8 @@ pub(crate) struct Settings {
     pub(crate) name: Option<String>,
     /// The join token, or `@` and the file that holds it.
     pub(crate) join: Option<Sourced>,
+    /// The role with which the node asks to become a member.
+    pub(crate) role: node::MemberRole,
     /// Create a cluster if the node belongs to none.
     pub(crate) bootstrap: bool,
     /// Whether the node may run without a cluster.
@@ -263,6 +266,7 @@ impl Settings {
             region_given: !matches!(layers.find("region").origin, Origin::Default(_)),
             name: layers.optional("name").map(|found| found.text),
             join: layers.optional("join"),
+            role: parse::role(&layers.find("role"))?,
             bootstrap: parse::boolean(&layers.find("bootstrap"))?,
             standalone: parse::boolean(&layers.find("standalone"))?,
             buckets: buckets::parse(&layers.find("buckets"))?,

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
-use node::Engine;
+use node::{Engine, MemberRole};
 use types::ReplicaId;
 
 use super::Sourced;
@@ -62,6 +62,14 @@ pub(super) fn engine(found: &Sourced, leader: Option<&Sourced>) -> Result<Engine
         }
         ("raft", leader) => Ok(Engine::Raft { leader: leader.map(number).transpose()? }),
         _ => Err(refuse(found, "neither dace nor raft; use one of them")),
+    }
+}
+
+pub(super) fn role(found: &Sourced) -> Result<MemberRole, Failure> {
+    match found.text.as_str() {
+        "full" => Ok(MemberRole::Full),
+        "arbiter" => Ok(MemberRole::Arbiter),
+        _ => Err(refuse(found, "neither full nor arbiter; use one of them")),
     }
 }
 

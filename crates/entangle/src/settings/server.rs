@@ -15,6 +15,7 @@ impl Settings {
             routing: self.routing,
             qkd: self.qkd.clone(),
             requests_membership: false,
+            role: self.role,
         };
         ServerConfig {
             node: node_config(self),

@@ -157,6 +157,35 @@ async fn nodes_become_members_and_one_is_replaced() {
     assert_eq!(read_at(&place, &fourth, "dog").await, b"a dog");
 }
 
+#[tokio::test]
+async fn a_node_joins_as_an_arbiter_and_roles_change_online() {
+    let place = Place::new();
+    let first = founded(&place);
+    let _second = join_as_member(&place, "second", &["--keys", "data-keys"]);
+    let token = place.run(&["cluster", "token", "--member", "--data", "data"]);
+    let mesh = free_address();
+    let arguments = ["--data", "third", "--name", "third", "--mesh", &mesh, "--role", "arbiter"];
+    let third = Serving::start(&place, &arguments, &[("ENTANGLE_JOIN", token.out.trim_end())]);
+    let run =
+        |command: &[&str]| place.run(&[command, &["--endpoint", third.endpoint(), "--keys", "data-keys"]].concat());
+    let status = blocking(|| run(&["status", "--json"]).succeeded()).json();
+    assert_eq!(status["status"]["arbiters"], Value::from(vec![3]));
+    assert_eq!(status["status"]["epoch"], 3, "it was never a full member");
+
+    let (client, large) = (third.client_with(&place, "data-keys"), vec![7; 300_000]);
+    client.create_bucket("photos").await.unwrap();
+    eventually(async || client.put_object("photos", "large", large.clone()).await).await;
+    let refused = run(&["cluster", "role", "second", "arbiter", "--force"]);
+    assert!(refused.sentence().contains("only one full member"), "{refused:?}");
+
+    let arbiters = |wanted: &[&str]| change(&place, &first, wanted).matches("  arbiter, ").count();
+    assert_eq!(arbiters(&["role", "third", "full"]), 0);
+    assert_eq!(arbiters(&["role", "first", "arbiter"]), 1);
+    let fourth = join(&place, "fourth", "data");
+    assert_eq!(arbiters(&["add", "fourth", "--role", "arbiter"]), 2);
+    assert_eq!(read_at(&place, &fourth, "large").await, large);
+}
+
 /// Starts a node that becomes a member by itself, and waits until `entangle status` with `flags` succeeds there.
 fn join_as_member(place: &Place, data: &str, flags: &[&str]) -> Serving {
     let token = place.run(&["cluster", "token", "--member", "--data", "data"]);

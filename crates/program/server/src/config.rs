@@ -53,6 +53,8 @@ pub struct MeshConfig {
     pub qkd: QkdConfig,
     /// Whether a node that has joined asks to become a member, instead of waiting to be added.
     pub requests_membership: bool,
+    /// The role that it asks for.
+    pub role: node::MemberRole,
 }
 
 impl MeshConfig {

@@ -97,7 +97,8 @@ impl Server {
         if let Some(links) = links {
             links.serve_gateways(node.clone(), ports.forwarded());
             if config.mesh.requests_membership {
-                tasks.spawn(node.run_job("first-membership", cluster::request_membership));
+                let role = config.mesh.role;
+                tasks.spawn(node.run_job("first-membership", move |node| cluster::request_membership(node, role)));
             }
         }
         let root_key = root_key::provide(node, &keys, config.root_key, &mut tasks).await?;

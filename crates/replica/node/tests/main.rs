@@ -8,6 +8,7 @@ mod filled;
 
 // Tests.
 mod admission;
+mod arbiters;
 mod autopilot;
 mod backup;
 mod batches;

@@ -75,6 +75,8 @@ pub(crate) struct NativeStatus {
     slow: SlowMembers,
     #[serde(flatten)]
     regions: RegionLosses,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    arbiters: Vec<u32>,
 }
 
 impl NativeStatus {
@@ -84,6 +86,7 @@ impl NativeStatus {
         slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
         let mut regions = RegionLosses::default();
         regions.region_losses.extend(node.health().cluster.region_losses().into_iter().map(documents::region_loss));
-        Self { status, slow, regions }
+        let arbiters = node.membership().arbiters.iter().map(|member| member.0).collect();
+        Self { status, slow, regions, arbiters }
     }
 }

@@ -157,7 +157,7 @@ impl Learner {
         let (network, members) = (&delays.network, &delays.network.members);
         let candidates = self.candidates(network, record, current);
         let is_available = members_of(current.holders).all(|it| members[it].is_available() && members[it].may_hold)
-            && current.home.is_none_or(|home| members[home].is_available());
+            && current.home.is_none_or(|home| members[home].may_be_home());
         let reason = match (is_available, candidates.restrict(current) == current) {
             (false, _) => DecisionReason::Unavailable,
             (true, false) => DecisionReason::Idle,

@@ -166,8 +166,9 @@ impl<W, R> Driver<W, R> {
         if membership.epoch <= self.context.membership.epoch {
             return;
         }
-        // The form of the leases depends on the cluster version.
+        // The form of the leases depends on the cluster version, and an arbiter holds none.
         self.zones_changed |= membership.logic != self.context.membership.logic;
+        self.zones_changed |= membership.arbiters != self.context.membership.arbiters;
         self.context.membership = membership.clone();
         // A replica that was alone must stop reading without a quorum before the new epoch can acknowledge a write.
         self.readiness.recount(&self.context, &self.peers);

@@ -6,6 +6,7 @@ use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use mesh::links::Clock;
 use mesh::links::identity::{self, Authority, Identity, JoinKey, Role, Token};
+use node::MemberRole;
 use node::keys::{open_node_key, write_cluster_key};
 use node::kms::seal::Mode;
 use types::GroupId;
@@ -85,10 +86,10 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
 }
 
 /// Asks the members to add this node, until they have, or until the member whose name it has turns out to be running.
-pub(crate) async fn request_membership(node: node::Node) {
+pub(crate) async fn request_membership(node: node::Node, role: MemberRole) {
     let mut logged = String::new();
     while !node.membership().has(node.replica()) {
-        match node.request_membership().await {
+        match node.request_membership(role).await {
             // A later request would evict that member during its next restart.
             Err(node::OperateError::NamesakeRunning(reason)) => {
                 tracing::warn!(%reason, "this node no longer asks to become a member; stop it, or run `entangle cluster replace`");
@@ -102,6 +103,9 @@ pub(crate) async fn request_membership(node: node::Node) {
         }
         node.job_waits(&logged);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    if role == MemberRole::Arbiter && !node.membership().is_arbiter(node.replica()) {
+        tracing::warn!("this node is a full member despite --role arbiter; `entangle cluster role` changes that");
     }
 }
 

@@ -128,6 +128,7 @@ impl Acceptor {
             drained: self.requests.is_drained(),
             rescued: self.node.config().data.join(node::stopped::RESCUED).exists(),
             slow: self.node.is_slow_member(),
+            arbiter: self.node.membership().is_arbiter(self.node.replica()),
         }
     }
 

@@ -44,6 +44,9 @@ struct Heartbeat {
     /// The member responds much more slowly than the others of its group.
     #[serde(default)]
     slow: bool,
+    /// The member is an arbiter.
+    #[serde(default)]
+    arbiter: bool,
 }
 
 impl Heartbeat {

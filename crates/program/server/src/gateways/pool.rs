@@ -309,18 +309,23 @@ impl MemberPool {
         Some(nearest.swap_remove(index))
     }
 
-    /// The ready members outside `tried` that are about as near as the nearest of them. Slow members count only if all are slow.
+    /// The ready members outside `tried` that are about as near as the nearest of them. Slow members count only if all are slow,
+    /// and arbiters only if no full member is as healthy.
     fn nearest(&self, tried: &[u32]) -> Vec<Arc<Connection>> {
         let links = self.links.lock();
         let usable = links.values().filter(|(_, heartbeat)| heartbeat.ready && !tried.contains(&heartbeat.replica));
-        let ranked = usable.map(|(member, _)| (member, (member.is_slow(), member.link.round_trip())));
+        let ranked =
+            usable.map(|(member, heartbeat)| (member, (member.is_slow(), heartbeat.arbiter, member.link.round_trip())));
         best_ranked(ranked.collect()).map(Arc::clone).collect()
     }
 }
 
-/// The members within [`NEAR_MARGIN`] of the best. A rank is whether the member is slow, and then its round trip.
-fn best_ranked<T>(members: Vec<(T, (bool, Duration))>) -> impl Iterator<Item = T> {
-    let limit = members.iter().map(|(_, (is_slow, round_trip))| (*is_slow, *round_trip + NEAR_MARGIN)).min();
+/// The members within [`NEAR_MARGIN`] of the best. A rank is whether the member is slow, whether it is an arbiter, and then its round trip.
+fn best_ranked<T>(members: Vec<(T, (bool, bool, Duration))>) -> impl Iterator<Item = T> {
+    let limit = members
+        .iter()
+        .map(|(_, (is_slow, is_arbiter, round_trip))| (*is_slow, *is_arbiter, *round_trip + NEAR_MARGIN))
+        .min();
     members.into_iter().filter(move |(_, rank)| Some(*rank) <= limit).map(|(member, _)| member)
 }
 
@@ -352,10 +357,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_near_arbiter_is_chosen_only_without_a_healthy_full_member() {
+        for (is_slow, expected) in [(false, "full"), (true, "arbiter")] {
+            let ranked =
+                vec![("arbiter", (false, true, Duration::ZERO)), ("full", (is_slow, false, Duration::from_millis(80)))];
+            assert_eq!(best_ranked(ranked).collect::<Vec<_>>(), [expected]);
+        }
+    }
+
+    #[test]
     fn a_slow_member_is_chosen_only_if_all_are_slow() {
         let chosen = |slow: &[u32]| -> Vec<u32> {
             let members = [(1, 1), (2, 4), (3, 200)];
-            let ranked = members.map(|(member, ms)| (member, (slow.contains(&member), Duration::from_millis(ms))));
+            let ranked =
+                members.map(|(member, ms)| (member, (slow.contains(&member), false, Duration::from_millis(ms))));
             best_ranked(ranked.to_vec()).collect()
         };
         assert_eq!(chosen(&[]), [1, 2]);

@@ -9,7 +9,7 @@ use catalog::query;
 use catalog::rows::NodeRow;
 use dace::Membership;
 use tokio::sync::watch;
-use types::command::{AdmitNode, PutNode, PutZone};
+use types::command::{AdmitNode, Holders, PutNode, PutZone};
 use types::state::ReadError;
 use types::{Op, Outcome, ReplicaId};
 
@@ -131,6 +131,12 @@ impl Node {
         let (has, needed) = (self.group().cluster.logic(), catalog::LOGIC_WITH_ZONES);
         if has < needed {
             return Err(ChangeError::Unready { has, needed });
+        }
+        let is_named = |member: &ReplicaId| {
+            zone.home == Some(*member) || (zone.holders != Holders::Everyone && zone.holders.has(*member))
+        };
+        if let Some(arbiter) = self.membership().arbiters.iter().copied().find(is_named) {
+            return Err(ChangeError::Arbiter(arbiter));
         }
         Ok(self.group().writes.execute(principal, Op::PutZone(zone)).await?)
     }

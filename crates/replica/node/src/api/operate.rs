@@ -13,7 +13,7 @@ use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
 use crate::error::{ChangeError, WriteError};
-use crate::group::reconfig::{self, Change};
+use crate::group::reconfig::{self, Change, MemberRole};
 use crate::jobs::health::guards;
 use crate::jobs::health::permit::{self, StopRefusal};
 use crate::net::requests::{Raw, Request, decode};
@@ -112,10 +112,14 @@ impl Node {
 
     /// Asks the nearest member to make this node a member.
     #[boxed]
-    pub async fn request_membership(&self) -> Result<(), OperateError> {
+    pub async fn request_membership(&self, role: MemberRole) -> Result<(), OperateError> {
+        let request = match role {
+            MemberRole::Full => Request::promote(),
+            MemberRole::Arbiter => Request::promote_arbiter(),
+        };
         let mut reason = "no member is reachable".to_owned();
         for link in self.group().links.nearest_first() {
-            match Request::promote().send_untimed(link.as_ref()).await {
+            match request.send_untimed(link.as_ref()).await {
                 Ok(Raw(response)) if response.is_empty() => return Ok(()),
                 Ok(Raw(response)) => match decode(&response) {
                     Ok(old) => return Err(OperateError::NamesakeRunning(ChangeError::Running(old).to_string())),

@@ -12,7 +12,7 @@ use crate::export::{ExportError, Exports};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
 use crate::group::reconfig::bodies::{HoldError, hold_all};
-use crate::group::reconfig::{drain, secure, succession};
+use crate::group::reconfig::{MemberRole, drain, secure, succession};
 use crate::group::repair::peers;
 use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
@@ -97,10 +97,8 @@ pub(super) async fn serve(
             respond(reply, group.transfer.learner.learn(is_member).await)
         }
         Request::Handover(epoch, reply) => respond(reply, Raw(group.ledger.handover(epoch).unwrap_or_default().into())),
-        Request::Promote(_) => match Box::pin(succession::promote(group, peer)).await {
-            Err(ChangeError::Running(old)) => encode(&old),
-            promoted => promoted.map(|()| Bytes::new())?,
-        },
+        Request::Promote(_) => promote(group, peer, MemberRole::Full).await?,
+        Request::PromoteArbiter(_) => promote(group, peer, MemberRole::Arbiter).await?,
         Request::Drain(is_leaving, reply) => {
             // A node that has only joined must not be able to take members out of service.
             let is_from_member = group.members.current().has(peer);
@@ -134,4 +132,11 @@ pub(super) async fn serve(
         Request::Propose(command, reply) => respond(reply, group.writes.serve_forwarded(&command).await),
         repair => Box::pin(peers::serve(group, repair)).await?,
     })
+}
+
+async fn promote(group: &Group, node: ReplicaId, role: MemberRole) -> Result<Bytes, ChangeError> {
+    match Box::pin(succession::promote(group, node, role)).await {
+        Err(ChangeError::Running(old)) => Ok(encode(&old)),
+        promoted => promoted.map(|()| Bytes::new()),
+    }
 }

@@ -177,9 +177,11 @@ impl Blobs {
         read.ok_or_else(|| failure.unwrap_or_else(|| VaultError::Missing("the chunk".to_owned())))
     }
 
-    /// The cache gives way long before writes are refused.
+    /// The cache gives way long before writes are refused. An arbiter keeps no large bodies, so it caches none.
     pub(crate) fn has_room_to_cache(&self) -> bool {
-        self.host.space.free() > self.host.space.reserve().saturating_mul(2).saturating_add(16 * CHUNK_LEN as u64)
+        !self.membership.borrow().is_arbiter(self.replica)
+            && self.host.space.free()
+                > self.host.space.reserve().saturating_mul(2).saturating_add(16 * CHUNK_LEN as u64)
     }
 
     /// A whole chunk, bypassing the cache.

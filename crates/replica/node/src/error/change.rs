@@ -47,6 +47,15 @@ pub enum ChangeError {
          run `entangle cluster role NODE full`"
     )]
     OneHolder,
+    /// A key range names an arbiter.
+    #[error("node {0} is an arbiter, which can neither hold a lease nor be a home; name only full members")]
+    Arbiter(ReplicaId),
+    /// A node that asks to be an arbiter would inherit the role of a full member.
+    #[error(
+        "member {0} has the same name and is a full member: start this node without `--role arbiter`, or run \
+         `entangle cluster role {0} arbiter`"
+    )]
+    FullNamesake(ReplicaId),
     /// The Raft engine may elect any member as its leader.
     #[error("the Raft engine does not support arbiters")]
     ArbiterWithRaft,

@@ -141,6 +141,10 @@ impl Autopilot {
         self.may_hold.store(false, Relaxed);
     }
 
+    fn may_hold(&self) -> bool {
+        self.may_hold.load(Relaxed) && !self.members.current().is_arbiter(self.replica)
+    }
+
     /// Follows a plan. Returns false, and ignores it, unless its sender is the pilot as far as this member knows.
     pub(crate) fn follow(&self, from: ReplicaId, plan: Option<Plan>) -> bool {
         let is_pilot = self.pilot_id() == Some(from);
@@ -179,7 +183,8 @@ impl Autopilot {
         Some(Report {
             responses: has_responses.then(|| membership.members.iter().map(response).collect()),
             round_trips_us: membership.members.iter().filter_map(round_trip).collect(),
-            may_hold: self.may_hold.load(Relaxed),
+            may_hold: self.may_hold(),
+            is_arbiter: membership.is_arbiter(self.replica).then_some(true),
             plan: wants_plan.then_some(plan),
             ..counted
         })
@@ -220,7 +225,7 @@ impl Autopilot {
         AutopilotStatus {
             mode: self.mode().name(),
             pilot: self.pilot_id().map(|pilot| pilot.0),
-            may_hold_leases: self.may_hold.load(Relaxed),
+            may_hold_leases: self.may_hold(),
             leases_held: self.leases.held_zones(self.replica, now_ns).len(),
             placements,
             model: Some(hex::encode(autopilot::learner_hash())),

@@ -33,13 +33,21 @@ impl Duty {
         self.holder() == Some(self.own) && self.readiness.check().is_ok()
     }
 
-    /// The fittest member that is not suspected; among equals, the one with the lowest number.
+    /// The member of the best [`rank`] that is not suspected; among equals, the one with the lowest number.
     pub(crate) fn holder(&self) -> Option<ReplicaId> {
         let membership = self.members.current();
         let is_up = |member: &ReplicaId| *member == self.own || !self.members.is_suspected(*member);
         // Older builds always choose the first member, so no other member would take its jobs.
-        let rank = |member: &ReplicaId| (membership.logic >= LOGIC_WITH_FITNESS).then(|| self.fitness_of(*member));
-        membership.members.iter().copied().filter(is_up).min_by_key(rank)
+        let rank_of = |member: &ReplicaId| {
+            (membership.logic >= LOGIC_WITH_FITNESS)
+                .then(|| rank(self.fitness_of(*member), membership.is_arbiter(*member)))
+        };
+        membership.members.iter().copied().filter(is_up).min_by_key(rank_of)
+    }
+
+    /// Whether this member is on duty while all members are healthy.
+    pub(crate) fn is_first_choice(&self) -> bool {
+        self.members.current().holders().first() == Some(&self.own)
     }
 
     pub(crate) fn fitness_of(&self, member: ReplicaId) -> Fitness {
@@ -51,5 +59,22 @@ impl Duty {
 
     pub(crate) fn publish(&self, reported: BTreeMap<ReplicaId, Fitness>) {
         self.reported.store(Arc::new(reported));
+    }
+}
+
+/// Lower is better. Jobs move bodies and need memory, so an arbiter ranks behind every full member that can run them, however slowly.
+fn rank(fitness: Fitness, is_arbiter: bool) -> (Fitness, bool, Fitness) {
+    (fitness.max(Fitness::Slow), is_arbiter, fitness)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_arbiter_is_on_duty_only_if_no_full_member_can_work() {
+        assert!(rank(Fitness::Ready, false) < rank(Fitness::Slow, false));
+        assert!(rank(Fitness::Slow, false) < rank(Fitness::Ready, true));
+        assert!(rank(Fitness::Ready, true) < rank(Fitness::DiskFull, false));
     }
 }

@@ -74,9 +74,9 @@ pub(super) async fn sweep(group: &Group, inherited: Vec<String>) -> Result<Left,
     let health = &group.blobs.health;
     let vaults = group.blobs.vaults()?;
     let is_listed = health.garbage.lock().is_listed;
-    // The first member lists even off duty. Otherwise each member could sweep while another is on duty, and an erasure would
+    // The first full member lists even off duty. Otherwise each member could sweep while another is on duty, and an erasure would
     // become final without any listing.
-    let is_first = group.members.current().members.first() == Some(&group.identity.replica);
+    let is_first = group.duty.is_first_choice();
     let lists_all = !is_listed && (is_first || group.duty.is_mine()) && group.state.read(|rows| has_erasures(rows))?;
     if let Some(failure) = vaults.own().find_map(|vault| vault.outage()).filter(|_| lists_all) {
         return Err(failure.into());

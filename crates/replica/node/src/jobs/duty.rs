@@ -46,10 +46,10 @@ pub(super) fn spawn(group: &Arc<Group>) {
     });
 }
 
-/// Asks the members in order, up to the first that is ready. In a healthy group that is one request.
+/// Asks the members in order, arbiters last, up to the first that is ready. In a healthy group that is one request.
 async fn collect(group: &Group) -> BTreeMap<ReplicaId, Fitness> {
     let (membership, mut reported) = (group.members.current(), BTreeMap::new());
-    for &member in &membership.members {
+    for member in [membership.holders(), membership.arbiters.clone()].concat() {
         let Some(fitness) = ask(group, member, membership.logic).await else { continue };
         reported.insert(member, fitness);
         if fitness == Fitness::Ready {

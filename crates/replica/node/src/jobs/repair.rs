@@ -128,7 +128,7 @@ impl Job for Passes {
             (self.known, self.off_duty_at) = (None, Instant::now());
             return Ok(if self.disk_passes_left > 0 { Next::NotDue } else { Next::OffDuty });
         }
-        let stands_in = group.members.current().members.first() != Some(&group.identity.replica);
+        let stands_in = !group.duty.is_first_choice();
         let has_vaults = group.blobs.vaults().is_ok_and(|vaults| !vaults.handles.is_empty());
         if stands_in && has_vaults && self.off_duty_at.elapsed() < TAKE_OVER_AFTER.min(storage.repair_after) {
             return Ok(Next::NotDue);

@@ -114,6 +114,8 @@ requests! {
     60 Promote = promote() -> Raw, SHORT;
     /// Whether the peer is about to be removed. The response is whether it has drained. From cluster version 6 on.
     61 Drain = drain(0 is_leaving: bool) -> bool, SHORT;
+    /// Like [`Request::Promote`], as an arbiter. From cluster version 8 on.
+    62 PromoteArbiter = promote_arbiter() -> Raw, SHORT;
     /// The stage of a key rotation that the peer has applied, if any.
     45 Rotation = rotation() -> Option<Rotation>, SHORT;
     /// When all access keys were last used, or the one that this command added. From cluster version 6 on.

@@ -141,6 +141,9 @@ impl Collector for NodeCollector {
         gauge("writes_queued", "Writes that wait for admission", None, status.counters.queued_writes)?;
         gauge("epoch", "The newest epoch that is known", None, u64::from(status.epoch))?;
         gauge("members", "Members of the newest epoch", None, status.members.len() as u64)?;
+        let membership = self.0.membership();
+        gauge("arbiters", "Members that are arbiters", None, membership.arbiters.len() as u64)?;
+        gauge("arbiter", "1 if this node is an arbiter", None, u64::from(membership.is_arbiter(self.0.replica())))?;
         gauge("ledger_entries", "Entries in the newest signed checkpoint", None, status.ledger.size)?;
         gauge("ledger_cut_milliseconds", "Checkpoint cut, unix milliseconds", None, status.ledger.cut_ms)?;
         let cosigning = status.witnesses.iter().filter(|witness| witness.size > 0 && witness.trouble.is_none()).count();

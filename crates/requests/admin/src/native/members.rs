@@ -1,7 +1,7 @@
 //! Lists and changes the members of the cluster.
 
 use access::RequestContext;
-use api::cluster::{ChangeMembers, MemberChange, Members, Node as ListedNode};
+use api::cluster::{AssignRole, ChangeMembers, MemberChange, MemberRole, MemberRoles, Members, Node as ListedNode};
 use http::StatusCode;
 use node::{Change, ChangeError, WriteError};
 use s3s::{Body, S3Response, S3Result, s3_error};
@@ -32,23 +32,27 @@ impl NativeRoutes {
             .collect();
         let members = membership.members.iter().map(|member| member.0).collect();
         let (epoch, faults, logic) = (membership.epoch.0, membership.f, membership.logic);
-        json(
-            StatusCode::OK,
-            &Members {
-                epoch,
-                faults,
-                logic,
-                logic_max: Some(catalog::LOGIC_VERSION),
-                maintenance,
-                members,
-                nodes,
-                health: Some(documents::health(node.health())),
-            },
-        )
+        let listed = Members {
+            epoch,
+            faults,
+            logic,
+            logic_max: Some(catalog::LOGIC_VERSION),
+            maintenance,
+            members,
+            nodes,
+            health: Some(documents::health(node.health())),
+        };
+        json(StatusCode::OK, &MemberRoles::new(listed, membership.arbiters.iter().map(|member| member.0).collect()))
     }
 
     pub(super) async fn change_members(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
-        let ChangeMembers { change, force } = document(context, ("membership change", SMALL_DOCUMENT_LEN_MAX))?;
+        let expected = ("membership change", SMALL_DOCUMENT_LEN_MAX);
+        let has_role = document::<serde_json::Value>(context, expected)?.get("role").is_some();
+        if has_role {
+            let request: AssignRole = document(context, expected)?;
+            return self.apply_change(self.role_change(&request)?, request.force).await;
+        }
+        let ChangeMembers { change, force } = document(context, expected)?;
         let change = match change {
             MemberChange::Add(node) => Change::Add(self.node_named(&node)?),
             MemberChange::Remove(node) => Change::Remove(self.node_named(&node)?),
@@ -57,6 +61,19 @@ impl NativeRoutes {
             MemberChange::Upgrade(true) => Change::Upgrade,
             MemberChange::Upgrade(false) => return self.list_members(),
         };
+        self.apply_change(change, force).await
+    }
+
+    fn role_change(&self, request: &AssignRole) -> S3Result<Change> {
+        let role = if request.role == MemberRole::Arbiter { node::MemberRole::Arbiter } else { node::MemberRole::Full };
+        match (&request.add, &request.member) {
+            (Some(node), None) => Ok(Change::add_as(self.node_named(node)?, role)),
+            (None, Some(member)) => Ok(Change::SetRole(self.node_named(member)?, role)),
+            _ => Err(s3_error!(InvalidArgument, "A `role` needs exactly one of `add` and `member`.")),
+        }
+    }
+
+    async fn apply_change(&self, change: Change, force: bool) -> S3Result<S3Response<Body>> {
         let node = &self.node;
         let changed = if force { node.force_change(change).await } else { node.change(change).await };
         // A request ID means nothing here, so the advice for a write that has timed out does not apply.
@@ -105,6 +122,7 @@ pub(super) fn refused(reason: &ChangeError) -> s3s::S3Error {
         }
         ChangeError::Refused(reason) => error::write(reason),
         ChangeError::Read(reason) => error::read(reason),
+        ChangeError::Arbiter(_) => s3_error!(InvalidArgument, "{}", error::sentence(&reason.to_string())),
         ChangeError::Unsecured(_) => {
             error::custom("CopiesMissing", StatusCode::CONFLICT, error::sentence(&reason.to_string()))
         }

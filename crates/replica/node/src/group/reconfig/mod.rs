@@ -50,6 +50,17 @@ pub enum Change {
     Upgrade,
 }
 
+impl Change {
+    /// The change that makes `node` a member with `role`.
+    #[must_use]
+    pub fn add_as(node: ReplicaId, role: MemberRole) -> Self {
+        match role {
+            MemberRole::Full => Self::Add(node),
+            MemberRole::Arbiter => Self::AddArbiter(node),
+        }
+    }
+}
+
 /// How long to wait for a member that did not respond to become suspected, before asking it again.
 const SUSPECTED_WITHIN: Duration = Duration::from_secs(5);
 /// How long it is tried to have enough members hold all bodies.

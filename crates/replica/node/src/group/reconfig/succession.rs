@@ -5,7 +5,7 @@ use std::time::Duration;
 use types::ReplicaId;
 use types::state::ReadError;
 
-use super::{Change, change, learner};
+use super::{Change, MemberRole, change, learner};
 use crate::error::{ChangeError, WriteError};
 use crate::group::handle::Group;
 use crate::net::requests::Request;
@@ -13,13 +13,19 @@ use crate::net::requests::Request;
 /// How long a node with a link may take to show that it runs, beyond two round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Makes a joined node a member at its own request: in place of the member whose name it has, or else in addition.
-pub(crate) async fn promote(group: &Group, node: ReplicaId) -> Result<(), ChangeError> {
-    let Some(old) = predecessor(group, node)? else { return change(group, Change::Add(node), false).await.map(drop) };
+/// Makes a joined node a member at its own request: in the place and role of the member whose name it has, or else in
+/// addition, with `role`.
+pub(crate) async fn promote(group: &Group, node: ReplicaId, role: MemberRole) -> Result<(), ChangeError> {
+    let Some(old) = predecessor(group, node)? else {
+        return change(group, Change::add_as(node, role), false).await.map(drop);
+    };
     if old > node {
         return Err(WriteError::NotReady(format!("member {old} has the same name and joined later")).into());
     }
     check_down(group, old).await?;
+    if role == MemberRole::Arbiter && group.members.current().is_holder(old) {
+        return Err(ChangeError::FullNamesake(old));
+    }
     // The snapshot may take minutes, in which a member that was only restarting comes back.
     learner::await_learned(&group.host, &group.links, node).await?;
     check_down(group, old).await?;

@@ -35,7 +35,7 @@ const HOME_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Writes {
-    /// The home of what a command writes, if that is another member which can be reached and is not slow.
+    /// The home of what a command writes, if that is another full member which can be reached and is not slow.
     ///
     /// While this member is slow, the nearest healthy one is the home of all other keys. The proposals of a slow coordinator would
     /// hold back the cuts, listings and conflicting writes of every member.
@@ -43,7 +43,7 @@ impl Writes {
         let (bucket, key) = command.op.first_key()?;
         let is_usable = |home: &ReplicaId| {
             *home != self.identity.replica
-                && self.members.current().has(*home)
+                && self.members.current().is_holder(*home)
                 && !self.members.is_suspected(*home)
                 && !self.blobs.is_slow(*home)
         };
