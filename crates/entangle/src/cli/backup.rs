@@ -146,7 +146,7 @@ pub(crate) struct RestoreArgs {
     /// Address at which other nodes reach it
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700", requires = "key_file")]
     pub(crate) mesh: String,
-    /// Restore only the metadata here. The cluster reads large objects from the repository, and fetches them once it has N members
+    /// Restore only the metadata here. The cluster reads large objects from the repository, and fetches them once it has N full members
     #[arg(long, value_name = "N", requires = "key_file", conflicts_with = "list", value_parser = clap::value_parser!(u32).range(1..=MEMBERS_MAX as i64))]
     pub(crate) members: Option<u32>,
     /// Continue even if the bodies of some objects are missing or damaged; they are listed

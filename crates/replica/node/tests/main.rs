@@ -35,6 +35,7 @@ mod mesh;
 mod node;
 #[cfg(feature = "raft")]
 mod raft;
+mod recovery_with_arbiters;
 mod repository;
 mod rescue;
 mod retries;

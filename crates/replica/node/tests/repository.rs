@@ -73,6 +73,12 @@ pub(crate) async fn take(repository: &Repository, node: &Node, verify: bool) -> 
     .await
 }
 
+pub(crate) async fn supply_spares(repository: &Repository, node: &Node) -> u64 {
+    repository::supply_spares(repository, &Balancer::of(&[node], async {}), tempfile::tempfile().unwrap())
+        .await
+        .unwrap()
+}
+
 pub(crate) fn wanted(root: &Path, name: &str) -> Restore {
     Restore {
         disks: Vec::new(),

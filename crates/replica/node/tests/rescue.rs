@@ -49,7 +49,7 @@ fn group_of(folder: &Path, founders: u32, replica: u32) -> GroupConfig {
     GroupConfig { cluster: cluster::cluster(), replica: ReplicaId(replica), members, faults: 1 }
 }
 
-fn start(folder: &Path, founders: u32, replica: u32) -> Node {
+pub(crate) fn start(folder: &Path, founders: u32, replica: u32) -> Node {
     let mut config = NodeConfig::new(folder.join("new"));
     config.reserve_len = 0;
     config.group = Some(group_of(folder, founders, replica));

@@ -79,6 +79,7 @@ pub(super) fn report(group: &Group) -> Value {
         "reason": pulse.reason,
         "disk_free": pulse.disk_free,
         "disk_reserve": pulse.disk_reserve,
+        "disks_free_for_moves": pulse.disks_free_for_moves,
         "disk_states": pulse.disk_states,
         "disks": pulse.disks,
         "disk_losses": pulse.disk_losses,
@@ -99,6 +100,7 @@ async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
     let mut report = if member == group.identity.replica { report(group) } else { pulse::ask(group, member).await? };
     // The released type of this document cannot gain a field. Clients find the faults of jobs in health and in the route `jobs`.
     let fields = report.as_object_mut()?;
+    fields.remove("disks_free_for_moves");
     fields.remove("job_faults");
     fields.remove("kms_faults");
     fields.remove("seal");

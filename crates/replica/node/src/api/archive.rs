@@ -60,11 +60,13 @@ impl ArchiveStatus {
 impl RestoreStatus {
     pub(super) fn of(group: &Group, vaults: &Vaults, report: Option<&Report>) -> Option<Self> {
         let (backup, report) = (vaults.backup.as_ref()?, report.filter(|report| report.checked_ms > 0));
-        let lacking = (backup.source.members as usize).saturating_sub(group.members.current().members.len());
+        let membership = group.members.current();
+        let lacking = (backup.source.members as usize).saturating_sub(membership.holders().len());
+        let member = if membership.arbiters.is_empty() { "member" } else { "full member" };
         let waits_for = match backup.trouble() {
             Some(trouble) => Some(format!("the repository, which fails here: {trouble}")),
-            None if lacking == 1 => Some("1 more member".to_owned()),
-            None if lacking > 0 => Some(format!("{lacking} more members")),
+            None if lacking == 1 => Some(format!("1 more {member}")),
+            None if lacking > 0 => Some(format!("{lacking} more {member}s")),
             None if vaults.is_restored && !vaults.handles.is_empty() => {
                 Some("`entangle cluster release`, to write to vaults".to_owned())
             }

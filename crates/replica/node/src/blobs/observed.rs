@@ -68,6 +68,8 @@ pub(crate) struct Pulse {
     pub(crate) reason: Option<String>,
     pub(crate) disk_free: u64,
     pub(crate) disk_reserve: u64,
+    /// The bytes that moves may still store on its disks for bodies. Absent without such disks, and before release 0.5.0.
+    pub(crate) disks_free_for_moves: Option<u64>,
     /// The state of each disk that is not online, by path.
     pub(crate) disk_states: BTreeMap<String, String>,
     /// This and the following are absent before release 0.4.0.

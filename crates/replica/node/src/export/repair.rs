@@ -1,6 +1,9 @@
 //! The node's side of `entangle scrub --from`: says what has no good copy, and takes copies from a backup.
 
+use std::time::Duration;
+
 use bodies::chunk::WireChunk;
+use bytes::Bytes;
 use ledger::tree::leaf_hash;
 use parking_lot::Mutex;
 use store::log::LogRow;
@@ -9,6 +12,9 @@ use types::limits::CHUNK_LEN;
 use super::protocol::{Needs, Spare};
 use super::sessions::ExportError;
 use crate::group::handle::Group;
+use crate::net::requests::Request;
+
+const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn needs(group: &Group, chunks: Vec<WireChunk>) -> Needs {
     let needs = group.blobs.health.metadata.lock().needs.clone();
@@ -45,8 +51,7 @@ impl Supplier {
                 }
                 Spare::Chunk(chunk, offset, piece) => {
                     if let Some(bytes) = self.assemble(chunk, offset as usize, &piece)? {
-                        let stored = group.blobs.rewrite_chunk(chunk, bytes.into()).await;
-                        stored.map_err(|error| ExportError::Unavailable(error.to_string()))?;
+                        Box::pin(store_chunk(group, chunk, bytes.into())).await?;
                     }
                 }
             }
@@ -72,4 +77,22 @@ impl Supplier {
             Err(ExportError::Damaged("a chunk does not match its digest".to_owned()))
         }
     }
+}
+
+/// Stores one copy, which the next scrub spreads. An arbiter passes the chunk to the nearest full member that takes it.
+async fn store_chunk(group: &Group, chunk: WireChunk, bytes: Bytes) -> Result<(), ExportError> {
+    let membership = group.members.current();
+    if !membership.is_arbiter(group.identity.replica) {
+        let stored = group.blobs.rewrite_chunk(chunk, bytes).await;
+        return stored.map(drop).map_err(|error| ExportError::Unavailable(error.to_string()));
+    }
+    let Some(_permit) = group.blobs.permit_rewrite(chunk).await? else { return Ok(()) };
+    let (push, mut reason) = (Request::push(chunk, bytes), "none is reachable".to_owned());
+    for link in group.links.links_to(&membership.holders()) {
+        match push.send(link.as_ref(), PUSH_TIMEOUT).await {
+            Ok(_) => return Ok(()),
+            Err(error) => reason = error.to_string(),
+        }
+    }
+    Err(ExportError::Unavailable(format!("no full member has stored a chunk: {reason}")))
 }

@@ -1,11 +1,12 @@
 //! Fetches the large bodies of a restored cluster from the backup repository, once the cluster has its members.
 //!
-//! Each member takes a share of the placement IDs, and stores those bodies where their buckets' rules say. The repair passes of
+//! Each full member takes a share of the placement IDs, and stores those bodies where their buckets' rules say. The repair passes of
 //! the member on duty count what is left, and that member ends the restore.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use dace::Membership;
 use parking_lot::Mutex;
 use types::storage::ConfigureStorage;
 use types::{Op, Outcome, ReplicaId};
@@ -34,7 +35,12 @@ fn backup_of(group: &Group) -> Option<Arc<Backup>> {
 }
 
 async fn fetch(group: AtWork) -> Step {
-    let Some((first, last)) = backup_of(&group).and_then(|backup| share(&group, &backup)) else {
+    let own = backup_of(&group).and_then(|backup| {
+        share(&group.members.current(), group.identity.replica, backup.source.members, |member| {
+            group.links.is_up(member)
+        })
+    });
+    let Some((first, last)) = own else {
         return Ok(Next::Done);
     };
     let (findings, began) = (Mutex::new(Findings::default()), Instant::now());
@@ -47,15 +53,14 @@ async fn fetch(group: AtWork) -> Step {
     }
 }
 
-/// The first bytes of the IDs that this member fetches. Members that are down have no share.
-fn share(group: &Group, backup: &Backup) -> Option<(u8, u8)> {
-    let (membership, own) = (group.members.current(), group.identity.replica);
+/// The first bytes of the IDs that this member fetches. Arbiters and members that are down have no share.
+fn share(membership: &Membership, own: ReplicaId, awaited: u32, is_up: impl Fn(ReplicaId) -> bool) -> Option<(u8, u8)> {
+    let holders = membership.holders();
     // With fewer members, a code would be stored as full copies, for which they may have no space.
-    if membership.members.len() < backup.source.members as usize {
+    if holders.len() < awaited as usize {
         return None;
     }
-    let up: Vec<&ReplicaId> =
-        membership.members.iter().filter(|member| **member == own || group.links.is_up(**member)).collect();
+    let up: Vec<&ReplicaId> = holders.iter().filter(|member| **member == own || is_up(**member)).collect();
     let rank = up.iter().position(|member| **member == own)?;
     u8::try_from(rank * 256 / up.len()).ok().zip(u8::try_from((rank + 1) * 256 / up.len() - 1).ok())
 }
@@ -101,4 +106,19 @@ fn is_complete(group: &Group) -> bool {
         let lacking = report.restoring.unwrap_or(0) + report.under_replicated + report.unavailable + report.lost;
         report.checked_ms > 0 && Some(report.generation) == generation && lacking == 0
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_arbiter_neither_counts_nor_fetches() {
+        let (all, arbiters) = ([1, 2, 3].map(ReplicaId), vec![ReplicaId(2)]);
+        let membership =
+            Membership { epoch: types::Epoch(1), members: all.to_vec(), f: 1, logic: 8, entry: None, arbiters };
+        let shares = |awaited| all.map(|own| share(&membership, own, awaited, |_| true));
+        assert_eq!(shares(2), [Some((0, 127)), None, Some((128, 255))]);
+        assert_eq!(shares(3), [None; 3]);
+    }
 }

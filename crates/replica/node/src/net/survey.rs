@@ -13,7 +13,7 @@ pub struct Survey {
     /// Its health, apart from KMS keys.
     #[n(0)]
     pub health: GroupVerdict,
-    /// The bytes that moves may still store on all its members together.
+    /// The bytes that moves may still store on all its full members together.
     #[n(1)]
     pub free_len: u64,
     /// Whether it can acknowledge witnessed writes.

@@ -244,10 +244,12 @@ fn fill(
         return Err(RescueError::DamagedEntries);
     }
     let gathered = bodies::gather(&recovered.state, source, &rescue.also, target, report)?;
+    let is_arbiter = recovered.membership.is_arbiter(recovered.group.replica);
     drop(recovered);
     if let Some(first) = gathered.missing.first().filter(|_| !rescue.without_bodies) {
         let outage = |outage: &String| format!("; {outage}, and its present path can be named with --also");
-        let first = format!("{first}{}", gathered.outages.iter().map(outage).collect::<String>());
+        let role = if is_arbiter { "; --from names an arbiter, which stores no large bodies" } else { "" };
+        let first = format!("{first}{role}{}", gathered.outages.iter().map(outage).collect::<String>());
         return Err(RescueError::Bodies { count: gathered.missing.len(), first });
     }
     // The root's members may have changed since the old member joined. Without the map, the new node knows only those.

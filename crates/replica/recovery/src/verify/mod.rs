@@ -169,7 +169,9 @@ fn verify_parts(
     let had_several = group.members.len() > 1 || !places.later.is_empty();
     let (sources, is_shared) = match reach(places.open(), keys, group, found)? {
         Some(recovered) => {
-            let is_shared = recovered.membership.members.len() > 1;
+            // The only full member must have every body, however many arbiters there are.
+            let membership = &recovered.membership;
+            let is_shared = membership.members.len() > 1 && membership.holders() != [recovered.group.replica];
             note_missing_journal(&recovered, found);
             (Some(Sources::of(&recovered, found)), is_shared)
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use access::RequestContext;
 use http::Uri;
-use node::{HealthState, WriteError};
+use node::{BucketSurvey, HealthState, WriteError};
 use s3s::{S3Result, s3_error};
 use s3wire::error;
 use s3wire::request::Query;
@@ -124,12 +124,15 @@ impl NativeRoutes {
             ));
         }
         let tolerated = |id: GroupId| map.group(id).map_or(0, |known| known.members.len().saturating_sub(1) / 2);
-        if tolerated(heir) < tolerated(group) && !force {
-            return Err(s3_error!(
+        let weaker_heir = || {
+            s3_error!(
                 InvalidArgument,
                 "The ledger would survive the loss of fewer members in the group {}. Name another --heir, or accept that with --force.",
                 name_of(map, heir).name
-            ));
+            )
+        };
+        if tolerated(heir) < tolerated(group) && !force {
+            return Err(weaker_heir());
         }
         // Like a bucket without a placement of its own, the archive follows the default.
         let survey = self.node.survey(heir, vec![(String::new(), None)]).await.map_err(|error| error::write(&error))?;
@@ -144,7 +147,12 @@ impl NativeRoutes {
             ));
         }
         // The copy itself reports a group that does not respond, with the ways out.
-        let len = self.node.survey(group, Vec::new()).await.map_or(0, |source| source.ledger_len);
+        let source = self.node.survey(group, vec![(String::new(), None)]).await.ok();
+        let archives = source.as_ref().and_then(|source| source.buckets.first()).zip(survey.buckets.first());
+        if archives.is_some_and(|(old, new)| has_too_few_copies(old, new)) && !force {
+            return Err(weaker_heir());
+        }
+        let len = source.map_or(0, |source| source.ledger_len);
         let needed = (len as f64 * survey.buckets.first().map_or(1.0, |archive| archive.overhead)) as u64;
         if needed >= survey.free_len && !force {
             return Err(s3_error!(
@@ -191,5 +199,33 @@ mod tests {
         assert_eq!(choose_heir(&[route(2, false), route(3, false), route(3, false)]), Some(GroupId(3)));
         assert_eq!(choose_heir(&[route(2, true), route(3, false), route(3, false)]), Some(GroupId(2)));
         assert_eq!(choose_heir(&[route(2, true), route(3, true)]), None);
+    }
+}
+
+/// With arbiters or `--copies`, an archive on the members may survive fewer losses than its group's quorum does.
+fn has_too_few_copies(old: &BucketSurvey, new: &BucketSurvey) -> bool {
+    let survived = |archive: &BucketSurvey| {
+        let (redundancy, is_on_members) = (archive.redundancy, archive.overhead > 0.0);
+        if is_on_members { redundancy.pieces.min(redundancy.members) } else { redundancy.members }
+    };
+    survived(new) < survived(old).min(new.redundancy.members)
+}
+
+#[cfg(test)]
+mod tests {
+    use node::Redundancy;
+
+    use super::*;
+
+    #[test]
+    fn an_heir_needs_the_copies_as_well_as_the_voters() {
+        let archive = |members, pieces, overhead| BucketSurvey {
+            redundancy: Redundancy { members, pieces, ..Redundancy::default() },
+            overhead,
+            ..BucketSurvey::default()
+        };
+        assert!(has_too_few_copies(&archive(2, 2, 3.0), &archive(2, 1, 2.0)));
+        assert!(!has_too_few_copies(&archive(1, 2, 3.0), &archive(2, 1, 2.0)));
+        assert!(!has_too_few_copies(&archive(2, 2, 3.0), &archive(2, 0, 0.0)), "vaults outlive members");
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use serde::Deserialize as _;
 use serde_json::Value;
-use store::vault::DiskCondition;
+use store::vault::{DiskCondition, DiskStatus};
 use types::ReplicaId;
 pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 
@@ -38,6 +38,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         reason: group.ready().err().map(|error| error.to_string()),
         disk_free: host.space.free(),
         disk_reserve: host.space.reserve(),
+        disks_free_for_moves: disks_free_for_moves(&disks, host.space.reserve()),
         disk_states: impaired.map(|disk| (disk.path.display().to_string(), disk.condition.name().to_owned())).collect(),
         disks: Some(disks.len() as u32),
         disk_losses: Some(blobs.health.observed.disk_losses(&blobs.vault)),
@@ -50,6 +51,23 @@ pub(crate) fn own(group: &Group) -> Pulse {
         kms_faults: host.data_keys.faults(),
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),
     }
+}
+
+/// Moves leave half as much again as the reserve, for the writes of clients.
+pub(crate) fn free_for_moves(free: u64, reserve: u64) -> u64 {
+    free.saturating_sub(reserve.saturating_add(reserve / 2))
+}
+
+fn disks_free_for_moves(disks: &[DiskStatus], reserve: u64) -> Option<u64> {
+    let (mut separate, mut shared) = (0_u64, 0);
+    for disk in disks.iter().filter(|disk| disk.condition == DiskCondition::Online && disk.drain.is_none()) {
+        let len = free_for_moves(disk.free_len, reserve);
+        match disk.shares_file_system_with {
+            None => separate = separate.saturating_add(len),
+            Some(_) => shared = len.max(shared),
+        }
+    }
+    (!disks.is_empty()).then_some(separate.max(shared))
 }
 
 /// The age of the oldest unfinished operation on each part of the data directory.

@@ -1,12 +1,12 @@
 //! Whether this group can give or take buckets: its health, its free space, and the redundancy that each bucket has or would get.
 
 use catalog::query;
-use store::vault::DiskCondition;
 use types::ReplicaId;
 use types::state::ReadError;
 use types::storage::{Rule, VaultState};
 
 use super::verdict::{self, Facts};
+use crate::blobs::observed::Pulse;
 use crate::blobs::topology::copies;
 use crate::error::WriteError;
 use crate::group::handle::Group;
@@ -29,30 +29,29 @@ pub(crate) async fn of(group: &Group, buckets: &[(String, Option<Rule>)]) -> Res
         unusable_keys: Some(unusable.map(|key| (key.clone(), fails_everywhere(key))).collect()),
         ledger_len: archive.bytes + group.ledger.head().size.saturating_sub(archive.end) * ENTRY_LEN_ESTIMATE,
         health: verdict::without_kms_keys(group, name),
-        free_len: free_len(group, &facts.pulses).saturating_mul(facts.membership.members.len() as u64),
+        free_len: free_len(group, &facts.pulses).saturating_mul(facts.membership.holders().len() as u64),
         has_witnesses: !group.host.config.cosigning.witnesses.is_empty(),
         buckets: buckets.collect::<Result<_, _>>().map_err(WriteError::unreadable)?,
     })
 }
 
-/// The bytes that moves may still store on each member. They leave half as much again as the reserve, for the writes of clients.
-/// Members do not report the space on their disks for bodies, so this member's disks stand for those of all.
+/// The bytes that moves may still store on each full member.
 pub(crate) fn free_len(group: &Group, pulses: &Pulses) -> u64 {
-    let usable = |free: u64, reserve: u64| free.saturating_sub(reserve.saturating_add(reserve / 2));
-    let in_directory = pulses.values().map(|pulse| usable(pulse.disk_free, pulse.disk_reserve)).min().unwrap_or(0);
-    let disks = group.blobs.vault.disks();
-    if disks.is_empty() || in_directory == 0 {
-        return in_directory;
+    free_on_holders(pulses, group.identity.replica, &group.members.current().arbiters)
+}
+
+fn free_on_holders(pulses: &Pulses, own: ReplicaId, arbiters: &[ReplicaId]) -> u64 {
+    let in_directory = |pulse: &Pulse| pulse::free_for_moves(pulse.disk_free, pulse.disk_reserve);
+    // Arbiters store the rows and the small bodies too.
+    if pulses.values().any(|pulse| in_directory(pulse) == 0) {
+        return 0;
     }
-    let (mut separate, mut shared) = (0_u64, 0);
-    for disk in disks.iter().filter(|disk| disk.condition == DiskCondition::Online && disk.drain.is_none()) {
-        let len = usable(disk.free_len, group.host.space.reserve());
-        match disk.shares_file_system_with {
-            None => separate = separate.saturating_add(len),
-            Some(_) => shared = len.max(shared),
-        }
-    }
-    separate.max(shared)
+    // Older members do not report their disks for bodies, so the disks of a full member stand for those of all.
+    let sample = pulses.get(&own).filter(|_| !arbiters.contains(&own));
+    let holders = pulses.iter().filter(|(member, _)| !arbiters.contains(member));
+    let free =
+        holders.map(|(_, pulse)| sample.unwrap_or(pulse).disks_free_for_moves.unwrap_or_else(|| in_directory(pulse)));
+    free.min().unwrap_or(0)
 }
 
 fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>) -> Result<BucketSurvey, ReadError> {
@@ -92,4 +91,24 @@ fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>)
         overhead,
         obstacle,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_small_disk_of_an_arbiter_limits_moves_only_when_it_is_nearly_full() {
+        let (full, arbiter) = (ReplicaId(1), ReplicaId(2));
+        let pulse = |disk_free, disks_free_for_moves| Pulse {
+            disk_free,
+            disk_reserve: 10,
+            disks_free_for_moves,
+            ..Pulse::default()
+        };
+        for (on_arbiter, on_disks, expected) in [(20, None, 985), (20, Some(5000), 5000), (15, Some(5000), 0)] {
+            let pulses = Pulses::from([(full, pulse(1000, on_disks)), (arbiter, pulse(on_arbiter, None))]);
+            assert_eq!([full, arbiter].map(|own| free_on_holders(&pulses, own, &[arbiter])), [expected; 2]);
+        }
+    }
 }
