@@ -271,6 +271,8 @@ SCENARIOS = {
     "snapshot-access.md": snapshot_access,
     "snapshots.md": snapshots,
     "storage.md": storage,
+    "three-regions.md": in_one_shell,
+    "two-centres.md": in_one_shell,
     "usage.md": usage,
     "websites.md": with_its_own_node,
     "witnesses.md": witnesses,

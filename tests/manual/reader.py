@@ -63,10 +63,13 @@ class Reader:
         (directory / "bin").mkdir()
         (directory / "bin/entangle").symlink_to(self.machines.binary)
         script = "".join(f"{block.commands}[ $? = 0 ] || exit 1\necho {END_OF_BLOCK}\n" for block in self.blocks)
-        shell = processes.spawn(directory / "shell.log", ["bash", "-c", script], {"PATH": f"{directory}/bin:{os.environ['PATH']}"})
-        assert shell.wait(3 * PATIENCE_S) == 0, f"a block of {self.page} failed"
-        for output in (directory / "shell.log").read_text().split(f"{END_OF_BLOCK}\n")[:-1]:
+        variables = {"PATH": f"{directory}/bin:{os.environ['PATH']}", "HOME": str(directory)}
+        shell = processes.spawn(directory / "shell.log", ["bash", "-c", script], variables)
+        code = shell.wait(3 * PATIENCE_S)
+        *outputs, rest = (directory / "shell.log").read_text().split(f"{END_OF_BLOCK}\n")
+        for output in outputs:
             self._compare(self._restore(output, OPERATOR))
+        assert code == 0, f"{self.page}:{self.blocks[self.position].line}: the block failed:\n{rest}"
 
     def finish(self) -> None:
         """Runs the remaining blocks."""
