@@ -5,21 +5,17 @@ use std::time::Duration;
 use node::{Change, ChangeError, MemberRole};
 use testkit::cluster::Group;
 use testkit::requests::{bytes, create_bucket, put, read};
-use testkit::wait::within;
+use testkit::wait::until;
 use types::ReplicaId;
 use types::command::{Holders, PutZone};
 
-const DEADLINE: Duration = Duration::from_secs(90);
 /// The member that would be on duty.
 const FIRST: ReplicaId = ReplicaId(1);
 
-async fn until(condition: impl Fn() -> bool) {
-    within(DEADLINE, async || condition().then_some(())).await;
-}
-
 async fn change(group: &Group, change: Change) {
     let epoch = group.node(2).change(change).await.unwrap().epoch;
-    until(|| group.nodes.iter().flatten().all(|node| node.membership().epoch == epoch && node.ready().is_ok())).await;
+    until(async || group.nodes.iter().flatten().all(|node| node.membership().epoch == epoch && node.ready().is_ok()))
+        .await;
 }
 
 fn zone(holders: Holders, home: Option<ReplicaId>) -> PutZone {
@@ -33,11 +29,11 @@ async fn leases_homes_and_duty_follow_the_role() {
     create_bucket(group.node(1), "photos").await;
     change(&group, Change::Upgrade).await;
     group.node(1).put_zone("", zone(Holders::Everyone, Some(FIRST))).await.unwrap();
-    until(|| is_held(1)).await;
+    until(async || is_held(1)).await;
 
     change(&group, Change::SetRole(FIRST, MemberRole::Arbiter)).await;
-    until(|| is_held(2) && is_held(3) && !is_held(1)).await;
-    until(|| group.node(1).member_on_duty() == Some(ReplicaId(2))).await;
+    until(async || is_held(2) && is_held(3) && !is_held(1)).await;
+    until(async || group.node(1).member_on_duty() == Some(ReplicaId(2))).await;
     assert_ne!(put(group.node(2), "photos", "key", b"1").await.order.id.replica, FIRST);
     assert!(!is_held(1) && !group.node(1).autopilot().may_hold_leases);
     for named in [zone(Holders::These(vec![FIRST]), None), zone(Holders::Nobody, Some(FIRST))] {
@@ -45,7 +41,7 @@ async fn leases_homes_and_duty_follow_the_role() {
     }
 
     change(&group, Change::SetRole(FIRST, MemberRole::Full)).await;
-    until(|| is_held(1) && group.node(2).member_on_duty() == Some(FIRST)).await;
+    until(async || is_held(1) && group.node(2).member_on_duty() == Some(FIRST)).await;
     group.stop().await;
 }
 

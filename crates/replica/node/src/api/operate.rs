@@ -133,9 +133,12 @@ impl Node {
 
     /// Changes the members. A removal holds the permit, so that no other member is stopped while the cluster shrinks.
     pub(super) async fn change_with_permit(&self, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
-        if let (Change::Replace(old, new), false) = (change, force)
-            && let Some(reason) = guards::replacement(self.group(), old, new)?
-        {
+        let refusal = match change {
+            Change::Replace(old, new) if !force => guards::replacement(self.group(), old, new)?,
+            Change::SetRole(member, MemberRole::Arbiter) if !force => guards::demotion(self.group(), member)?,
+            _ => None,
+        };
+        if let Some(reason) = refusal {
             return Err(ChangeError::Redundancy(reason));
         }
         let changing = async {

@@ -242,7 +242,7 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     let stay: Vec<ReplicaId> = present.members.iter().copied().filter(|of| next.members.contains(of)).collect();
     if stay.len() < present.members.len() || matches!(change, Change::SetRole(_, MemberRole::Arbiter)) {
         let secured = if next.logic >= catalog::LOGIC_WITH_VAULTS {
-            Box::pin(secure::before(group, &next.members, next.f)).await
+            Box::pin(secure::before(group, &next.holders(), next.f)).await
         } else {
             have_bodies(group, &stay, needed(next.f, stay.len())).await
         };

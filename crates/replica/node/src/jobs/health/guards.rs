@@ -9,6 +9,8 @@ use types::storage::Rule;
 
 use super::promise::{of_stripe, on_disks, rules_in_use};
 use super::verdict::Facts;
+use crate::blobs::shards::layout::Roster;
+use crate::blobs::sites::Sites;
 use crate::group::handle::Group;
 use crate::group::repair::pulse;
 
@@ -80,6 +82,36 @@ pub(crate) fn replacement(group: &Group, old: ReplicaId, new: ReplicaId) -> Resu
     }))
 }
 
+/// A member that becomes an arbiter still counts among those that may fail, but stores no copy.
+pub(crate) fn demotion(group: &Group, member: ReplicaId) -> Result<Option<String>, ReadError> {
+    let loss = loss_by_demotion(&group.blobs.sites()?, member, &guarded_rules(group)?);
+    Ok(loss.map(|loss| format!("with node {member} as an arbiter, {loss}; add a full member first, or use --force")))
+}
+
+fn loss_by_demotion(before: &Sites, member: ReplicaId, rules: &[(Rule, String)]) -> Option<String> {
+    let mut after = before.clone();
+    after.members.iter_mut().for_each(|other| other.is_arbiter |= other.id == member);
+    let left = after.spread(&after.holders());
+    // The change itself refuses this, even with --force.
+    if left.copies == 0 || (left.copies == 1 && after.f > 0) {
+        return None;
+    }
+    if left.regions == 1 && before.spread(&before.holders()).regions > 1 {
+        return Some("all full members would be in one region".to_owned());
+    }
+    let default = rules.iter().all(|(_, bucket)| !bucket.is_empty()).then(|| (Rule::MEMBERS, String::new()));
+    let shortfall = |sites: &Sites, code| Roster::new(sites.clone(), 1).shortfall(code);
+    rules.iter().chain(&default).filter(|(rule, _)| rule.vaults.is_empty()).find_map(|(rule, bucket)| {
+        if let Some(code) = rule.member_code()
+            && let (None, Some(shortfall)) = (shortfall(before, code), shortfall(&after, code))
+        {
+            return Some(format!("{} would lack full members: {shortfall}", owner(bucket)));
+        }
+        let (had, has) = (before.copies(rule), after.copies(rule));
+        (has < had).then(|| format!("the copies of {} would drop from {had} to {has}", owner(bucket)))
+    })
+}
+
 /// Each placement with one of its buckets. The default, which the ledger's archive and new buckets get, has an empty name.
 fn guarded_rules(group: &Group) -> Result<Vec<(Rule, String)>, ReadError> {
     let default = group.blobs.vaults()?.row.default.clone().map(|rule| (rule, String::new()));
@@ -88,4 +120,27 @@ fn guarded_rules(group: &Group) -> Result<Vec<(Rule, String)>, ReadError> {
 
 fn owner(bucket: &str) -> String {
     if bucket.is_empty() { "the default placement".to_owned() } else { format!("s3://{bucket}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_demotion_must_leave_the_copies_codes_and_regions_in_use() {
+        let rule = |data, parity| vec![(Rule { data, parity, ..Rule::MEMBERS }, "photos".to_owned())];
+        for (regions, f, rules, is_refused) in [
+            ("cab", 1, Vec::new(), false),
+            ("caabb", 2, Vec::new(), false),
+            ("caabb", 2, rule(2, 2), false),
+            ("Cab", 1, Vec::new(), false),
+            ("baa", 1, Vec::new(), true),
+            ("aabBC", 2, Vec::new(), true),
+            ("cab", 1, rule(1, 2), true),
+            ("cab", 1, rule(2, 1), true),
+        ] {
+            let loss = loss_by_demotion(&Sites::of_letters(regions, f), ReplicaId(1), &rules);
+            assert_eq!(loss.is_some(), is_refused, "{regions} {rules:?}: {loss:?}");
+        }
+    }
 }
