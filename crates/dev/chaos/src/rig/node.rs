@@ -130,7 +130,8 @@ impl Node {
     pub(crate) fn found(&self) -> anyhow::Result<()> {
         let mut command = self.command();
         command.args(["cluster", "init", "--data", &self.name(), "--name", &self.name()]);
-        command.args(["--region", "us-east-1", "--mesh", &self.relay_address()]);
+        let region = self.make.environment.get("ENTANGLE_REGION").map_or("us-east-1", String::as_str);
+        command.args(["--region", region, "--mesh", &self.relay_address()]);
         output(command).map(drop)
     }
 
