@@ -7,7 +7,8 @@
 //! | --- | --- |
 //! | `promise.rs` | what the placements guarantee |
 //! | `verdict.rs` | the state and the figures of this group |
-//! | `groups.rs` | those of the other groups, and of the cluster |
+//! | `regions.rs` | what the loss of each region costs |
+//! | `groups.rs` | the health of the other groups, and of the cluster |
 //! | `permit.rs` | whether a member may be stopped |
 //! | `moves.rs` | what restores and moves have left for an administrator |
 //! | `default_keys.rs` | the buckets that cannot use their default KMS key |
@@ -21,6 +22,7 @@ pub(crate) mod guards;
 mod moves;
 pub(crate) mod permit;
 pub(super) mod promise;
+pub(crate) mod regions;
 mod runbooks;
 pub(crate) mod survey;
 mod verdict;

@@ -35,7 +35,7 @@ const WAIT_MIN: Duration = Duration::from_millis(100);
 /// Why a member may not be stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum StopRefusal {
-    /// The others would have no quorum.
+    /// The others would have no quorum, or too few full members for a write.
     #[error("{0} is unreachable or not ready; bring it back or replace it first")]
     Quorum(String),
     /// The others would have no quorum with working disks.
@@ -182,24 +182,32 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
         return Ok(());
     }
     check_reads(facts, member)?;
-    // Stopping a full member costs no write, and may be the only way to give it more space.
-    if facts.pulses.get(&member).is_none_or(|pulse| !pulse.takes_writes()) {
+    // Stopping a member without free space costs no write, and may be the only way to give it more.
+    if facts.membership.is_arbiter(member) || facts.pulses.get(&member).is_none_or(|pulse| !pulse.takes_writes()) {
         return Ok(());
     }
-    let others = facts.pulses.iter().filter(|(other, _)| **other != member && !down.contains(other));
-    let full: Vec<_> = others.filter(|(_, pulse)| !pulse.takes_writes()).map(|(other, _)| *other).collect();
-    match full.first() {
-        Some(first) if down.len() + full.len() >= facts.membership.f as usize => {
+    let writable = facts.writable_holders();
+    let others = facts.membership.holders().into_iter().filter(|other| *other != member);
+    let (left, failed): (Vec<_>, Vec<_>) = others.partition(|other| writable.contains(other));
+    // Two full members that both have to store each write still have to be upgraded, so only a fault is a reason to refuse.
+    let are_too_few = facts.min_copies().any(|needed| left.len() < needed);
+    let (stopped, full): (Vec<_>, Vec<_>) = failed.into_iter().partition(|other| down.contains(other));
+    match (full.first(), stopped.first()) {
+        (Some(first), _) if are_too_few || down.len() + full.len() >= facts.membership.f as usize => {
             Err(StopRefusal::Unwritable(facts.label(*first)))
         }
+        (_, Some(first)) if are_too_few => Err(StopRefusal::Quorum(facts.label(*first))),
         _ => Ok(()),
     }
 }
 
 /// Every object must be readable without the member.
 fn check_reads(facts: &Facts, member: ReplicaId) -> Result<(), StopRefusal> {
-    if let Some(bucket) = &facts.promise.unprotected_bucket {
-        return Err(StopRefusal::WeakCode(bucket.clone()));
+    if let Some(bucket) = facts.promise.unprotected_bucket.as_ref().filter(|_| !facts.membership.is_arbiter(member)) {
+        return Err(match facts.membership.holders().len() {
+            1 => StopRefusal::Indispensable(facts.label(member)),
+            _ => StopRefusal::WeakCode(bucket.clone()),
+        });
     }
     // Such members may be unable to list their files. They store only full copies, on a quorum.
     if facts.membership.logic < catalog::LOGIC_WITH_VAULTS {

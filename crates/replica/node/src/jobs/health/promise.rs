@@ -9,14 +9,17 @@ use types::object::PlacementId;
 use types::state::{ReadError, StateRead};
 use types::storage::Rule;
 
+use super::regions::Placement;
 use super::runbooks::{self, Runbook};
 use crate::blobs::observed::RulesInUse;
-use crate::blobs::topology::{Stripe, copies, in_vaults};
+use crate::blobs::topology::{Stripe, in_vaults};
 use crate::group::handle::Group;
 use crate::net::health::Margins;
 
 const CODE_UNAPPLIED: &str = "a bucket with an erasure code has no redundancy on one disk (run `entangle disk add PATH`, add members, or \
      run `entangle bucket placement s3://BUCKET --members`)";
+const COPIES_UNAPPLIED: &str = "a bucket that asks for several copies gets a single one (add full members, or run `entangle bucket \
+     placement s3://BUCKET --members`)";
 const VAULTS_UNAPPLIED: &str = "a bucket that is placed in vaults gets a single copy on this node until the restored cluster is released \
      (run `entangle cluster release` only if it replaces its source)";
 
@@ -30,6 +33,8 @@ pub(super) struct Promise {
     pub(super) unprotected_bucket: Option<String>,
     /// Why a placement with redundancy gives a single copy instead.
     pub(super) unapplied: Option<(Runbook, &'static str)>,
+    /// The placements in use, or else the default.
+    pub(super) placements: Vec<Placement>,
 }
 
 impl Promise {
@@ -44,7 +49,9 @@ impl Promise {
         let default = (blobs.vaults()?.row.default.clone().unwrap_or(Rule::MEMBERS), String::new());
         let mut all = Self::default();
         for (rule, bucket) in has_archive.then_some(&default).into_iter().chain(rules_in_use(group)?.iter()) {
-            let (intact, present) = match (blobs.stripe(bucket)?, roster.layout(rule)) {
+            let stripe = blobs.stripe(bucket)?;
+            all.placements.push(placement(rule, stripe.as_deref()));
+            let (intact, present) = match (stripe, roster.layout(rule)) {
                 (Some(stripe), _) => {
                     let failing = stripe.vaults.iter().filter(|vault| vault.trouble().is_some()).count();
                     let intact = of_stripe(&stripe);
@@ -54,9 +61,11 @@ impl Promise {
                     (on_holders(layout.promised), on_holders(on_disks(layout.code, online)))
                 }
                 (None, layout) => {
-                    let of_copies = copies(membership.f, membership.members.len()).saturating_sub(1);
+                    let of_copies = roster.sites.copies(rule).saturating_sub(1);
                     if of_copies == 0 && rule.parity > 0 {
-                        all.unapplied = Some(if rule.vaults.is_empty() {
+                        all.unapplied = Some(if rule.member_copies().is_some() {
+                            (runbooks::PLACEMENT, COPIES_UNAPPLIED)
+                        } else if rule.vaults.is_empty() {
                             (runbooks::ERASURE_CODING, CODE_UNAPPLIED)
                         } else {
                             (runbooks::LOST_CLUSTER, VAULTS_UNAPPLIED)
@@ -70,6 +79,9 @@ impl Promise {
                 all.unprotected_bucket = Some(bucket.clone());
             }
             (all.intact, all.present) = (all.intact.least(intact), all.present.least(present));
+        }
+        if all.placements.is_empty() {
+            all.placements.push(placement(&default.0, blobs.stripe("")?.as_deref()));
         }
         Ok(all)
     }
@@ -109,6 +121,12 @@ fn read_rules(group: &Group, rows: &dyn StateRead) -> Result<Vec<(Rule, String)>
     let mut rules: Vec<(Rule, String)> = distinct.into_iter().collect();
     rules.sort_by(|one, other| one.1.cmp(&other.1));
     Ok(rules)
+}
+
+fn placement(rule: &Rule, stripe: Option<&Stripe>) -> Placement {
+    let vaults = stripe.into_iter().flat_map(|stripe| &stripe.vaults);
+    let vaults = vaults.map(|vault| (vault.region().to_owned(), vault.trouble().is_none())).collect();
+    Placement { rule: rule.clone(), vaults }
 }
 
 fn on_holders(margin: usize) -> Margins {

@@ -5,9 +5,9 @@ use types::ReplicaId;
 use types::state::ReadError;
 use types::storage::{Rule, VaultState};
 
+use super::regions::planned;
 use super::verdict::{self, Facts};
 use crate::blobs::observed::Pulse;
-use crate::blobs::topology::copies;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, Pulses};
@@ -75,12 +75,17 @@ fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>)
     }
     let (members, f): (&[ReplicaId], u32) = (&facts.membership.members, facts.membership.f);
     let (pieces, overhead, bodies_survive_region) = if rule.vaults.is_empty() {
-        let whole = copies(f, members.len());
+        let whole = facts.sites.copies(&rule);
         let (pieces, overhead) = match group.blobs.roster(&view, &facts.membership)?.layout(&rule) {
             Some(layout) => (layout.promised, rule.width() as f64 / f64::from(rule.data.max(1))),
             None => (whole.saturating_sub(1), whole as f64),
         };
-        (pieces as u32, overhead, members.len() > 1 && facts.regions_within(members, pieces as u32) > 0)
+        let losses = planned(&facts.sites, &rule, &[]);
+        (
+            pieces as u32,
+            overhead,
+            losses.iter().all(|loss| !loss.region.is_empty() && loss.keeps_older_writes == Some(true)),
+        )
     } else {
         (u32::from(rule.parity), 0.0, rule.survives_region(&regions))
     };

@@ -12,17 +12,22 @@ use types::command::PutNode;
 use types::state::ReadError;
 
 use super::promise::Promise;
+use super::regions::{Situation, Stored};
 use super::runbooks::{self, Problem};
+use crate::blobs::sites::Sites;
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
+use crate::group::repair::census::degraded_writers;
 use crate::group::repair::pulse::{self, Pulses};
 use crate::host::key_seal::SealState;
 use crate::net::health::HealthState::{Degraded, Healthy, Unavailable, Unknown};
-use crate::net::health::{Census, GroupVerdict, Margins, Tolerance};
+use crate::net::health::{Census, GroupVerdict, Margins, RegionCensus, RegionLoss, Tolerance};
 use crate::net::repair::Report;
 
 /// Problems that a verdict names.
 pub(super) const PROBLEMS_MAX: usize = 20;
+const UNCHECKED: &str =
+    "no repair pass has checked the objects since the last restart or change (`entangle scrub` checks them now)";
 
 pub(super) fn of_own_group(group: &Group, name: String) -> GroupVerdict {
     evaluate(group, name, Facts::kms_problems)
@@ -37,10 +42,12 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
     let report = group.blobs.health.report.lock().clone();
     let pulses = pulse::recent(group);
     let sealed = pulses.values().any(|pulse| pulse.seal != SealState::Plain).then_some(true);
-    let (mut problems, tolerates) = match Facts::read(group, pulses, report) {
+    let facts = Facts::read(group, pulses, report);
+    let regions = facts.as_ref().ok().and_then(|facts| facts.region_losses(&group.host.config.region));
+    let (mut problems, tolerates) = match facts {
         Ok(facts) => (
             [facts.problems(group), facts.job_problems(), kms_problems(&facts), facts.seal_problems()].concat(),
-            facts.tolerance(),
+            facts.tolerance(regions.as_deref()),
         ),
         Err(error) => {
             (vec![runbooks::DAMAGED_DATA.problem(Unknown, format!("this node cannot read its state: {error}"))], None)
@@ -55,7 +62,7 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
         tolerates: if state == Unavailable { Some(Tolerance::NOTHING) } else { tolerates },
         problems: problems.into_iter().take(PROBLEMS_MAX).map(Problem::into_text).collect(),
         sealed,
-        regions: None,
+        regions,
     }
 }
 
@@ -69,6 +76,7 @@ fn group_flag(group: &Group) -> String {
 /// Everything that the health of a group follows from.
 pub(super) struct Facts {
     pub(super) membership: Arc<Membership>,
+    pub(super) sites: Sites,
     pub(super) pulses: Pulses,
     pub(super) promise: Promise,
     nodes: Vec<NodeRow>,
@@ -81,8 +89,10 @@ pub(super) struct Facts {
 
 impl Facts {
     pub(super) fn read(group: &Group, pulses: Pulses, report: Option<Report>) -> Result<Self, ReadError> {
+        let membership = group.members.current();
         Ok(Self {
-            membership: group.members.current(),
+            sites: group.state.read(|rows| Sites::read(rows, &membership))?,
+            membership,
             pulses,
             promise: Promise::of(group)?,
             nodes: group.members.nodes()?,
@@ -103,8 +113,25 @@ impl Facts {
         self.membership.members.iter().copied().filter(is_down).collect()
     }
 
+    /// The full members that can store a body now.
+    pub(super) fn writable_holders(&self) -> Vec<ReplicaId> {
+        let is_writable =
+            |member: &ReplicaId| self.pulses.get(member).is_some_and(|pulse| !pulse.is_down() && pulse.takes_writes());
+        self.sites.holders().into_iter().filter(is_writable).collect()
+    }
+
+    /// The fewest copies with which each placement on the members acknowledges a write.
+    pub(super) fn min_copies(&self) -> impl Iterator<Item = usize> {
+        let on_members = self.promise.placements.iter().filter(|placement| placement.vaults.is_empty());
+        on_members.map(|placement| self.sites.min_copies(&placement.rule))
+    }
+
     /// The census, if no member, disk, vault or placement has changed since its pass began.
     pub(super) fn exact_census(&self) -> Option<&Census> {
+        // A later write may have its only copy on any member. If only one takes writes, the permit keeps that member anyway.
+        if self.margins_of_degraded_writes().holders == Some(0) && self.writable_holders().len() > 1 {
+            return None;
+        }
         self.census().filter(|census| {
             census.counted_members == pulse::marks(&self.pulses)
                 && self.report.generation == self.vaults.row.generation
@@ -140,25 +167,102 @@ impl Facts {
         self.report.census.as_ref().filter(|census| census.members == self.membership.members)
     }
 
-    fn tolerance(&self) -> Option<Tolerance> {
+    fn region_census(&self) -> Option<&RegionCensus> {
+        let counted = self.census()?.regions.as_ref()?;
+        self.sites
+            .members
+            .iter()
+            .all(|member| counted.members.get(&member.id) == Some(&member.region))
+            .then_some(counted)
+    }
+
+    /// The members that are ready, but have no working disk with free space.
+    fn full(&self) -> Vec<ReplicaId> {
+        let full = self.pulses.iter().filter(|(_, pulse)| !pulse.is_down() && !pulse.takes_writes());
+        full.map(|(member, _)| *member).collect()
+    }
+
+    /// `None` if the region of a member is unknown.
+    fn region_losses(&self, own_region: &str) -> Option<Vec<RegionLoss>> {
+        let (mut sites, down, full) = (self.sites.clone(), self.down(), self.full());
+        // A node that has never had peers is not in the directory of nodes.
+        if let [only] = &mut sites.members[..]
+            && only.region.is_empty()
+        {
+            own_region.clone_into(&mut only.region);
+        }
+        let mut regions = sites.regions();
+        if regions.contains("") {
+            return None;
+        }
+        regions.extend(self.vaults.handles.iter().map(|vault| vault.region()));
+        let situation = Situation { sites: &sites, placements: &self.promise.placements, down: &down, full: &full };
+        Some(regions.into_iter().map(|region| situation.without(region, self.stored_without(region))).collect())
+    }
+
+    fn stored_without(&self, region: &str) -> Stored {
+        let (Some(census), Some(counted), Some(margins)) = (self.census(), self.region_census(), self.margins()) else {
+            return Stored::Unknown(UNCHECKED);
+        };
+        if let Some(count) = counted.lost_chunks.get(region) {
+            return Stored::Lost(*count);
+        }
+        // The census leaves out the chunks that it could not read.
+        if self.has_suspects() || self.report.lost + self.report.unavailable + self.report.restoring.unwrap_or(0) > 0 {
+            return Stored::Unknown("some data is damaged, unavailable or not restored yet");
+        }
+        let is_inside =
+            |member: &&ReplicaId| self.membership.is_holder(**member) && self.sites.region(**member) == region;
+        let inside = self.pulses.keys().filter(is_inside).count() as u32;
+        let has_vault = self.vaults.handles.iter().any(|vault| vault.region() == region);
+        if margins.holders.is_none_or(|spare| spare >= inside) && (!has_vault || margins.vault_regions != Some(0)) {
+            Stored::Survive
+        } else if !self.degraded_writers().is_empty() {
+            Stored::Unknown("some writes got too few copies or regions, and no repair pass has checked them yet")
+        } else if self.lost_holders(census) > 0
+            || self.lost_vaults(census) > 0
+            || self.report.generation != self.vaults.row.generation
+        {
+            Stored::Unknown(UNCHECKED)
+        } else {
+            Stored::Survive
+        }
+    }
+
+    fn degraded_writers(&self) -> Vec<ReplicaId> {
+        degraded_writers(self.report.census.as_ref(), &self.pulses)
+    }
+
+    /// What the writes survive at least that got too few copies after the last pass began.
+    fn margins_of_degraded_writes(&self) -> Margins {
+        let fewest = self.min_copies().min().filter(|_| !self.degraded_writers().is_empty());
+        Margins { holders: fewest.map(|copies| copies.saturating_sub(1) as u32), ..Margins::default() }
+    }
+
+    fn tolerance(&self, losses: Option<&[RegionLoss]>) -> Option<Tolerance> {
         let (margins, down) = (self.margins().filter(|_| !self.has_suspects())?, self.down());
         // Writes need as many members with free space as they need running ones.
-        let full = self.pulses.values().filter(|pulse| !pulse.is_down() && !pulse.takes_writes()).count();
+        let full = self.full().into_iter().filter(|member| self.membership.is_holder(*member)).count();
         let members =
             self.membership.f.saturating_sub((down.len() + full) as u32).min(margins.holders.unwrap_or(u32::MAX));
         // A member that is not ready still serves its files, so the loss of its region counts.
         let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
+        let regions = self.regions_within(&reachable, members).min(margins.vault_regions.unwrap_or(u32::MAX));
+        // Copies that span regions survive a region with more members than they survive elsewhere.
+        let survives_each = losses.is_some_and(|losses| losses.iter().all(|loss| loss.answers() == [Some(true); 3]));
+        let has_disks =
+            self.pulses.iter().any(|(member, pulse)| self.membership.is_holder(*member) && pulse.disks != Some(0));
         Some(Tolerance {
             members,
-            regions: self.regions_within(&reachable, members).min(margins.vault_regions.unwrap_or(u32::MAX)),
-            disks: margins.holders.filter(|_| self.pulses.values().any(|pulse| pulse.disks != Some(0))),
+            regions: regions.max(u32::from(survives_each && self.sites.regions_matter())),
+            disks: margins.holders.filter(|_| has_disks),
             vaults: margins.vaults,
         })
     }
 
     fn margins(&self) -> Option<Margins> {
         let census = self.census()?;
-        let stored = census.margins.least(self.promise.intact);
+        let stored = census.margins.least(self.promise.intact).least(self.margins_of_degraded_writes());
         Some(stored.after(self.lost_holders(census), self.lost_vaults(census)).least(self.promise.present))
     }
 
@@ -217,23 +321,49 @@ impl Facts {
             }
         }
         problems.extend(self.move_problems.iter().cloned());
+        problems.extend(self.spread_problems());
         let Promise { intact, present, unapplied, .. } = self.promise;
         problems.extend(unapplied.map(|(runbook, text)| runbook.problem(Degraded, text)));
         let problem = match (self.margins(), self.exact_census()) {
             (Some(margins), _) if !margins.is_below(intact) || !problems.is_empty() => return problems,
-            (Some(_), _) if present.is_below(intact) => {
-                runbooks::LOST_DISK.problem(Degraded, "too few disks take writes for the erasure code (run `entangle disk add PATH`)")
-            }
+            (Some(_), _) if present.is_below(intact) => runbooks::LOST_DISK
+                .problem(Degraded, "too few disks take writes for the erasure code (run `entangle disk add PATH`)"),
             (Some(_), Some(_)) => runbooks::DAMAGED_DATA.problem(
                 Degraded,
                 "some objects survive fewer failures than their placement should give (run `entangle scrub`)",
             ),
-            _ => runbooks::UNKNOWN_HEALTH.problem(
-                Unknown,
-                "no repair pass has checked the objects since the last restart or change (`entangle scrub` checks them now)",
-            ),
+            _ => runbooks::UNKNOWN_HEALTH.problem(Unknown, UNCHECKED),
         };
         problems.push(problem);
+        problems
+    }
+
+    /// A layout that cannot survive a region is the operator's choice. Data that falls short of its layout is a fault.
+    fn spread_problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        let writers: Vec<String> = self.degraded_writers().into_iter().map(|member| self.label(member)).collect();
+        if !writers.is_empty() {
+            let text = format!(
+                "writes at {} got fewer copies or regions than their placement asks for (repair adds the others)",
+                writers.join(", ")
+            );
+            problems.push(runbooks::REGION_LOSS.problem(Degraded, text));
+        }
+        // Otherwise the number of copies says it all.
+        if !self.sites.regions_matter() {
+            return problems;
+        }
+        let intact = Situation { sites: &self.sites, placements: &self.promise.placements, down: &[], full: &[] };
+        let Some(counted) = self.region_census() else {
+            problems.push(runbooks::UNKNOWN_HEALTH.problem(Unknown, UNCHECKED));
+            return problems;
+        };
+        for region in counted.lost_chunks.keys().filter(|region| intact.dependent_placement(region).is_none()) {
+            let text = format!(
+                "some data would be lost with the region {region} (repair copies it to another region; `entangle scrub` does so now)"
+            );
+            problems.push(runbooks::REGION_LOSS.problem(Degraded, text));
+        }
         problems
     }
 
@@ -355,6 +485,9 @@ impl Facts {
             for (path, state) in &pulse.disk_states {
                 let node = format!("--node {name}{scope}");
                 let is_full = state == DiskCondition::Full.name();
+                if is_full && self.membership.is_arbiter(*member) {
+                    continue;
+                }
                 let runbook = if is_full { runbooks::FULL_CLUSTER } else { runbooks::LOST_DISK };
                 let advice = if is_full {
                     format!("delete objects, or run `entangle disk add PATH {node}`")
