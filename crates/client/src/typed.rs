@@ -22,7 +22,9 @@ use api::ledger::{AcceptLoss, WithLedger};
 use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
 use api::status::{Activity, Status};
-use api::storage::{RetentionRequest, Scrub, ScrubScope, Storage, StorageChange};
+use api::storage::{
+    InlineLimitRequest, PlacementRequest, RetentionRequest, Scrub, ScrubScope, Storage, StorageChange, StorageSettings,
+};
 use api::targets::{TargetChange, Targets};
 use api::tokens::{Gateways, IssuedToken, NewToken};
 use api::transaction::{Committed, Transaction};
@@ -249,6 +251,21 @@ impl Api<'_> {
     /// Changes a vault or a placement.
     pub async fn change_storage(self, request: &StorageChange) -> Result<Parsed<Storage>, Error> {
         self.send(Method::POST, "storage", request).await
+    }
+
+    /// The group's storage, with the minimums of copies and the default inline limit.
+    pub async fn storage_settings(self) -> Result<Parsed<StorageSettings>, Error> {
+        self.get("storage").await
+    }
+
+    /// Sets or resets a placement.
+    pub async fn set_placement(self, request: &PlacementRequest) -> Result<Parsed<StorageSettings>, Error> {
+        self.send(Method::POST, "storage", request).await
+    }
+
+    /// Sets the inline limit of the group's buckets that have none of their own.
+    pub async fn set_default_inline_limit(self, limit: &SetInlineLimit) -> Result<Parsed<StorageSettings>, Error> {
+        self.send(Method::POST, "storage", &InlineLimitRequest { inline_limit: limit.clone() }).await
     }
 
     /// Sets or removes the retention of the group's ledger.

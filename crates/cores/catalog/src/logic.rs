@@ -12,7 +12,7 @@ use types::identity::IdentityChange;
 use types::import::ImportChange;
 use types::limits::{ACCESS_KEY_LEN_MAX, PRINCIPAL_LEN_MAX};
 use types::object::Checksum;
-use types::storage::ConfigureStorage;
+use types::storage::{ConfigureStorage, Rule};
 use types::transaction::Operation;
 pub use types::versions::*;
 
@@ -79,6 +79,10 @@ pub fn logic_needed(op: &Op) -> u32 {
         }
         Op::Group(op) if matches!(**op, GroupOp::BeginBackup(_) | GroupOp::CompleteBackup(..)) => {
             return LOGIC_WITH_BACKUP_RECORDS;
+        }
+        Op::ConfigureStorage(ConfigureStorage::SetInlineLimit(_)) => return LOGIC_WITH_SITES,
+        Op::ConfigureStorage(ConfigureStorage::SetRule { rule: Some(rule), .. }) if counts_copies(rule) => {
+            return LOGIC_WITH_SITES;
         }
         Op::ConfigureStorage(ConfigureStorage::SetLostChunks(_)) => return LOGIC_WITH_LOST_CHUNKS,
         Op::ConfigureStorage(ConfigureStorage::InheritLedger { .. } | ConfigureStorage::InheritSegment { .. }) => {
@@ -233,4 +237,8 @@ fn needed_by_import(op: &Op) -> Option<u32> {
         _ => return None,
     };
     Some(if imported.source.is_some() { LOGIC_WITH_SOURCES } else { LOGIC_WITH_IMPORTS })
+}
+
+fn counts_copies(rule: &Rule) -> bool {
+    rule.member_copies().is_some() || rule.min_copies.is_some()
 }

@@ -253,7 +253,7 @@ pub(crate) struct BucketQuotaArgs {
 /// `entangle bucket inline-limit`
 #[derive(Args, Debug)]
 pub(crate) struct BucketInlineLimitArgs {
-    /// Bucket name
+    /// Bucket name, or s3:// for the cluster default
     pub(crate) bucket: String,
     /// A size of at most `128KiB`, or `default`. Larger objects follow the bucket's placement
     pub(crate) size: String,

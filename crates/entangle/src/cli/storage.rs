@@ -112,9 +112,12 @@ pub(crate) struct PlacementArgs {
     /// Vaults to use
     #[arg(long, value_name = "A,B,C", value_delimiter = ',', group = "target")]
     pub(crate) vaults: Vec<String>,
-    /// Full copies of each chunk [default: one in each vault]
-    #[arg(long, value_name = "N", requires = "vaults", conflicts_with = "code", value_parser = clap::value_parser!(u8).range(1..=16))]
+    /// Full copies of each chunk [default: one in each vault; on the members, one more than the failures tolerated]
+    #[arg(long, value_name = "N", requires = "target", conflicts_with_all = ["code", "reset"], value_parser = clap::value_parser!(u8).range(1..=16))]
     pub(crate) copies: Option<u8>,
+    /// Fewest copies on the members with which a write succeeds while members are down [default: 2]
+    #[arg(long, value_name = "N", requires = "target", conflicts_with_all = ["vaults", "reset"], value_parser = clap::value_parser!(u8).range(1..=16))]
+    pub(crate) min_copies: Option<u8>,
     /// Reed-Solomon code with K data and M parity fragments, over the vaults or the members
     #[arg(long, value_name = "K+M", requires = "target", conflicts_with = "reset")]
     pub(crate) code: Option<String>,
@@ -124,7 +127,7 @@ pub(crate) struct PlacementArgs {
     /// Follow the cluster default
     #[arg(long, group = "target")]
     pub(crate) reset: bool,
-    /// Accept vaults that do not survive the loss of one region, or a code that survives less than full copies
+    /// Accept vaults that do not survive the loss of one region, or a placement on the members that survives less than the default
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]

@@ -75,6 +75,16 @@ async fn set_inline_limit(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let request = SetInlineLimit { bytes: inline_limit(&args.size)? };
+    if args.bucket == "s3://" {
+        let remote = Remote::open(&args.remote, environment)?;
+        let set = async |remote: &Remote| {
+            let settings = remote.request(|api| api.set_default_inline_limit(&request)).await?;
+            let len = settings.default_inline_limit.map_or(types::limits::INLINE_BODY_LEN_MAX as u64, u64::from);
+            let text = format!("The default inline limit is {}. Existing objects stay where they are.", bytes(len));
+            Ok::<_, Failure>(Report::done(settings.into_json(), text))
+        };
+        return Ok(super::every_group::run(&remote, remote.groups().await?, console, set).await?);
+    }
     let name = bucket_path::name(&args.bucket);
     let bucket = Remote::open(&args.remote, environment)?.request(|api| api.set_inline_limit(name, &request)).await?;
     let text = describe(std::slice::from_ref(&*bucket), console);

@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::storage::{Archive, Health, NewVault, Placement, PlacementChange, RepairReport, Storage};
-use api::storage::{Restore, ScrubPace, StorageChange, VaultChange, VaultName, VaultUpkeep};
+use api::storage::{
+    PlacementRequest, Restore, ScrubPace, StorageChange, StorageSettings, VaultChange, VaultName, VaultUpkeep,
+};
 use client::Parsed;
 
 use super::every_group;
@@ -61,6 +63,12 @@ pub(super) async fn run_placement(
     let (bucket, "") = bucket_path::split(&args.bucket)? else {
         return Err(Failure::usage("a placement applies to a whole bucket; write BUCKET or s3://BUCKET").into());
     };
+    if args.members && args.copies == Some(1) {
+        return Err(Failure::usage(
+            "--copies: the members keep at least two copies; --min-copies 1 allows one during an outage",
+        )
+        .into());
+    }
     let (data, parity) = match &args.code {
         None => (1, args.copies.map(|copies| copies - 1)),
         Some(code) => {
@@ -82,15 +90,19 @@ pub(super) async fn run_placement(
         parity,
         force: Some(args.force),
     };
-    let change = (args.members || args.reset || !args.vaults.is_empty()).then_some(StorageChange::Placement(change));
+    let change = PlacementRequest::new(change, args.min_copies);
+    let change = (args.members || args.reset || !args.vaults.is_empty()).then_some(change);
     let remote = Remote::open(&args.remote, environment)?;
     let place = async |remote: &Remote| {
-        let storage = ask(remote, change.clone()).await?;
+        let settings = match &change {
+            Some(change) => remote.request(|api| api.set_placement(change)).await?,
+            None => remote.request(|api| api.storage_settings()).await?,
+        };
         // A misspelt name would be shown with the default placement.
-        if change.is_none() && !bucket.is_empty() && !storage.buckets.contains_key(bucket) {
+        if change.is_none() && !bucket.is_empty() && !settings.storage.buckets.contains_key(bucket) {
             remote.expect_bucket(bucket).await?;
         }
-        Ok::<_, Failure>(placement_report(args, bucket, storage, console))
+        Ok::<_, Failure>(placement_report(args, bucket, settings, console))
     };
     // The default placement belongs to one group, as its vaults do.
     if bucket.is_empty() {
@@ -104,16 +116,20 @@ pub(super) async fn run_placement(
     Ok(every_group::run(&remote, groups, console, place).await?)
 }
 
-fn placement_report(args: &PlacementArgs, bucket: &str, storage: Parsed<Storage>, console: Console) -> Report {
-    let placement = match storage.buckets.get(bucket) {
-        None => format!("{} (the cluster default)", rule(&storage.default)),
-        Some(own) => rule(own),
+fn placement_report(args: &PlacementArgs, bucket: &str, settings: Parsed<StorageSettings>, console: Console) -> Report {
+    let storage = &settings.storage;
+    let (placement, min_copies) = match storage.buckets.get(bucket) {
+        None => (format!("{} (the cluster default)", rule(&storage.default)), settings.default_min_copies),
+        Some(own) => (rule(own), settings.min_copies.get(bucket).copied()),
     };
     let mut rows = vec![(args.bucket.clone(), placement)];
-    rows.extend(warning_rows(&storage, console.style));
+    let at_least = |fewest: u8| format!("at least {}", counted(fewest.into(), "copy", "copies"));
+    rows.extend(min_copies.map(|fewest| ("during an outage".to_owned(), at_least(fewest))));
+    rows.extend(settings.default_inline_limit.map(|len| ("default inline limit".to_owned(), bytes(len.into()))));
+    rows.extend(warning_rows(storage, console.style));
     rows.extend(health_rows(&storage.health, console.style));
     let note = "  Metadata, and objects up to the inline limit, are on every member whatever the placement.";
-    Report::done(storage.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note)))
+    Report::done(settings.into_json(), format!("{}\n{}", columns(console.style, &rows), console.style.dim(note)))
 }
 
 pub(super) async fn ask(remote: &Remote, change: Option<StorageChange>) -> Result<Parsed<Storage>, Failure> {
@@ -130,7 +146,8 @@ fn warning_rows(storage: &Storage, style: Style) -> impl Iterator<Item = (String
 fn rule(placement: &Placement) -> String {
     let vaults = escaped(&placement.vaults.join(", "));
     match (placement.data, placement.parity) {
-        (1, _) if vaults.is_empty() => "the disks of the members".to_owned(),
+        (1, 0) if vaults.is_empty() => "the disks of the members".to_owned(),
+        (1, parity) if vaults.is_empty() => format!("{} copies on the disks of the members", u64::from(parity) + 1),
         (data, parity) if vaults.is_empty() => format!("code {data}+{parity} over the disks of the members"),
         (1, parity) => format!("{} in {vaults}", counted(u64::from(parity) + 1, "copy", "copies")),
         (data, parity) => format!("code {data}+{parity} over {vaults}"),

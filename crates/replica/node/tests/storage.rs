@@ -128,7 +128,7 @@ pub(crate) fn spec(root: &Path, name: &str) -> VaultSpec {
 }
 
 pub(crate) fn rule(vaults: &[&str], data: u8, parity: u8) -> Option<Rule> {
-    Some(Rule { vaults: vaults.iter().map(|name| (*name).to_owned()).collect(), data, parity, accepted: None })
+    Some(Rule { vaults: vaults.iter().map(|name| (*name).to_owned()).collect(), data, parity, ..Rule::MEMBERS })
 }
 
 pub(crate) async fn code_over_clouds(node: &Node, root: &Path) {

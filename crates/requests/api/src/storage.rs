@@ -17,6 +17,58 @@ pub struct Storage {
     pub health: Health,
 }
 
+/// The same response, with the settings of release 0.5.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StorageSettings {
+    /// The other fields.
+    #[serde(flatten)]
+    pub storage: Storage,
+    /// The minimum of copies of the default placement, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_min_copies: Option<u8>,
+    /// The same for the placements of single buckets, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub min_copies: BTreeMap<String, u8>,
+    /// The inline limit of buckets that have none of their own, if one is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_inline_limit: Option<u32>,
+}
+
+impl From<Storage> for StorageSettings {
+    fn from(storage: Storage) -> Self {
+        Self { storage, default_min_copies: None, min_copies: BTreeMap::new(), default_inline_limit: None }
+    }
+}
+
+/// The body of a `POST storage` that sets or resets a placement.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PlacementRequest {
+    /// The new placement.
+    pub placement: PlacementChange,
+    /// The fewest copies on members with which a write succeeds while members are down; 2 by default. Since 0.5.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_copies: Option<u8>,
+}
+
+impl PlacementRequest {
+    /// Without `min_copies`, this is the same request as [`StorageChange::Placement`].
+    #[must_use]
+    pub fn new(placement: PlacementChange, min_copies: Option<u8>) -> Self {
+        Self { placement, min_copies }
+    }
+}
+
+/// The body of a `POST storage` that sets the default inline limit of a group. Since 0.5.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct InlineLimitRequest {
+    /// The new limit.
+    pub inline_limit: crate::buckets::SetInlineLimit,
+}
+
 /// Where large bodies are stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Placement {
@@ -104,6 +156,7 @@ pub struct PlacementChange {
     /// Data shards; 1 by default.
     pub data: Option<u8>,
     /// Parity shards; by default one in each remaining vault. A code on the members must name them.
+    /// With one data shard on the members, the copies beyond the first; 0 leaves their number to the group.
     pub parity: Option<u8>,
     /// Accept vaults that do not survive the loss of one region, or a code that survives less than full copies.
     pub force: Option<bool>,

@@ -14,7 +14,7 @@ use s3wire::limits::UNRESERVED_LEN_MAX;
 use s3wire::summary::PayloadHash;
 use types::attributes::Attributes;
 use types::command::{Condition, PutObject};
-use types::limits::{INLINE_BODY_LEN_MAX, PUT_LEN_MAX};
+use types::limits::PUT_LEN_MAX;
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use types::outcome::Written;
 use types::{Op, OrderKey, Outcome};
@@ -205,10 +205,8 @@ impl S3Api {
             (None, len) => len.or(context.inbound.declared_len).unwrap_or(u64::MAX).min(PUT_LEN_MAX),
         };
         // Every body that is not inline takes one of the node's slots for streaming bodies.
-        let is_limited = !context.summary.is_signed_by_key && {
-            let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
-            len > row.map_or(INLINE_BODY_LEN_MAX, |row| row.inline_len_max()) as u64
-        };
+        let is_limited = !context.summary.is_signed_by_key
+            && len > self.node.inline_len_max(bucket).map_err(|error| error::read(&error))? as u64;
         let permits = is_limited.then(|| {
             let memory = self.untrusted_upload_memory.try_acquire_many(Transfer::Upload(len).held_len())?;
             self.untrusted_uploads.try_acquire().map(|slot| (slot, memory))

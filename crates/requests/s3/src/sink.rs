@@ -96,8 +96,7 @@ impl Sink {
         is_encrypted: bool,
         keystream: Option<Keystream>,
     ) -> Result<Self, WriteError> {
-        let row = node.bucket(bucket).map_err(|error| WriteError::Body(error.to_string()))?;
-        let lens = (len, row.map_or(INLINE_BODY_LEN_MAX, |row| row.inline_len_max()));
+        let lens = (len, node.inline_len_max(bucket).map_err(|error| WriteError::Body(error.to_string()))?);
         let mut sink = match keystream {
             None => Self::with_limit(node, lens, wanted, is_encrypted)?,
             Some(keystream) => {

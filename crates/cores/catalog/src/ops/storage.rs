@@ -1,7 +1,7 @@
 //! `*` External vaults and placement rules.
 
 use types::archive::RETENTION_SECONDS_MIN;
-use types::limits::{SEALED_LEN_MAX, TEXT_LEN_MAX};
+use types::limits::{INLINE_BODY_LEN_MAX, SEALED_LEN_MAX, TEXT_LEN_MAX};
 use types::state::Table;
 use types::storage::{
     ConfigureStorage, LOST_CHUNKS_MAX, PIECES_MAX, Rule, VAULT_URL_LEN_MAX, VAULTS_MAX, VaultSpec, VaultState,
@@ -12,7 +12,7 @@ use types::{Outcome, Refusal};
 use super::{archive, inherit, standing};
 use crate::check::{ensure, is_bucket_name};
 use crate::context::{Run, Stop, bucket_row};
-use crate::logic::LOGIC_WITH_MEMBER_CODES;
+use crate::logic::{LOGIC_WITH_MEMBER_CODES, LOGIC_WITH_SITES};
 use crate::rows::{LostChunksRow, RuleRow, StorageRow, VaultRow, key};
 use crate::{groups, query};
 
@@ -42,7 +42,16 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
             ensure(!rule.vaults.iter().enumerate().any(is_repeated), "a vault is named twice")?;
             ensure(rule.data >= 1 && rule.width() <= PIECES_MAX, "a chunk has 1 to 16 copies or shards")?;
             ensure(rule.data == 1 || rule.parity >= 1, "a code needs at least one parity shard")?;
-            if logic >= LOGIC_WITH_MEMBER_CODES && rule.member_code().is_some() {
+            if let Some(fewest) = rule.min_copies.map(usize::from) {
+                ensure(rule.vaults.is_empty(), "a minimum of copies applies only to the disks of the members")?;
+                let most = rule.member_copies().unwrap_or(PIECES_MAX);
+                ensure(
+                    (1..=most).contains(&fewest),
+                    "the minimum of copies is at least 1, and at most the number of copies",
+                )?;
+            }
+            let since = if rule.data > 1 { LOGIC_WITH_MEMBER_CODES } else { LOGIC_WITH_SITES };
+            if logic >= since && rule.vaults.is_empty() {
                 return Ok(());
             }
             ensure(rule.width() <= rule.vaults.len(), "each copy or shard needs a vault of its own")
@@ -53,6 +62,9 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
         ConfigureStorage::InheritLedger { group, .. } => inherit::check_group(*group),
         ConfigureStorage::SetLostChunks(chunks) => {
             ensure(chunks.len() <= LOST_CHUNKS_MAX, "the loss of at most 10,000 chunks can be accepted")
+        }
+        ConfigureStorage::SetInlineLimit(len) => {
+            ensure(len.is_none_or(|len| len as usize <= INLINE_BODY_LEN_MAX), "the inline limit is over 128 KiB")
         }
         ConfigureStorage::SetRetention(Some(seconds)) => {
             ensure(*seconds >= RETENTION_SECONDS_MIN, "the ledger keeps details for at least an hour")
@@ -136,6 +148,7 @@ fn apply(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
         // The new generation begins a repair pass, whose report no longer counts the lost body.
         ConfigureStorage::AcceptLoss { segment, replaces } => _ = archive::put(run, segment, *replaces, true)?,
         ConfigureStorage::SetLostChunks(chunks) => run.draft.put_row(key::LOST_CHUNKS, &LostChunksRow(chunks.clone())),
+        ConfigureStorage::SetInlineLimit(len) => storage.inline_limit = *len,
         ConfigureStorage::SetRetention(seconds) => archive::set_retention(run, &mut storage, *seconds),
         ConfigureStorage::SetBackupSource(source) => storage.backup = source.as_deref().cloned(),
     }

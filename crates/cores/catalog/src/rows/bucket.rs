@@ -67,12 +67,6 @@ pub struct BucketRow {
 }
 
 impl BucketRow {
-    /// The longest new body that travels in its command. Nodes apply it before they propose; execution does not check it.
-    #[must_use]
-    pub fn inline_len_max(&self) -> usize {
-        self.inline_limit.map_or(types::limits::INLINE_BODY_LEN_MAX, |len| len as usize)
-    }
-
     /// Whether a setting without effect is on.
     #[must_use]
     pub fn has(&self, setting: types::attributes::InertSetting) -> bool {

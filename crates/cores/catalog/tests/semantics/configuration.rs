@@ -274,12 +274,12 @@ fn an_inline_limit_can_only_be_lower_than_the_default_and_waits_for_version_6() 
     assert_eq!(catalog::logic_needed(&limit(None)), 6);
     assert_eq!(world.run(limit(Some(2))), Outcome::Done);
     assert!(matches!(world.refused(limit(Some(128 * 1024 + 1))), Refusal::Invalid(_)));
-    assert_eq!(bucket(&world).inline_len_max(), 2);
+    assert_eq!(bucket(&world).inline_limit, Some(2));
     // A node may have proposed this before it knew the limit.
     world.written(put("longer", "than the limit"));
     assert_eq!(world.run(limit(None)), Outcome::Done);
     assert_eq!(bucket(&world), before);
-    assert_eq!(before.inline_len_max(), 128 * 1024);
+    assert_eq!(before.inline_limit, None);
 }
 
 #[test]

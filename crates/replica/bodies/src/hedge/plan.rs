@@ -27,6 +27,12 @@ pub trait Plan: Sync {
 
     /// The failures that these pieces survive; `None` if a write must not be acknowledged with them.
     fn tolerance(&self, pieces: &[Piece]) -> Option<Tolerance>;
+
+    /// Whether a running write does without holders that go down, even if the chunk then survives fewer failures. Otherwise
+    /// it waits until their transfers fail, which takes long if a whole site is cut off.
+    fn skips_down_holders(&self) -> bool {
+        false
+    }
 }
 
 /// Pieces on the usable holders that have this tolerance: those of the rule if they suffice, and else full copies.

@@ -91,7 +91,8 @@ struct Run<'a> {
     failed: Vec<usize>,
     /// The holders to do without, the most urgent first.
     slow: Vec<usize>,
-    /// The holders that have been down since the start. One that goes down later is hedged, which keeps the tolerance.
+    /// The holders that have been down since the start. One that goes down later is hedged, which keeps the tolerance,
+    /// unless the plan skips it.
     down: Vec<usize>,
     /// The failures that the stored pieces must survive.
     tolerance: Tolerance,
@@ -122,6 +123,7 @@ impl<'a> Write<'a> {
                     Err(_) => {
                         let availability = run.write.availability;
                         run.down.retain(|holder| availability(*holder) == Availability::Down);
+                        run.skip_down_holders();
                         (0..run.sent.len()).for_each(|at| run.hedge_if_late(at));
                     }
                 }
@@ -161,6 +163,25 @@ impl Run<'_> {
         for (holder, shapes) in self.missing(pieces) {
             self.write.budget.earn(self.len_of(&shapes));
             self.start(holder, shapes, Role::Planned);
+        }
+    }
+
+    /// Plans as a new write would, once a holder that this write waits for is down.
+    fn skip_down_holders(&mut self) {
+        let (plan, availability) = (self.write.plan, self.write.availability);
+        if !plan.skips_down_holders() {
+            return;
+        }
+        let all = 0..self.write.holders.len();
+        let down: Vec<usize> = all.clone().filter(|at| availability(*at) == Availability::Down).collect();
+        let is_stuck = |sent: &Sent| matches!(sent.role, Role::Planned | Role::Hedge) && down.contains(&sent.holder);
+        let usable = all.map(|at| !self.failed.contains(&at) && !down.contains(&at)).collect();
+        let is_new = |sent: &Sent| down.contains(&sent.holder) && !self.down.contains(&sent.holder);
+        let is_needed = self.sent.iter().flatten().any(|sent| is_stuck(sent) || is_new(sent));
+        if is_needed && choose_without(plan, usable, &[]).is_some() {
+            self.sent.iter_mut().flatten().filter(|sent| is_stuck(sent)).for_each(|sent| sent.role = Role::Replaced);
+            self.down = down;
+            self.start_planned();
         }
     }
 

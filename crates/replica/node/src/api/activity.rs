@@ -89,6 +89,7 @@ pub(super) fn report(group: &Group) -> Value {
         "job_faults": pulse.job_faults,
         "stalled_disk": pulse.stalled_disk,
         "disk_wait_ms": pulse.disk_wait_ms,
+        "degraded_writes": pulse.degraded_writes,
         "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),
@@ -105,6 +106,7 @@ async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
     fields.remove("kms_faults");
     fields.remove("seal");
     fields.remove("disk_wait_ms");
+    fields.remove("degraded_writes");
     if let Some(Value::String(path)) = fields.remove("stalled_disk")
         && let Some(Value::Object(states)) = fields.get_mut("disk_states")
     {

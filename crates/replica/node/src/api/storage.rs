@@ -505,6 +505,13 @@ impl Node {
     ) -> Result<(), StorageError> {
         if let Some(rule) = &mut rule {
             rule.accepted = None;
+            if let Some(count) = rule.member_copies().filter(|_| !force) {
+                self.catch_up_shared().await?;
+                let usual = self.group().blobs.sites()?.copies(&Rule::MEMBERS);
+                if count < usual {
+                    return Err(StorageError::Invalid(format!("{}; choose more, or force it", too_few(count, usual))));
+                }
+            }
             // The catalog refuses a code that is not valid.
             if let Some(code) = rule.member_code().filter(|_| rule.parity > 0 && rule.width() <= PIECES_MAX) {
                 self.catch_up_shared().await?;
@@ -520,14 +527,40 @@ impl Node {
         self.configure_storage(principal, ConfigureStorage::SetRule { bucket, rule, force }).await
     }
 
-    /// What an operator should know of a code on the members: it survives less than full copies, or is not applied.
+    /// Sets the inline limit of this group's buckets that have none of their own. `None` resets it.
+    #[boxed]
+    pub async fn set_default_inline_limit(&self, principal: &str, len: Option<u32>) -> Result<(), StorageError> {
+        self.configure_storage(principal, ConfigureStorage::SetInlineLimit(len)).await
+    }
+
+    /// That limit, if one is set.
+    pub fn default_inline_limit(&self) -> Result<Option<u32>, ReadError> {
+        Ok(query::storage(&self.read())?.inline_limit)
+    }
+
+    /// The longest new body of a bucket that travels in its command. Nodes apply it before they propose; execution does not check it.
+    pub fn inline_len_max(&self, bucket: &str) -> Result<usize, ReadError> {
+        self.group().blobs.inline_len_or_default(self.bucket(bucket)?.and_then(|row| row.inline_limit))
+    }
+
+    /// What an operator should know of a rule for the members: it survives less than the default, or is not applied.
     #[must_use]
     pub fn placement_warning(&self, rule: &Rule) -> Option<String> {
+        if let Some(count) = rule.member_copies() {
+            let sites = self.group().blobs.sites().ok()?;
+            let (stored, usual) = (sites.copies(rule), sites.copies(&Rule::MEMBERS));
+            if stored < count {
+                return Some(format!("{count} copies need as many full members, and the group has {stored}"));
+            }
+            return (count < usual).then(|| too_few(count, usual));
+        }
         let code = rule.member_code()?;
         let roster = self.group().blobs.roster(&self.read(), &self.membership()).ok()?;
         let shortfall = roster.shortfall(code)?;
         Some(match roster.layout(rule) {
-            Some(layout) if layout.is_single_node() => shortfall.to_string(),
+            Some(layout) if layout.is_single_node() || matches!(shortfall, Shortfall::Regions { .. }) => {
+                shortfall.to_string()
+            }
             Some(_) => format!("{shortfall}; it was forced"),
             None => format!("{shortfall}; objects are stored as full copies instead"),
         })
@@ -558,4 +591,8 @@ impl Node {
         let row = self.nodes().unwrap_or_default().into_iter().find(|row| row.node.member.replica == member);
         row.map_or_else(|| format!("member {member}"), |row| row.node.label)
     }
+}
+
+fn too_few(count: usize, usual: usize) -> String {
+    format!("{count} copies survive fewer failures than the {usual} that this group stores by default")
 }

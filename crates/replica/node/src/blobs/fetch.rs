@@ -346,7 +346,8 @@ impl Blobs {
         let has_ranges = membership.logic >= catalog::LOGIC_WITH_VAULTS;
         let len = blocks.as_ref().map_or(chunk.chunk.len as usize, ExactSizeIterator::len);
         let (mut sources, mut peers) = (Vec::new(), self.links.peers());
-        peers.sort_by_cached_key(|peer| self.source_rank(*peer));
+        // A member that has just become an arbiter may still have a copy.
+        peers.sort_by_cached_key(|peer| (membership.is_arbiter(*peer), self.source_rank(*peer)));
         for peer in peers {
             let Some(link) = self.links.link_to(peer) else { continue };
             let (expected, blocks) = (link.round_trip().unwrap_or_default() * 2, blocks.clone());

@@ -15,7 +15,7 @@ use super::Blobs;
 use super::holders::{Candidate, MemberPlan};
 use super::pins::Pins;
 use super::shards::layout::Layout;
-use super::topology::copies;
+use crate::error::WriteError;
 
 /// Chunks whose surplus transfers continue in the background. Each keeps its bytes in memory; further ones are cancelled.
 const UNFINISHED_MAX: usize = 4;
@@ -90,13 +90,17 @@ impl Blobs {
     }
 
     /// The plan for a chunk of `len` bytes on the present members.
-    pub(super) fn member_plan<'a>(&self, len: usize, code: Option<(&'a Layout, PlacementId)>) -> MemberPlan<'a> {
+    pub(super) fn member_plan<'a>(
+        &self,
+        (bucket, body): (&str, PlacementId),
+        len: usize,
+        code: Option<&'a Layout>,
+    ) -> Result<MemberPlan<'a>, WriteError> {
         let candidate = |member: &ReplicaId| {
             let (writes, is_local) = (self.hedging.of(*member).writes, *member == self.replica);
             let is_full = is_local && code.is_some() && self.vault.disks_with_space() == 0;
             Candidate {
                 member: *member,
-                is_local,
                 availability: if is_full { Availability::Down } else { self.availability(*member) },
                 rank: self.rank(*member),
                 response_time: self.response_time(*member),
@@ -104,9 +108,10 @@ impl Blobs {
                 is_avoided: writes.is_lagging(),
             }
         };
-        let membership = self.membership();
-        let copies = copies(membership.f, membership.members.len());
-        MemberPlan::new(membership.members.iter().map(candidate).collect(), copies, code, self.slow_margin())
+        let failed = |error: types::state::ReadError| WriteError::Body(error.to_string());
+        let (sites, rule) = (self.sites().map_err(failed)?, self.rule(bucket).map_err(failed)?);
+        let candidates = sites.holders().iter().map(candidate).collect();
+        Ok(MemberPlan::new(candidates, (sites, &rule), (self.replica, body), code, self.slow_margin()))
     }
 
     /// Lets the transfers that an upload no longer needs run to their end. Repair removes the surplus.

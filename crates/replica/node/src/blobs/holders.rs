@@ -3,23 +3,25 @@
 use std::time::Duration;
 
 use bodies::hedge::{Availability, Piece, Plan, Tolerance};
+use bodies::survival::survived;
 use store::external::Shape;
 use types::ReplicaId;
 use types::object::PlacementId;
+use types::storage::Rule;
 
 use super::shards::Shard;
 use super::shards::layout::{Layout, tolerance};
+use super::sites::Sites;
 
 /// A holder is outpaced if its writes take twice as long as those of a spare member, and this much longer.
 const OUTPACED_BY: Duration = Duration::from_millis(50);
 /// Without a history, a write is expected to take this many response times longer than a local one.
 const RESPONSES_PER_WRITE: u32 = 4;
 
-/// A member, as the writer sees it.
+/// A full member, as the writer sees it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate {
     pub(super) member: ReplicaId,
-    pub(super) is_local: bool,
     pub(super) availability: Availability,
     /// Its round trip, plus any delay that is unusual in its group.
     pub(super) rank: Option<Duration>,
@@ -33,34 +35,70 @@ pub(super) struct Candidate {
 
 /// The rule for one chunk on the members.
 pub(super) struct MemberPlan<'a> {
-    /// In the order of preference.
+    /// In the order of preference. The first `copies` of them span the regions.
     pub(super) candidates: Vec<Candidate>,
     pub(super) copies: usize,
-    pub(super) code: Option<(&'a Layout, PlacementId)>,
+    pub(super) min_copies: usize,
+    pub(super) sites: Sites,
+    body: PlacementId,
+    layout: Option<&'a Layout>,
 }
 
 impl<'a> MemberPlan<'a> {
     /// Prefers the writer, and then the members with the lowest rank.
     pub(super) fn new(
         mut candidates: Vec<Candidate>,
-        copies: usize,
-        code: Option<(&'a Layout, PlacementId)>,
+        (sites, rule): (Sites, &Rule),
+        (writer, body): (ReplicaId, PlacementId),
+        layout: Option<&'a Layout>,
         margin: Duration,
     ) -> Self {
-        candidates.sort_by_key(|one| (one.availability, !one.is_local, one.rank.unwrap_or(Duration::MAX)));
-        let local = candidates.iter().find(|one| one.is_local).and_then(|own| own.write_time);
+        let (copies, min_copies) = (sites.copies(rule), sites.min_copies(rule));
+        let position =
+            |order: &[ReplicaId], member: ReplicaId| order.iter().position(|id| *id == member).unwrap_or(usize::MAX);
+        let rank = |id: ReplicaId| candidates.iter().find(|one| one.member == id).and_then(|one| one.rank);
+        let nearest = sites.by_distance(writer, body, |id| rank(id).unwrap_or(Duration::MAX));
+        candidates.sort_by_key(|one| (one.availability, position(&nearest, one.member)));
+        let up = candidates.iter().filter(|one| one.availability != Availability::Down).map(|one| one.member);
+        let chosen = sites.choose(&up.collect::<Vec<_>>(), copies);
+        candidates.sort_by_key(|one| position(&chosen, one.member));
+
+        let local = candidates.iter().find(|one| one.member == writer).and_then(|own| own.write_time);
         let expected =
             |one: &Candidate| one.write_time.or_else(|| Some(local? + one.response_time? * RESPONSES_PER_WRITE));
-        let mut spares =
-            candidates.iter().skip(copies).filter(|one| one.availability == Availability::Up && !one.is_avoided);
-        // Shards have fixed holders, however far away those are.
-        if let Some(spare) = spares.find_map(expected).filter(|_| code.is_none()) {
-            // A writer has more work than its peers, so its own times are not comparable.
-            for holder in candidates.iter_mut().take(copies).filter(|holder| !holder.is_local) {
+        let (holders, spares) = candidates.split_at_mut(chosen.len());
+        // Shards have fixed holders, however far away those are. A writer has more work than its peers, so its own times are
+        // not comparable.
+        for holder in holders.iter_mut().filter(|holder| layout.is_none() && holder.member != writer) {
+            let others: Vec<ReplicaId> = chosen.iter().copied().filter(|id| *id != holder.member).collect();
+            let can_replace = |spare: &&Candidate| {
+                let spread = sites.spread(&[&others[..], &[spare.member][..]].concat());
+                spare.availability == Availability::Up && !spare.is_avoided && spread.covers(sites.spread(&chosen))
+            };
+            if let Some(spare) = spares.iter().filter(can_replace).find_map(expected) {
                 holder.is_avoided |= holder.write_time > Some(spare * 2 + OUTPACED_BY + margin);
             }
         }
-        Self { candidates, copies, code }
+        Self { candidates, copies, min_copies, sites, body, layout }
+    }
+
+    /// Whether an outage has left these pieces in too few regions, or has left too few copies.
+    pub(super) fn is_degraded(&self, pieces: &[Piece]) -> bool {
+        let (copies, shards) = self.split(pieces);
+        let is_coded = self.layout.is_some_and(|layout| layout.is_safe(&[], &shards));
+        (!is_coded && copies.len() < self.copies) || self.lacks_regions(pieces)
+    }
+
+    fn lacks_regions(&self, pieces: &[Piece]) -> bool {
+        let wanted = || match self.layout {
+            Some(layout) => layout.regions_survived(layout.assign(self.body).into_iter()).unwrap_or(0),
+            None => self.sites.wanted(self.copies).regions.saturating_sub(1),
+        };
+        self.sites.regions_matter() && self.regions_survived(pieces) < wanted().min(self.sites.regions_to_survive())
+    }
+
+    fn regions_survived(&self, pieces: &[Piece]) -> usize {
+        survived(pieces.iter().map(|(at, shape)| (self.sites.region(self.candidates[*at].member), *shape))).unwrap_or(0)
     }
 
     /// The members with full copies, and the shards.
@@ -73,66 +111,129 @@ impl<'a> MemberPlan<'a> {
 
 impl Plan for MemberPlan<'_> {
     fn assign(&self, usable: &[bool]) -> Vec<Piece> {
-        let Some((layout, body)) = self.code else {
-            return (0..usable.len()).filter(|at| usable[*at]).take(self.copies).map(|at| (at, Shape::COPY)).collect();
-        };
         let index = |member: ReplicaId| self.candidates.iter().position(|one| one.member == member);
+        let preferred: Vec<ReplicaId> =
+            (0..usable.len()).filter(|at| usable[*at]).map(|at| self.candidates[at].member).collect();
+        let chosen = self.sites.choose(&preferred, self.copies).into_iter();
+        let copies: Vec<Piece> = chosen.filter_map(|member| Some((index(member)?, Shape::COPY))).collect();
+        let Some(layout) = self.layout else { return copies };
         let is_usable = |at: usize| usable[at] && self.candidates[at].availability != Availability::Down;
-        let shards = layout.plan(body, |member| index(member).is_some_and(is_usable));
-        shards.into_iter().filter_map(|(member, shape)| Some((index(member)?, shape))).collect()
+        let shards = layout.plan(self.body, |member| index(member).is_some_and(is_usable)).into_iter();
+        let shards: Vec<Piece> = shards.filter_map(|(member, shape)| Some((index(member)?, shape))).collect();
+        let loses_region = self.lacks_regions(&shards) && !self.lacks_regions(&copies);
+        if loses_region || self.tolerance(&shards).is_none() { copies } else { shards }
     }
 
     fn tolerance(&self, pieces: &[Piece]) -> Option<Tolerance> {
         let (copies, shards) = self.split(pieces);
-        let of_copies = copies.len().checked_sub(1).filter(|_| copies.len() >= self.copies);
+        let of_copies = copies.len().checked_sub(1).filter(|_| copies.len() >= self.min_copies);
         let members: Vec<ReplicaId> = self.candidates.iter().map(|one| one.member).collect();
         let of_shards = |layout: &Layout| tolerance(&members, &[], &shards).filter(|count| *count >= layout.required);
-        let holders = of_copies.max(self.code.and_then(|(layout, _)| of_shards(layout)))?;
-        // Only shards are spread over regions, so only what replaces them must be.
-        let held = pieces.iter().map(|(at, shape)| (self.candidates[*at].member, *shape));
-        Some(Tolerance {
-            holders,
-            regions: self.code.and_then(|(layout, _)| layout.regions_survived(held)).unwrap_or(0),
-        })
+        let holders = of_copies.max(self.layout.and_then(of_shards))?;
+        let regions = match self.layout {
+            Some(_) => self.regions_survived(pieces),
+            None => self.sites.spread(&copies).regions.saturating_sub(1).min(self.sites.regions_to_survive()),
+        };
+        Some(Tolerance { holders, regions })
+    }
+
+    fn skips_down_holders(&self) -> bool {
+        self.sites.regions_matter() || self.min_copies < self.copies
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::future::{pending, ready};
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use bodies::hedge::{Budget, History, Holder, LATE_MIN, Write};
+    use futures::FutureExt as _;
+
     use super::*;
+    use crate::blobs::shards::layout::Roster;
+
+    fn candidate(at: usize, rank_ms: u64) -> Candidate {
+        let (member, rank) = (ReplicaId(at as u32 + 1), Some(Duration::from_millis(rank_ms)));
+        Candidate {
+            member,
+            availability: Availability::Up,
+            rank,
+            response_time: rank,
+            write_time: None,
+            is_avoided: false,
+        }
+    }
+
+    /// Replica 1 writes.
+    fn plan<'a>(regions: &str, layout: Option<&'a Layout>, each: impl Fn(usize) -> Candidate) -> MemberPlan<'a> {
+        let sites = Sites::of_letters(regions, regions.len() as u32 / 2);
+        let candidates = (0..sites.holders().len()).rev().map(each).collect();
+        MemberPlan::new(
+            candidates,
+            (sites, &Rule::MEMBERS),
+            (ReplicaId(1), PlacementId([0; 16])),
+            layout,
+            Duration::ZERO,
+        )
+    }
 
     #[test]
     fn the_usual_variation_of_flushes_does_not_choose_a_farther_holder() {
-        let candidate = |at: usize| Candidate {
-            member: ReplicaId(at as u32),
-            is_local: at == 0,
-            availability: Availability::Up,
-            rank: Some(Duration::from_millis([0, 10, 14][at])),
+        let plan = plan("aaa", None, |at| Candidate {
             response_time: Some(Duration::from_millis([0, 19, 17][at])),
-            write_time: None,
-            is_avoided: false,
-        };
-        let plan = MemberPlan::new((0..3).rev().map(candidate).collect(), 2, None, Duration::ZERO);
-        assert_eq!(plan.split(&plan.assign(&[true; 3])).0, [ReplicaId(0), ReplicaId(1)]);
+            ..candidate(at, [0, 10, 14][at])
+        });
+        assert_eq!(plan.split(&plan.assign(&[true; 3])).0, [ReplicaId(1), ReplicaId(2)]);
     }
 
     #[test]
     fn a_holder_is_avoided_only_if_a_spare_member_would_be_much_faster() {
-        let is_avoided = |write_ms: [Option<u64>; 3], spare_response_ms: u64| {
-            let candidate = |at: usize| Candidate {
-                member: ReplicaId(at as u32),
-                is_local: at == 0,
-                availability: Availability::Up,
-                rank: Some(Duration::from_millis([0, 2, spare_response_ms][at])),
-                response_time: Some(Duration::from_millis([0, 2, spare_response_ms][at])),
+        let is_avoided = |regions: &str, write_ms: [Option<u64>; 3], spare_response_ms: u64| {
+            let each = |at: usize| Candidate {
                 write_time: write_ms[at].map(Duration::from_millis),
-                is_avoided: false,
+                ..candidate(at, [0, 2, spare_response_ms][at])
             };
-            MemberPlan::new((0..3).rev().map(candidate).collect(), 2, None, Duration::ZERO).candidates[1].is_avoided
+            plan(regions, None, each).candidates[1].is_avoided
         };
-        assert!(is_avoided([Some(10), Some(150), None], 6));
-        assert!(!is_avoided([Some(10), Some(150), None], 80), "the spare member is far away");
-        assert!(!is_avoided([Some(900), Some(900), None], 6), "all disks are slow");
-        assert!(!is_avoided([Some(10), Some(900), Some(800)], 6), "the writer's link is slow");
+        assert!(is_avoided("aaa", [Some(10), Some(150), None], 6));
+        assert!(!is_avoided("aba", [Some(10), Some(150), None], 6), "it has the only remote copy");
+        assert!(!is_avoided("aaa", [Some(10), Some(150), None], 80), "the spare member is far away");
+        assert!(!is_avoided("aaa", [Some(900), Some(900), None], 6), "all disks are slow");
+        assert!(!is_avoided("aaa", [Some(10), Some(900), Some(800)], 6), "the writer's link is slow");
+    }
+
+    #[tokio::test]
+    async fn a_write_waits_for_a_silent_region_until_that_region_is_down() {
+        let code = Roster::new(Sites::of_letters("aabbC", 2), 1).layout(&Rule { data: 2, parity: 2, ..Rule::MEMBERS });
+        for (regions, layout) in [("aab", None), ("aabbC", None), ("aabbC", code.as_ref())] {
+            let (plan, is_cut) = (plan(regions, layout, |at| candidate(at, 1)), AtomicBool::new(false));
+            let is_remote = |at: usize| plan.sites.region(plan.candidates[at].member) == "b";
+            let availability = |at: usize| match (is_remote(at), is_cut.load(Ordering::Relaxed)) {
+                (false, _) => Availability::Up,
+                (true, false) => Availability::Slow,
+                (true, true) => Availability::Down,
+            };
+            let put =
+                |at: usize, _: Vec<Shape>| if is_remote(at) { pending::<bool>().boxed() } else { ready(true).boxed() };
+            let holders =
+                plan.candidates.iter().map(|_| Holder { history: History::default(), is_avoided: false }).collect();
+            let (budget, margin) = (Budget::default(), Duration::ZERO);
+            let mut write = Write {
+                holders,
+                plan: &plan,
+                availability: &availability,
+                put: &put,
+                budget: &budget,
+                len: 1000,
+                margin,
+            }
+            .run();
+            assert!(tokio::time::timeout(LATE_MIN * 3, &mut write).await.is_err(), "{regions}");
+            is_cut.store(true, Ordering::Relaxed);
+            let written = write.await;
+            assert!(written.is_safe && plan.is_degraded(&written.stored), "{regions}");
+            assert_eq!(plan.split(&written.stored).0.len(), 2, "{regions}");
+        }
     }
 }

@@ -38,6 +38,7 @@ use tokio::sync::{RwLock, Semaphore, watch};
 use types::ReplicaId;
 use types::limits::{BODIES_MAX, CHUNK_LEN};
 use types::state::{ReadError, StateRead};
+use types::storage::Rule;
 
 use crate::error::WriteError;
 use crate::host::Host;
@@ -48,7 +49,7 @@ use health::Health;
 use renew::Placed;
 use shards::layout::{Layout, Roster};
 use sites::Sites;
-use surplus::Fence;
+use surplus::{Fence, Releasing};
 use topology::Stripe;
 use types::Timestamp;
 use vaults::Vaults;
@@ -78,6 +79,7 @@ pub(crate) struct Blobs {
     pub(crate) cache: ChunkCache,
     pub(crate) health: Health,
     fence: Fence,
+    releasing: Releasing,
     pub(crate) hedging: hedging::Hedging,
     /// Whether the node had several disks when a roster was last read, and since when.
     several_disks: Mutex<(bool, Timestamp)>,
@@ -107,6 +109,7 @@ impl Blobs {
             cache: ChunkCache::new(host.config.data.join(CACHE), host.config.storage.cache_len),
             health: Health::default(),
             fence: Fence::new(host.config.storage.grace),
+            releasing: Releasing::default(),
             hedging: hedging::Hedging::new(),
             pauses: Pauses::default(),
             pins: Arc::default(),
@@ -206,9 +209,19 @@ impl Blobs {
 
     /// The longest body of this bucket that travels in its command.
     fn inline_len_max(&self, bucket: &str) -> Result<usize, WriteError> {
-        let row = self.with_rows(|rows| query::bucket(rows, bucket));
-        let row = row.map_err(|error| WriteError::Body(error.to_string()))?;
-        Ok(row.map_or(types::limits::INLINE_BODY_LEN_MAX, |row| row.inline_len_max()))
+        let own = self.with_rows(|rows| query::bucket(rows, bucket));
+        own.and_then(|row| self.inline_len_or_default(row.and_then(|row| row.inline_limit)))
+            .map_err(|error| WriteError::Body(error.to_string()))
+    }
+
+    /// The inline limit that applies to a bucket whose `own` limit is this.
+    pub(crate) fn inline_len_or_default(&self, own: Option<u32>) -> Result<usize, ReadError> {
+        let limit = if own.is_some() { own } else { self.with_rows(|rows| Ok(query::storage(rows)?.inline_limit))? };
+        Ok(limit.map_or(types::limits::INLINE_BODY_LEN_MAX, |len| len as usize))
+    }
+
+    fn rule(&self, bucket: &str) -> Result<Rule, ReadError> {
+        self.with_rows(|rows| Ok(query::rule(rows, bucket)?.or(query::storage(rows)?.default).unwrap_or(Rule::MEMBERS)))
     }
 
     fn code(&self, bucket: &str) -> Option<(u8, u8)> {

@@ -46,6 +46,8 @@ struct At {
     since: Instant,
     /// Whether a write is under way that names it.
     is_named: bool,
+    /// Whether a chunk got fewer copies or regions than its placement wants.
+    is_degraded: bool,
 }
 
 impl At {
@@ -64,7 +66,14 @@ impl Placed {
         if bodies.len().is_power_of_two() {
             bodies.retain(|_, at| at.is_named || at.since.elapsed() < NAMED_WITHIN);
         }
-        bodies.insert(id, At { epoch, stripe, generation: 0, since: Instant::now(), is_named: false });
+        bodies.insert(
+            id,
+            At { epoch, stripe, generation: 0, since: Instant::now(), is_named: false, is_degraded: false },
+        );
+    }
+
+    pub(super) fn note_degraded(&self, id: PlacementId) {
+        self.0.lock().entry(id).and_modify(|at| at.is_degraded = true);
     }
 
     pub(crate) fn forget(&self, id: PlacementId) {
@@ -186,7 +195,14 @@ impl<'a> Named<'a> {
             let mut known = blobs.placed.0.lock();
             for (_, body) in &bodies {
                 // What is not known was named before: by whom it was placed is not known any more.
-                let at = At { epoch: Epoch(0), stripe: None, generation: 0, since: Instant::now(), is_named: true };
+                let at = At {
+                    epoch: Epoch(0),
+                    stripe: None,
+                    generation: 0,
+                    since: Instant::now(),
+                    is_named: true,
+                    is_degraded: false,
+                };
                 known.entry(body.id).or_insert(at).is_named = true;
             }
         }
@@ -238,6 +254,10 @@ impl Drop for Named<'_> {
     fn drop(&mut self) {
         for (_, body) in &self.bodies {
             let at = self.blobs.placed.0.lock().remove(&body.id);
+            // Counted only now, so that a repair pass that has read the count also finds the body in the catalog.
+            if at.as_ref().is_some_and(|at| at.is_degraded) {
+                *self.blobs.health.observed.degraded_writes.lock() += 1;
+            }
             // The write may have been refused. If it is only late, the sweep finds the body referenced.
             let is_referenced = || self.blobs.with_rows(|rows| catalog::query::body_referenced(rows, body.id));
             if at.is_some_and(|at| at.stripe.is_some()) && !is_referenced().unwrap_or(false) {

@@ -31,7 +31,8 @@ pub(crate) struct SiteMember {
 pub(crate) struct Sites {
     pub(crate) members: Vec<SiteMember>,
     pub(crate) f: u32,
-    /// False below cluster version 8, whose members place and remove copies without regard to regions.
+    /// False below cluster version 8, whose members place and remove copies without regard to regions, and while the
+    /// region of a founder is not recorded yet.
     pub(crate) spans_regions: bool,
 }
 
@@ -61,7 +62,8 @@ impl Sites {
             SiteMember { id: *id, region, is_arbiter: membership.is_arbiter(*id) }
         };
         let sites = Self::new(membership.members.iter().map(member).collect(), membership.f);
-        Ok(Self { spans_regions: membership.logic >= LOGIC_WITH_SITES, ..sites })
+        let are_known = sites.full().all(|member| nodes.iter().any(|row| row.node.member.replica == member.id));
+        Ok(Self { spans_regions: membership.logic >= LOGIC_WITH_SITES && are_known, ..sites })
     }
 
     /// The full members.

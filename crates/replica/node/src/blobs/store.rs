@@ -1,4 +1,4 @@
-//! Stores a chunk durably: on the disks of `f + 1` members, as shards on the members, or in the external vaults of its bucket.
+//! Stores a chunk durably: as copies or shards on the members, or in the external vaults of its bucket.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -19,7 +19,7 @@ use types::object::{Chunk, PlacementId};
 use types::{ReplicaId, Timestamp};
 
 use super::Blobs;
-use super::holders::Candidate;
+use super::holders::{Candidate, MemberPlan};
 use super::shards::layout::Layout;
 use super::topology::{Piece, Stripe, tolerance};
 use super::vaults::{Handle, VaultFailure};
@@ -55,7 +55,7 @@ impl Blobs {
                 Box::pin(self.store_on_disks(&layout, chunk, bytes, hashes)).await?;
             }
             (None, None) if self.is_single_node() => self.store_here(chunk, bytes).await?,
-            (None, code) => Box::pin(self.store_on_members(chunk, bytes, code)).await?,
+            (None, code) => Box::pin(self.store_on_members(bucket, chunk, bytes, code)).await?,
         }
         Ok(chunk.chunk)
     }
@@ -72,6 +72,7 @@ impl Blobs {
     /// Writes copies or shards. If too few members can take shards, they get full copies, which repair codes later.
     async fn store_on_members(
         self: &Arc<Self>,
+        bucket: &str,
         chunk: WireChunk,
         bytes: Bytes,
         code: Option<(Layout, BlockHashes)>,
@@ -81,7 +82,7 @@ impl Blobs {
             self.store_here(chunk, bytes.clone()).await?;
         }
         let ((layout, hashes), len) = (code.unzip(), bytes.len());
-        let plan = self.member_plan(len, layout.as_ref().map(|layout| (layout, chunk.placement)));
+        let plan = self.member_plan((bucket, chunk.placement), len, layout.as_ref())?;
         let upload = Arc::new(MemberUpload {
             blobs: self.clone(),
             chunk,
@@ -100,15 +101,20 @@ impl Blobs {
             (plan.candidates.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
         let written =
             Write { holders, plan: &plan, availability: &availability, put: &put, budget, len, margin }.run().await;
-        let (copies, shards) = plan.split(&written.stored);
+        let (copies, mut shards) = plan.split(&written.stored);
         let is_finished = written.unfinished.is_none();
         self.finish_later(chunk.placement, written.unfinished);
         if !written.is_safe {
-            return Err(upload.error(copies.len(), plan.copies));
+            return Err(upload.error(copies.len(), &plan));
+        }
+        if plan.is_degraded(&written.stored) {
+            self.placed.note_degraded(chunk.placement);
         }
         if layout.as_ref().is_some_and(|layout| !layout.is_safe(&[], &shards)) {
             // A late shard may still complete the code.
             if is_finished {
+                // An order to an unreachable member would delay the write until the order expires.
+                shards.retain(|(member, _)| self.availability(*member) != Availability::Down);
                 Box::pin(self.withdraw_shards(chunk, &shards)).await;
             }
             self.health.count(|counters| counters.uncoded_chunks += 1);
@@ -187,7 +193,16 @@ impl MemberUpload {
         let request = self.push.get_or_init(|| {
             encode(&if self.is_fetched { Request::keep(chunk).request } else { Request::push(chunk, bytes).request })
         });
-        match tokio::time::timeout(PUSH_TIMEOUT, link.request(request.clone(), 0)).await {
+        // With arbiters a group can keep its quorum and have no other holder, and the client should learn that soon.
+        let membership = self.blobs.membership();
+        let gives_up = !membership.arbiters.is_empty() && membership.has(self.blobs.replica);
+        let pushed = tokio::select! {
+            pushed = tokio::time::timeout(PUSH_TIMEOUT, link.request(request.clone(), 0)) => pushed,
+            () = self.blobs.links.lost(member), if gives_up => {
+                return Err(WriteError::Copies("it is unreachable".to_owned()));
+            }
+        };
+        match pushed {
             Ok(response) => response.map(drop).map_err(|error| WriteError::Copies(error.to_string())),
             Err(_) => Err(WriteError::Copies("it does not respond".to_owned())),
         }
@@ -206,13 +221,18 @@ impl MemberUpload {
     }
 
     /// The error of this member's own disks if there is one, since it tells a full disk from an outage.
-    fn error(&self, stored: usize, needed: usize) -> WriteError {
+    fn error(&self, stored: usize, plan: &MemberPlan<'_>) -> WriteError {
+        let needed = plan.min_copies;
         let mut text = format!("{stored} members have stored it, and {needed} are required");
         for (member, error) in self.failures.lock().iter() {
             match error {
                 WriteError::Copies(reason) => text.push_str(&format!("; member {member}: {reason}")),
                 own => return own.clone(),
             }
+        }
+        let fewest = plan.sites.holders_after_faults().max(1);
+        if fewest < needed {
+            text.push_str(&format!("; to accept fewer copies during an outage, set `entangle bucket placement --members --min-copies {fewest}`"));
         }
         WriteError::Copies(text)
     }

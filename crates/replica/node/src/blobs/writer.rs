@@ -1,5 +1,5 @@
 //! Receives a body. A small body stays in memory. A large one is written durably, chunk by chunk, to the disks of
-//! `f + 1` members or to the external vaults of its bucket.
+//! several members or to the external vaults of its bucket.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -339,8 +339,8 @@ impl BodyWriter {
         let has_rule = || self.blobs.stripe(&self.bucket).is_ok_and(|stripe| stripe.is_some());
         let is_external = if is_first { has_rule() } else { self.stripe.is_some() };
         let (blobs, len, flow) = (self.blobs.clone(), self.filling.len(), Flow::new(&self.principal, !is_first));
-        let bucket = self.bucket.clone();
-        async move { if is_external { Ok(None) } else { blobs.admit_chunk(flow, len, &bucket).await } }
+        let (bucket, id) = (self.bucket.clone(), self.id);
+        async move { if is_external { Ok(None) } else { blobs.admit_chunk(flow, len, (&bucket, id)).await } }
     }
 
     /// Room for one more chunk on its way; waits for those before it where there is none. Gives the permit to be

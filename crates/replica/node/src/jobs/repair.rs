@@ -14,6 +14,7 @@ use super::health::promise::rules_in_use;
 use super::job::{Job, JobError, Next, Schedule, Step};
 use super::runner;
 use crate::blobs::observed::RulesInUse;
+use crate::blobs::sites::Sites;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, PassError, Purpose, while_running};
 use crate::host::folder::RESTORED;
@@ -84,6 +85,7 @@ async fn detach_restored(group: AtWork) -> Step {
 struct Situation {
     epoch: Epoch,
     generation: u64,
+    sites: Sites,
     /// Unreachable members and vaults, and whether each has been so for `repair_after`.
     down: Vec<(String, bool)>,
 }
@@ -95,7 +97,12 @@ impl Situation {
         let members = absent.into_iter().map(|(member, since)| (member.to_string(), since.elapsed()));
         let failing = vaults.handles.iter().filter_map(|vault| Some((vault.name().to_owned(), vault.trouble()?.0)));
         let down = members.chain(failing).map(|(name, lasted)| (name, lasted >= after)).collect();
-        Some(Self { epoch: group.members.current().epoch, generation: vaults.row.generation, down })
+        Some(Self {
+            epoch: group.members.current().epoch,
+            generation: vaults.row.generation,
+            sites: group.blobs.sites().ok()?,
+            down,
+        })
     }
 }
 
@@ -108,6 +115,8 @@ struct Passes {
     disk_passes_left: u32,
     due: Instant,
     earliest: Instant,
+    /// When the last pass on duty ended.
+    ended: Instant,
     off_duty_at: Instant,
 }
 
@@ -147,6 +156,7 @@ impl Passes {
             disk_passes_left: 0,
             due: Instant::now(),
             earliest: Instant::now(),
+            ended: Instant::now(),
             off_duty_at: Instant::now(),
         }
     }
@@ -172,6 +182,14 @@ impl Passes {
             }
             self.known_rules = rules;
         }
+        // Writes during an outage lack copies, which should not wait for the next regular pass once all members are back.
+        if group.blobs.health.absent.lock().is_empty() && has_degraded_writes(group) {
+            let soon = self.ended + RETRY_AFTER;
+            self.due = self.due.min(soon);
+            if situation != self.known {
+                self.earliest = self.earliest.min(soon);
+            }
+        }
         // A member that has restarted counts as a failure until a pass has listed it.
         let (uncounted, is_known) = (repair::census::uncounted(group), situation == self.known);
         self.known_uncounted.retain(|member| uncounted.contains(member));
@@ -193,7 +211,7 @@ impl Passes {
         };
         // A flapping link must not keep the cluster listing without a pause.
         self.earliest = Instant::now() + (began.elapsed() * 4).min(config.storage.repair_every);
-        (self.known, self.due) = (situation, Instant::now() + pause);
+        (self.known, self.due, self.ended) = (situation, Instant::now() + pause, Instant::now());
         passed
     }
 }
@@ -206,6 +224,11 @@ impl From<PassError> for JobError {
             PassError::Read(error) => error.into(),
         }
     }
+}
+
+fn has_degraded_writes(group: &Group) -> bool {
+    let census = group.blobs.health.report.lock().as_ref().and_then(|report| report.census.clone());
+    !repair::census::degraded_writers(census.as_ref(), &repair::pulse::recent(group)).is_empty()
 }
 
 async fn pass(group: &Group) -> Step {

@@ -134,6 +134,10 @@ requests! {
     24 Fetch = fetch(0 chunk: WireChunk) -> bool, SHORT;
     /// Remove the copy if enough higher-ranked members confirm theirs: whether it was removed.
     25 ReleaseChunk = release_chunk(0 chunk: WireChunk) -> bool, SHORT;
+    /// Remove the copy if these members confirm theirs, in this epoch and generation of the rules: whether it was removed. It
+    /// replaces `ReleaseChunk` from cluster version 8 on.
+    120 ReleaseCopy = release_copy(0 chunk: WireChunk, 1 keepers: Vec<types::ReplicaId>, 2 epoch: Epoch, 3 generation: u64)
+        -> bool, SHORT;
     /// Remove these copies if the rules are of this generation and the deadline has not passed: whether they were removed.
     26 Discard = discard(0 chunks: Vec<WireChunk>, 1 generation: u64, 2 deadline: Timestamp) -> bool, SHORT;
     /// Remove no copy while this epoch lasts.

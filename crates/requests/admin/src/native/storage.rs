@@ -7,7 +7,8 @@ use api::buckets::Usage;
 use api::jobs::Cancellation;
 use api::ledger::{AcceptLoss, FormerRetention, Gap, WithLedger};
 use api::storage::{
-    NewVault, Placement, PlacementChange, RetentionRequest, ScrubScope, Storage, StorageChange, VaultChange, VaultName,
+    InlineLimitRequest, NewVault, Placement, PlacementChange, PlacementRequest, RetentionRequest, ScrubScope, Storage,
+    StorageChange, StorageSettings, VaultChange, VaultName,
 };
 use http::StatusCode;
 use node::StorageError;
@@ -65,7 +66,12 @@ impl NativeRoutes {
         let warnings = Some(warnings.into_iter().collect());
         let buckets = rules.iter().map(|(bucket, rule)| (bucket.clone(), shown(rule))).collect();
         let storage = Storage { default: shown(&default), buckets, warnings, health: documents::health(node.health()) };
-        json(StatusCode::OK, &self.with_ledger(storage)?)
+        let mut settings = StorageSettings::from(storage);
+        settings.default_min_copies = default.min_copies;
+        settings.min_copies =
+            rules.iter().filter_map(|(bucket, rule)| Some((bucket.clone(), rule.min_copies?))).collect();
+        settings.default_inline_limit = node.default_inline_limit().map_err(|error| error::read(&error))?;
+        json(StatusCode::OK, &self.with_ledger(settings)?)
     }
 
     /// The groups that hold a bucket, or that have kept the placement of a deleted one.
@@ -88,19 +94,36 @@ impl NativeRoutes {
     ) -> S3Result<S3Response<Body>> {
         let (node, principal) = (&self.node, context.caller.name());
         let expected = ("change of storage", SMALL_DOCUMENT_LEN_MAX);
-        if document::<serde_json::Value>(context, expected)?.get("retention").is_some() {
+        let fields: serde_json::Value = document(context, expected)?;
+        if fields.get("retention").is_some() {
             let RetentionRequest { retention } = document(context, expected)?;
             node.set_retention(principal, retention.seconds).await.map_err(|error| refused(&error))?;
             return self.storage().await;
         }
-        let change: StorageChange = document(context, expected)?;
+        if fields.get("inline_limit").is_some() {
+            let InlineLimitRequest { inline_limit } = document(context, expected)?;
+            let len = inline_limit.bytes.map(|len| u32::try_from(len).unwrap_or(u32::MAX));
+            node.set_default_inline_limit(principal, len).await.map_err(|error| refused(&error))?;
+            return self.storage().await;
+        }
+        let (change, min_copies) = if fields.get("min_copies").is_some() {
+            let PlacementRequest { placement, min_copies, .. } = document(context, expected)?;
+            if placement.vaults.is_none() && min_copies.is_some() {
+                return Err(refused(&StorageError::Invalid(
+                    "a placement that is reset has no minimum of copies".to_owned(),
+                )));
+            }
+            (StorageChange::Placement(placement), min_copies)
+        } else {
+            (document::<StorageChange>(context, expected)?, None)
+        };
         // Each group that holds a bucket has its own placement for it.
         if let (Some(others), StorageChange::Placement(PlacementChange { bucket: Some(bucket), .. })) =
             (others, &change)
         {
             let (groups, mut last) = (self.placement_groups(others, bucket).await?, None);
             for group in groups {
-                last = Some(others.repeat::<Storage>(group, "storage").await?);
+                last = Some(others.repeat::<StorageSettings>(group, "storage").await?);
             }
             return json(StatusCode::OK, &last);
         }
@@ -119,7 +142,7 @@ impl NativeRoutes {
                 let rule = vaults.map(|vaults| {
                     let data = data.unwrap_or(1);
                     let others = u8::try_from(vaults.len()).unwrap_or(u8::MAX).saturating_sub(data);
-                    Rule { vaults, data, parity: parity.unwrap_or(others), accepted: None }
+                    Rule { vaults, data, parity: parity.unwrap_or(others), accepted: None, min_copies }
                 });
                 node.set_placement(principal, bucket, rule, force == Some(true)).await
             }

@@ -7,6 +7,7 @@ use bodies::hedge::Availability;
 use driver::admission::{Flow, LOCAL_ROUND_TRIP_NS, Sample, Window};
 use parking_lot::Mutex;
 use types::limits::CHUNK_LEN;
+use types::object::PlacementId;
 
 use super::{Admitted, Gate, Limit, Stored};
 use crate::blobs::Blobs;
@@ -40,9 +41,13 @@ impl Blobs {
         &self,
         flow: Flow,
         len: usize,
-        bucket: &str,
+        (bucket, body): (&str, PlacementId),
     ) -> Result<Option<Admitted<LinkLimit>>, WriteError> {
-        let mut plan = self.member_plan(len, None);
+        if self.is_single_node() {
+            return Ok(None);
+        }
+        let mut plan = self.member_plan((bucket, body), len, None)?;
+        plan.candidates.retain(|one| one.availability != Availability::Down);
         plan.candidates.sort_by_key(|one| (one.availability, one.is_avoided));
         let (holders, len) = match self.layout(bucket) {
             // Any member may get a shard, so the farthest one that is in use sets the pace.
@@ -52,7 +57,10 @@ impl Blobs {
             }
             _ => (plan.copies, len),
         };
-        let farthest = plan.candidates.iter().take(holders).rev().find_map(|one| self.links.link_to(one.member));
+        let preferred: Vec<_> = plan.candidates.iter().map(|one| one.member).collect();
+        let chosen = plan.sites.choose(&preferred, holders);
+        let farthest = plan.candidates.iter().filter(|one| chosen.contains(&one.member)).max_by_key(|one| one.rank);
+        let farthest = farthest.and_then(|one| self.links.link_to(one.member));
         let Some(gate) = farthest.and_then(|link| self.admission.gate(&link)) else { return Ok(None) };
         let admitted = gate.enter(flow, len as u64, WAIT_MAX).await;
         admitted.map(Some).ok_or_else(|| {

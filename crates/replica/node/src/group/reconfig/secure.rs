@@ -19,7 +19,7 @@ const RETRY_FOR: Duration = Duration::from_secs(20);
 /// A member that stays runs the pass for one that has removed itself.
 const DELEGATED_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Before a member leaves. Fails if any object would lack copies.
+/// Before a member leaves or becomes an arbiter. `next` has the full members of the next epoch. Fails if any object would lack copies.
 pub(super) async fn before(group: &Group, next: &[ReplicaId], f: u32) -> Result<(), ChangeError> {
     let present = group.members.current();
     let fence = Request::fence(present.epoch);
@@ -57,8 +57,7 @@ pub(crate) async fn after(group: &Group, membership: &Membership) -> Result<(), 
         }
         return Err(ChangeError::Unsecured("no member responded".to_owned()));
     }
-    let findings =
-        pass(group, membership, &Purpose::Members(membership.members.clone(), membership.f, Vec::new())).await?;
+    let findings = pass(group, membership, &Purpose::Members(membership.holders(), membership.f, Vec::new())).await?;
     if findings.report.under_replicated == 0 { Ok(()) } else { Err(ChangeError::Unsecured(findings.summary())) }
 }
 

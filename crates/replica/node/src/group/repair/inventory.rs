@@ -14,6 +14,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead};
+use types::storage::Rule;
 use types::{ReplicaId, Timestamp};
 
 use super::pieces::Search;
@@ -22,6 +23,7 @@ use super::{Findings, PassError, Purpose, peers};
 use crate::blobs::backup::Backup;
 use crate::blobs::shards::Shard;
 use crate::blobs::shards::layout::{Layout, Roster, are_enough};
+use crate::blobs::sites::Sites;
 use crate::blobs::topology::{Piece, Stripe, has, tolerance};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
@@ -42,6 +44,8 @@ pub(super) struct Tracked {
     pub(super) layouts: Vec<Arc<Layout>>,
     /// Whether the members store full copies.
     pub(super) is_for_members: bool,
+    /// The most full copies that one of its rules wants on the members, if any wants some.
+    pub(super) copies: Option<usize>,
     /// It belongs in vaults, which a restored copy may not write before its release. Until then it stays in the repository.
     pub(super) awaits_release: bool,
     /// One for each chunk.
@@ -114,6 +118,8 @@ pub(super) struct Inventory {
     /// The members that should hold shards, and whether they have been the same for the grace period.
     pub(super) roster: Roster,
     pub(super) is_roster_settled: bool,
+    /// The members of the present epoch. Before a change of members, the roster has those of the next one.
+    pub(super) present: Sites,
     pub(super) listed_members: BTreeSet<ReplicaId>,
     /// A listed member has a disk out of service.
     pub(super) has_outage: bool,
@@ -145,11 +151,13 @@ impl Inventory {
         let vaults = group.blobs.vaults_in(&view)?;
         let rules_age = group.blobs.health.age_of(vaults.row.generation);
         let roster = match purpose {
-            Purpose::Members(next, f, _) => {
-                group.blobs.roster(&view, &Membership { members: next.clone(), f: *f, ..(*membership).clone() })?
-            }
+            Purpose::Members(next, f, _) => group.blobs.roster(
+                &view,
+                &Membership { members: next.clone(), f: *f, arbiters: Vec::new(), ..(*membership).clone() },
+            )?,
             _ => group.blobs.roster(&view, &membership)?,
         };
+        let present = Sites::read(&view, &membership)?;
         let grace_ns = u64::try_from(group.host.config.storage.grace.as_nanos()).unwrap_or(u64::MAX);
         let is_roster_settled = roster.since.plus_ns(grace_ns) < now;
         let (host, first, is_change) = (group.host.clone(), *range.start(), matches!(purpose, Purpose::Members(..)));
@@ -223,6 +231,7 @@ impl Inventory {
             rules_age,
             roster,
             is_roster_settled,
+            present,
             listed_members,
             has_outage,
             listed_vaults,
@@ -244,7 +253,7 @@ struct Targets {
 }
 
 enum Target {
-    Copies,
+    Copies(usize),
     Shards(Arc<Layout>),
     Vaults(Arc<Stripe>),
     AwaitsRelease,
@@ -259,7 +268,10 @@ impl Targets {
         if self.vaults.backup.is_some() && rule.as_ref().is_some_and(|rule| !rule.vaults.is_empty()) {
             return Ok(Target::AwaitsRelease);
         }
-        let Some(layout) = rule.and_then(|rule| self.roster.layout(&rule)) else { return Ok(Target::Copies) };
+        let rule = rule.unwrap_or(Rule::MEMBERS);
+        let Some(layout) = self.roster.layout(&rule) else {
+            return Ok(Target::Copies(self.roster.sites.copies(&rule)));
+        };
         Ok(Target::Shards(Arc::new(if self.is_change { layout.for_change() } else { layout })))
     }
 }
@@ -295,6 +307,7 @@ fn load(spool: &Spool, view: &dyn StateRead, targets: &Targets, first: u8) -> Re
                     stripes: Vec::new(),
                     layouts: Vec::new(),
                     is_for_members: false,
+                    copies: None,
                     awaits_release: false,
                     found,
                 }
@@ -305,7 +318,8 @@ fn load(spool: &Spool, view: &dyn StateRead, targets: &Targets, first: u8) -> Re
                 {
                     body.awaits_release = true;
                 }
-                Target::Copies | Target::AwaitsRelease => body.is_for_members = true,
+                Target::Copies(count) => (body.is_for_members, body.copies) = (true, body.copies.max(Some(*count))),
+                Target::AwaitsRelease => body.is_for_members = true,
                 Target::Shards(layout) if !body.layouts.contains(layout) => body.layouts.push(layout.clone()),
                 Target::Vaults(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
                     body.stripes.push(stripe.clone());

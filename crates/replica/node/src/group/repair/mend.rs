@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 use store::external::{ExternalError, Shape};
 use types::ReplicaId;
 use types::object::PlacementId;
+use types::storage::Rule;
+use types::versions::LOGIC_WITH_SITES;
 
 use super::inventory::{Found, Inventory, Tracked};
 use super::reports::{self, Reports};
@@ -20,8 +22,9 @@ use super::shards::ShardMender;
 use super::{Condition, Findings, Pacer, Purpose, peers};
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::shards::{Shard, layout};
+use crate::blobs::sites::{Sites, Spread};
 use crate::blobs::store::put_pieces;
-use crate::blobs::topology::{Piece, copies, has, ranked, tolerance};
+use crate::blobs::topology::{Piece, has, ranked, tolerance};
 use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
 use crate::net::requests::Request;
@@ -36,11 +39,11 @@ pub(super) struct Mender<'a> {
     reports: &'a Reports,
     pacer: Option<&'a Pacer>,
     findings: &'a Mutex<Findings>,
-    /// The members that should hold copies, and how many of them.
-    members: &'a [ReplicaId],
-    copies: usize,
+    sites: &'a Sites,
+    /// The members that should hold copies.
+    members: Vec<ReplicaId>,
     /// Members that have been unreachable so briefly that their copies are expected back.
-    awaited: usize,
+    awaited: Vec<ReplicaId>,
     shards: ShardMender<'a>,
     overfull: Vec<ReplicaId>,
     surplus: Mutex<Vec<Surplus>>,
@@ -60,10 +63,8 @@ impl<'a> Mender<'a> {
         pacer: Option<&'a Pacer>,
         findings: &'a Mutex<Findings>,
     ) -> Self {
-        let (members, f) = match purpose {
-            Purpose::Members(members, f, _) => (members, *f),
-            _ => (&inventory.membership.members, inventory.membership.f),
-        };
+        let sites = &inventory.roster.sites;
+        let members = sites.holders();
         let (absent, after) = (group.blobs.health.absent.lock().clone(), group.host.config.storage.repair_after);
         let is_awaited = |member: &&ReplicaId| {
             !inventory.listed_members.contains(*member)
@@ -72,8 +73,15 @@ impl<'a> Mender<'a> {
         let awaited: Vec<ReplicaId> = members.iter().filter(|_| pacer.is_some()).filter(is_awaited).copied().collect();
         let stored =
             group.blobs.health.report.lock().as_ref().map(|report| report.member_bytes.clone()).unwrap_or_default();
-        let mean = stored.values().sum::<u64>() / stored.len().max(1) as u64;
-        let overfull = stored.iter().filter(|(_, len)| **len > mean + (mean / 2).max(SKEW_LEN_MIN));
+        // The only member of a region rightly holds more than each of several in another.
+        let is_overfull = |member: &ReplicaId| {
+            let peers =
+                members.iter().filter(|peer| !sites.regions_matter() || sites.region(**peer) == sites.region(*member));
+            let lens: Vec<u64> = peers.filter_map(|peer| stored.get(&peer.0).copied()).collect();
+            let mean = lens.iter().sum::<u64>() / lens.len().max(1) as u64;
+            stored.get(&member.0).is_some_and(|len| *len > mean + (mean / 2).max(SKEW_LEN_MIN))
+        };
+        let overfull = members.iter().copied().filter(is_overfull).collect();
         Self {
             group,
             purpose,
@@ -81,11 +89,11 @@ impl<'a> Mender<'a> {
             reports,
             pacer,
             findings,
-            members,
-            copies: copies(f, members.len()),
-            awaited: awaited.len(),
+            sites,
+            members: members.clone(),
+            awaited: awaited.clone(),
             shards: ShardMender { group, purpose, inventory, findings, members, awaited },
-            overfull: overfull.map(|(member, _)| ReplicaId(*member)).collect(),
+            overfull,
             surplus: Mutex::default(),
             still_suspect: Mutex::default(),
             unsettled: Mutex::default(),
@@ -105,7 +113,7 @@ impl<'a> Mender<'a> {
             // So may a leaving member, if only one copy or no spare shard is to remain.
             let holders = || found.members.iter().chain(found.shards.iter().map(|(member, _)| member));
             let is_last_pair = matches!(self.purpose, Purpose::Members(..))
-                && (self.copies == 1 || body.layouts.iter().any(|layout| layout.promised == 0))
+                && (self.copies(body) == 1 || body.layouts.iter().any(|layout| layout.promised == 0))
                 && holders().any(|member| !self.members.contains(member));
             let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
             let wanted = body.wanted();
@@ -265,7 +273,7 @@ impl<'a> Mender<'a> {
         // A node that has just left is not listed, but may hold the only copy of a body written during the change.
         if is_readable || is_change {
             Box::pin(self.write_shards(body, chunk, found)).await;
-            if self.needs_members(body, wanted, found) || ShardMender::lacks_copies(body, found) {
+            if self.needs_members(body, wanted, found) || self.shards.lacks_copies(body, found) {
                 self.write_copies(body, chunk, found).await;
             }
         }
@@ -283,13 +291,29 @@ impl<'a> Mender<'a> {
         !is_in_vaults && (found.is_readable_on_members() || tolerance(&found.pieces).is_none())
     }
 
-    fn holders(&self, found: &Found) -> usize {
-        found.members.iter().filter(|member| self.members.contains(member)).count()
+    fn copies(&self, body: &Tracked) -> usize {
+        body.copies.unwrap_or_else(|| self.sites.copies(&Rule::MEMBERS))
+    }
+
+    /// The copies that this pass must leave a chunk with.
+    ///
+    /// A change of members keeps the regions that a chunk has, and leaves further ones to background repair, whose rate is limited.
+    /// It needs no new copy on an unreachable member, or the members of a destroyed site could not be replaced one by one.
+    fn needed(&self, body: &Tracked, chunk: WireChunk) -> Spread {
+        let wanted = self.sites.wanted(self.copies(body));
+        if !matches!(self.purpose, Purpose::Members(..)) {
+            return wanted;
+        }
+        let before = self.inventory.present.spread(&body.found[chunk.index as usize].members);
+        let reachable = self.members.iter().filter(|member| self.inventory.listed_members.contains(*member)).count();
+        let possible = reachable.max(before.copies).max(self.sites.holders_after_faults()).max(1);
+        Spread { copies: wanted.copies.min(possible), regions: wanted.regions.min(before.regions) }
     }
 
     fn condition(&self, body: &Tracked, chunk: WireChunk, wanted: &[Piece], found: &Found, is_sure: bool) -> Condition {
         let inventory = self.inventory;
-        let has_copies = !self.needs_members(body, wanted, found) || self.holders(found) >= self.copies;
+        let has_copies = !self.needs_members(body, wanted, found)
+            || self.sites.spread(&found.members).covers(self.needed(body, chunk));
         let has_pieces =
             matches!(self.purpose, Purpose::Members(..)) || wanted.iter().all(|piece| has(&found.pieces, piece));
         if has_copies && has_pieces && self.shards.is_done(body, chunk, found) {
@@ -303,10 +327,10 @@ impl<'a> Mender<'a> {
             return if is_sure && is_complete { Condition::Lost } else { Condition::Unavailable };
         }
         let of_vaults = tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own()));
-        let present = of_vaults.max(layout::tolerance(self.members, &found.members, &found.shards));
+        let present = of_vaults.max(layout::tolerance(&self.members, &found.members, &found.shards));
         let parities = body.stripes.iter().map(|stripe| usize::from(stripe.rule.parity));
         let parities = parities.chain(body.layouts.iter().map(|layout| layout.promised));
-        let promised = parities.chain(body.is_for_members.then(|| self.copies - 1)).max();
+        let promised = parities.chain(body.is_for_members.then(|| self.copies(body).saturating_sub(1))).max();
         if present >= promised && !matches!(self.purpose, Purpose::Members(..)) {
             Condition::Moving
         } else {
@@ -391,19 +415,29 @@ impl<'a> Mender<'a> {
     }
 
     async fn write_copies(&self, body: &Tracked, chunk: WireChunk, found: &mut Found) {
-        let spreads = self.spreads(body, found);
-        if !spreads && self.holders(found) + self.awaited >= self.copies {
+        let (sites, needed, spreads) = (self.sites, self.needed(body, chunk), self.spreads(body, found));
+        if !spreads && sites.spread(&found.members).covers(needed) {
             return;
         }
-        let mut order: Vec<(usize, ReplicaId)> =
-            ranked(self.members, chunk.placement).into_iter().enumerate().collect();
+        let mut untried = ranked(&self.members, chunk.placement);
+        let targets = if spreads { sites.choose(&untried, needed.copies) } else { Vec::new() };
+        untried.retain(|member| !found.members.contains(member) && self.inventory.listed_members.contains(member));
         // A damaged copy is replaced in place, or it would stay in the listing.
-        order.sort_by_key(|(_, member)| !body.found[chunk.index as usize].members.contains(member));
-        for (rank, member) in order {
-            let is_needed = self.holders(found) + self.awaited < self.copies || (spreads && rank < self.copies);
-            if !is_needed || found.members.contains(&member) || !self.inventory.listed_members.contains(&member) {
-                continue;
-            }
+        untried.sort_by_key(|member| !body.found[chunk.index as usize].members.contains(member));
+        loop {
+            let expected = [&found.members[..], &self.awaited[..]].concat();
+            let spread = sites.spread(&expected);
+            let helps = |member: &ReplicaId| {
+                let is_new_region = expected
+                    .iter()
+                    .all(|other| !self.members.contains(other) || sites.region(*other) != sites.region(*member));
+                spread.copies < needed.copies || (spread.regions < needed.regions && is_new_region)
+            };
+            let next = sites.next_holder(&expected, &untried).filter(helps);
+            let Some(member) = next.or_else(|| untried.iter().copied().find(|member| targets.contains(member))) else {
+                return;
+            };
+            untried.retain(|other| *other != member);
             if !self.is_referenced(chunk) {
                 return;
             }
@@ -430,16 +464,16 @@ impl<'a> Mender<'a> {
         let is_older = began.is_some_and(|began| body.placement.placed_at < began && began.plus_ns(grace) < *taken_at);
         matches!(self.purpose, Purpose::Repair | Purpose::Scrub(_))
             && membership.logic >= catalog::LOGIC_WITH_VAULTS
-            && listed_members.len() == self.members.len()
+            && self.members.iter().all(|member| listed_members.contains(member))
             && (is_older || found.members.iter().any(|member| self.overfull.contains(member)))
     }
 
     /// Removes what a healthy chunk does not need.
     async fn shed(&self, body: &Tracked, chunk: WireChunk, wanted: &[Piece], found: &Found) {
         let listed = &body.found[chunk.index as usize];
-        let mut holders = ranked(&found.members, chunk.placement);
-        let kept = if body.is_for_members { self.copies.min(holders.len()) } else { 0 };
-        let mut extra = holders.split_off(kept);
+        let mut extra = ranked(&found.members, chunk.placement);
+        let holders = self.sites.choose(&extra, if body.is_for_members { self.copies(body) } else { 0 });
+        extra.retain(|member| !holders.contains(member));
         // Damaged copies that were not needed again.
         extra.extend(listed.members.iter().filter(|member| !found.members.contains(member)));
         let mut pieces: Vec<Piece> = Vec::new();
@@ -449,7 +483,13 @@ impl<'a> Mender<'a> {
         if body.is_for_members {
             for member in std::mem::take(&mut extra) {
                 self.pace(chunk).await;
-                match peers::ask(self.group, member, &Request::release_chunk(chunk)).await {
+                let Inventory { membership, vaults, .. } = self.inventory;
+                let request = if membership.logic >= LOGIC_WITH_SITES {
+                    Request::release_copy(chunk, holders.clone(), membership.epoch, vaults.row.generation)
+                } else {
+                    Request::release_chunk(chunk)
+                };
+                match peers::ask(self.group, member, &request).await {
                     Ok(true) => self.uncount(member, chunk),
                     _ if found.members.contains(&member) => self.findings.lock().report.surplus += 1,
                     _ => self.keep_suspect(chunk),

@@ -60,7 +60,7 @@ pub(crate) enum Purpose {
     VerifyVaults(u8),
     /// Reads every copy under a bucket and key prefix, or everywhere, and repairs at once.
     Scrub(Option<(String, String)>),
-    /// Gives these members, of which `f` may fail, the copies that they need. Removes nothing. The copies of
+    /// Gives these full members the copies that a fault tolerance of `f` needs. Removes nothing. The copies of
     /// the second list of members do not count.
     Members(Vec<ReplicaId>, u32, Vec<ReplicaId>),
     /// Moves bodies off this vault, and counts the objects that still depend on it. Removes nothing.

@@ -81,6 +81,9 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         Request::Confirm(chunk, epoch, reply) => respond(reply, blobs.confirm(chunk, epoch).await),
         Request::Fetch(chunk, reply) => respond(reply, blobs.acquire(chunk).await?),
         Request::ReleaseChunk(chunk, reply) => respond(reply, blobs.release(chunk).await?),
+        Request::ReleaseCopy(chunk, keepers, epoch, generation, reply) => {
+            respond(reply, Box::pin(blobs.release_copy(chunk, &keepers, (epoch, generation))).await?)
+        }
         Request::Discard(chunks, generation, deadline, reply) => {
             respond(reply, blobs.discard(&chunks, generation, deadline).await?)
         }

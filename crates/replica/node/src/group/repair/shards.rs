@@ -15,6 +15,7 @@ use super::{Findings, Purpose, peers};
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::shards::layout::{Layout, tolerance};
 use crate::blobs::shards::{Shard, Written};
+use crate::blobs::sites::Sites;
 use crate::error::BodyError;
 use crate::group::handle::Group;
 use crate::net::requests::ShardRequest;
@@ -25,7 +26,7 @@ pub(super) struct ShardMender<'a> {
     pub(super) inventory: &'a Inventory,
     pub(super) findings: &'a Mutex<Findings>,
     /// The members that should hold shards.
-    pub(super) members: &'a [ReplicaId],
+    pub(super) members: Vec<ReplicaId>,
     /// Members that have been unreachable so briefly that their shards are expected back.
     pub(super) awaited: Vec<ReplicaId>,
 }
@@ -58,9 +59,9 @@ impl ShardMender<'_> {
             layout.assign(chunk.placement).iter().all(|(member, _)| is_listed(member))
         };
         let can_wait = match self.purpose {
-            Purpose::Members(..) => layout.is_safe(&found.members, &found.shards),
+            Purpose::Members(..) => layout.is_safe(&found.members, &found.shards) && !self.loses_region(found),
             // Several changes of members in a row would each move the shards.
-            _ => !self.inventory.is_roster_settled && tolerance(self.members, &[], &own) >= Some(layout.promised),
+            _ => !self.inventory.is_roster_settled && tolerance(&self.members, &[], &own) >= Some(layout.promised),
         };
         // Full copies stay until all shards exist, so a part of the shards would only take space.
         if can_wait || (!can_complete && !found.members.is_empty()) { Vec::new() } else { missing }
@@ -98,8 +99,23 @@ impl ShardMender<'_> {
     }
 
     /// Whether a chunk that is still stored in full copies needs more of them.
-    pub(super) fn lacks_copies(body: &Tracked, found: &Found) -> bool {
-        !found.members.is_empty() && body.layouts.iter().any(|layout| !layout.is_safe(&found.members, &found.shards))
+    pub(super) fn lacks_copies(&self, body: &Tracked, found: &Found) -> bool {
+        let sites = &self.inventory.roster.sites;
+        let is_in_one_region = || sites.regions_matter() && sites.spread(&found.members).regions < 2;
+        let lacks = |layout: &Layout| {
+            !layout.is_safe(&found.members, &found.shards)
+                || (is_in_one_region() && !layout.is_safe(&[], &found.shards))
+        };
+        !found.members.is_empty() && body.layouts.iter().any(|layout| lacks(layout))
+    }
+
+    /// Whether the chunk survives the loss of any region, and would not after the change of members.
+    fn loses_region(&self, found: &Found) -> bool {
+        let copies = found.members.iter().map(|member| (*member, Shape::COPY));
+        let held: Vec<Shard> = copies.chain(found.shards.iter().copied()).collect();
+        let survives = |sites: &Sites| sites.regions().into_iter().all(|region| sites.survives(&held, region));
+        let next = &self.inventory.roster.sites;
+        next.regions_matter() && survives(&self.inventory.present) && !survives(next)
     }
 
     /// While a holder is down, a change is allowed if it leaves the chunk no worse off. Otherwise the first of two dead
@@ -108,10 +124,10 @@ impl ShardMender<'_> {
         if layout.is_safe(&found.members, &found.shards) {
             return true;
         }
-        let before = tolerance(&self.inventory.membership.members, &listed.members, &listed.shards);
+        let before = tolerance(&self.inventory.present.holders(), &listed.members, &listed.shards);
         let is_done = |shard: &Shard| found.shards.contains(shard) || !self.inventory.listed_members.contains(&shard.0);
         layout.assign(chunk.placement).iter().all(is_done)
-            && tolerance(self.members, &found.members, &found.shards) >= before.max(Some(0))
+            && tolerance(&self.members, &found.members, &found.shards) >= before.max(Some(0))
     }
 }
 
