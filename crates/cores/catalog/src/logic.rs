@@ -72,6 +72,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         {
             return LOGIC_WITH_GENERATIONS;
         }
+        Op::Group(op) if brings_counted_copies(op) => return LOGIC_WITH_SITES,
         Op::Group(op) if uses_kept_copy(op) => return LOGIC_WITH_KEPT_COPIES,
         Op::Group(op) if matches!(**op, GroupOp::Move { .. } | GroupOp::Drain { .. }) => return LOGIC_WITH_MOVES,
         Op::Group(op) if matches!(**op, GroupOp::Retire { .. } | GroupOp::Disinherit { .. }) => {
@@ -241,4 +242,27 @@ fn needed_by_import(op: &Op) -> Option<u32> {
 
 fn counts_copies(rule: &Rule) -> bool {
     rule.member_copies().is_some() || rule.min_copies.is_some()
+}
+
+/// The source of a move may be upgraded before its target, whose older members would store the rule without `min_copies`.
+fn brings_counted_copies(op: &GroupOp) -> bool {
+    matches!(op, GroupOp::Move { step: MoveStep::Open { rule: Some(rule), .. }, .. } if counts_copies(rule))
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{OrderKey, ReplicaId};
+
+    use super::*;
+
+    #[test]
+    fn a_move_brings_a_number_of_copies_only_to_an_upgraded_group() {
+        let needed = |rule| {
+            let step = MoveStep::Open { id: OrderKey::default(), founder: ReplicaId(1), rule: Some(rule) };
+            logic_needed(&GroupOp::Move { bucket: "photos".to_owned(), step }.into())
+        };
+        assert_eq!(needed(Rule::MEMBERS), LOGIC_WITH_MOVES);
+        assert_eq!(needed(Rule { parity: 2, ..Rule::MEMBERS }), LOGIC_WITH_SITES);
+        assert_eq!(needed(Rule { min_copies: Some(1), ..Rule::MEMBERS }), LOGIC_WITH_SITES);
+    }
 }
