@@ -46,7 +46,7 @@ async fn is_healthy(node: &Node) {
 }
 
 /// Whether a member gets the permit, which is then returned. A loaded machine may suspect members for a moment.
-async fn may_stop(node: &Node, member: u32, force: bool) -> bool {
+pub(crate) async fn may_stop(node: &Node, member: u32, force: bool) -> bool {
     let is_granted = within(TIMEOUT, async || match node.begin_maintenance("", ReplicaId(member), force).await {
         Ok(()) => Some(true),
         Err(OperateError::Degraded(StopRefusal::Indispensable(_) | StopRefusal::WeakCode(_))) => Some(false),

@@ -1,23 +1,27 @@
 //! Checks the figures of health against the truth. A seed chooses a layout and a history of changes and faults. After each
-//! step, the files of every set of holders that may fail are taken away, and every object is read.
+//! step, the files of every set of holders that may fail are taken away, and every object is read. The same is done
+//! for each region whose loss the data should survive. Histories with sites end with the destruction of a region.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use node::{Change, ChangeError, DiskAction, HealthState, Node, StorageConfig, Tolerance};
+use node::{Change, ChangeError, DiskAction, HealthState, MemberRole, Node, RegionLoss, StorageConfig, Tolerance};
 use testkit::cluster::Group;
 use testkit::requests::{self, bytes, create_bucket, put};
-use testkit::wait::within;
+use testkit::wait::{ensure, eventually, within};
 use types::command::PutNode;
-use types::storage::VaultSpec;
+use types::storage::{Rule, VaultSpec};
 use types::{Op, ReplicaId};
 
-use crate::health::{disk, has_problem, lose, start_with_disks};
+use crate::health::{disk, has_problem, lose, may_stop, start_with_disks};
 use crate::storage::{LEN, TIMEOUT, range, rule, scrub, spec, stored};
 
 const VAULTS: [&str; 4] = ["a", "b", "c", "d"];
+/// See [`RegionLoss::answers`].
+const HARMLESS: [Option<bool>; 3] = [Some(true); 3];
+const OUTAGE: [Option<bool>; 3] = [Some(false), Some(true), Some(true)];
 
 /// Directories that fail together.
 type Domain = Vec<PathBuf>;
@@ -27,6 +31,8 @@ enum Step {
     Grow,
     Shrink,
     Recode,
+    Demote,
+    Promote,
     AddDisks,
     LoseDisk,
     LoseVault,
@@ -86,6 +92,85 @@ async fn shards_that_share_a_disk_after_a_shrink_are_spread() {
     world.expect(Tolerance { members: 0, regions: 0, disks: Some(2), vaults: None }).await;
     world.check().await;
     assert!(world.finish().await >= 4);
+}
+
+/// Nodes 1 and 4 are in region 1, nodes 2 and 5 in region 2, and node 3 becomes the arbiter in region 0.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_centres_and_an_arbiter_survive_the_destruction_of_a_centre() {
+    let mut world = World::start(1, (5, 0), 0, (1, 0), false).await;
+    world.set_role(3, MemberRole::Arbiter).await.unwrap();
+    world.expect(Tolerance { members: 2, regions: 1, disks: None, vaults: None }).await;
+    assert!(may_stop(world.node(), 2, false).await && may_stop(world.node(), 3, false).await);
+
+    // Two copies survive only one member, and still a centre with two.
+    world.place("photos", &[], (1, 1)).await;
+    world.expect(Tolerance { members: 1, regions: 1, disks: None, vaults: None }).await;
+    world.write().await;
+    let claims = world.expect_regions(&[HARMLESS; 3]).await;
+    world.destroy(&claims[1]).await;
+    assert_eq!(world.claim(2).keeps_older_writes, Some(false));
+    assert!(world.unreadable_without(&world.by_region()[2]).await > 0);
+    world.group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_full_members_and_an_arbiter_choose_between_an_outage_and_a_single_copy() {
+    let mut world = World::start(1, (3, 0), 0, (1, 0), false).await;
+    world.set_role(3, MemberRole::Arbiter).await.unwrap();
+    world.expect_regions(&[HARMLESS, OUTAGE, OUTAGE]).await;
+    assert!(may_stop(world.node(), 2, false).await, "a rolling restart must be possible");
+    world.group.stop_node(2).await;
+    assert!(world.store_body("photos").await.is_none());
+
+    let single = Some(Rule { min_copies: Some(1), ..Rule::MEMBERS });
+    for bucket in [None, Some("photos".to_owned())] {
+        eventually(async || world.node().set_placement("", bucket.clone(), single.clone(), true).await).await;
+    }
+    world.write().await;
+    assert_eq!(world.claim(1).keeps_older_writes, Some(false));
+
+    // The first claim that the centre can be lost again must already cover the writes with one copy.
+    world.group.start_node(2);
+    let claim = within(TIMEOUT, async || Some(world.claim(1)).filter(|claim| claim.answers() == HARMLESS)).await;
+    world.destroy(&claim).await;
+    world.group.stop().await;
+}
+
+/// Nodes 1 and 3 are in region 1, and node 2 is in region 0.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_with_a_quorum_risks_only_the_writes_that_it_acknowledges_alone() {
+    let mut world = World::start(0, (3, 0), 0, (1, 0), false).await;
+    let claims = world.expect_regions(&[HARMLESS, [Some(false), Some(false), Some(true)]]).await;
+    world.check_regions(&claims).await;
+    world.destroy(&claims[0]).await;
+    assert_eq!(world.claim(1).keeps_older_writes, Some(false));
+    world.group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts twelve clusters; .ci/long runs it"]
+async fn random_layouts_and_histories_survive_what_they_claim_of_regions() {
+    use Step::{Demote, Grow, LoseDisk, LoseVault, Promote, Recode, Shrink, StopMember};
+    let only = std::env::var("HEALTH_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
+    let mut destroyed = 0;
+    for seed in only.map_or(0..12, |seed| seed..seed + 1) {
+        let members = [3, 5, 5][(seed % 3) as usize];
+        let code = [(1, 0), (1, 0), (1, 1), (1, 2), (2, 1), (2, 2)][draw(seed, 101, 6)];
+        let mut world = World::start(seed, (members, 1), draw(seed, 100, 2), code, draw(seed, 102, 3) == 0).await;
+        let change = [Grow, Shrink, Recode, Demote, Promote][world.draw(5)];
+        let fault = [LoseDisk, LoseVault, StopMember][world.draw(3)];
+        world.run(&[Demote, change, fault]).await;
+        scrub(world.node()).await;
+        world.figures().await;
+        let mut claims = world.node().health().cluster.region_losses();
+        claims.retain(|claim| claim.keeps_writes == Some(true));
+        if let Some(claim) = claims.get(world.draw(claims.len().max(1))) {
+            world.destroy(claim).await;
+            destroyed += 1;
+        }
+        world.group.stop().await;
+    }
+    assert!(only.is_some() || destroyed >= 4, "the answers allowed the destruction of only {destroyed} regions");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,7 +241,7 @@ impl World {
             // First the figures from before a pass has seen the step, and then the measured ones.
             self.check().await;
             scrub(self.node()).await;
-            if matches!(step, Step::Grow | Step::Shrink | Step::Recode) {
+            if matches!(step, Step::Grow | Step::Shrink | Step::Recode | Step::Demote | Step::Promote) {
                 self.write().await;
             }
             self.check().await;
@@ -195,6 +280,11 @@ impl World {
                 let code = code(self.draw(6));
                 self.place("photos", &[], code).await;
             }
+            Step::Demote => self.set_role(other?, MemberRole::Arbiter).await?,
+            Step::Promote => {
+                let arbiter = *self.node().membership().arbiters.first()?;
+                self.set_role(arbiter.0, MemberRole::Full).await?;
+            }
             Step::AddDisks => {
                 // Without a disk so far, the files would be moving while they are taken away.
                 (1..4).contains(&self.first_disks).then_some(())?;
@@ -224,6 +314,8 @@ impl World {
 
     async fn check(&mut self) {
         let figures = self.figures().await;
+        let claims = self.node().health().cluster.region_losses();
+        self.check_regions(&claims).await;
         let members: Vec<Domain> = self.running().into_iter().map(|node| self.member(node)).collect();
         let of_vaults = subsets(&self.vaults(), figures.vaults);
         let on_members = [subsets(&members, Some(figures.members)), subsets(&self.disks(), figures.disks)].concat();
@@ -240,6 +332,58 @@ impl World {
             assert_eq!(self.unreadable_without(&set).await, 0, "{context}");
             self.trials += usize::from(!set.is_empty());
         }
+    }
+
+    async fn check_regions(&self, claims: &[RegionLoss]) {
+        for (number, directories) in (0..).zip(self.by_region()) {
+            let Some(claim) = claims.iter().find(|claim| claim.region == self.region(number)) else { continue };
+            let context = format!("seed {}: {:?} claims {claim:?}", self.seed, self.history);
+            if claim.serves == Some(true) || claim.keeps_writes == Some(true) {
+                let left = self.running().into_iter().filter(|node| self.region(*node) != claim.region).count();
+                assert!(left >= self.node().membership().recovery_size(), "no quorum; {context}");
+            }
+            if claim.answers().contains(&Some(true)) {
+                assert_eq!(self.unreadable_without(&directories).await, 0, "{context}");
+            }
+        }
+    }
+
+    /// Takes away for good the members and vaults of a region whose loss all writes should survive.
+    async fn destroy(&mut self, claim: &RegionLoss) {
+        let context = format!("seed {}: {:?} claims {claim:?}", self.seed, self.history);
+        let (inside, outside): (Vec<u32>, Vec<u32>) =
+            self.running().into_iter().partition(|node| self.region(*node) == claim.region);
+        put(self.group.node(*inside.first().unwrap_or(&outside[0])), "photos", "newest", b"small").await;
+        for node in inside {
+            self.group.stop_node(node).await;
+        }
+        for (number, name) in (0..).zip(VAULTS) {
+            if self.region(number) == claim.region && self.vault(name).exists() {
+                lose(&self.vault(name));
+            }
+        }
+        assert_eq!(range(self.node(), "photos", "newest", 0..5).await.unwrap(), b"small", "{context}");
+        if claim.serves == Some(true) {
+            Box::pin(self.write()).await;
+        }
+        assert_eq!(self.unreadable().await, 0, "{context}");
+    }
+
+    fn claim(&self, region: u32) -> RegionLoss {
+        let claims = self.node().health().cluster.region_losses();
+        claims.into_iter().find(|claim| claim.region == self.region(region)).unwrap()
+    }
+
+    /// Waits until the cluster is healthy, with these answers for its regions.
+    async fn expect_regions(&self, answers: &[[Option<bool>; 3]]) -> Vec<RegionLoss> {
+        eventually(async || {
+            scrub(self.node()).await;
+            let health = self.node().health().cluster;
+            let claims = health.region_losses();
+            let is_expected = claims.iter().map(RegionLoss::answers).eq(answers.iter().copied());
+            ensure(is_expected && health.state == HealthState::Healthy, health).map(|()| claims)
+        })
+        .await
     }
 
     /// The figures must not be safe merely by being low.
@@ -308,8 +452,28 @@ impl World {
         .await;
     }
 
+    /// `None` if too few full members would be left.
+    async fn set_role(&self, node: u32, role: MemberRole) -> Option<()> {
+        within(2 * TIMEOUT, async || match self.node().change(Change::SetRole(ReplicaId(node), role)).await {
+            Ok(_) => Some(Some(())),
+            Err(ChangeError::OneHolder | ChangeError::Redundancy(_)) => Some(None),
+            Err(ChangeError::Refused(_) | ChangeError::Absent(_) | ChangeError::Consensus(_)) => None,
+            Err(error) => panic!("seed {}: {:?}, {role:?} for {node}: {error}", self.seed, self.history),
+        })
+        .await
+    }
+
+    /// `None` if a large body is refused.
+    async fn store_body(&self, bucket: &str) -> Option<()> {
+        let mut writer = within(TIMEOUT, async || self.node().place().ok()).await;
+        writer.set_bucket(bucket);
+        writer.write(bytes(u64::MAX, LEN).into()).await.ok()?;
+        writer.finish().await.ok().map(drop)
+    }
+
+    /// Node 1, until its region is destroyed.
     fn node(&self) -> &Node {
-        self.group.node(1)
+        self.group.nodes.iter().flatten().next().unwrap()
     }
 
     fn running(&self) -> Vec<u32> {

@@ -28,6 +28,9 @@ pub struct Census {
     /// Absent before release 0.5.0.
     #[n(5)]
     pub(crate) regions: Option<RegionCensus>,
+    /// The arbiters when the pass began. Absent before release 0.5.0.
+    #[n(6)]
+    pub(crate) arbiters: Option<Vec<ReplicaId>>,
 }
 
 /// What a pass has found out about the loss of each region.

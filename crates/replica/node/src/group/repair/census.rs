@@ -31,7 +31,8 @@ pub(super) struct Tally<'a> {
 impl<'a> Tally<'a> {
     /// Call this before anything is listed: a disk that fails later then changes its member's mark.
     pub(super) async fn begin(group: &'a Group) -> Self {
-        let members = group.members.current().members.clone();
+        let membership = group.members.current();
+        let (members, arbiters) = (membership.members.clone(), Some(membership.arbiters.clone()));
         pulse::refresh(group).await;
         let pulses = pulse::recent(group);
         let regions = group.blobs.sites().ok().map(|sites| RegionCensus {
@@ -39,7 +40,7 @@ impl<'a> Tally<'a> {
             lost_chunks: BTreeMap::new(),
             degraded_writes: pulses.iter().map(|(member, pulse)| (*member, pulse.degraded_writes)).collect(),
         });
-        let census = Census { members, counted_members: pulse::marks(&pulses), regions, ..Census::default() };
+        let census = Census { members, counted_members: pulse::marks(&pulses), regions, arbiters, ..Census::default() };
         Self { group, census, locations: None }
     }
 

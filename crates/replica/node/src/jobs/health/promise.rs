@@ -51,7 +51,9 @@ impl Promise {
         for (rule, bucket) in has_archive.then_some(&default).into_iter().chain(rules_in_use(group)?.iter()) {
             let stripe = blobs.stripe(bucket)?;
             all.placements.push(placement(rule, stripe.as_deref()));
-            let (intact, present) = match (stripe, roster.layout(rule)) {
+            // Beside arbiters, the disks of the only full member fail together, as those of any member of a cluster do.
+            let layout = roster.layout(rule).filter(|layout| !layout.is_single_node() || membership.members.len() == 1);
+            let (intact, present) = match (stripe, layout) {
                 (Some(stripe), _) => {
                     let failing = stripe.vaults.iter().filter(|vault| vault.trouble().is_some()).count();
                     let intact = of_stripe(&stripe);

@@ -164,7 +164,8 @@ impl Facts {
     }
 
     fn census(&self) -> Option<&Census> {
-        self.report.census.as_ref().filter(|census| census.members == self.membership.members)
+        let census = self.report.census.as_ref().filter(|census| census.members == self.membership.members)?;
+        (census.arbiters.as_deref().unwrap_or_default() == self.membership.arbiters).then_some(census)
     }
 
     fn region_census(&self) -> Option<&RegionCensus> {
@@ -355,7 +356,7 @@ impl Facts {
         }
         let intact = Situation { sites: &self.sites, placements: &self.promise.placements, down: &[], full: &[] };
         let Some(counted) = self.region_census() else {
-            problems.push(runbooks::UNKNOWN_HEALTH.problem(Unknown, UNCHECKED));
+            problems.extend(self.census().map(|_| runbooks::UNKNOWN_HEALTH.problem(Unknown, UNCHECKED)));
             return problems;
         };
         for region in counted.lost_chunks.keys().filter(|region| intact.dependent_placement(region).is_none()) {
