@@ -42,6 +42,7 @@ mod retries;
 mod rollback;
 mod shards;
 mod shards_on_disks;
+mod sites;
 mod storage;
 mod tamper;
 mod transactions;

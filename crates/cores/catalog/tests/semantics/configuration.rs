@@ -283,6 +283,23 @@ fn an_inline_limit_can_only_be_lower_than_the_default_and_waits_for_version_6() 
 }
 
 #[test]
+fn numbers_of_copies_and_the_default_inline_limit_are_checked_and_wait_for_version_8() {
+    use types::storage::{ConfigureStorage, Rule};
+    let copies = |parity, min_copies| {
+        let rule = Some(Rule { parity, min_copies, ..Rule::MEMBERS });
+        Op::ConfigureStorage(ConfigureStorage::SetRule { bucket: None, rule, force: false })
+    };
+    let (mut world, limit) = (World::new(), |len| Op::ConfigureStorage(ConfigureStorage::SetInlineLimit(Some(len))));
+    for op in [copies(2, None), copies(0, Some(1)), limit(0)] {
+        assert_eq!(catalog::logic_needed(&op), 8);
+        assert_eq!(world.run(op), Outcome::Done);
+    }
+    for op in [copies(16, None), copies(0, Some(0)), copies(1, Some(3)), limit(128 * 1024 + 1)] {
+        assert!(matches!(world.refused(op), Refusal::Invalid(_)));
+    }
+}
+
+#[test]
 fn ignoring_leading_slashes_waits_for_version_7() {
     let (mut world, ignore) = (World::new(), say(BUCKET, BucketChange::IgnoreLeadingSlash(true)));
     assert_eq!(catalog::logic_needed(&ignore), 7);

@@ -183,10 +183,13 @@ impl Passes {
             self.known_rules = rules;
         }
         // Writes during an outage lack copies, which should not wait for the next regular pass once all members are back.
-        if group.blobs.health.absent.lock().is_empty() && has_degraded_writes(group) {
-            let soon = self.ended + RETRY_AFTER;
-            self.due = self.due.min(soon);
-            if situation != self.known {
+        if group.blobs.health.absent.lock().is_empty() {
+            let (pulses, soon) = (repair::pulse::recent(group), self.ended + RETRY_AFTER);
+            let census = group.blobs.health.report.lock().as_ref().and_then(|report| report.census.clone());
+            if !repair::census::degraded_writers(census.as_ref(), &pulses).is_empty() {
+                self.due = self.due.min(soon);
+            }
+            if situation != self.known && pulses.values().any(|pulse| pulse.degraded_writes > 0) {
                 self.earliest = self.earliest.min(soon);
             }
         }
@@ -224,11 +227,6 @@ impl From<PassError> for JobError {
             PassError::Read(error) => error.into(),
         }
     }
-}
-
-fn has_degraded_writes(group: &Group) -> bool {
-    let census = group.blobs.health.report.lock().as_ref().and_then(|report| report.census.clone());
-    !repair::census::degraded_writers(census.as_ref(), &repair::pulse::recent(group)).is_empty()
 }
 
 async fn pass(group: &Group) -> Step {
