@@ -24,6 +24,7 @@ autopilot           wan,etcd,plots  a load that moves between regions, and conte
 applications        wan,minio,apps  whole jobs of delta-rs, restic and rclone in three regions, against MinIO in one
 many-leases         wan             local reads of 1,000 buckets and beside a busy prefix; the pause after a holder is killed
 round-trips         wan             copies, parts and remote objects, in round trips to a majority
+plan                wan             the latencies of entangle cluster plan against measurements in three layouts
 listings            wan             listings while all regions write
 residency           wan             a bucket in a one-region group against a global bucket
 transfer            wan             state transfer to a distant new member

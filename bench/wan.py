@@ -202,8 +202,16 @@ class Entangle:
             raise SystemExit(f"entangle {' '.join(map(str, command))} in {region}: {done.stderr}")
         return done.stdout.strip()
 
+    def region_of(self, namespace: str) -> str:
+        """The region that the node in a namespace declares."""
+        return namespace
+
+    def role_flags(self, namespace: str) -> list[str]:
+        """Flags of `cluster add` for the node in a namespace."""
+        return []
+
     def serve(self, name, region, *arguments):
-        command = self.launchers.get(name, []) + nodes.serve_command(self.binary, self.folder / name, "--region", region, *arguments)
+        command = self.launchers.get(name, []) + nodes.serve_command(self.binary, self.folder / name, "--region", self.region_of(region), *arguments)
         self.processes[name] = processes.spawn(self.folder / f"{name}.log", self.wan.command(region, command), self.environment)
 
     def start(self):
@@ -212,7 +220,7 @@ class Entangle:
             mesh = ["--mesh", f"{self.wan.address(region)}:{MESH_PORT}", "--mesh-advertise", f"{self.wan.advertised(region)}:{MESH_PORT}"]
             where = [*mesh, "--s3", f"127.0.0.1:{S3_PORT}", "--admin", f"127.0.0.1:{ADMIN_PORT}"]
             if region == first:
-                self.ask(first, "cluster", "init", "--data", first, "--name", first, "--region", first, "--mesh", mesh[-1])
+                self.ask(first, "cluster", "init", "--data", first, "--name", first, "--region", self.region_of(first), "--mesh", mesh[-1])
                 self.serve(region, region, *where)
                 self.until_ready(region)
                 continue
@@ -232,7 +240,7 @@ class Entangle:
 
     def add(self, first, region):
         try:
-            self.ask(first, "cluster", "add", region)
+            self.ask(first, "cluster", "add", region, *self.role_flags(region))
         except SystemExit as refused:
             say(f"  again: {refused}".rstrip())
             time.sleep(0.5)
