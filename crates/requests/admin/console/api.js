@@ -5,7 +5,7 @@ export const TOKEN = "entangle-csrf-token";
 const READ_TIMEOUT_MS = 20_000;
 /** The native routes that describe or change one group. The others span the cluster, or follow their bucket. */
 const OF_ONE_GROUP =
-  /^(status|activity|jobs|gateways|members|tokens$|storage|scrub|autopilot|zones|checkpoint|policy|log)/;
+  /^(status|activity|jobs|gateways|members|plan|tokens$|storage|scrub|autopilot|zones|checkpoint|policy|log)/;
 // DOMParser needs a Trusted Types policy even for XML. No other code can use or create one.
 const xmlPolicy = globalThis.trustedTypes?.createPolicy("s3-xml", { createHTML: (text) => text });
 

@@ -16,7 +16,7 @@ export const GROUP_LAG_MS_MAX = 30_000;
 const TIMEOUT_MS = 4000;
 
 /** @typedef {{ tone: "warn" | "bad", title: string, advice: string, unknown?: boolean }} Problem */
-/** @typedef {MeshNode & { up: boolean, own: boolean }} Member */
+/** @typedef {MeshNode & { up: boolean, own: boolean, arbiter: boolean }} Member */
 /** @typedef {{ from: Member, to: Member, state: "direct" | "relayed" | "down", via?: Member, link?: MeshLink }} Pair */
 
 /** @type {Promise<Status>} */
@@ -98,7 +98,8 @@ export function membersOf(status) {
       region: own ? status.region : "",
       links: null,
     };
-    return { ...(known ?? unknown), own, up: !status.health.unreachable.includes(replica) };
+    const arbiter = !!status.arbiters?.includes(replica);
+    return { ...(known ?? unknown), own, arbiter, up: !status.health.unreachable.includes(replica) };
   });
 }
 

@@ -83,7 +83,7 @@ export const words = (name) => capitalized(name.replace(/[-_]/g, " "));
 
 /** @param {Placement} rule */
 export function placement({ vaults, data, parity }) {
-  if (!vaults.length && data === 1) return "The disks of the members";
+  if (!vaults.length && data === 1) return `${parity ? `${parity + 1} copies on the` : "The"} disks of the members`;
   if (!vaults.length) return `Erasure code ${data}+${parity} over the disks of the members`;
   const scheme = data === 1 ? `${counted(parity + 1, "copy", "copies")} in` : `Erasure code ${data}+${parity} over`;
   return `${scheme} ${vaults.join(", ")}`;

@@ -99,6 +99,33 @@ interface GroupVerdict extends HealthVerdict {
   problems: string[];
 }
 
+interface RegionLoss {
+  region: string;
+  serves: boolean | null;
+  keeps_writes: boolean | null;
+  keeps_older_writes: boolean | null;
+  reasons: string[];
+}
+
+interface WriteLatency {
+  region: string;
+  small_us: number | null;
+  large_us: number | null;
+  small_fails: boolean;
+  large_fails: boolean;
+}
+
+interface Plan {
+  layout: { members: unknown[] };
+  stored_as: string;
+  writes: WriteLatency[];
+  usable_bytes: number | null;
+  first_full: string | null;
+  losses: (RegionLoss & { writes: WriteLatency[] })[];
+  missing_round_trips: [string, string][];
+  notes: string[];
+}
+
 interface Health {
   reachable: number;
   unreachable: number[];
@@ -148,6 +175,8 @@ interface Status {
   version: string;
   quarantined?: boolean;
   slow_members?: number[];
+  arbiters?: number[];
+  region_losses?: RegionLoss[];
   ready: boolean;
   reason: string | null;
   group: number;
@@ -340,6 +369,9 @@ interface Placement {
 interface StorageDocument {
   default: Placement;
   buckets: Record<string, Placement>;
+  default_min_copies?: number;
+  min_copies?: Record<string, number>;
+  default_inline_limit?: number;
   warnings?: string[];
   health: Health;
   gaps?: { first: number; last: number }[];

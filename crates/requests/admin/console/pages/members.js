@@ -6,10 +6,13 @@ import { ask, confirm, field, labelled, select, show } from "../dialogs.js";
 import { h } from "../dom.js";
 import { bytes, counted, duration, microseconds, offset, words } from "../format.js";
 import { badge, button, card, copyable, empty, heading, live, name, notice, table, toast } from "../ui.js";
+import { planCard } from "./regions.js";
 import { sealCard } from "./seal.js";
 
 /** @typedef {Members["nodes"][0]} DirectoryNode */
 /** @typedef {{ address: string, token: string, data_only?: boolean }} Gateway */
+
+const LOGIC_WITH_ARBITERS = 8;
 
 /** @type {[string, string][]} */
 const LIFETIMES = [
@@ -28,6 +31,7 @@ export function membersPage({ session, signal }) {
     const listed = now.mesh?.gateways?.length ? await unless(get("gateways", signal), 404) : undefined;
     const members = membersOf(now);
     const waiting = directory.nodes.filter(({ member, departed }) => !member && !departed);
+    const hasRoles = directory.logic >= LOGIC_WITH_ARBITERS;
     const memberRow = (/** @type {import("../cluster.js").Member} */ member) => {
       const report = activity.members.find(({ replica }) => replica === member.replica);
       const isInMaintenance = directory.maintenance === member.replica;
@@ -47,6 +51,7 @@ export function membersPage({ session, signal }) {
             "div",
             "inline",
             state,
+            member.arbiter && badge("info", "Arbiter"),
             isSlow && badge("warn", "Slow"),
             stalledDiskOf(member.replica) && badge("bad", "Disk stalled"),
             report && isFull(report) && badge("bad", "Disk full"),
@@ -60,6 +65,7 @@ export function membersPage({ session, signal }) {
         offset(report?.clock_offset_ms),
         session.admin &&
           members.length > 1 && [
+            hasRoles && button("Change role", () => changeRole(member), { style: "quiet", about }),
             button("Replace", () => replace(member), { style: "quiet", about }),
             button("Remove", () => remove(member), { style: "quiet caution", about }),
           ],
@@ -67,7 +73,12 @@ export function membersPage({ session, signal }) {
     };
     const waitingRow = (/** @type {DirectoryNode} */ node) => {
       const add = () => change({ add: String(node.replica) }, `${node.name} is a member.`);
-      const action = session.admin && button("Add", add, { about: `${node.name} (replica ${node.replica})` });
+      const addArbiter = () => change({ add: String(node.replica), role: "arbiter" }, `${node.name} is an arbiter.`);
+      const about = `${node.name} (replica ${node.replica})`;
+      const action = session.admin && [
+        button("Add", add, { about }),
+        hasRoles && button("Add as arbiter", addArbiter, { style: "quiet", about }),
+      ];
       return [
         [h("strong", "", name(node.name)), h("div", "muted small", `Replica ${node.replica}`)],
         name(node.region),
@@ -109,7 +120,7 @@ export function membersPage({ session, signal }) {
           ".",
         ),
       card(
-        { title: "Nodes", note, actions: canIssue && button("Add a node", addNode, { icon: "plus" }) },
+        { title: "Nodes", note, actions: canIssue && button("Add a node", () => addNode(hasRoles), { icon: "plus" }) },
         table(columns, [...members.map(memberRow), ...waiting.map(waitingRow)]),
       ),
       members.length > 1 && card({ title: "Links" }, links(members)),
@@ -124,7 +135,12 @@ export function membersPage({ session, signal }) {
         ),
     ];
   };
-  return [heading("Members", ""), live(signal, 2000, draw), live(signal, 5000, () => sealCard(session, signal))];
+  return [
+    heading("Members", ""),
+    live(signal, 2000, draw),
+    live(signal, 5000, () => planCard(signal)),
+    live(signal, 5000, () => sealCard(session, signal)),
+  ];
 }
 
 /** @param {import("../cluster.js").Member[]} members */
@@ -182,6 +198,17 @@ async function change(wanted, success) {
   toast("good", `${success} Update your verification policy and your witnesses.`);
 }
 
+/** @param {import("../cluster.js").Member} member */
+function changeRole({ name, replica, arbiter }) {
+  const role = arbiter ? "a full member" : "an arbiter";
+  const consequence = arbiter
+    ? "It will store large objects, and may hold leases and homes. Check that it has the disk space."
+    : "The others first copy its large objects. It keeps its vote, the metadata, small objects and the cluster’s keys.";
+  confirm({ title: `Make ${name} ${role}?`, action: "Change role" }, consequence, () =>
+    change({ member: String(replica), role: arbiter ? "full" : "arbiter" }, `${name} is ${role}.`),
+  );
+}
+
 /** @param {MeshNode} member */
 function remove({ name, replica }) {
   const consequence =
@@ -216,13 +243,16 @@ async function replace({ name, replica }) {
   );
 }
 
-function addNode() {
-  const roles = select({ name: "role" }, [
+/** @param {boolean} hasRoles */
+function addNode(hasRoles) {
+  /** @type {[string, string][]} */
+  const roles = [
     ["member", "Becomes an additional member"],
     ["node", "Waits, to replace a member"],
-  ]);
+  ];
+  if (hasRoles) roles.push(["arbiter", "Becomes an arbiter, which stores no large objects"]);
   const fields = [
-    labelled("The new node", roles),
+    labelled("The new node", select({ name: "role" }, roles)),
     labelled("The token expires in", select({ name: "valid" }, LIFETIMES)),
     field(
       "Fingerprint (optional)",
@@ -235,9 +265,10 @@ function addNode() {
     const seconds = Number(value("valid"));
     // A member of an older release knows only days.
     const lifetime = seconds % 86400 ? { valid_s: seconds } : { days: seconds / 86400 };
+    const isArbiter = value("role") === "arbiter";
     showToken(
-      await native("POST", "tokens", { role: value("role"), fingerprint, ...lifetime }),
-      "entangle serve --name NAME --region REGION --join @token",
+      await native("POST", "tokens", { role: isArbiter ? "member" : value("role"), fingerprint, ...lifetime }),
+      `entangle serve --name NAME --region REGION --join @token${isArbiter ? " --role arbiter" : ""}`,
       `It admits ${fingerprint ? "only that" : "one"} node and expires in ${new Map(LIFETIMES).get(value("valid"))}.`,
     );
   });

@@ -10,6 +10,7 @@ import { href } from "../router.js";
 import { badge, card, heading, live, name, stat, table } from "../ui.js";
 import { backupKeyNotice } from "./access.js";
 import { liveMoves } from "./moves.js";
+import { regionsCard } from "./regions.js";
 
 /** @typedef {import("../cluster.js").Member} Member */
 
@@ -51,6 +52,7 @@ export function overviewPage({ session, signal }) {
       ),
       h("div", "columns", card({ title: "Mesh", note }, diagram(members)), requests(activity.members)),
       latency(members, activity.members),
+      regionsCard(now),
     ];
   };
   return [
@@ -137,7 +139,7 @@ function latency(members, activity) {
       ],
       rows.map(({ member, read, write, limit }) => [
         h("strong", "", name(member.region)),
-        name(member.name),
+        [name(member.name), member.arbiter && " (arbiter)"],
         ...[read?.p50_us, write?.p50_us, write?.p99_us, limit].map(microseconds),
         member.up ? bars(write?.p50_us, limit, scale, "writes") : badge("bad", "Unreachable"),
       ]),

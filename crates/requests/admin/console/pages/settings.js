@@ -149,8 +149,12 @@ export function settingsTab(view, bucket, usage) {
         const known = await usage;
         if (!known) return [h("span", "muted", "Unknown")];
         const own = known.inline_limit;
+        const group = known.shards?.[0]?.group.id ?? 1;
+        /** @type {StorageDocument | undefined} */
+        const storage = own == null && session.monitor ? await get("storage", signal, group) : undefined;
+        const limit = storage ? (storage.default_inline_limit ?? INLINE_LIMIT_MAX) : own;
         return [
-          [bytes(own ?? INLINE_LIMIT_MAX), own == null && h("span", "muted", " (default)")],
+          limit == null ? "The cluster default" : [bytes(limit), own == null && h("span", "muted", " (default)")],
           session.admin && button("Edit", () => editInlineLimit(bucket, own), { about: "inline limit" }),
         ];
       }),
@@ -318,7 +322,7 @@ function editInlineLimit(bucket, limit) {
   const size = field(
     "Size in KiB",
     { name: "kib", type: "number", min: 0, max: 128, step: "any", value: limit == null ? "" : limit / 1024 },
-    "Leave it empty for the default of 128 KiB. Existing objects stay where they are.",
+    "Leave it empty for the cluster default. Existing objects stay where they are.",
   );
   ask({ title: "Inline limit", action: "Save" }, [size], (value) => {
     const body = { bytes: value("kib") ? Math.round(Number(value("kib")) * 1024) : null };

@@ -378,6 +378,26 @@ export function editPlacement(storage, bucket) {
       "This many can be lost. Shards go to different members, or to the disks of a single node.",
     ),
   );
+  const stated = rule && !rule.vaults.length && !isCoded && rule.parity ? rule.parity + 1 : "";
+  const copies = h(
+    "div",
+    "stack",
+    field(
+      "Copies (optional)",
+      { name: "copies", type: "number", min: 2, max: 16, value: stated },
+      "By default, one more than the members that may fail.",
+    ),
+  );
+  const least = bucket ? new Map(Object.entries(storage.min_copies ?? {})).get(bucket) : storage.default_min_copies;
+  const minimum = h(
+    "div",
+    "stack",
+    field(
+      "Minimum copies (optional)",
+      { name: "least", type: "number", min: 1, max: 16, value: least ?? "" },
+      "While members are down, a write that cannot store this many fails. The default is 2.",
+    ),
+  );
   /** @type {[string, string][]} */
   const kinds = [
     ["default", "As the cluster default says"],
@@ -389,6 +409,8 @@ export function editPlacement(storage, bucket) {
   const onchange = () => {
     scheme.hidden = where.value !== "vaults";
     code.hidden = where.value !== "shards";
+    copies.hidden = where.value !== "members";
+    minimum.hidden = copies.hidden && code.hidden;
   };
   const where = select(
     { name: "kind", onchange },
@@ -401,14 +423,16 @@ export function editPlacement(storage, bucket) {
     : "Existing objects move in the background. Add a vault under Storage to store objects elsewhere.";
   ask(
     { title: bucket ? `Placement of ${bucket}` : "Default placement", action: "Save" },
-    [labelled("Store large objects", where, hint), code, scheme],
+    [labelled("Store large objects", where, hint), copies, code, minimum, scheme],
     async (value, data) => {
       if (value("kind") === "vaults" && !data.has("vault")) throw new Error("Choose at least one vault.");
       const inVaults = { vaults: data.getAll("vault"), data: Number(value("data")), parity: Number(value("parity")) };
       const shards = { vaults: [], data: Number(value("k")), parity: Number(value("m")) };
-      const wanted = { default: {}, members: { vaults: [] }, shards, vaults: inVaults }[value("kind")];
+      const members = value("copies") ? { vaults: [], data: 1, parity: Number(value("copies")) - 1 } : { vaults: [] };
+      const wanted = { default: {}, members, shards, vaults: inVaults }[value("kind")];
+      const min_copies = !minimum.hidden && value("least") ? Number(value("least")) : undefined;
       // The node passes the placement of a bucket to the groups that hold it.
-      await native("POST", "storage", { placement: { bucket, ...wanted } }, undefined, bucket ? "" : undefined);
+      await native("POST", "storage", { placement: { bucket, ...wanted }, min_copies }, undefined, bucket ? "" : undefined);
       reload();
     },
   );

@@ -77,6 +77,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/operations.js",
     "pages/overview.js",
     "pages/proofs.js",
+    "pages/regions.js",
     "pages/rollback-preview.js",
     "pages/rollback.js",
     "pages/rules.js",
