@@ -1,9 +1,10 @@
-//! Background jobs, the record of the last backup, and the requests that override a check of the cluster's health.
+//! Background jobs, the plan, the record of the last backup, and the requests that override a check of the cluster's health.
 
 use api::cluster::{Maintenance, Members};
 use api::disks::{DiskChange, Disks};
 use api::health::{BackupKey, ClusterHealth, CompletedBackup};
 use api::jobs::Jobs;
+use api::plan::Plan;
 use http::Method;
 
 use crate::typed::{native, with_body};
@@ -14,6 +15,11 @@ impl Api<'_> {
     /// The background jobs of the node. Releases before 0.5.0 lack the route.
     pub async fn jobs(self) -> Result<Parsed<Jobs>, Error> {
         self.call(native(Method::GET, "jobs")).await
+    }
+
+    /// The expected latency, space and cost of a lost region for the present members. Releases before 0.5.0 lack the route.
+    pub async fn plan(self) -> Result<Parsed<Plan>, Error> {
+        self.call(native(Method::GET, "plan")).await
     }
 
     /// Records a backup that is complete for all groups. Releases before 0.4.0 lack the route.

@@ -16,6 +16,7 @@ mod import;
 mod kms_keys;
 mod mesh;
 mod moves;
+pub(crate) mod plan;
 #[cfg(test)]
 mod reference;
 mod seal;

@@ -22,6 +22,8 @@ pub(crate) enum ClusterCommand {
     Maintenance(MaintenanceCommand),
     /// List the nodes and show which are members
     Nodes(ClusterNodesArgs),
+    /// Predict write latency, usable space and the cost of losing each region, for present or proposed members
+    Plan(Box<super::plan::ClusterPlanArgs>),
     /// Make a node that has joined a member
     Add(ClusterAddArgs),
     /// Remove a member. Unless it is lost, keep it running until this returns

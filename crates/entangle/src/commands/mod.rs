@@ -37,6 +37,7 @@ mod members;
 mod mesh;
 mod moves;
 mod operate;
+mod plan;
 mod policy;
 mod qkd;
 mod race;
@@ -83,6 +84,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Strict(args)) => operate::run_strict(&args, environment).await,
         Command::Cluster(ClusterCommand::Revoke(args)) => operate::run_revoke(&args, environment).await,
         Command::Cluster(ClusterCommand::Maintenance(command)) => operate::run_maintenance(&command, environment).await,
+        Command::Cluster(ClusterCommand::Plan(args)) => Box::pin(plan::run(&args, console, environment)).await,
         Command::Cluster(ClusterCommand::Nodes(args)) => members::run_nodes(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Add(args)) => members::run_add(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Remove(args)) => members::run_remove(&args, console, environment).await,

@@ -40,6 +40,7 @@ mod ledger_loss;
 mod limits;
 mod links;
 mod locked_loss;
+mod plan;
 mod refusals;
 mod replace;
 mod rescue;

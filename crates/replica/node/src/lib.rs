@@ -77,6 +77,7 @@ pub use api::hedges::Hedges;
 pub use api::history::{Author, Comparing, RestoreScope, RestoredPage, Restoring, RollbackSettings, RolledBack};
 pub use api::key_seal::SealChangeError;
 pub use api::operate::OperateError;
+pub use api::plan;
 pub use api::upkeep::{ScrubPace, VaultUpkeep};
 pub use api::{
     ArchiveStatus, HealthStatus, Node, NodeStatus, Rebuild, RestoreStatus, ScrubStatus, StorageError, VaultStatus,

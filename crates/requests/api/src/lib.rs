@@ -33,6 +33,7 @@ pub mod ledger;
 pub mod mesh;
 pub mod moves;
 pub mod objects;
+pub mod plan;
 pub mod seal;
 pub mod snapshots;
 pub mod status;

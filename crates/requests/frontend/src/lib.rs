@@ -36,7 +36,7 @@ mod website;
 mod witness_port;
 
 pub use access::sts::SignOnConfig;
-pub use admin::{LinksReport, TokenIssuer};
+pub use admin::{LinksReport, TokenIssuer, evaluate_layout};
 pub use config::{OtherGroups, PortsConfig};
 pub use forwarded::ForwardedRequests;
 pub use ports::Ports;

@@ -6,6 +6,7 @@ use async_recursion::async_recursion as boxed;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use store::vault::DiskCondition;
 use types::ReplicaId;
 
 use super::Node;
@@ -40,7 +41,7 @@ impl Node {
     /// One document for each member that responds in time (`docs/native.md`). Needs no quorum.
     #[boxed]
     pub async fn activity(&self) -> Vec<Value> {
-        self.member_reports().await.into_iter().filter_map(|(_, report)| report).collect()
+        self.member_reports().await.into_iter().filter_map(|(_, report)| for_clients(report?)).collect()
     }
 
     /// The health of every member, including those that do not respond. Needs no quorum.
@@ -49,7 +50,7 @@ impl Node {
         let (group, can_ask) = (self.group(), self.membership().logic >= LOGIC_WITH_ACTIVITY);
         let describe = |(member, report): (ReplicaId, Option<Value>)| {
             let replica = member.0;
-            match report.and_then(|report| MemberHealth::deserialize(report).ok()) {
+            match report.and_then(for_clients).and_then(|report| MemberHealth::deserialize(report).ok()) {
                 Some(told) => MemberHealth { replica, responding: true, ready: Some(told.reason.is_none()), ..told },
                 None => {
                     MemberHealth { replica, responding: !can_ask && group.links.is_up(member), ..Default::default() }
@@ -57,6 +58,16 @@ impl Node {
             }
         };
         self.member_reports().await.into_iter().map(describe).collect()
+    }
+
+    /// The space for large bodies, used or free, and the number of disks of each member that reports them. Needs no quorum.
+    #[boxed]
+    pub async fn capacities(&self) -> BTreeMap<ReplicaId, (u64, u32)> {
+        let read = |(member, report): (ReplicaId, Option<Value>)| {
+            let report = report?;
+            Some((member, (report["capacity"].as_u64()?, u32::try_from(report["disks"].as_u64()?).ok()?.max(1))))
+        };
+        self.member_reports().await.into_iter().filter_map(read).collect()
     }
 
     async fn member_reports(&self) -> Vec<(ReplicaId, Option<Value>)> {
@@ -82,6 +93,7 @@ pub(super) fn report(group: &Group) -> Value {
         "disks_free_for_moves": pulse.disks_free_for_moves,
         "disk_states": pulse.disk_states,
         "disks": pulse.disks,
+        "capacity": capacity(group),
         "disk_losses": pulse.disk_losses,
         "suspect_chunks": pulse.suspect_chunks,
         "seal": pulse.seal,
@@ -96,12 +108,31 @@ pub(super) fn report(group: &Group) -> Value {
     })
 }
 
-/// A member's document as clients get it.
+/// The size of the file systems that take this member's large bodies, without their reserves.
+fn capacity(group: &Group) -> Option<u64> {
+    let (space, disks) = (&group.host.space, group.blobs.vault.disks());
+    if disks.is_empty() {
+        return Some(space.total()?.saturating_sub(space.reserve()));
+    }
+    let mut file_systems = BTreeMap::new();
+    for disk in &disks {
+        if matches!(disk.condition, DiskCondition::Online | DiskCondition::Full) && disk.drain.is_none() {
+            file_systems.insert(disk.shares_file_system_with.as_ref().unwrap_or(&disk.path), disk.total_len);
+        }
+    }
+    Some(file_systems.into_values().map(|len| len.saturating_sub(space.reserve())).fold(0, u64::saturating_add))
+}
+
 async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
-    let mut report = if member == group.identity.replica { report(group) } else { pulse::ask(group, member).await? };
+    if member == group.identity.replica { Some(report(group)) } else { pulse::ask(group, member).await }
+}
+
+/// A member's document as clients get it.
+fn for_clients(mut report: Value) -> Option<Value> {
     // The released type of this document cannot gain a field. Clients find the faults of jobs in health and in the route `jobs`.
     let fields = report.as_object_mut()?;
     fields.remove("disks_free_for_moves");
+    fields.remove("capacity");
     fields.remove("job_faults");
     fields.remove("kms_faults");
     fields.remove("seal");

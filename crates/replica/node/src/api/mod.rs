@@ -22,6 +22,7 @@ mod moves;
 mod notify;
 pub(crate) mod operate;
 mod peers;
+pub mod plan;
 mod rebuild;
 mod requests;
 mod restored;

@@ -219,6 +219,14 @@ pub enum StorageError {
 }
 
 impl Node {
+    /// The default placement in the local state, and the region of each of its vaults.
+    pub fn default_placement(&self) -> Result<(Rule, Vec<String>), ReadError> {
+        let row = self.group().state.read(|rows| query::storage(rows))?;
+        let rule = row.default.clone().unwrap_or(Rule::MEMBERS);
+        let regions = rule.vaults.iter().filter_map(|name| Some(row.vault(name)?.spec.region.clone())).collect();
+        Ok((rule, regions))
+    }
+
     /// Health at a glance. Sends no message.
     #[must_use]
     pub fn health(&self) -> HealthStatus {

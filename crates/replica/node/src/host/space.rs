@@ -18,11 +18,12 @@ pub(crate) struct Space {
     folder: PathBuf,
     reserve: u64,
     free: AtomicU64,
+    total: AtomicU64,
 }
 
 impl Space {
     pub(crate) fn new(folder: PathBuf, reserve: u64) -> Self {
-        let space = Self { folder, reserve, free: AtomicU64::new(u64::MAX) };
+        let space = Self { folder, reserve, free: AtomicU64::new(u64::MAX), total: AtomicU64::new(0) };
         space.measure();
         space
     }
@@ -32,6 +33,14 @@ impl Space {
         if let Ok(free) = store::disk::usable_len(&self.folder) {
             self.free.store(free, Ordering::Relaxed);
         }
+        if let Ok(stat) = rustix::fs::statvfs(&self.folder) {
+            self.total.store(stat.f_blocks.saturating_mul(stat.f_frsize), Ordering::Relaxed);
+        }
+    }
+
+    /// The size of the file system, if it has reported one.
+    pub(crate) fn total(&self) -> Option<u64> {
+        Some(self.total.load(Ordering::Relaxed)).filter(|len| *len > 0)
     }
 
     /// Free bytes at the last measurement; 0 if the inodes are running out.

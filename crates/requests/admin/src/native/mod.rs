@@ -23,6 +23,7 @@ mod objects;
 mod operate;
 mod others;
 mod outcome;
+mod plan;
 mod qkd;
 mod receipt;
 mod removal;
@@ -200,6 +201,7 @@ impl NativeRoutes {
             (Method::DELETE, Route::Location(name)) => Box::pin(self.remove_location(&context, decode(name)?)).await,
             (Method::GET, Route::Members) => self.list_members(),
             (Method::POST, Route::Members) => Box::pin(self.change_members(&context)).await,
+            (Method::GET, Route::Plan) => Box::pin(self.cluster_plan()).await,
             (Method::POST, Route::Upgrade) => Box::pin(self.upgrade(others)).await,
             (Method::GET, Route::Maintenance) => Box::pin(self.current_members()).await,
             (Method::POST, Route::Maintenance) => Box::pin(self.maintain(&context, is_forced(&request.uri))).await,

@@ -49,6 +49,7 @@ pub(super) enum Route<'a> {
     Locations,
     Location(&'a str),
     Members,
+    Plan,
     Upgrade,
     Maintenance,
     Qkd,
@@ -94,6 +95,7 @@ impl<'a> Route<'a> {
             "moves" => Self::Moves,
             "locations" => Self::Locations,
             "members" => Self::Members,
+            "plan" => Self::Plan,
             "upgrade" => Self::Upgrade,
             "maintenance" => Self::Maintenance,
             "qkd" => Self::Qkd,
@@ -148,6 +150,7 @@ impl<'a> Route<'a> {
             Self::Status | Self::Gateways => "NativeStatus",
             Self::Activity => "NativeActivity",
             Self::Timeline => "NativeTimeline",
+            Self::Plan => "NativePlan",
             Self::Jobs => "NativeJobs",
             Self::Checkpoint => "NativeCheckpoint",
             Self::Tile(_) => "NativeTile",
@@ -208,7 +211,7 @@ impl<'a> Route<'a> {
             Self::Status | Self::Tile(_) | Self::Members | Self::Zones | Self::Erasure(_) => Right::MonitorToRead,
             Self::Maintenance | Self::Qkd | Self::Storage | Self::Disks | Self::Activity => Right::MonitorToRead,
             Self::Groups | Self::BucketGroups(_) | Self::Locations | Self::Moves | Self::Jobs => Right::MonitorToRead,
-            Self::Timeline | Self::Gateways | Self::Strict => Right::MonitorToRead,
+            Self::Timeline | Self::Gateways | Self::Strict | Self::Plan => Right::MonitorToRead,
             Self::Group(_) | Self::Location(_) | Self::Move(_) => Right::Administer,
             Self::Backup | Self::AccessCheck | Self::Import(_) | Self::InlineLimit(_) | Self::LeadingSlash(_) => {
                 Right::Administer
@@ -234,6 +237,7 @@ impl<'a> Route<'a> {
     /// Whether the route shows settings of the cluster, and must respond without a quorum too.
     pub(super) fn reads_local_settings(self) -> bool {
         matches!(self, Self::Members | Self::Zones | Self::Keys | Self::Policy | Self::Handover(_) | Self::LastBackup)
+            || self == Self::Plan
     }
 
     /// Whether anonymous clients may read the route when the ledger is public.

@@ -204,6 +204,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeProof", "GET $N/proof/$ID", "", Signature, ""),
     ("NativePlace", "GET $N/place/$ID", "", Signature, ""),
     ("NativeStatus", "GET $N/status", "", Monitor, ""),
+    ("NativePlan", "GET $N/plan", "", Monitor, ""),
     ("NativeJobs", "GET $N/jobs", "", Monitor, ""),
     ("NativeTimeline", "GET $N/timeline", "", Monitor, ""),
     ("NativeActivity", "GET $N/activity", "", Monitor, ""),

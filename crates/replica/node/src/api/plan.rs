@@ -1,0 +1,283 @@
+//! Predicts the latency, the use of space and the cost of a lost region for a set of members (`docs/planning.md`). No IO.
+//!
+//! The driver chooses the quorums, placement the holders, and health evaluates the losses. This module adds up times and bytes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use driver::{CommitPath, Timers, commit_path};
+use types::ReplicaId;
+use types::limits::MEMBERS_MAX;
+use types::object::PlacementId;
+use types::storage::Rule;
+use types::versions::LOGIC_WITH_SITES;
+
+use crate::blobs::shards::layout::{Layout, Roster};
+use crate::blobs::sites::{SiteMember, Sites};
+pub use crate::group::identity::faults_of;
+use crate::jobs::health::regions;
+use crate::net::health::RegionLoss;
+
+/// What an exchange between members takes besides the network and flushes, as measured in `bench/results/versus.md`.
+const PROCESSING: Duration = Duration::from_millis(3);
+const FAST_PATH_FLUSHES: u32 = 3;
+const ECHO_FLUSHES: u32 = 4;
+/// The file and its directory.
+const CHUNK_FLUSHES: u32 = 2;
+/// Holders depend on the hash of a body, so this many bodies are placed to find the median latency.
+const LATENCY_SAMPLES: usize = 15;
+/// The same for each member's share of the bytes.
+const SPACE_SAMPLES: usize = 2048;
+
+/// A group that exists or is proposed.
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    /// The region of each member, and whether it is an arbiter.
+    pub members: Vec<(String, bool)>,
+    /// How many members may fail.
+    pub faults: u32,
+    /// The cluster version.
+    pub logic: u32,
+    /// The placement of large bodies.
+    pub rule: Rule,
+    /// The region of each vault of the rule.
+    pub vault_regions: Vec<String>,
+    /// The disks of the full member. They matter only if there is no other.
+    pub disks: usize,
+    /// By pair of regions, in alphabetical order.
+    pub round_trips: BTreeMap<(String, String), Duration>,
+    /// The time of one flush.
+    pub flush: Duration,
+}
+
+/// Why a proposed group cannot exist.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PlanError {
+    /// No member stores bodies.
+    #[error("a group needs at least one full member")]
+    NoHolder,
+    /// The number of members is over the limit.
+    #[error("a group has at most {MEMBERS_MAX} members, and this one has {0}")]
+    TooMany(usize),
+    /// Consensus does not allow this number of failures.
+    #[error("with this number of members, the failures to tolerate must be at least {least} and at most {most}")]
+    Faults {
+        /// The lowest number that it allows.
+        least: u32,
+        /// The highest.
+        most: u32,
+    },
+}
+
+/// Why there is no figure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NoEstimate {
+    /// It depends on a vault, or on a round trip that is not known.
+    Unknown,
+    /// Too few members are left for the write.
+    Fails,
+}
+
+/// The median latency of writes in one region.
+#[derive(Clone, Debug)]
+pub struct Latency {
+    /// The region.
+    pub region: String,
+    /// Whether its writes commit by echo.
+    pub is_echo: Option<bool>,
+    /// Of an inline body.
+    pub small: Result<Duration, NoEstimate>,
+    /// Of a body that is stored before its command, without the time to transmit its bytes.
+    pub large: Result<Duration, NoEstimate>,
+}
+
+/// A valid [`Proposal`].
+#[derive(Debug)]
+pub struct Model {
+    proposal: Proposal,
+    /// The ID of a member is its index in the proposal.
+    roster: Roster,
+    layout: Option<Layout>,
+}
+
+impl Model {
+    /// Fails if no such group can exist.
+    pub fn new(proposal: Proposal) -> Result<Self, PlanError> {
+        let most = faults_of(proposal.members.len());
+        let least = most.min(1);
+        if proposal.members.iter().all(|(_, is_arbiter)| *is_arbiter) {
+            return Err(PlanError::NoHolder);
+        }
+        if proposal.members.len() > MEMBERS_MAX {
+            return Err(PlanError::TooMany(proposal.members.len()));
+        }
+        if !(least..=most).contains(&proposal.faults) {
+            return Err(PlanError::Faults { least, most });
+        }
+        let numbered = (0..).map(ReplicaId).zip(proposal.members.iter().cloned());
+        let members = numbered.map(|(id, (region, is_arbiter))| SiteMember { id, region, is_arbiter }).collect();
+        let sites = Sites { spans_regions: proposal.logic >= LOGIC_WITH_SITES, ..Sites::new(members, proposal.faults) };
+        let roster = Roster::new(sites, proposal.disks);
+        Ok(Self { layout: roster.layout(&proposal.rule), roster, proposal })
+    }
+
+    /// The data and parity pieces that a chunk gets. One data piece means full copies.
+    #[must_use]
+    pub fn pieces(&self) -> (usize, usize) {
+        let rule = &self.proposal.rule;
+        if self.layout.is_some() || !rule.vaults.is_empty() {
+            (rule.data.into(), rule.parity.into())
+        } else {
+            (1, self.roster.sites.copies(rule) - 1)
+        }
+    }
+
+    /// Why the placement does not suit the members.
+    #[must_use]
+    pub fn shortfall(&self) -> Option<String> {
+        let (rule, sites) = (&self.proposal.rule, &self.roster.sites);
+        let (holders, default) = (sites.holders().len(), sites.copies(&Rule::MEMBERS));
+        match rule.member_copies() {
+            Some(copies) if copies > holders => Some(format!("{copies} copies need as many full members")),
+            Some(copies) if copies < default => {
+                Some(format!("{copies} copies are fewer than the default of {default}"))
+            }
+            _ => self.roster.shortfall(rule.member_code()?).map(|shortfall| shortfall.to_string()),
+        }
+    }
+
+    /// What health would report for each region.
+    #[must_use]
+    pub fn losses(&self) -> Vec<RegionLoss> {
+        let vault_regions: Vec<&str> = self.proposal.vault_regions.iter().map(String::as_str).collect();
+        regions::planned(&self.roster.sites, &self.proposal.rule, &vault_regions)
+    }
+
+    /// The latency in each region, with all members or without those of the region `lost`.
+    #[must_use]
+    pub fn latencies(&self, lost: Option<&str>) -> Vec<Latency> {
+        let mut writers: Vec<&SiteMember> =
+            self.roster.sites.members.iter().filter(|member| Some(member.region.as_str()) != lost).collect();
+        let running: Vec<ReplicaId> = writers.iter().map(|member| member.id).collect();
+        writers.sort_by_key(|&member| (&member.region, member.is_arbiter));
+        writers.dedup_by(|one, other| one.region == other.region);
+        let latency = |writer: &SiteMember| {
+            let path = self.commit(writer.id, &running);
+            let is_echo = path.as_ref().ok().map(|path| !path.echo_quorum.is_empty());
+            let small = path.map(|path| self.commit_time(&path));
+            let large = match (small, self.store_time(writer.id, &running)) {
+                (Ok(commit), Ok(store)) => Ok(store + commit),
+                (Err(NoEstimate::Fails), _) | (_, Err(NoEstimate::Fails)) => Err(NoEstimate::Fails),
+                _ => Err(NoEstimate::Unknown),
+            };
+            Latency { region: writer.region.clone(), is_echo, small, large }
+        };
+        writers.into_iter().map(latency).collect()
+    }
+
+    /// The bytes that each member stores for a byte of large objects, if all full members receive equally many writes.
+    pub fn shares(&self) -> Result<Vec<f64>, NoEstimate> {
+        let writers = self.roster.sites.holders();
+        let samples = SPACE_SAMPLES.next_multiple_of(writers.len());
+        let mut pieces = vec![0_u32; self.proposal.members.len()];
+        for (sample, writer) in writers.iter().cycle().take(samples).enumerate() {
+            for holder in self.holders(*writer, sample, &writers)? {
+                pieces[holder.0 as usize] += 1;
+            }
+        }
+        Ok(pieces.into_iter().map(|count| f64::from(count) / (samples * self.pieces().0) as f64).collect())
+    }
+
+    /// The pairs of regions with a link whose round trip is not known.
+    #[must_use]
+    pub fn missing_round_trips(&self) -> Vec<(String, String)> {
+        let members = &self.roster.sites.members;
+        let mut missing = Vec::new();
+        for one in members {
+            let unknown = members.iter().filter(|other| self.round_trip(one.id, other.id).is_err());
+            missing.extend(unknown.map(|other| self.regions_of(one.id, other.id)));
+        }
+        missing.sort();
+        missing.dedup();
+        missing
+    }
+
+    fn commit(&self, writer: ReplicaId, running: &[ReplicaId]) -> Result<CommitPath<ReplicaId>, NoEstimate> {
+        let (n, f) = (self.proposal.members.len(), self.proposal.faults as usize);
+        if running.len() + f < n {
+            return Err(NoEstimate::Fails);
+        }
+        // An echo can take any link. The driver would regard one without a round trip as down, and choose a slower quorum.
+        let mut between_ns = BTreeMap::new();
+        for from in running.iter().filter(|from| f >= 2 || **from == writer) {
+            for to in running {
+                between_ns.insert((*from, *to), self.round_trip(*from, *to)?.as_nanos() as u64);
+            }
+        }
+        let others: Vec<(ReplicaId, u64)> =
+            running.iter().filter(|to| **to != writer).map(|to| (*to, between_ns[&(writer, *to)])).collect();
+        commit_path((n, f), &others, Timers::DEFAULT.echo_margin_ns, |from, to| between_ns.get(&(from, to)).copied())
+            .ok_or(NoEstimate::Fails)
+    }
+
+    fn commit_time(&self, path: &CommitPath<ReplicaId>) -> Duration {
+        if self.proposal.members.len() == 1 {
+            return self.proposal.flush;
+        }
+        let flushes = if path.echo_quorum.is_empty() { FAST_PATH_FLUSHES } else { ECHO_FLUSHES };
+        Duration::from_nanos(path.network_ns) + self.proposal.flush * flushes + PROCESSING
+    }
+
+    fn store_time(&self, writer: ReplicaId, running: &[ReplicaId]) -> Result<Duration, NoEstimate> {
+        let mut times = [Duration::ZERO; LATENCY_SAMPLES];
+        for (sample, time) in times.iter_mut().enumerate() {
+            for holder in self.holders(writer, sample, running)?.into_iter().filter(|holder| *holder != writer) {
+                *time = (self.round_trip(writer, holder)? + PROCESSING).max(*time);
+            }
+        }
+        times.sort_unstable();
+        Ok(times[LATENCY_SAMPLES / 2] + self.proposal.flush * CHUNK_FLUSHES)
+    }
+
+    /// The holder of each copy or fragment of a sample body.
+    fn holders(&self, writer: ReplicaId, sample: usize, running: &[ReplicaId]) -> Result<Vec<ReplicaId>, NoEstimate> {
+        let (sites, rule) = (&self.roster.sites, &self.proposal.rule);
+        if !rule.vaults.is_empty() {
+            return Err(NoEstimate::Unknown);
+        }
+        let body = PlacementId((sample as u128).to_le_bytes());
+        if let Some(layout) = &self.layout {
+            let shards = layout.plan(body, |member| running.contains(&member));
+            if layout.is_safe(&[], &shards) {
+                return Ok(shards.into_iter().map(|(member, _)| member).collect());
+            }
+        }
+        let mut usable = sites.holders();
+        usable.retain(|member| running.contains(member));
+        if usable.len() < sites.min_copies(rule) {
+            return Err(NoEstimate::Fails);
+        }
+        if usable.len() <= sites.copies(rule) {
+            return Ok(usable);
+        }
+        let mut distances = BTreeMap::new();
+        for member in usable {
+            distances.insert(member, self.round_trip(writer, member)?);
+        }
+        let mut preferred = sites.by_distance(writer, body, |id| distances.get(&id).copied().unwrap_or(Duration::MAX));
+        preferred.retain(|member| running.contains(member));
+        Ok(sites.choose(&preferred, sites.copies(rule)))
+    }
+
+    fn round_trip(&self, from: ReplicaId, to: ReplicaId) -> Result<Duration, NoEstimate> {
+        if from == to {
+            return Ok(Duration::ZERO);
+        }
+        self.proposal.round_trips.get(&self.regions_of(from, to)).copied().ok_or(NoEstimate::Unknown)
+    }
+
+    fn regions_of(&self, one: ReplicaId, other: ReplicaId) -> (String, String) {
+        let (one, other) = (self.roster.sites.region(one), self.roster.sites.region(other));
+        (one.min(other).to_owned(), one.max(other).to_owned())
+    }
+}
