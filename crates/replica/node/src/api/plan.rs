@@ -12,6 +12,7 @@ use types::object::PlacementId;
 use types::storage::Rule;
 use types::versions::LOGIC_WITH_SITES;
 
+use crate::blobs::holders;
 use crate::blobs::shards::layout::{Layout, Roster};
 use crate::blobs::sites::{SiteMember, Sites};
 pub use crate::group::identity::faults_of;
@@ -246,27 +247,15 @@ impl Model {
             return Err(NoEstimate::Unknown);
         }
         let body = PlacementId((sample as u128).to_le_bytes());
-        if let Some(layout) = &self.layout {
-            let shards = layout.plan(body, |member| running.contains(&member));
-            if layout.is_safe(&[], &shards) {
-                return Ok(shards.into_iter().map(|(member, _)| member).collect());
-            }
+        let usable = sites.holders().into_iter().filter(|member| running.contains(member));
+        let usable: Vec<_> = usable.map(|member| (member, self.round_trip(writer, member).ok())).collect();
+        let (copies, shards) = holders::predict(&usable, (sites.clone(), rule), (writer, body), self.layout.as_ref())
+            .ok_or(NoEstimate::Fails)?;
+        let depends_on_distance = (1..usable.len()).contains(&copies.len());
+        if depends_on_distance && usable.iter().any(|(_, round_trip)| round_trip.is_none()) {
+            return Err(NoEstimate::Unknown);
         }
-        let mut usable = sites.holders();
-        usable.retain(|member| running.contains(member));
-        if usable.len() < sites.min_copies(rule) {
-            return Err(NoEstimate::Fails);
-        }
-        if usable.len() <= sites.copies(rule) {
-            return Ok(usable);
-        }
-        let mut distances = BTreeMap::new();
-        for member in usable {
-            distances.insert(member, self.round_trip(writer, member)?);
-        }
-        let mut preferred = sites.by_distance(writer, body, |id| distances.get(&id).copied().unwrap_or(Duration::MAX));
-        preferred.retain(|member| running.contains(member));
-        Ok(sites.choose(&preferred, sites.copies(rule)))
+        Ok(copies.into_iter().chain(shards.into_iter().map(|(member, _)| member)).collect())
     }
 
     fn round_trip(&self, from: ReplicaId, to: ReplicaId) -> Result<Duration, NoEstimate> {

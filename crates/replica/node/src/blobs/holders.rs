@@ -142,6 +142,31 @@ impl Plan for MemberPlan<'_> {
     }
 }
 
+/// The copies and the shards of a write while no member is slow, or `None` if the write fails. `running` are the full
+/// members that work, with their round trips from the writer.
+pub(crate) fn predict(
+    running: &[(ReplicaId, Option<Duration>)],
+    placement: (Sites, &Rule),
+    write: (ReplicaId, PlacementId),
+    layout: Option<&Layout>,
+) -> Option<(Vec<ReplicaId>, Vec<Shard>)> {
+    let candidate = |&(member, rank): &(ReplicaId, Option<Duration>)| Candidate {
+        member,
+        availability: Availability::Up,
+        rank,
+        response_time: None,
+        write_time: None,
+        is_avoided: false,
+    };
+    let down = placement.0.holders().into_iter().filter(|id| running.iter().all(|(member, _)| member != id));
+    let down = down.map(|id| Candidate { availability: Availability::Down, ..candidate(&(id, None)) });
+    let candidates = running.iter().map(candidate).chain(down).collect();
+    let plan = MemberPlan::new(candidates, placement, write, layout, Duration::ZERO);
+    let usable: Vec<bool> = plan.candidates.iter().map(|one| one.availability == Availability::Up).collect();
+    let pieces = plan.assign(&usable);
+    plan.tolerance(&pieces).map(|_| plan.split(&pieces))
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};

@@ -9,7 +9,7 @@ pub(crate) mod fetch;
 mod grant;
 pub(crate) mod health;
 mod hedging;
-mod holders;
+pub(crate) mod holders;
 pub(crate) mod metadata;
 mod moved;
 pub(crate) mod observed;
