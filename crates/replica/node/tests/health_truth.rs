@@ -108,7 +108,7 @@ async fn two_centres_and_an_arbiter_survive_the_destruction_of_a_centre() {
     world.write().await;
     let claims = world.expect_regions(&[HARMLESS; 3]).await;
     world.destroy(&claims[1]).await;
-    assert_eq!(world.claim(2).keeps_older_writes, Some(false));
+    world.expect_loss(2).await;
     assert!(world.unreadable_without(&world.by_region()[2]).await > 0);
     world.group.stop().await;
 }
@@ -127,11 +127,19 @@ async fn two_full_members_and_an_arbiter_choose_between_an_outage_and_a_single_c
         eventually(async || world.node().set_placement("", bucket.clone(), single.clone(), true).await).await;
     }
     world.write().await;
-    assert_eq!(world.claim(1).keeps_older_writes, Some(false));
+    world.expect_loss(1).await;
 
     // The first claim that the centre can be lost again must already cover the writes with one copy.
     world.group.start_node(2);
-    let claim = within(TIMEOUT, async || Some(world.claim(1)).filter(|claim| claim.answers() == HARMLESS)).await;
+    let claim = eventually(async || {
+        let claim = world.claim(1);
+        if claim.answers() == HARMLESS {
+            return Ok(claim);
+        }
+        scrub(world.node()).await;
+        Err(claim)
+    })
+    .await;
     world.destroy(&claim).await;
     world.group.stop().await;
 }
@@ -143,7 +151,7 @@ async fn a_region_with_a_quorum_risks_only_the_writes_that_it_acknowledges_alone
     let claims = world.expect_regions(&[HARMLESS, [Some(false), Some(false), Some(true)]]).await;
     world.check_regions(&claims).await;
     world.destroy(&claims[0]).await;
-    assert_eq!(world.claim(1).keeps_older_writes, Some(false));
+    world.expect_loss(1).await;
     world.group.stop().await;
 }
 
@@ -372,6 +380,11 @@ impl World {
     fn claim(&self, region: u32) -> RegionLoss {
         let claims = self.node().health().cluster.region_losses();
         claims.into_iter().find(|claim| claim.region == self.region(region)).unwrap()
+    }
+
+    /// The answer may be unknown for a moment, but never yes.
+    async fn expect_loss(&self, region: u32) {
+        assert!(!within(TIMEOUT, async || self.claim(region).keeps_older_writes).await, "{:?}", self.history);
     }
 
     /// Waits until the cluster is healthy, with these answers for its regions.

@@ -212,9 +212,8 @@ impl Facts {
         if self.has_suspects() || self.report.lost + self.report.unavailable + self.report.restoring.unwrap_or(0) > 0 {
             return Stored::Unknown("some data is damaged, unavailable or not restored yet");
         }
-        let is_inside =
-            |member: &&ReplicaId| self.membership.is_holder(**member) && self.sites.region(**member) == region;
-        let inside = self.pulses.keys().filter(is_inside).count() as u32;
+        // A new arbiter may still have copies, which the census has counted.
+        let inside = self.pulses.keys().filter(|member| self.sites.region(**member) == region).count() as u32;
         let has_vault = self.vaults.handles.iter().any(|vault| vault.region() == region);
         if margins.holders.is_none_or(|spare| spare >= inside) && (!has_vault || margins.vault_regions != Some(0)) {
             Stored::Survive
@@ -236,7 +235,10 @@ impl Facts {
 
     /// What the writes survive at least that got too few copies after the last pass began.
     fn margins_of_degraded_writes(&self) -> Margins {
-        let fewest = self.min_copies().min().filter(|_| !self.degraded_writers().is_empty());
+        // An earlier rule may have allowed a single copy.
+        let fewest =
+            if self.report.generation == self.vaults.row.generation { self.min_copies().min() } else { Some(1) };
+        let fewest = fewest.filter(|_| !self.degraded_writers().is_empty());
         Margins { holders: fewest.map(|copies| copies.saturating_sub(1) as u32), ..Margins::default() }
     }
 
