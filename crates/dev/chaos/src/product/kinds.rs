@@ -37,6 +37,8 @@ impl Kind {
 /// Without these features, a seed draws the same plan as if the table lacked them. That keeps the seeds valid that find the
 /// faults of earlier releases.
 pub(super) const LATER_FEATURES: [&str; 4] = ["customer-keys", "kms", "sealing", "slow-disks"];
+/// The same holds for these, which a layout with one member never has.
+pub(super) const SITE_FEATURES: [&str; 2] = ["regions", "arbiters"];
 
 const BUCKET: Argument = ("bucket", "", "main main main side side fork");
 const KEY: Argument = ("key", "", "0 0 1 2");
@@ -77,6 +79,11 @@ const EXPOSED: Argument = ("with", "", "nothing segment segment segment upload s
 /// Whether a backup has the buckets of the model before a loss.
 const BACKED_UP: Argument = ("backup", "backups", "no no yes");
 
+/// Selects one of the regions whose loss is survived.
+const CHOICE: Argument = ("choice", "", "0 1 2");
+/// The survivor of a rescue. With `arbiter-and-disks`, the rescue also gets the directories of the other members.
+const SURVIVOR: Argument = ("from", "arbiters", "any any arbiter arbiter-and-disks");
+
 const fn kind(
     name: &'static str,
     class: Class,
@@ -105,6 +112,9 @@ pub(super) static LAYOUT: Kind = kind(
         ("events", "events", "no yes yes yes"),
         ("locked", "locks", "none main side side"),
         ("sealed", "sealing", "no yes"),
+        ("regions", "regions", "1 2 2 3 3 3 3 3 3 3"),
+        ("arbiter", "arbiters", "no yes yes yes yes"),
+        ("min-copies", "arbiters", "2 1"),
     ],
 );
 
@@ -154,7 +164,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("drain-disk", Operator, "storage", 2, &[NODE, DISK, WAIT, RUN, MS, OVERLAP]),
         kind("drain-vault", CalmOperator, "storage", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("maintenance", Operator, "membership", 2, &[NODE]),
-        kind("add-member", CalmOperator, "membership", 1, &[NODE, RUN, MS, OVERLAP]),
+        kind("add-member", CalmOperator, "membership", 1, &[NODE, RUN, MS, OVERLAP, ("region", "regions", "same east west north"), ("arbiter", "arbiters", "no yes")]),
         kind("remove-member", CalmOperator, "membership", 1, &[NODE, RUN, MS, OVERLAP]),
         kind("replace-member", Operator, "membership", 2, &[NODE, RUN, MS, OVERLAP]),
         kind("add-group", CalmOperator, "regrouping", 1, &[RUN, MS, OVERLAP]),
@@ -170,8 +180,14 @@ pub(super) static KINDS: &[Kind] = {
         kind("overtake-backup", CalmOperator, "rescues", 1, &[]),
         kind("lose-bodies", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, ("how", "", "flip delete")]),
         kind("rot-journals", CalmOperator, "rescues", 1, &[NODE]),
-        kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, OUTAGE]),
+        kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, OUTAGE, SURVIVOR]),
         kind("rescue-copy", CalmOperator, "rescues", 1, &[NODE]),
+        kind("change-role", CalmOperator, "arbiters", 3, &[NODE, RUN, MS, OVERLAP, ("swap", "", "no yes yes"), ("wait", "", "no no yes")]),
+        kind("inline-limit", CalmOperator, "arbiters", 2, &[RUN, MS, OVERLAP, ("to", "", "0 0 0 default")]),
+        kind("set-copies", Operator, "regions", 3, &[BUCKET, RUN, MS, OVERLAP, ("copies", "", "3 3 2 4")]),
+        kind("cluster-plan", Operator, "regions", 2, &[NODE, ("add", "", "no no west north")]),
+        kind("region-outage", CalmOperator, "regions", 4, &[CHOICE, OVERLAP, ("how", "", "kill partition")]),
+        kind("destroy-region", CalmOperator, "regions", 2, &[CHOICE, OVERLAP]),
 
         kind("kill", Fault, "kills", 3, &[NODE]),
         kind("reboot", Fault, "kills", 2, &[("disks", "", "same same reordered copied")]),

@@ -33,6 +33,14 @@ pub(super) struct Memory {
     pub(super) has_plain_placement: bool,
     /// A bucket has been given a code that needs more disks than one node has.
     pub(super) has_wide_code: bool,
+    /// A code on the members may be in use.
+    pub(super) has_member_code: bool,
+    /// A placement may be in use that leaves a single node degraded: a number of copies, or the code for two centres.
+    pub(super) needs_several_members: bool,
+    /// Small bodies may have been stored like large ones.
+    pub(super) has_lowered_inline_limit: bool,
+    /// For the number of each node that was made an arbiter, the placement IDs of its group's bodies at that time.
+    pub(super) bodies_at_demotion: BTreeMap<u32, BTreeSet<String>>,
     /// The text of the first cluster key.
     pub(super) cluster_key: String,
     pub(super) forks: usize,

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, ensure};
 use bench::random::Random;
 
-use super::kinds::{KINDS, Kind, LATER_FEATURES, LAYOUT};
+use super::kinds::{KINDS, Kind, LATER_FEATURES, LAYOUT, SITE_FEATURES};
 
 /// A layout and steps. A step names its bucket, snapshot or node by role, so every sublist is a valid plan too.
 #[derive(Clone, PartialEq, Debug)]
@@ -27,9 +27,15 @@ impl Plan {
         // With few features, the same ones meet again and again. With many, rare pairs meet.
         let percent = 45 + random.below(50);
         let mut features = all.clone();
-        let mut later = Random::new(!seed);
+        let (mut later, mut of_sites) = (Random::new(!seed), Random::new(seed ^ (1 << 62)));
         features.retain(|feature| {
-            let source = if LATER_FEATURES.contains(feature) { &mut later } else { &mut random };
+            let source = if LATER_FEATURES.contains(feature) {
+                &mut later
+            } else if SITE_FEATURES.contains(feature) {
+                &mut of_sites
+            } else {
+                &mut random
+            };
             feature.is_empty() || source.chance(percent)
         });
         for choice in fixed.iter().filter(|choice| !choice.contains('=')) {
@@ -38,8 +44,17 @@ impl Plan {
             features.remove(name);
             features.extend(all.get(choice.as_str()));
         }
+        let sites: BTreeSet<&str> = SITE_FEATURES.into_iter().filter(|feature| features.remove(*feature)).collect();
+        let fix = |layout: &mut Step| {
+            fixed.iter().filter(|choice| choice.contains('=')).try_for_each(|choice| layout.set(choice))
+        };
         let mut layout = Step::draw(&LAYOUT, &features, &mut random);
-        fixed.iter().filter(|choice| choice.contains('=')).try_for_each(|choice| layout.set(choice))?;
+        fix(&mut layout)?;
+        if layout.number("members") > 1 {
+            layout.arguments.extend(Step::draw(&LAYOUT, &sites, &mut of_sites).arguments);
+            fix(&mut layout)?;
+            features.extend(sites);
+        }
         let kinds = KINDS.iter().filter(|kind| features.contains(kind.feature));
         let urn: Vec<&Kind> = kinds.flat_map(|kind| (0..kind.weight).map(move |_| kind)).collect();
         let mut steps: Vec<Step> =
@@ -166,7 +181,7 @@ mod tests {
     #[test]
     fn a_seed_gives_one_plan_which_reads_back() -> anyhow::Result<()> {
         let mut drawn = BTreeSet::new();
-        for seed in 0..30 {
+        for seed in 0..60 {
             let plan = Plan::draw(seed, 100, &[])?;
             assert_eq!(plan.to_string().parse::<Plan>()?, Plan::draw(seed, 100, &[])?);
             drawn.extend(plan.steps.iter().map(|step| step.kind.name));
@@ -181,6 +196,16 @@ mod tests {
         let has = |feature| plan.steps.iter().any(|step| step.kind.feature == feature);
         assert_eq!((plan.layout.number("members"), has("backups"), has("snapshots")), (5, true, false));
         assert!(Plan::draw(1, 1, &["snapshot".to_owned()]).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn only_layouts_with_several_members_draw_regions_and_arbiters() -> anyhow::Result<()> {
+        for seed in 0..20 {
+            let with = Plan::draw(seed, 300, &SITE_FEATURES.map(str::to_owned))?;
+            let without = Plan::draw(seed, 300, &SITE_FEATURES.map(|feature| format!("no-{feature}")))?;
+            assert_eq!(with == without, without.layout.number("members") == 1);
+        }
         Ok(())
     }
 

@@ -84,10 +84,20 @@ impl Run {
         (member, self.live.members[member].group.clone())
     }
 
+    /// The longest body that is certainly inline.
+    pub(super) fn inline_len(&self) -> u64 {
+        if self.memory.has_lowered_inline_limit { 0 } else { INLINE_LEN_MAX }
+    }
+
     /// Records what an operator's command meets: the features in use, and the steps that have succeeded before it.
     pub(super) fn meet(&mut self, step: &Step) {
         let live = &self.live;
+        // The rescue or restore of one group does not meet the regions and arbiters of another.
+        let is_of_group = matches!(step.kind.feature, "rescues" | "backups") && !step.get("node").is_empty();
+        let groups = if is_of_group { vec![self.member(step).1] } else { live.groups() };
         let mut features = vec![
+            ("regions", groups.iter().any(|group| live.sites(group).regions().len() > 1)),
+            ("arbiters", groups.iter().any(|group| live.sites(group).has_arbiter())),
             ("cluster", live.members.len() > live.groups().len()),
             ("groups", live.groups().len() > 1),
             ("disks", live.make.disks > 0),

@@ -41,7 +41,7 @@ pub(crate) struct Ran {
 impl Deployment {
     /// A command for a member. Its words are separated by spaces, and `~/` stands for the directory of the cluster.
     pub(crate) fn command(&self, member: usize, line: &str) -> Command {
-        let Member { node, group } = &self.members[member];
+        let Member { node, group, .. } = &self.members[member];
         let mut command = node.command();
         command.arg("--json").env("ENTANGLE_ENDPOINT", node.endpoint());
         let expand = |word: &str| word.strip_prefix("~/").map_or(word.into(), |path| self.make.folder.join(path));

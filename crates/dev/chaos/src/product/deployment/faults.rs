@@ -83,13 +83,7 @@ impl Deployment {
         let number = self.members[fault.member].node.number;
         match &fault.damage {
             Damage::Killed => self.kill(fault.member)?,
-            Damage::Partitioned => {
-                // The relays know the gateway as 0.
-                for other in 0..=self.host.nodes.get() {
-                    self.network.set(number, other, Rule::CUT);
-                    self.network.set(other, number, Rule::CUT);
-                }
-            }
+            Damage::Partitioned => self.cut_off(number, &[]),
             Damage::WrongClock(seconds) => clock::shift(number, *seconds)?,
             Damage::Full { .. } => self.restart_with_reserve(fault.member, "1000000GiB")?,
             Damage::LostDisk(name) | Damage::LostVault(name) => self.empty(name)?,
@@ -106,6 +100,31 @@ impl Deployment {
         }
         self.faults.push(fault);
         self.await_ready()
+    }
+
+    /// Kills the members of a region, or else cuts their links to all other regions.
+    pub(crate) fn fail_region(&mut self, region: &str, is_killed: bool) -> Result<()> {
+        let damage = if is_killed { Damage::Killed } else { Damage::Partitioned };
+        let inside: Vec<usize> = (0..self.members.len()).filter(|at| self.members[*at].site.region == region).collect();
+        let numbers: Vec<u32> = inside.iter().map(|member| self.members[*member].node.number).collect();
+        self.trace(&format!("  {region} with the nodes {numbers:?}: {damage:?}"));
+        for (member, number) in inside.into_iter().zip(&numbers) {
+            if is_killed {
+                self.kill(member)?;
+            } else {
+                self.cut_off(*number, &numbers);
+            }
+            self.faults.push(Fault { member, damage: damage.clone() });
+        }
+        self.await_ready()
+    }
+
+    /// Whether a group with an arbiter has too few full members left for a large write.
+    pub(crate) fn lacks_holders(&self) -> bool {
+        self.members.iter().filter(|member| member.site.is_arbiter).any(|arbiter| {
+            let serving = self.serving().into_iter().map(|index| &self.members[index]);
+            serving.filter(|other| other.group == arbiter.group && !other.site.is_arbiter).count() < self.min_copies
+        })
     }
 
     /// Ends all faults, as an operator would.
@@ -162,7 +181,7 @@ impl Deployment {
 
     /// The health figures promise reads. Writes and jobs may have to wait until full, lost or hung storage is back.
     pub(crate) fn unblock_writes(&mut self, waiting_since: Instant) -> Result<()> {
-        let lacks_storage = self.faults.iter().any(Fault::is_of_storage);
+        let lacks_storage = self.faults.iter().any(Fault::is_of_storage) || self.lacks_holders();
         if lacks_storage && waiting_since.elapsed() > WRITES_BLOCKED_FOR { self.heal() } else { Ok(()) }
     }
 
@@ -216,6 +235,14 @@ impl Deployment {
     pub(crate) fn kill(&mut self, member: usize) -> Result<()> {
         self.check_alive()?;
         self.host.runtime.block_on(self.members[member].node.kill())
+    }
+
+    fn cut_off(&self, number: u32, except_from: &[u32]) {
+        // The relays know the gateway as 0.
+        for other in (0..=self.host.nodes.get()).filter(|other| !except_from.contains(other)) {
+            self.network.set(number, other, Rule::CUT);
+            self.network.set(other, number, Rule::CUT);
+        }
     }
 
     fn restart_with_reserve(&mut self, member: usize, reserve: &str) -> Result<()> {

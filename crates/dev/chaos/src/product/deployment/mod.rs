@@ -19,6 +19,7 @@ use anyhow::{Context as _, Result};
 use tokio::runtime::Handle;
 
 use super::model::access::ADMIN;
+use super::model::sites::{DEFAULT_REGION, Site, Sites};
 use super::model::verdict::{Check, Checked};
 use crate::rig::balancer::Balancer;
 use crate::rig::node::{Make, Node, free_udp_port};
@@ -47,6 +48,8 @@ pub(super) struct Deployment {
     /// The group and the name of each vault.
     pub(super) vaults: Vec<(String, String)>,
     pub(super) faults: Vec<Fault>,
+    /// The `--min-copies` of every placement on the members.
+    pub(super) min_copies: usize,
     /// The public recovery key, while the keys directories are sealed.
     pub(super) seal: Option<String>,
     pub(super) clients: s3::Clients,
@@ -61,6 +64,7 @@ pub(super) struct Deployment {
 pub(super) struct Member {
     pub(super) node: Node,
     pub(super) group: String,
+    pub(super) site: Site,
 }
 
 /// What the clusters of one run share.
@@ -95,28 +99,31 @@ impl Deployment {
     }
 
     /// Starts the first node.
-    pub(super) fn bootstrap(&mut self) -> Result<()> {
-        let mut node = self.new_node()?;
+    pub(super) fn bootstrap(&mut self, site: Site) -> Result<()> {
+        let mut node = self.new_node(site)?;
         node.found()?;
         node.start(None)?;
-        self.admit(node, ROOT)
+        self.admit(node, ROOT, site)
     }
 
     /// A node that does not run yet.
-    pub(super) fn new_node(&self) -> Result<Node> {
+    pub(super) fn new_node(&self, site: Site) -> Result<Node> {
         let number = self.host.nodes.get() + 1;
         self.host.nodes.set(number);
         let port = free_udp_port(number.into());
         let relay = self.host.runtime.block_on(self.network.relay(number, port))?;
-        let node = Node::new(self.make.clone(), number, (port, relay));
+        let mut node = Node::new(self.make.clone(), number, (port, relay));
+        if site.region != DEFAULT_REGION {
+            node.environment().insert("ENTANGLE_REGION", site.region.to_owned());
+        }
         node.disks().try_for_each(fs::create_dir_all)?;
         Ok(node)
     }
 
     /// Starts a node that has joined a group but is not a member.
-    pub(super) fn spare(&mut self, group: &str) -> Result<Node> {
+    pub(super) fn spare(&mut self, group: &str, site: Site) -> Result<Node> {
         self.allow_join();
-        let (mut node, sponsor) = (self.new_node()?, &self.members[self.serving_in(group)?].node);
+        let (mut node, sponsor) = (self.new_node(site)?, &self.members[self.serving_in(group)?].node);
         let mut token = sponsor.command();
         token.args(["--json", "cluster", "token", "--data", &sponsor.name(), "--address", &sponsor.relay_address()]);
         node.start(self.complete(token)?.required()?["token"].as_str())?;
@@ -128,14 +135,20 @@ impl Deployment {
         Ok(node)
     }
 
-    pub(super) fn add_member(&mut self, group: &str) -> Result<()> {
-        let node = self.spare(group)?;
+    pub(super) fn add_member(&mut self, group: &str, site: Site) -> Result<()> {
+        let node = self.spare(group, site)?;
         self.wait(|this| {
-            let ran = this.cli(this.serving_in(group)?, &format!("cluster add {}", node.name()))?;
+            let ran =
+                this.cli(this.serving_in(group)?, &format!("cluster add {} {}", node.name(), site.role_flag()))?;
             let is_member = this.membership(group, &node.name())? == Some(true);
             Ok(Check::Recovery.that(is_member, "a node does not become a member", ran))
         })??;
-        self.admit(node, group)
+        self.admit(node, group, site)
+    }
+
+    /// Adds the other members to a group that has only the first of `sites`.
+    pub(super) fn grow(&mut self, group: &str, sites: &Sites) -> Result<()> {
+        sites.0[1..].iter().try_for_each(|site| self.add_member(group, *site))
     }
 
     /// Whether a node is a member; `None` if the group does not know it.
@@ -145,8 +158,8 @@ impl Deployment {
     }
 
     /// Sends requests to a new member, once it is ready.
-    pub(super) fn admit(&mut self, node: Node, group: &str) -> Result<()> {
-        self.members.push(Member { node, group: group.to_owned() });
+    pub(super) fn admit(&mut self, node: Node, group: &str, site: Site) -> Result<()> {
+        self.members.push(Member { node, group: group.to_owned(), site });
         if let Some(balancers) = self.balancers.as_mut().filter(|balancers| !balancers.contains_key(group)) {
             balancers.insert(group.to_owned(), self.host.runtime.block_on(Balancer::start())?);
         }
@@ -170,6 +183,18 @@ impl Deployment {
 
     pub(super) fn size(&self, group: &str) -> usize {
         self.members.iter().filter(|member| member.group == group).count()
+    }
+
+    /// The full members come first, so that a group can be built in this order.
+    pub(super) fn sites(&self, group: &str) -> Sites {
+        let members = self.members.iter().filter(|member| member.group == group);
+        let mut sites: Vec<Site> = members.map(|member| member.site).collect();
+        sites.sort_by_key(|site| site.is_arbiter);
+        Sites(sites)
+    }
+
+    pub(super) fn arbiter_in(&self, group: &str) -> Option<usize> {
+        self.members.iter().position(|member| member.group == group && member.site.is_arbiter)
     }
 
     pub(super) fn vaults_of(&self, group: &str) -> Vec<String> {
@@ -259,6 +284,7 @@ impl Deployment {
             gateway: None,
             vaults: Vec::new(),
             faults: Vec::new(),
+            min_copies: 2,
             seal: None,
             clients: s3::Clients::default(),
             host,

@@ -18,6 +18,7 @@ use crate::product::model::access::ADMIN;
 use crate::product::model::backup::check_restored;
 use crate::product::model::bucket::{Bucket, EXPIRING};
 use crate::product::model::object::check_read;
+use crate::product::model::sites::Site;
 use crate::product::model::verdict::{Check, Checked};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -117,10 +118,11 @@ pub(super) fn add_to_copy(
     group: &str,
     copy: &mut Deployment,
 ) -> Result<()> {
-    let (mut node, token) = (copy.new_node()?, copy.members.first().map(|root| root.node.token()).transpose()?);
-    restore_node(run, step, backup, group, &node, token.as_deref())?;
+    let (mut node, token) =
+        (copy.new_node(Site::DEFAULT)?, copy.members.first().map(|root| root.node.token()).transpose()?);
+    restore_node(run, step, backup, group, (&node, Site::DEFAULT), token.as_deref())?;
     node.start(None)?;
-    copy.members.push(Member { node, group: group.to_owned() });
+    copy.members.push(Member { node, group: group.to_owned(), site: Site::DEFAULT });
     if group == ROOT {
         copy.document_at(0, "maintenance")?;
     }
@@ -156,20 +158,22 @@ pub(super) fn restore_group(run: &mut Run, step: &Step) -> Result<()> {
 
 /// Restores a group in place of its members. With `alive`, the old members run until the restored node serves.
 pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: &str) -> Result<()> {
-    let (mut node, loses_seal) = (run.live.new_node()?, run.live.seal.is_some() && run.live.outage().is_some());
+    let sites = run.live.sites(group);
+    let site = sites.0[0];
+    let (mut node, loses_seal) = (run.live.new_node(site)?, run.live.seal.is_some() && run.live.outage().is_some());
     let sponsor = run.live.groups().into_iter().find(|other| *other != group);
     let token = sponsor.map(|other| run.live.members[run.live.serving_in(&other)?].node.token()).transpose()?;
-    restore_node(run, step, backup, group, &node, token.as_deref())?;
-    let (size, had_gateway) = (run.live.size(group), run.live.gateway.take().is_some());
+    restore_node(run, step, backup, group, (&node, site), token.as_deref())?;
+    let had_gateway = run.live.gateway.take().is_some();
     let mut old: Vec<Member> = run.live.members.extract_if(.., |member| member.group == group).collect();
     if !step.has("alive") {
         old.clear();
     }
     if step.get("mounted") == "no" {
-        start_unmounted(run, node, group)?;
+        start_unmounted(run, node, group, site)?;
     } else {
         node.start(None)?;
-        run.live.admit(node, group)?;
+        run.live.admit(node, group, site)?;
     }
     drop(old);
     let member = run.live.serving_in(group)?;
@@ -179,7 +183,7 @@ pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: 
     if loses_seal {
         sealing::seal(run, &"seal-keys".parse()?)?;
     }
-    (1..size).try_for_each(|_| run.live.add_member(group))?;
+    run.live.grow(group, &sites)?;
     run.live.wait(|live| {
         let restore = live.document_at(member, "status")?["health"]["restore"].take();
         Ok(Check::Recovery.that(restore.is_null(), "a restore onto a cluster does not end", restore.to_string()))
@@ -189,12 +193,12 @@ pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: 
 }
 
 /// Starts a restored node while its repository is an empty directory. Its bodies are then unavailable, but not lost.
-fn start_unmounted(run: &mut Run, mut node: Node, group: &str) -> Result<()> {
+fn start_unmounted(run: &mut Run, mut node: Node, group: &str, site: Site) -> Result<()> {
     let (path, aside) = (run.directory.join("repository"), run.directory.join("unmounted"));
     fs::rename(&path, &aside)?;
     fs::create_dir(&path)?;
     node.start(None)?;
-    run.live.admit(node, group)?;
+    run.live.admit(node, group, site)?;
     let scrub = run.live.complete(run.live.command(run.live.serving_in(group)?, "scrub"))?;
     run.note("", Check::Backup.that(scrub.code != UNVERIFIED, "an unmounted repository makes objects lost", scrub));
     fs::remove_dir_all(&path)?;
@@ -235,17 +239,17 @@ fn restore_node(
     step: &Step,
     backup: &Backup,
     group: &str,
-    node: &Node,
+    (node, site): (&Node, Site),
     token: Option<&str>,
 ) -> Result<()> {
     let (name, directory) = (node.name(), node.folder().strip_prefix(&run.directory)?.display());
     let mut line = format!("restore --from {REPOSITORY} --backup {} --data ../{directory}/{name}", backup.id);
-    line += &format!(" --name {name} --mesh {}", node.relay_address());
+    line += &format!(" --name {name} --region {} --mesh {}", site.region, node.relay_address());
     if group != ROOT {
         line += &format!(" --group {group}");
     }
     if step.has("spread") || step.get("mounted") == "no" {
-        line += &format!(" --members {}", run.live.size(group));
+        line += &format!(" --members {}", run.live.sites(group).holders());
     }
     if let Some(token) = token {
         write_private(run, "token", token)?;

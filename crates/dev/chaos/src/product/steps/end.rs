@@ -153,7 +153,17 @@ fn await_collection(live: &mut Deployment, check: impl Fn(&mut Deployment) -> Re
 
 /// The files of a group's large bodies and archive segments.
 pub(super) fn bodies(live: &Deployment, group: &str) -> Vec<PathBuf> {
-    let files = directories(live, group).into_iter().flat_map(|path| testkit::disk::files(&path));
+    bodies_below(live, directories(live, group))
+}
+
+/// Those in the data directory and on the disks of one member.
+pub(super) fn bodies_at(live: &Deployment, member: usize) -> Vec<PathBuf> {
+    let node = &live.members[member].node;
+    bodies_below(live, node.disks().chain([node.folder().join(node.name())]))
+}
+
+fn bodies_below(live: &Deployment, directories: impl IntoIterator<Item = PathBuf>) -> Vec<PathBuf> {
+    let files = directories.into_iter().flat_map(|path| testkit::disk::files(&path));
     files.filter(|file| is_body(file.strip_prefix(&live.make.folder).unwrap_or(file))).collect()
 }
 
@@ -164,7 +174,7 @@ fn is_body(file: &Path) -> bool {
 }
 
 /// The placement ID in the name of a body's file or, in an external vault, of its directory.
-fn placement_of(file: &Path) -> String {
+pub(super) fn placement_of(file: &Path) -> String {
     let path = file.to_string_lossy();
     path.rsplit(['/', '-']).find(|part| part.len() == 32).unwrap_or(&path).to_owned()
 }

@@ -12,6 +12,7 @@ use crate::product::deployment::s3::{Headers as _, content, delete, get, put};
 use crate::product::model::access::ADMIN;
 use crate::product::model::bucket::{Policy, Versioning};
 use crate::product::model::object::{Encryption, Origin};
+use crate::product::model::sites::Site;
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -76,7 +77,7 @@ fn change_source(run: &mut Run, step: &Step) -> Result<(String, BTreeMap<String,
         Entry::Occupied(source) => source.into_mut(),
         Entry::Vacant(vacant) => {
             let source = vacant.insert(run.live.beside(&format!("source{number}"))?);
-            source.bootstrap()?;
+            source.bootstrap(Site::DEFAULT)?;
             source
         }
     };

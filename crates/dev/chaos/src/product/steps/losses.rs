@@ -17,7 +17,7 @@ use crate::product::model::access::ADMIN;
 use crate::product::model::object::{Lock, Version};
 use crate::product::model::verdict::Check;
 use crate::product::plan::Step;
-use crate::product::run::{INLINE_LEN_MAX, Run};
+use crate::product::run::Run;
 
 /// Writes after a damaged journal record, so that the record is not taken for a torn end.
 const LATER_WRITES: usize = 8;
@@ -114,12 +114,13 @@ impl Exposed {
 
     /// Takes what was given up out of the model. Everything else must be there, and backups must work again.
     pub(super) fn conclude(mut self, run: &mut Run, step: &Step, deleted: &[Lost]) -> Result<()> {
+        let inline_len = run.inline_len();
         for lost in deleted {
             if lost.bucket == self.scratch.name {
-                self.scratch.objects.retain(|key, size| *key != lost.key || *size <= INLINE_LEN_MAX || self.has_moved);
+                self.scratch.objects.retain(|key, size| *key != lost.key || *size <= inline_len || self.has_moved);
             } else if let Some(bucket) = run.model.buckets.get_mut(&lost.bucket).filter(|_| !self.is_backed_up) {
                 let versions = &mut bucket.object(&lost.key).versions;
-                versions.retain(|version| version.id.as_ref() != Some(&lost.id) || !is_large(version));
+                versions.retain(|version| version.id.as_ref() != Some(&lost.id) || !is_large(version, inline_len));
                 run.memory.uploads.retain(|pending| pending.upload.id != lost.id);
             }
         }
@@ -142,11 +143,11 @@ impl Exposed {
 fn has_pinned_bodies(run: &Run) -> bool {
     let mut versions = run.model.buckets.values().flat_map(|bucket| bucket.all_versions());
     ["snapshot", "window"].iter().any(|name| run.operated.contains(name))
-        || versions.any(|version| is_large(version) && version.lock != Some(Lock::default()))
+        || versions.any(|version| is_large(version, run.inline_len()) && version.lock != Some(Lock::default()))
 }
 
-fn is_large(version: &Version) -> bool {
-    version.size > Some(INLINE_LEN_MAX) || version.is_multipart
+fn is_large(version: &Version, inline_len: u64) -> bool {
+    version.size > Some(inline_len) || version.is_multipart
 }
 
 fn begin_upload(run: &mut Run, scratch: &Scratch) -> Result<MultipartUpload> {

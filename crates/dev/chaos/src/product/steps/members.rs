@@ -9,7 +9,8 @@ use super::storage;
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::cli::{items, texts};
 use crate::product::deployment::faults::{Damage, Fault};
-use crate::product::deployment::{Deployment, ROOT};
+use crate::product::deployment::{Deployment, Member, ROOT};
+use crate::product::model::sites::{Site, are_enough_holders};
 use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -27,12 +28,15 @@ pub(super) fn add(run: &mut Run, step: &Step) -> Result<()> {
     }
     let (member, group) = run.member(step);
     run.meet(step);
-    let node = run.live.spare(&group)?;
+    let region = if step.get("region") == "same" { run.live.members[member].site.region } else { step.get("region") };
+    let may_be_arbiter = are_enough_holders(run.live.sites(&group).holders(), run.live.size(&group) + 1);
+    let site = Site { region, is_arbiter: step.has("arbiter") && may_be_arbiter };
+    let node = run.live.spare(&group, site)?;
     let name = node.name();
-    insist(run, step, member, &format!("cluster add {name}"), |live, _| {
+    insist(run, step, member, &format!("cluster add {name} {}", site.role_flag()), |live, _| {
         Ok(live.membership(&group, &name)? == Some(true))
     })?;
-    run.live.admit(node, &group)
+    run.live.admit(node, &group, site)
 }
 
 pub(super) fn remove(run: &mut Run, step: &Step) -> Result<()> {
@@ -45,8 +49,11 @@ pub(super) fn remove(run: &mut Run, step: &Step) -> Result<()> {
         return Ok(());
     }
     // A single node with a code and too few disks would be degraded for good.
-    if run.live.size(&group) == 2 && run.live.make.disks < storage::CODE_DISKS {
-        run.live.add_member(&group)?;
+    let needs_peer = run.live.make.disks < storage::CODE_DISKS || run.memory.needs_several_members;
+    let (site, left) = (run.live.members[member].site, run.live.size(&group) - 1);
+    let holders = run.live.sites(&group).holders() - usize::from(!site.is_arbiter);
+    if (left == 1 && needs_peer) || !are_enough_holders(holders, left) {
+        run.live.add_member(&group, site.full())?;
     }
     let _leaving = run.live.members.remove(member);
     insist(run, step, run.live.serving_in(&group)?, &line, |live, _| Ok(live.membership(&group, &name)? != Some(true)))
@@ -61,16 +68,28 @@ pub(super) fn replace(run: &mut Run, step: &Step) -> Result<()> {
     let group = run.live.members[member].group.clone();
     // The command needs a member that stays.
     if run.live.size(&group) == 1 {
-        run.live.add_member(&group)?;
+        run.live.add_member(&group, run.live.members[member].site)?;
     }
     run.meet(step);
+    let mut step = step.clone();
+    // A large write would wait for the replacement, and keep the test from repeating a refused command.
+    if run.live.lacks_holders() {
+        step.arguments.remove("overlap");
+    }
     run.live.faults.clear();
-    let (leaving, node) = (run.live.members.remove(member), run.live.spare(&group)?);
+    let leaving = run.live.members.remove(member);
+    replace_with_new(run, &step, &leaving)
+}
+
+/// The new node is in the same region, and must inherit the role.
+pub(super) fn replace_with_new(run: &mut Run, step: &Step, leaving: &Member) -> Result<()> {
+    let group = leaving.group.as_str();
+    let node = run.live.spare(group, leaving.site)?;
     let (old, new) = (leaving.node.name(), node.name());
-    insist(run, step, run.live.serving_in(&group)?, &format!("cluster replace {old} {new}"), |live, _| {
-        Ok(live.membership(&group, &new)? == Some(true) && live.membership(&group, &old)? != Some(true))
+    insist(run, step, run.live.serving_in(group)?, &format!("cluster replace {old} {new}"), |live, _| {
+        Ok(live.membership(group, &new)? == Some(true) && live.membership(group, &old)? != Some(true))
     })?;
-    run.live.admit(node, &group)
+    run.live.admit(node, group, leaving.site)
 }
 
 /// Asks for the permit, whatever faults there are. If it is granted, every object must be readable without the member.
@@ -115,9 +134,9 @@ pub(super) fn add_group(run: &mut Run, step: &Step) -> Result<()> {
     conclude(run, step, &ran, Verdict::Accept, exists);
     let issued = run.live.cli(root, &format!("group token {name}"))?.required()?;
     run.live.allow_join();
-    let mut node = run.live.new_node()?;
+    let mut node = run.live.new_node(Site::DEFAULT)?;
     node.start(Some(issued["token"].as_str().context("`group token` printed no token")?))?;
-    run.live.admit(node, &name)?;
+    run.live.admit(node, &name, Site::DEFAULT)?;
     run.live.wait(|live| {
         let groups = live.document_at(root, "groups")?;
         let is_active = items(&groups["groups"]).iter().all(|group| group["state"] == "active");

@@ -1,6 +1,7 @@
 //! Carries out the steps of a plan.
 
 mod advice;
+mod arbiters;
 mod backups;
 mod buckets;
 mod end;
@@ -14,6 +15,7 @@ mod moves;
 mod objects;
 mod operate;
 mod races;
+mod regions;
 mod rescues;
 mod scratch;
 mod sealing;
@@ -30,6 +32,7 @@ use super::deployment::key_service::Outage;
 use super::deployment::{ROOT, TRUSTED_PROXIES};
 use super::kinds::Class;
 use super::model::access::{ADMIN, GRANTS};
+use super::model::sites::{Site, Sites};
 use super::model::verdict::{Check, Violation};
 use super::plan::Step;
 use super::run::Run;
@@ -46,6 +49,7 @@ pub(super) fn run_all(run: &mut Run, until: Option<&str>) {
             run.live.check_alive()?;
             if step.kind.is_operator() {
                 sealing::check(run);
+                arbiters::check(run);
             }
             if until.is_some_and(|until| run.violations.keys().any(|kind| kind.contains(until))) {
                 return Ok(());
@@ -53,6 +57,7 @@ pub(super) fn run_all(run: &mut Run, until: Option<&str>) {
         }
         "the end".clone_into(&mut run.position);
         run.live.trace(&run.position);
+        arbiters::check(run);
         end::check(run)
     };
     if let Err(error) = all() {
@@ -71,8 +76,10 @@ fn set_up(run: &mut Run) -> Result<()> {
         if layout.has("code") && has_single_node { storage::CODE_DISKS } else { layout.number("disks") };
     run.live.balancers = layout.has("balancer").then(Default::default);
     sign_on::set_up(run);
-    bootstrap(run)?;
-    (1..layout.number("members")).try_for_each(|_| run.live.add_member(ROOT))?;
+    run.live.min_copies = layout.number("min-copies");
+    let sites = Sites::of_layout(layout.number("members"), layout.number("regions"), layout.has("arbiter"));
+    bootstrap(run, sites.0[0])?;
+    run.live.grow(ROOT, &sites)?;
     storage::set_up(run, ROOT)?;
     (1..layout.number("groups")).try_for_each(|_| members::add_group(run, &layout))?;
     if layout.has("gateway") {
@@ -96,7 +103,7 @@ fn set_up(run: &mut Run) -> Result<()> {
 }
 
 /// Starts the first node with only the settings that the plan needs, so that other plans also run on earlier releases.
-fn bootstrap(run: &mut Run) -> Result<()> {
+fn bootstrap(run: &mut Run, site: Site) -> Result<()> {
     let uses = |feature| run.layout.uses(feature) || run.queue.iter().any(|(_, step)| step.uses(feature));
     let (has_kms, has_sealing) = (uses("kms"), uses("sealing"));
     run.live.make.can_delay_flushes = uses("slow-disks");
@@ -106,7 +113,7 @@ fn bootstrap(run: &mut Run) -> Result<()> {
     if has_kms || has_sealing {
         run.live.start_key_service();
     }
-    run.live.bootstrap()?;
+    run.live.bootstrap(site)?;
     if has_kms {
         run.live.register_object_key()?;
     }
@@ -174,6 +181,12 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "rot-journals" => losses::rot_journals(run, step),
         "lose-quorum" => rescues::lose_quorum(run, step),
         "rescue-copy" => rescues::serve_copy(run, step),
+        "change-role" => arbiters::change_role(run, step),
+        "inline-limit" => arbiters::set_inline_limit(run, step),
+        "set-copies" => storage::set_copies(run, step),
+        "cluster-plan" => regions::plan(run, step),
+        "region-outage" => regions::begin_outage(run, step),
+        "destroy-region" => regions::destroy(run, step),
         other => bail!("the step {other} is not implemented"),
     }?;
     match step.get("bucket") {

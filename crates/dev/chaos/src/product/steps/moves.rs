@@ -146,7 +146,7 @@ fn prepare(run: &mut Run) -> Result<Option<&'static str>> {
     run.memory.movers.extend(run.live.groups());
     add_root_location(run)?;
     // Each group has vaults of its own, and a code that is forced on too few disks leaves the group degraded.
-    let drops_placement = run.layout.has("vaults") || run.memory.has_wide_code;
+    let drops_placement = run.layout.has("vaults") || run.memory.has_wide_code || run.memory.needs_several_members;
     // A group may have fewer members than the others. Release 0.4.0 does not check that.
     Ok(Some(match (run.live.document("status")?["version"] == "0.4.0", drops_placement) {
         (true, true) => "--default-placement",

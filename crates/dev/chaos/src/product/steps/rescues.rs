@@ -11,6 +11,7 @@ use super::{advice, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::s3::{FIRST_SECRET, get};
+use crate::product::model::sites::{Site, Sites};
 use crate::product::model::verdict::Check;
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -19,22 +20,31 @@ use crate::rig::node::Node;
 /// Long enough for a rescued copy to reach the other groups.
 const COPY_RUNS_FOR: Duration = Duration::from_secs(8);
 
-/// Loses all members of a group but one, which may lack bodies and archive segments.
+/// Loses all members of a group but one, which may lack bodies and archive segments. An arbiter lacks them all.
 pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
-    let (survivor, group) = run.member(step);
-    let size = with_peer(&mut run.live, &group)?;
+    let (drawn, group) = run.member(step);
+    let survivor = run.live.arbiter_in(&group).filter(|_| step.get("from") != "any").unwrap_or(drawn);
+    let sites = with_peer(&mut run.live, &group)?;
     let exposed = Exposed::prepare(run, step, &group)?;
     await_caught_up(&mut run.live, survivor, &group)?;
     let had_gateway = run.live.gateway.take().is_some();
     run.live.kill(survivor)?;
     let old = run.live.members.remove(survivor);
+    let others = run.live.members.iter().filter(|member| member.group == group);
+    let also: Vec<String> = match step.get("from") {
+        "arbiter-and-disks" => others.map(|member| member.node.name()).collect(),
+        _ => Vec::new(),
+    };
     run.live.members.retain(|member| member.group != group);
-    let mut node = rescue(&mut run.live, &old.node.name())?;
+    // The new node is a full member, whichever role the survivor had.
+    let mut node = rescue(&mut run.live, &old.node.name(), &also, sites.0[0])?;
     node.start(None)?;
-    run.live.admit(node, &group)?;
+    run.live.admit(node, &group, sites.0[0])?;
     let mut deleted = advice::follow(run, &group, "a rescue", &["healthy", "degraded"])?;
-    (1..size).try_for_each(|_| run.live.add_member(&group))?;
+    run.live.grow(&group, &sites)?;
     deleted.extend(advice::follow(run, &group, "a rescue", &["healthy"])?);
+    let is_whole = also.is_empty() || deleted.is_empty();
+    run.note("", Check::Durability.that(is_whole, "a rescue with all disks loses an object", &deleted));
     let member = run.live.serving_in(&group)?;
     storage::remove_inherited_vaults(run, step, member)?;
     exposed.conclude(run, step, &deleted)?;
@@ -49,14 +59,14 @@ pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
     }
     run.meet(step);
     let (member, group) = run.member(step);
-    with_peer(&mut run.live, &group)?;
+    let sites = with_peer(&mut run.live, &group)?;
     let leaver = format!("leaver{}", run.model.serial());
     write_private(run, "secret", FIRST_SECRET)?;
     run.live.require(&format!("keys add {leaver} --secret-file ../secret --allow read:s3://main/"))?;
     await_caught_up(&mut run.live, member, &group)?;
     run.live.kill(member)?;
     let name = run.live.members[member].node.name();
-    let mut copy = rescue(&mut run.live, &name)?;
+    let mut copy = rescue(&mut run.live, &name, &[], sites.0[0])?;
     run.live.members[member].node.start(None)?;
     run.live.await_ready()?;
     audit::everything(run, Depth::Sample)?;
@@ -94,23 +104,24 @@ fn await_caught_up(live: &mut Deployment, member: usize, group: &str) -> Result<
         .wait(|live| Ok(Check::Recovery.that(size_at(live, member)? >= largest, "a member stays behind", largest)))??)
 }
 
-/// The only member of a group cannot be rescued, so it gets a peer. Returns the group's size.
-fn with_peer(live: &mut Deployment, group: &str) -> Result<usize> {
+/// The only member of a group cannot be rescued, so it gets a peer. Returns the group's members.
+fn with_peer(live: &mut Deployment, group: &str) -> Result<Sites> {
     if live.size(group) == 1 {
         let outage = live.outage();
-        live.add_member(group)?;
+        live.add_member(group, live.sites(group).0[0])?;
         outage.map_or(Ok(()), |outage| live.begin_outage(outage))?;
     }
-    Ok(live.size(group))
+    Ok(live.sites(group))
 }
 
 /// Builds a new node from a stopped one. It adds `--without-bodies` only if the refusal names that flag.
-fn rescue(live: &mut Deployment, from: &str) -> Result<Node> {
-    let node = live.new_node()?;
+fn rescue(live: &mut Deployment, from: &str, also: &[String], site: Site) -> Result<Node> {
+    let node = live.new_node(site)?;
     let command = |flags: &[&str]| {
         let mut command = node.command();
         command.args(["--json", "cluster", "rescue", "--from", from, "--data", &node.name(), "--name", &node.name()]);
-        command.args(["--region", "us-east-1", "--mesh", &node.relay_address()]).args(flags);
+        command.args(["--region", site.region, "--mesh", &node.relay_address()]).args(flags);
+        command.args(also.iter().flat_map(|directory| ["--also", directory.as_str()]));
         command
     };
     let mut ran = live.complete(command(&[]))?;

@@ -25,15 +25,26 @@ impl Scratch {
     /// Creates the bucket in a group, with the objects `small` and `large`.
     pub(super) fn create(run: &mut Run, group: &str) -> Result<Self> {
         let serial = run.model.serial();
-        let mut scratch = Self { name: format!("scratch{serial}"), objects: BTreeMap::new() };
+        let mut scratch = Self::empty(run, group, serial)?;
+        // The steps rely on small objects being inline.
+        if run.memory.has_lowered_inline_limit {
+            run.live.require(&format!("bucket inline-limit {} 128KiB", scratch.name))?;
+        }
+        scratch.put(&mut run.live, "small", SMALL)?;
+        scratch.put(&mut run.live, "large", LARGE + serial)?;
+        Ok(scratch)
+    }
+
+    pub(super) fn empty(run: &mut Run, group: &str, serial: u64) -> Result<Self> {
+        let scratch = Self { name: format!("scratch{serial}"), objects: BTreeMap::new() };
         let mut body = String::new();
         if run.live.groups().len() > 1 {
             moves::add_root_location(run)?;
             body = super::buckets::nested("CreateBucketConfiguration LocationConstraint", group);
         }
-        run.live.must(&put(&scratch.name, body))?;
-        scratch.put(&mut run.live, "small", SMALL)?;
-        scratch.put(&mut run.live, "large", LARGE + serial)?;
+        // A repeated request may find that the bucket exists.
+        let reply = run.live.send(ADMIN, &put(&scratch.name, body))?;
+        Check::Outcome.that(run.live.exists(&scratch.name)?, "a bucket cannot be created", reply)?;
         Ok(scratch)
     }
 

@@ -25,6 +25,7 @@ pub(super) fn set_up(run: &mut Run, group: &str) -> Result<()> {
         (true, true) => "vault-code",
         (true, false) => "vault-copies",
         (false, true) if can_code => "code",
+        (false, _) if run.live.min_copies == 1 => "copies",
         (false, _) => return Ok(()),
     };
     if run.layout.has("vaults") {
@@ -43,7 +44,8 @@ pub(super) fn place(run: &mut Run, step: &Step) -> Result<()> {
         anyhow::Ok(run.live.document_at(run.live.serving_in(&group)?, "storage")?["buckets"][&name].take())
     };
     let before = placement(run)?;
-    let mut ran = operate(run, step, &format!("bucket placement s3://{name} {}", placement_flags(run, &group, kind)))?;
+    let flags = placement_flags(run, &group, kind);
+    let mut ran = operate(run, step, &format!("bucket placement s3://{name} {flags}"))?;
     // Each group of a sharded bucket reports its own outcome, and another one may be too small for the code.
     if kind == "code" && items(&ran.json["groups"]).iter().any(|part| part["name"] == group && part["ok"] == true) {
         ran.code = 0;
@@ -56,6 +58,27 @@ pub(super) fn place(run: &mut Run, step: &Step) -> Result<()> {
     run.memory.has_plain_placement |= kind == "copies";
     let fragments: u64 = ["data", "parity"].into_iter().filter_map(|part| after[part].as_u64()).sum();
     run.memory.has_wide_code |= kind == "code" && fragments > run.live.make.disks as u64;
+    Ok(())
+}
+
+/// Gives a bucket a number of copies on the members, which must be refused below the group's default.
+pub(super) fn set_copies(run: &mut Run, step: &Step) -> Result<()> {
+    let ((name, group), copies) = (bucket_and_group(run, step), step.number("copies"));
+    // A group of one member would be degraded for good.
+    if run.live.size(&group) == 1 || run.model.buckets[&name].is_sharded {
+        return Ok(());
+    }
+    let placement = |live: &mut Deployment| {
+        anyhow::Ok(live.document_at(live.serving_in(&group)?, "storage")?["buckets"][&name].take())
+    };
+    let (before, flags) = (placement(&mut run.live)?, placement_flags(run, &group, "copies"));
+    let ran = operate(run, step, &format!("bucket placement s3://{name} {flags} --copies {copies}"))?;
+    let after = placement(&mut run.live)?;
+    let is_as_asked = after["data"] == 1 && after["parity"] == copies - 1 && items(&after["vaults"]).is_empty();
+    let has_effect = if ran.is_ok() { is_as_asked } else { after != before };
+    let expected = Verdict::only_if(copies >= run.live.sites(&group).default_copies());
+    conclude(run, step, &ran, expected, has_effect);
+    run.memory.needs_several_members |= has_effect;
     Ok(())
 }
 
@@ -83,7 +106,9 @@ pub(super) fn archive_in(run: &mut Run, bucket: &str) -> Result<()> {
     };
     // Release 0.3.0 has no archive.
     let Some(before) = archived(&mut run.live)? else { return Ok(()) };
-    let refused = put(&format!("{bucket}/padding"), "x").with("if-match", "\"0\"");
+    // A body over the inline limit would leave a chunk for each entry.
+    let body = if run.memory.has_lowered_inline_limit { "" } else { "x" };
+    let refused = put(&format!("{bucket}/padding"), body).with("if-match", "\"0\"");
     Ok(run.live.wait(|live| {
         (0..40).try_for_each(|_| live.send(ADMIN, &refused).map(drop))?;
         Ok(Check::Recovery.that(archived(live)? > Some(before), "the ledger is not archived", before))
@@ -187,14 +212,20 @@ fn draining(run: &mut Run, member: usize) -> Result<Vec<String>> {
     Ok(draining.filter_map(|disk| disk["path"].as_str()?.rsplit('/').next()).map(str::to_owned).collect())
 }
 
-fn placement_flags(run: &Run, group: &str, kind: &str) -> String {
+/// Also records the code that the flags may put in use.
+fn placement_flags(run: &mut Run, group: &str, kind: &str) -> String {
     let vaults = run.live.vaults_of(group).join(",");
+    let members = if run.live.min_copies == 1 { "--members --min-copies 1" } else { "--members" };
     match kind {
         "vault-copies" => format!("--vaults {vaults} --copies 2"),
         "vault-code" => format!("--vaults {vaults} --code 2+1"),
-        "code" if run.live.size(group) >= 5 => "--members --code 3+2".to_owned(),
-        "code" => "--members --code 2+1".to_owned(),
-        _ => "--members".to_owned(),
+        "code" => {
+            let code = run.live.sites(group).code();
+            run.memory.has_member_code = true;
+            run.memory.needs_several_members |= code == "2+2";
+            format!("{members} --code {code}")
+        }
+        _ => members.to_owned(),
     }
 }
 
