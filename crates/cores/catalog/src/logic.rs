@@ -73,7 +73,6 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_GENERATIONS;
         }
         Op::Group(op) if brings_counted_copies(op) => return LOGIC_WITH_SITES,
-        Op::Group(op) if brings_copy_counts(op) => return LOGIC_WITH_SITES,
         Op::Group(op) if uses_kept_copy(op) => return LOGIC_WITH_KEPT_COPIES,
         Op::Group(op) if matches!(**op, GroupOp::Move { .. } | GroupOp::Drain { .. }) => return LOGIC_WITH_MOVES,
         Op::Group(op) if matches!(**op, GroupOp::Retire { .. } | GroupOp::Disinherit { .. }) => {
@@ -239,10 +238,6 @@ fn needed_by_import(op: &Op) -> Option<u32> {
         _ => return None,
     };
     Some(if imported.source.is_some() { LOGIC_WITH_SOURCES } else { LOGIC_WITH_IMPORTS })
-}
-
-fn brings_copy_counts(op: &GroupOp) -> bool {
-    matches!(op, GroupOp::Move { step: MoveStep::Open { rule: Some(rule), .. }, .. } if counts_copies(rule))
 }
 
 fn counts_copies(rule: &Rule) -> bool {
