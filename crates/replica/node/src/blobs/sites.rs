@@ -140,8 +140,8 @@ impl Sites {
         preferred.iter().copied().filter(is_free).min_by_key(|id| has_copy(*id))
     }
 
-    /// A writer's order of preference: itself, and then the nearest. The body's hash orders equally near members, or one member
-    /// of a remote region would get all of that region's copies.
+    /// A writer's order of preference: itself, and then the nearest. With several regions, the body's hash orders equally near
+    /// members, or one of them would get all remote copies.
     pub(crate) fn by_distance(
         &self,
         writer: ReplicaId,
@@ -150,7 +150,7 @@ impl Sites {
     ) -> Vec<ReplicaId> {
         let (mut order, mut others): (Vec<_>, Vec<_>) = self.holders().into_iter().partition(|id| *id == writer);
         others.sort_by_key(|id| round_trip(*id));
-        if self.regions_matter() {
+        if self.spread(&self.holders()).regions > 1 {
             while let Some(nearest) = others.first().map(|id| round_trip(*id)) {
                 let limit = nearest.saturating_add(nearest / 10 + EQUALLY_NEAR);
                 let farther = others.split_off(others.partition_point(|id| round_trip(*id) <= limit));
@@ -221,6 +221,18 @@ mod tests {
         }
         assert_eq!((counts[1], counts[2], counts[5]), (200, 200, 0));
         assert!(counts[3] > 70 && counts[4] > 70, "{counts:?}");
+    }
+
+    #[test]
+    fn equally_near_regions_share_the_remote_copies() {
+        let sites = Sites::of_letters("abc", 1);
+        let on_third = |third_ms: u64| {
+            let round_trip = |id: ReplicaId| Duration::from_millis([0, 0, 20, third_ms][id.0 as usize]);
+            let second = |byte: u8| sites.by_distance(ReplicaId(1), PlacementId([byte; 16]), round_trip)[1];
+            (0..200).filter(|byte| second(*byte) == ReplicaId(3)).count()
+        };
+        assert!((70..130).contains(&on_third(21)));
+        assert_eq!(on_third(30), 0);
     }
 
     #[test]
