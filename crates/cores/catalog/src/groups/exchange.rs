@@ -133,6 +133,7 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
         page,
         items,
         is_provisional,
+        inline_limit: if report.added.is_none() { query::storage(state)?.inline_limit } else { None },
     };
     Ok(Reply::Deliver(Box::new(delivery)))
 }

@@ -182,3 +182,18 @@ fn notifications_follow_the_ledger_of_each_group() {
     cluster.sync(EU);
     assert_eq!(cursor(&cluster), None);
 }
+
+#[test]
+fn a_new_group_starts_with_the_default_inline_limit_of_the_root() {
+    let limit = |len| Op::ConfigureStorage(types::storage::ConfigureStorage::SetInlineLimit(len));
+    let mut cluster = Cluster::single();
+    cluster.done(ROOT, limit(Some(0)));
+    let group = cluster.start("eu");
+    cluster.sync(group);
+    assert_eq!(query::storage(cluster.state(group)).unwrap().inline_limit, Some(0));
+
+    cluster.done(group, limit(None));
+    cluster.done(ROOT, ops::put_key("other"));
+    cluster.sync(group);
+    assert_eq!(query::storage(cluster.state(group)).unwrap().inline_limit, None);
+}

@@ -205,6 +205,9 @@ pub struct Delivery {
     /// another group. From cluster version 8 on.
     #[cbor(n(6), skip_if = "core::ops::Not::not")]
     pub is_provisional: bool,
+    /// The root's default inline limit, in the first delivery to a new group. From cluster version 8 on.
+    #[n(7)]
+    pub inline_limit: Option<u32>,
 }
 
 /// The interval of subjects that a page of a full copy replaces.

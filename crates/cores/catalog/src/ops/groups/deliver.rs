@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use types::groups::{Delivery, GroupRefusal, Item, Page, Phase, Position, Subject};
-use types::limits::COMMAND_ROWS_MAX;
+use types::limits::{COMMAND_ROWS_MAX, INLINE_BODY_LEN_MAX};
 use types::notify::Cursor;
 use types::state::ReadError;
 use types::{GroupId, Refusal};
@@ -47,6 +47,12 @@ pub(super) fn deliver(
     }
     let is_applied = standing.position.phase == Phase::Complete && standing.position.sequence == delivery.sequence;
     standing.is_unsure &= delivery.is_provisional || !is_applied;
+    if let Some(len) = delivery.inline_limit {
+        let mut storage = query::storage(&run.draft)?;
+        storage.inline_limit.get_or_insert(len.min(INLINE_BODY_LEN_MAX as u32));
+        storage.generation += 1;
+        run.draft.put_row(key::storage(), &storage);
+    }
     (standing.profile, standing.step) = (Some(delivery.profile.clone()), run.order(0));
     run.draft.put_row(place::STANDING, &standing);
     Ok(())
