@@ -109,7 +109,8 @@ impl Blobs {
             }
         };
         let failed = |error: types::state::ReadError| WriteError::Body(error.to_string());
-        let (sites, rule) = (self.sites().map_err(failed)?, self.rule(bucket).map_err(failed)?);
+        let (sites, rule) =
+            (self.sites().map_err(failed)?, self.placed.rule_for(body, self.rule(bucket).map_err(failed)?));
         let candidates = sites.holders().iter().map(candidate).collect();
         Ok(MemberPlan::new(candidates, (sites, &rule), (self.replica, body), code, self.slow_margin()))
     }

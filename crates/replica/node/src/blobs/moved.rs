@@ -27,6 +27,7 @@ impl Blobs {
         let mut chunks = Vec::new();
         for (source, body) in bodies {
             self.placed.begin(body.id, self.membership().epoch, stripe.clone());
+            self.placed.note_replacement(body.id);
             chunks.extend(WireChunk::all_of(source).map(|chunk| (chunk, (body.id, body.placed_at, chunk.index))));
         }
         let (stripe, fetch) = (stripe.as_deref(), &fetch);

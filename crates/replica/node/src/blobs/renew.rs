@@ -13,7 +13,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Body, Placement, PlacementId};
-use types::storage::{ConfigureStorage, VaultState};
+use types::storage::{ConfigureStorage, Rule, VaultState};
 use types::transaction::Operation;
 use types::{Epoch, Op};
 
@@ -48,6 +48,8 @@ struct At {
     is_named: bool,
     /// Whether a chunk got fewer copies or regions than its placement wants.
     is_degraded: bool,
+    /// Whether it will replace copies that exist already: those of a moved object, or the ledger's entries.
+    replaces_copies: bool,
 }
 
 impl At {
@@ -68,8 +70,29 @@ impl Placed {
         }
         bodies.insert(
             id,
-            At { epoch, stripe, generation: 0, since: Instant::now(), is_named: false, is_degraded: false },
+            At {
+                epoch,
+                stripe,
+                generation: 0,
+                since: Instant::now(),
+                is_named: false,
+                is_degraded: false,
+                replaces_copies: false,
+            },
         );
+    }
+
+    pub(super) fn note_replacement(&self, id: PlacementId) {
+        self.0.lock().entry(id).and_modify(|at| at.replaces_copies = true);
+    }
+
+    pub(super) fn replaces_copies(&self, id: PlacementId) -> bool {
+        self.0.lock().get(&id).is_some_and(|at| at.replaces_copies)
+    }
+
+    /// The rule for one body. `--min-copies 1` accepts a risk for new writes, and must not leave older data with one copy.
+    pub(super) fn rule_for(&self, id: PlacementId, rule: Rule) -> Rule {
+        Rule { min_copies: rule.min_copies.filter(|fewest| *fewest > 1 || !self.replaces_copies(id)), ..rule }
     }
 
     pub(super) fn note_degraded(&self, id: PlacementId) {
@@ -202,6 +225,7 @@ impl<'a> Named<'a> {
                     since: Instant::now(),
                     is_named: true,
                     is_degraded: false,
+                    replaces_copies: false,
                 };
                 known.entry(body.id).or_insert(at).is_named = true;
             }
@@ -264,5 +288,20 @@ impl Drop for Named<'_> {
                 self.blobs.health.garbage.lock().note(body.id, None);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_write_may_have_a_single_copy() {
+        let (placed, id) = (Placed::default(), PlacementId([1; 16]));
+        let fewest = |count| placed.rule_for(id, Rule { min_copies: Some(count), ..Rule::MEMBERS }).min_copies;
+        placed.begin(id, Epoch(1), None);
+        assert_eq!(fewest(1), Some(1));
+        placed.note_replacement(id);
+        assert_eq!((fewest(1), fewest(3)), (None, Some(3)));
     }
 }

@@ -231,7 +231,7 @@ impl MemberUpload {
             }
         }
         let fewest = plan.sites.holders_after_faults().max(1);
-        if fewest < needed {
+        if fewest < needed && !self.blobs.placed.replaces_copies(self.chunk.placement) {
             text.push_str(&format!("; to accept fewer copies during an outage, set `entangle bucket placement --members --min-copies {fewest}`"));
         }
         WriteError::Copies(text)

@@ -47,6 +47,9 @@ impl Successor {
     /// Waits for the copies that are under way, then starts to copy the remaining chunks of `old`.
     pub(super) async fn copy(&mut self, old: Placement) -> Result<(), WriteError> {
         self.wait().await?;
+        if self.blobs.placed.replaces_copies(old.id) {
+            self.blobs.placed.note_replacement(self.id);
+        }
         let (blobs, id, placed_at, is_dropped) = (self.blobs.clone(), self.id, self.placed_at, self.is_dropped.clone());
         let (start, end, stripe) = (self.taken, old.chunks.len(), self.stripe.clone());
         let bucket = self.bucket.clone();

@@ -101,7 +101,9 @@ impl BodyWriter {
     pub(crate) fn internal(blobs: Arc<Blobs>) -> Result<Self, WriteError> {
         let mut writer = Self::new(blobs, false)?;
         writer.is_internal = true;
-        writer.begin().map(|()| writer)
+        writer.begin()?;
+        writer.blobs.placed.note_replacement(writer.id);
+        Ok(writer)
     }
 
     /// Stores the body as the placement rule and the inline limit of this bucket say, instead of the default. Call it before the first byte.
