@@ -152,3 +152,30 @@ async fn offline_commands_see_all_disks_and_a_node_starts_without_one() {
     until(async || disks(&place, &serving)[0]["state"] == "online").await;
     assert_eq!(readable(&serving).await, usize::from(OBJECTS));
 }
+
+#[tokio::test]
+async fn copies_their_minimum_and_the_default_inline_limit_are_set_shown_and_checked() {
+    let place = Place::new();
+    let serving = place.serve(&[]);
+    let run = |command: &str| ask(&place, &serving, &command.split(' ').collect::<Vec<_>>());
+    serving.client().create_bucket("box").await.unwrap();
+    assert_eq!(run("bucket placement box --members --copies 3 --min-copies 1").code, 0);
+    for (flags, reason) in [
+        ("--members --copies 1", "at least two copies"),
+        ("--members --copies 2 --min-copies 3", "at most the number of copies"),
+    ] {
+        let refused = run(&format!("bucket placement box {flags}"));
+        assert!(refused.code != 0 && refused.sentence().contains(reason), "{refused:?}");
+    }
+    let shown = run("bucket placement box");
+    for text in ["3 copies on the disks of the members", "at least 1 copy", "need as many full members"] {
+        assert!(shown.out.contains(text), "{shown:?}");
+    }
+    assert_eq!(run("bucket placement box --reset --json").json()["min_copies"], Value::Null);
+
+    for (size, limit) in [("0", Value::from(0)), ("default", Value::Null)] {
+        assert_eq!(run(&format!("bucket inline-limit s3:// {size} --json")).json()["default_inline_limit"], limit);
+        serving.client().put_object("box", size, "small").await.unwrap();
+        assert_eq!(chunks(&place, "data"), 1, "only the first body is a file");
+    }
+}
