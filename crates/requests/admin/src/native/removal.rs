@@ -185,23 +185,6 @@ fn choose_heir(routes: &[Route]) -> Option<GroupId> {
     allowed.min_by_key(|group| Reverse(routes.iter().filter(|route| route.has(*group)).count()))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_heir_has_most_buckets_and_all_strict_ones() {
-        let route = |group, strict| {
-            let mut route = Route { strict, ..Route::in_root() };
-            route.shards[0].group = GroupId(group);
-            route
-        };
-        assert_eq!(choose_heir(&[route(2, false), route(3, false), route(3, false)]), Some(GroupId(3)));
-        assert_eq!(choose_heir(&[route(2, true), route(3, false), route(3, false)]), Some(GroupId(2)));
-        assert_eq!(choose_heir(&[route(2, true), route(3, true)]), None);
-    }
-}
-
 /// With arbiters or `--copies`, an archive on the members may survive fewer losses than its group's quorum does.
 fn has_too_few_copies(old: &BucketSurvey, new: &BucketSurvey) -> bool {
     let survived = |archive: &BucketSurvey| {
@@ -227,5 +210,17 @@ mod tests {
         assert!(has_too_few_copies(&archive(2, 2, 3.0), &archive(2, 1, 2.0)));
         assert!(!has_too_few_copies(&archive(1, 2, 3.0), &archive(2, 1, 2.0)));
         assert!(!has_too_few_copies(&archive(2, 2, 3.0), &archive(2, 0, 0.0)), "vaults outlive members");
+    }
+
+    #[test]
+    fn the_heir_has_most_buckets_and_all_strict_ones() {
+        let route = |group, strict| {
+            let mut route = Route { strict, ..Route::in_root() };
+            route.shards[0].group = GroupId(group);
+            route
+        };
+        assert_eq!(choose_heir(&[route(2, false), route(3, false), route(3, false)]), Some(GroupId(3)));
+        assert_eq!(choose_heir(&[route(2, true), route(3, false), route(3, false)]), Some(GroupId(2)));
+        assert_eq!(choose_heir(&[route(2, true), route(3, true)]), None);
     }
 }
