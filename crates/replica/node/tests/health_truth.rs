@@ -7,7 +7,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use node::{Change, ChangeError, DiskAction, HealthState, MemberRole, Node, RegionLoss, StorageConfig, Tolerance};
+use node::{
+    Change, ChangeError, DiskAction, HealthState, MemberRole, Node, OperateError, RegionLoss, StopRefusal,
+    StorageConfig, Tolerance,
+};
 use testkit::cluster::Group;
 use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::{ensure, eventually, within};
@@ -118,14 +121,13 @@ async fn two_full_members_and_an_arbiter_choose_between_an_outage_and_a_single_c
     let mut world = World::start(1, (3, 0), 0, (1, 0), false).await;
     world.set_role(3, MemberRole::Arbiter).await.unwrap();
     world.expect_regions(&[HARMLESS, OUTAGE, OUTAGE]).await;
-    assert!(may_stop(world.node(), 2, false).await, "a rolling restart must be possible");
+    world.expect(Tolerance { members: 0, regions: 0, disks: None, vaults: None }).await;
+    world.expect_refusal(2, |refusal| matches!(refusal, StopRefusal::TooFewHolders(_, 1))).await;
+    assert!(may_stop(world.node(), 2, true).await && may_stop(world.node(), 3, false).await);
     world.group.stop_node(2).await;
     assert!(world.store_body("photos").await.is_none());
 
-    let single = Some(Rule { min_copies: Some(1), ..Rule::MEMBERS });
-    for bucket in [None, Some("photos".to_owned())] {
-        eventually(async || world.node().set_placement("", bucket.clone(), single.clone(), true).await).await;
-    }
+    world.set_min_copies(1).await;
     world.write().await;
     world.expect_loss(1).await;
 
@@ -141,6 +143,47 @@ async fn two_full_members_and_an_arbiter_choose_between_an_outage_and_a_single_c
     })
     .await;
     world.destroy(&claim).await;
+    world.group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_centre_that_fails_with_unreported_single_copies_is_not_called_harmless() {
+    let mut world = World::start(1, (3, 0), 0, (1, 0), false).await;
+    world.set_role(3, MemberRole::Arbiter).await.unwrap();
+    world.set_min_copies(1).await;
+    world.expect(Tolerance { members: 1, regions: 1, disks: None, vaults: None }).await;
+    assert!(may_stop(world.node(), 2, false).await);
+
+    let links = [(1, 2), (2, 1), (1, 3), (3, 1)];
+    links.into_iter().for_each(|(from, to)| world.group.wires.cut(from, to));
+    has_problem(world.node(), "too few members are reachable").await;
+    has_problem(world.group.node(2), "is unreachable").await;
+    eventually(async || world.group.node(2).placements().await).await;
+    put(world.group.node(2), "photos", "single", &bytes(99, LEN)).await;
+    world.group.stop_node(2).await;
+    links.into_iter().for_each(|(from, to)| world.group.wires.mend(from, to));
+    within(TIMEOUT, async || {
+        assert_ne!(world.claim(2).keeps_writes, Some(true));
+        world.node().placements().await.ok()
+    })
+    .await;
+    assert_ne!(world.claim(2).keeps_writes, Some(true));
+    world.group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_and_the_permit_count_the_full_members_that_a_placement_needs() {
+    let mut world = World::start(1, (5, 0), 0, (1, 0), false).await;
+    world.set_role(3, MemberRole::Arbiter).await.unwrap();
+    world.place("photos", &[], (1, 4)).await;
+    has_problem(world.node(), "more copies than there are full members").await;
+
+    world.set_min_copies(3).await;
+    world.expect(Tolerance { members: 1, regions: 0, disks: None, vaults: None }).await;
+    world.group.stop_node(5).await;
+    has_problem(world.node(), "is unreachable").await;
+    world.expect_refusal(2, |refusal| matches!(refusal, StopRefusal::Quorum(_))).await;
+    assert!(may_stop(world.node(), 3, false).await, "the arbiter stores no copy");
     world.group.stop().await;
 }
 
@@ -474,6 +517,22 @@ impl World {
             Err(error) => panic!("seed {}: {:?}, {role:?} for {node}: {error}", self.seed, self.history),
         })
         .await
+    }
+
+    async fn set_min_copies(&self, count: u8) {
+        let rule = Some(Rule { min_copies: Some(count), ..Rule::MEMBERS });
+        for bucket in [None, Some("photos".to_owned())] {
+            eventually(async || self.node().set_placement("", bucket.clone(), rule.clone(), true).await).await;
+        }
+    }
+
+    /// A loaded machine may refuse the permit for other reasons first.
+    async fn expect_refusal(&self, node: u32, is_expected: fn(&StopRefusal) -> bool) {
+        eventually(async || match self.node().begin_maintenance("", ReplicaId(node), false).await.unwrap_err() {
+            OperateError::Degraded(refusal) if is_expected(&refusal) => Ok(()),
+            other => Err(other),
+        })
+        .await;
     }
 
     /// `None` if a large body is refused.

@@ -47,6 +47,12 @@ pub enum StopRefusal {
     /// Too few of the others could store a write.
     #[error("{0} has no working disk with free space, so writes would fail; correct that first, or use --force")]
     Unwritable(String),
+    /// A placement needs every full member for a write.
+    #[error(
+        "large writes would fail without {0}; add a full member, allow fewer copies with `entangle bucket placement \
+         s3://[BUCKET] --members --min-copies {1}`, or use --force"
+    )]
+    TooFewHolders(String, usize),
     /// A placement survives no failure.
     #[error(
         "s3://{0} has a forced erasure code, so its objects may need every member; give it a placement that does not \
@@ -189,7 +195,6 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
     let writable = facts.writable_holders();
     let others = facts.membership.holders().into_iter().filter(|other| *other != member);
     let (left, failed): (Vec<_>, Vec<_>) = others.partition(|other| writable.contains(other));
-    // Two full members that both have to store each write still have to be upgraded, so only a fault is a reason to refuse.
     let are_too_few = facts.min_copies().any(|needed| left.len() < needed);
     let (stopped, full): (Vec<_>, Vec<_>) = failed.into_iter().partition(|other| down.contains(other));
     match (full.first(), stopped.first()) {
@@ -197,6 +202,7 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
             Err(StopRefusal::Unwritable(facts.label(*first)))
         }
         (_, Some(first)) if are_too_few => Err(StopRefusal::Quorum(facts.label(*first))),
+        _ if are_too_few => Err(StopRefusal::TooFewHolders(facts.label(member), left.len().max(1))),
         _ => Ok(()),
     }
 }

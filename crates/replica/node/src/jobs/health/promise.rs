@@ -18,8 +18,8 @@ use crate::net::health::Margins;
 
 const CODE_UNAPPLIED: &str = "a bucket with an erasure code has no redundancy on one disk (run `entangle disk add PATH`, add members, or \
      run `entangle bucket placement s3://BUCKET --members`)";
-const COPIES_UNAPPLIED: &str = "a bucket that asks for several copies gets a single one (add full members, or run `entangle bucket \
-     placement s3://BUCKET --members`)";
+const COPIES_UNAPPLIED: &str = "a placement asks for more copies than there are full members (add some, or run `entangle bucket \
+     placement s3://[BUCKET] --members`)";
 const VAULTS_UNAPPLIED: &str = "a bucket that is placed in vaults gets a single copy on this node until the restored cluster is released \
      (run `entangle cluster release` only if it replaces its source)";
 
@@ -31,7 +31,7 @@ pub(super) struct Promise {
     pub(super) present: Margins,
     /// A bucket whose new objects may survive the loss of no member or disk; empty for the ledger's archive.
     pub(super) unprotected_bucket: Option<String>,
-    /// Why a placement with redundancy gives a single copy instead.
+    /// Why a placement with redundancy gives a single copy, or fewer copies than it asks for.
     pub(super) unapplied: Option<(Runbook, &'static str)>,
     /// The placements in use, or else the default.
     pub(super) placements: Vec<Placement>,
@@ -64,10 +64,10 @@ impl Promise {
                 }
                 (None, layout) => {
                     let of_copies = roster.sites.copies(rule).saturating_sub(1);
-                    if of_copies == 0 && rule.parity > 0 {
-                        all.unapplied = Some(if rule.member_copies().is_some() {
-                            (runbooks::PLACEMENT, COPIES_UNAPPLIED)
-                        } else if rule.vaults.is_empty() {
+                    if rule.member_copies().is_some_and(|asked| asked > roster.sites.copies(rule)) {
+                        all.unapplied = Some((runbooks::PLACEMENT, COPIES_UNAPPLIED));
+                    } else if of_copies == 0 && rule.parity > 0 {
+                        all.unapplied = Some(if rule.vaults.is_empty() {
                             (runbooks::ERASURE_CODING, CODE_UNAPPLIED)
                         } else {
                             (runbooks::LOST_CLUSTER, VAULTS_UNAPPLIED)

@@ -212,8 +212,10 @@ impl Facts {
         if self.has_suspects() || self.report.lost + self.report.unavailable + self.report.restoring.unwrap_or(0) > 0 {
             return Stored::Unknown("some data is damaged, unavailable or not restored yet");
         }
-        // A new arbiter may still have copies, which the census has counted.
-        let inside = self.pulses.keys().filter(|member| self.sites.region(**member) == region).count() as u32;
+        // A new arbiter may still have copies. A member that has failed since the pass no longer reports its degraded writes.
+        let may_hold = |id: ReplicaId| self.pulses.contains_key(&id) || census.counted_members.contains_key(&id);
+        let inside =
+            self.sites.members.iter().filter(|member| member.region == region && may_hold(member.id)).count() as u32;
         let has_vault = self.vaults.handles.iter().any(|vault| vault.region() == region);
         if margins.holders.is_none_or(|spare| spare >= inside) && (!has_vault || margins.vault_regions != Some(0)) {
             Stored::Survive
@@ -246,8 +248,9 @@ impl Facts {
         let (margins, down) = (self.margins().filter(|_| !self.has_suspects())?, self.down());
         // Writes need as many members with free space as they need running ones.
         let full = self.full().into_iter().filter(|member| self.membership.is_holder(*member)).count();
-        let members =
-            self.membership.f.saturating_sub((down.len() + full) as u32).min(margins.holders.unwrap_or(u32::MAX));
+        let for_quorum = self.membership.f.saturating_sub((down.len() + full) as u32);
+        let for_bodies = self.min_copies().map(|needed| self.writable_holders().len().saturating_sub(needed) as u32);
+        let members = for_bodies.chain(margins.holders).fold(for_quorum, u32::min);
         // A member that is not ready still serves its files, so the loss of its region counts.
         let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
         let regions = self.regions_within(&reachable, members).min(margins.vault_regions.unwrap_or(u32::MAX));
