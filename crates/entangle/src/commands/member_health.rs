@@ -8,13 +8,14 @@ use crate::console::{Align, Style, bytes, escaped, table};
 const CLOCK_OFFSET_MS_MAX: u64 = 500;
 
 /// One row for each member, and below them what is wrong. Empty for a single node that describes only itself.
-pub(super) fn describe(status: &Status, slow: &[u32], style: Style) -> String {
+pub(super) fn describe(status: &Status, slow: &[u32], arbiters: &[u32], style: Style) -> String {
     let members = status.member_health.as_deref().unwrap_or_default();
     let name = |replica: u32| {
         let mesh = status.mesh.as_ref();
         let peer = || mesh?.peers.iter().find(|peer| peer.replica == replica)?.name.as_ref();
         let name = if replica == status.replica { mesh.map(|mesh| &mesh.name) } else { peer() };
-        name.map_or_else(|| format!("r{replica}"), |name| format!("{} (r{replica})", escaped(name)))
+        let role = if arbiters.contains(&replica) { ", arbiter" } else { "" };
+        name.map_or_else(|| format!("r{replica}{role}"), |name| format!("{} (r{replica}{role})", escaped(name)))
     };
     let has_others = members.iter().any(|member| member.replica != status.replica);
     let mut text = if has_others { members_table(members, slow, name, style) } else { String::new() };

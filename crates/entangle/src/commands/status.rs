@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::health::{ClusterHealth, HealthState, RegionLoss, RegionLosses};
 use api::mesh::{PeerLink, RoundTrip};
-use api::status::{Peer, SlowMembers, Status, Witness};
+use api::status::{Arbiters, Peer, SlowMembers, Status, Witness};
 use client::Parsed;
 use serde_json::json;
 
@@ -20,10 +20,13 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let status = Box::new(Status::clone(&response));
     let response = Parsed::<RegionLosses>::from_json(response.into_json())?;
     let regions = response.region_losses.clone();
+    let response = Parsed::<Arbiters>::from_json(response.into_json())?;
+    let arbiters = response.arbiters.clone();
     let response = Parsed::<SlowMembers>::from_json(response.into_json())?;
+    let members = super::member_health::describe(&status, &response.slow_members, &arbiters, console.style);
     let endpoint = remote.client.endpoint().to_string();
     let seal = if console.json { None } else { Box::pin(super::seal::describe_status(&remote, status.replica)).await };
-    let mut text = describe(&status, &response.slow_members, &regions, &endpoint, seal, args.verbose, console.style);
+    let mut text = describe(&status, &members, &regions, &endpoint, seal, args.verbose, console.style);
     if status.groups.is_some() && !console.json {
         // Only the root knows of moves, whichever group and node the command is about.
         let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
@@ -56,7 +59,7 @@ fn cluster_health(status: &Status) -> Option<&ClusterHealth> {
 
 fn describe(
     status: &Status,
-    slow: &[u32],
+    members: &str,
     regions: &[RegionLoss],
     endpoint: &str,
     seal: Option<String>,
@@ -114,7 +117,7 @@ fn describe(
     head + &columns(style, &rows)
         + &super::groups::describe_status(status.groups.as_ref(), style)
         + &super::disks::describe(disks.unwrap_or_default(), style)
-        + &super::member_health::describe(status, slow, style)
+        + members
         + &super::storage::describe_health(status.health.as_ref(), style)
         + &regions
         + &super::targets::describe(status.targets.as_deref().unwrap_or_default(), style)

@@ -171,6 +171,8 @@ async fn a_node_joins_as_an_arbiter_and_roles_change_online() {
     let status = blocking(|| run(&["status", "--json"]).succeeded()).json();
     assert_eq!(status["status"]["arbiters"], Value::from(vec![3]));
     assert_eq!(status["status"]["epoch"], 3, "it was never a full member");
+    let shown = run(&["status"]);
+    assert!(shown.out.contains("third (r3, arbiter)"), "{shown:?}");
 
     let (client, large) = (third.client_with(&place, "data-keys"), vec![7; 300_000]);
     client.create_bucket("photos").await.unwrap();

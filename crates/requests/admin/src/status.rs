@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::health::RegionLosses;
 use api::mesh::Mesh;
-use api::status::{SlowMembers, Status};
+use api::status::{Arbiters, SlowMembers, Status};
 use api::tokens::Gateways;
 use node::Node;
 use types::ReplicaId;
@@ -75,8 +75,8 @@ pub(crate) struct NativeStatus {
     slow: SlowMembers,
     #[serde(flatten)]
     regions: RegionLosses,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    arbiters: Vec<u32>,
+    #[serde(flatten)]
+    roles: Arbiters,
 }
 
 impl NativeStatus {
@@ -86,7 +86,8 @@ impl NativeStatus {
         slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
         let mut regions = RegionLosses::default();
         regions.region_losses.extend(node.health().cluster.region_losses().into_iter().map(documents::region_loss));
-        let arbiters = node.membership().arbiters.iter().map(|member| member.0).collect();
-        Self { status, slow, regions, arbiters }
+        let mut roles = Arbiters::default();
+        roles.arbiters.extend(node.membership().arbiters.iter().map(|member| member.0));
+        Self { status, slow, regions, roles }
     }
 }

@@ -143,6 +143,15 @@ pub struct SlowMembers {
     pub slow_members: Vec<u32>,
 }
 
+/// The members that are arbiters. Parse it from the same JSON as [`Status`]. Since 0.5.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Arbiters {
+    /// Their replica numbers; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub arbiters: Vec<u32>,
+}
+
 /// The health of one member. What the member has not reported is `null`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberHealth {
