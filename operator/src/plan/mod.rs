@@ -190,7 +190,14 @@ fn without_store(seen: &Observed) -> Option<Step> {
             Some(_) => {}
         }
     }
-    restore_pods(seen).or(Some(Step::WaitForStore))
+    rejoin(seen).or_else(|| restore_pods(seen)).or(Some(Step::WaitForStore))
+}
+
+/// A site that has lost its only member cannot ask the store for a token. So an administrator supplies a ticket under that
+/// member's name, and the node that joins with it takes the member's place.
+fn rejoin(seen: &Observed) -> Option<Step> {
+    let (&serial, found) = seen.members.first_key_value().filter(|_| seen.members.len() == 1)?;
+    (found.has_ticket && found.claim == Claim::Missing && found.pod.is_none()).then_some(Step::CreateClaim(serial))
 }
 
 /// Deletes what belongs to nodes that are not members and will not become any.

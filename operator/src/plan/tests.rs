@@ -404,3 +404,20 @@ fn a_change_of_role_waits_for_restarts_maintenance_and_failed_members() {
     seen.members.entry(2).or_default().pod = Some(Pod { state: PodState::Running, is_outdated: false });
     assert_eq!(next(&seen), Step::WaitFor(2));
 }
+
+#[test]
+fn the_only_member_of_a_site_rejoins_with_an_administrators_ticket() {
+    let mut seen = Observed { desired: 1, is_initialised: true, ..Observed::default() };
+    assert_eq!(next(&seen), Step::WaitForStore);
+    seen.members.entry(2).or_default().has_ticket = true;
+    assert_eq!(next(&seen), Step::CreateClaim(2));
+    seen.members.entry(2).or_default().claim = Claim::Present;
+    assert_eq!(next(&seen), Step::CreatePod(2));
+
+    // The store lists the name twice: as a member, and as the node that has left.
+    seen.members.entry(2).or_default().pod = Some(Pod { state: PodState::Ready, is_outdated: false });
+    seen.store = Some(Store { size: 5, members: [2].into(), departed: [2].into(), ..Store::default() });
+    assert_eq!(next(&seen), Step::DeleteTicket(2));
+    seen.members.entry(2).or_default().has_ticket = false;
+    assert_eq!(next(&seen), Step::Settled);
+}
