@@ -155,13 +155,13 @@ async fn a_centre_that_fails_with_unreported_single_copies_is_not_called_harmles
     assert!(may_stop(world.node(), 2, false).await);
 
     let links = [(1, 2), (2, 1), (1, 3), (3, 1)];
-    links.into_iter().for_each(|(from, to)| world.group.wires.cut(from, to));
+    links.into_iter().for_each(|(from, to)| world.group.net.cut(from, to));
     has_problem(world.node(), "too few members are reachable").await;
     has_problem(world.group.node(2), "is unreachable").await;
     eventually(async || world.group.node(2).placements().await).await;
     put(world.group.node(2), "photos", "single", &bytes(99, LEN)).await;
     world.group.stop_node(2).await;
-    links.into_iter().for_each(|(from, to)| world.group.wires.mend(from, to));
+    links.into_iter().for_each(|(from, to)| world.group.net.mend(from, to));
     within(TIMEOUT, async || {
         assert_ne!(world.claim(2).keeps_writes, Some(true));
         world.node().placements().await.ok()
