@@ -262,6 +262,7 @@ SCENARIOS = {
     "monitoring.md": with_three_members,
     "moves.md": moves,
     "notifications.md": notifications,
+    "planning.md": in_one_shell,
     "receipts.md": receipts,
     "restore-drill.md": restore_drill,
     "roles.md": with_photos,
