@@ -102,6 +102,7 @@ fn demote(run: &mut Run, step: &Step, member: usize) -> Result<()> {
         insist(run, step, member, &format!("{line} --force"), |live, _| is_listed_as_arbiter(live, member))?;
     }
     run.live.members[member].site.is_arbiter = true;
+    storage::fit_copies(run, &group)?;
     let bodies = placements(&end::bodies(&run.live, &group));
     run.memory.bodies_at_demotion.insert(run.live.members[member].node.number, bodies);
     if step.has("wait") {

@@ -184,6 +184,7 @@ pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: 
         sealing::seal(run, &"seal-keys".parse()?)?;
     }
     run.live.grow(group, &sites)?;
+    storage::fit_copies(run, group)?;
     run.live.wait(|live| {
         let restore = live.document_at(member, "status")?["health"]["restore"].take();
         Ok(Check::Recovery.that(restore.is_null(), "a restore onto a cluster does not end", restore.to_string()))

@@ -56,7 +56,14 @@ pub(super) fn remove(run: &mut Run, step: &Step) -> Result<()> {
         run.live.add_member(&group, site.full())?;
     }
     let _leaving = run.live.members.remove(member);
-    insist(run, step, run.live.serving_in(&group)?, &line, |live, _| Ok(live.membership(&group, &name)? != Some(true)))
+    insist(
+        run,
+        step,
+        run.live.serving_in(&group)?,
+        &line,
+        |live, _| Ok(live.membership(&group, &name)? != Some(true)),
+    )?;
+    storage::fit_copies(run, &group)
 }
 
 /// Replaces the member that was killed, or else a running one.

@@ -79,6 +79,21 @@ pub(super) fn set_copies(run: &mut Run, step: &Step) -> Result<()> {
     let expected = Verdict::only_if(copies >= run.live.sites(&group).default_copies());
     conclude(run, step, &ran, expected, has_effect);
     run.memory.needs_several_members |= has_effect;
+    fit_copies(run, &group)
+}
+
+/// A group is degraded while a bucket asks for more copies than it has full members, so such buckets get the default number.
+pub(super) fn fit_copies(run: &mut Run, group: &str) -> Result<()> {
+    if !run.memory.needs_several_members {
+        return Ok(());
+    }
+    let (member, holders) = (run.live.serving_in(group)?, run.live.sites(group).holders() as u64);
+    let (storage, flags) = (run.live.document_at(member, "storage")?, placement_flags(run, group, "copies"));
+    for (name, rule) in storage["buckets"].as_object().into_iter().flatten() {
+        if rule["data"] == 1 && items(&rule["vaults"]).is_empty() && rule["parity"].as_u64() >= Some(holders) {
+            run.live.cli(member, &format!("bucket placement s3://{name} {flags}"))?;
+        }
+    }
     Ok(())
 }
 
