@@ -177,6 +177,8 @@ async fn health_and_the_permit_count_the_full_members_that_a_placement_needs() {
     world.set_role(3, MemberRole::Arbiter).await.unwrap();
     world.place("photos", &[], (1, 4)).await;
     has_problem(world.node(), "more copies than there are full members").await;
+    let warning = |fewest| world.node().placement_warning(&Rule { min_copies: Some(fewest), ..Rule::MEMBERS });
+    assert!(warning(3).is_none() && warning(4).is_some());
 
     world.set_min_copies(3).await;
     world.expect(Tolerance { members: 1, regions: 0, disks: None, vaults: None }).await;

@@ -554,8 +554,11 @@ impl Node {
     /// What an operator should know of a rule for the members: it survives less than the default, or is not applied.
     #[must_use]
     pub fn placement_warning(&self, rule: &Rule) -> Option<String> {
+        let sites = self.group().blobs.sites().ok()?;
+        if let Some(fewest) = rule.min_copies.filter(|fewest| usize::from(*fewest) > sites.copies(rule)) {
+            return Some(format!("the minimum of {fewest} copies is not met: a write stores {}", sites.copies(rule)));
+        }
         if let Some(count) = rule.member_copies() {
-            let sites = self.group().blobs.sites().ok()?;
             let (stored, usual) = (sites.copies(rule), sites.copies(&Rule::MEMBERS));
             if stored < count {
                 return Some(format!("{count} copies need as many full members, and the group has {stored}"));
