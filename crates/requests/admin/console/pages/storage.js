@@ -432,7 +432,13 @@ export function editPlacement(storage, bucket) {
       const wanted = { default: {}, members, shards, vaults: inVaults }[value("kind")];
       const min_copies = !minimum.hidden && value("least") ? Number(value("least")) : undefined;
       // The node passes the placement of a bucket to the groups that hold it.
-      await native("POST", "storage", { placement: { bucket, ...wanted }, min_copies }, undefined, bucket ? "" : undefined);
+      await native(
+        "POST",
+        "storage",
+        { placement: { bucket, ...wanted }, min_copies },
+        undefined,
+        bucket ? "" : undefined,
+      );
       reload();
     },
   );
