@@ -86,6 +86,7 @@ async fn one_copy_needs_consent_and_gets_its_second_when_the_centre_returns() {
     writer.write(vec![7; 10].into()).await.unwrap();
     let Err(refused) = writer.finish().await else { panic!("a small body was accepted") };
     assert!(refused.to_string().contains("--min-copies 1"), "{refused}");
+    assert_eq!(chunks(&group, 1).len(), 2, "the refused body has left a copy");
     set_default(&group, Rule { min_copies: Some(1), ..Rule::MEMBERS }).await;
     fill(&group, 1, 2..4).await;
 

@@ -13,6 +13,7 @@ use bodies::shards::allocated_len;
 use bytes::Bytes;
 use driver::admission::Flow;
 use futures::future::{BoxFuture, FutureExt as _};
+use store::vault::ChunkName;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 use types::Timestamp;
@@ -25,6 +26,7 @@ use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
 use crate::host::keys::random;
+use crate::host::lifetime::blocking;
 use crate::host::memory::{Reservation, Transfer};
 
 /// For how long the vaults are watched after a gateway was granted a chunk.
@@ -324,7 +326,10 @@ impl BodyWriter {
             };
             let bytes = blobs.vault.buffers().freeze(bytes);
             blobs.host.metrics.placed(bytes.len());
-            let put = blobs.store((stripe.as_deref(), &bucket), (id, placed_at, index), bytes).await;
+            let put = blobs.store((stripe.as_deref(), &bucket), (id, placed_at, index), bytes.clone()).await;
+            if stripe.is_none() && matches!(put, Err(WriteError::Copies(_))) {
+                Box::pin(remove_refused(&blobs, (id, placed_at, index), bytes)).await;
+            }
             slot.into_iter().for_each(|slot| slot.finish(put.is_ok()));
             admitted.into_iter().for_each(|admitted| admitted.finish(put.is_ok()));
             drop(ahead);
@@ -413,6 +418,15 @@ impl Drop for BodyWriter {
                 }
             });
         }
+    }
+}
+
+/// Removes the local copy of a chunk that got too few copies. Otherwise retries during an outage would fill the disk, and delay
+/// erasures until the copies are collected.
+async fn remove_refused(blobs: &Blobs, (placement, placed_at, index): (PlacementId, Timestamp, u32), bytes: Bytes) {
+    let Ok(digest) = blocking(move || *blake3::hash(&bytes).as_bytes()).await else { return };
+    if let Err(error) = blobs.vault.remove(vec![ChunkName { placement, placed_at, index, digest }]).await {
+        tracing::debug!(%error, "a refused chunk was not removed; garbage collection will remove it");
     }
 }
 
