@@ -15,7 +15,7 @@ const ALLOWED: &[&str] = &[
     // Threads for disks.
     "store/src/journal/writer.rs", "store/src/vault/calls.rs",
     // Work for a request.
-    "node/src/blobs/hedging.rs", "node/src/blobs/successor.rs", "node/src/blobs/writer.rs",
+    "node/src/blobs/hedging.rs", "node/src/blobs/successor.rs", "node/src/blobs/surplus.rs", "node/src/blobs/writer.rs",
     "node/src/group/read/stale.rs", "node/src/group/watch/tail.rs", "node/src/host/lifetime.rs",
     "bodies/src/connection.rs", "kms/src/command.rs", "admin/src/native/detached.rs", "frontend/src/forwarded/", "s3wire/",
     // Code that also runs without a node, and so has no runner.
