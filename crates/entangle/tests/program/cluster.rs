@@ -182,7 +182,8 @@ async fn a_node_joins_as_an_arbiter_and_roles_change_online() {
 
     let arbiters = |wanted: &[&str]| change(&place, &first, wanted).matches("  arbiter, ").count();
     assert_eq!(arbiters(&["role", "third", "full"]), 0);
-    assert_eq!(arbiters(&["role", "first", "arbiter"]), 1);
+    blocking(|| run(&["cluster", "role", "first", "arbiter"]).provided(|ended| ended.err.contains("in one region")));
+    assert_eq!(arbiters(&["role", "second", "arbiter"]), 1);
     let fourth = join(&place, "fourth", "data");
     assert_eq!(arbiters(&["add", "fourth", "--role", "arbiter"]), 2);
     assert_eq!(read_at(&place, &fourth, "large").await, large);
