@@ -37,4 +37,5 @@ async fn a_plan_measures_the_members_and_the_nodes_that_have_joined() {
     assert!(proposed["losses"].as_array().unwrap().iter().all(|loss| loss["serves"] == true), "{proposed}");
     assert!(proposed["writes"][0]["small_us"].is_null(), "{proposed}");
     assert_eq!((plan(&["--remove", "third"]).code, plan(&["--add", "second"]).code), (4, 2));
+    assert_eq!(plan(&["--copies", "2", "--min-copies", "3"]).code, 2);
 }

@@ -36,6 +36,9 @@ pub(super) fn apply(layout: &mut Layout, args: &ClusterPlanArgs) -> Result<(), F
         (placement.copies, placement.code) = (args.copies, args.code);
     }
     placement.min_copies = args.min_copies.or(placement.min_copies);
+    if placement.copies.is_some() && placement.min_copies > placement.copies {
+        return Err(Failure::usage("--min-copies must not exceed the number of copies"));
+    }
     layout.flush_us = args.flush_us.unwrap_or(layout.flush_us);
     set_round_trips(layout, args)
 }
