@@ -12,6 +12,7 @@ needs privileges, and resource limits count the address space that the allocator
 """
 
 import contextlib
+import functools
 import os
 import shutil
 import subprocess
@@ -71,7 +72,8 @@ class Sites(Cluster):
         self.peak_disk_bytes = max(self.peak_disk_bytes, shutil.disk_usage(self.disk).used)
         assert self.peak_memory_mib() < MEMORY_MIB, self.usage()
         for name in (FIRST, ARBITER):
-            self.run("status", "--check", "--endpoint", self.url(name))
+            # On busy cores, a member can be suspected for a moment.
+            eventually("the cluster is healthy", functools.partial(self.run, "status", "--check", "--endpoint", self.url(name)), 2)
 
     def peak_memory_mib(self) -> float:
         return processes.resident_mib(self.processes[ARBITER].pid, peak=True)

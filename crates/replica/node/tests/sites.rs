@@ -1,6 +1,6 @@
 //! Copies in groups whose members are in several regions, with and without an arbiter.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use node::{Change, MemberRole, StorageConfig, StorageError};
 use testkit::cluster::Group;
@@ -93,6 +93,27 @@ async fn one_copy_needs_consent_and_gets_its_second_when_the_centre_returns() {
     group.start_node(2);
     within(TIMEOUT, async || has_copies(&group, &[1, 2], 4, 2)).await;
     assert!(chunks(&group, 3).is_empty());
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_gives_up_a_region_only_after_a_second_of_silence() {
+    let group = start("aab", 3, StorageConfig::default()).await;
+    fill(&group, 1, 0..2).await;
+    let is_heard = || group.node(1).status().peers.iter().all(|peer| !peer.suspected);
+    let heard_at = within(TIMEOUT, async || {
+        let asked_at = Instant::now();
+        is_heard().then_some(asked_at)
+    })
+    .await;
+    group.net.cut(1, 3);
+    group.net.cut(3, 1);
+    let mut writer = group.node(1).place_encrypted().unwrap();
+    writer.write(bytes(2, LEN).into()).await.unwrap();
+    assert!(writer.finish().await.is_ok());
+    assert!(heard_at.elapsed() >= Duration::from_secs(1), "{:?}", heard_at.elapsed());
+    group.net.mend(1, 3);
+    group.net.mend(3, 1);
     group.stop().await;
 }
 

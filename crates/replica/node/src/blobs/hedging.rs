@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bodies::hedge::{Availability, Budget, History};
+use bodies::hedge::{Availability, Budget, History, Plan as _};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -80,6 +80,15 @@ impl Blobs {
             Availability::Slow
         } else {
             Availability::Up
+        }
+    }
+
+    /// Where a write would give up a copy or a region for a member that is down, a brief suspicion only makes that member slow.
+    pub(super) fn availability_for(&self, plan: &MemberPlan<'_>, member: ReplicaId) -> Availability {
+        let may_return = || self.links.may_be_up(member) && !self.links.measure_of(member).is_stalled();
+        match self.availability(member) {
+            Availability::Down if plan.skips_down_holders() && may_return() => Availability::Slow,
+            availability => availability,
         }
     }
 

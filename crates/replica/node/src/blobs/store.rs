@@ -95,7 +95,7 @@ impl Blobs {
         });
         let holder =
             |one: &Candidate| Holder { history: self.hedging.of(one.member).writes, is_avoided: one.is_avoided };
-        let availability = |at: usize| self.availability(plan.candidates[at].member);
+        let availability = |at: usize| self.availability_for(&plan, plan.candidates[at].member);
         let put = |at: usize, shapes: Vec<Shape>| upload.clone().put(plan.candidates[at].member, shapes);
         let (holders, budget, margin) =
             (plan.candidates.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());

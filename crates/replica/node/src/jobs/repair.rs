@@ -93,7 +93,8 @@ struct Situation {
 impl Situation {
     fn of(group: &Group) -> Option<Self> {
         let (vaults, after) = (group.blobs.vaults().ok()?, group.host.config.storage.repair_after);
-        let absent = group.blobs.health.absent.lock().clone();
+        let mut absent = group.blobs.health.absent.lock().clone();
+        absent.retain(|member, _| !group.links.may_be_up(*member));
         let members = absent.into_iter().map(|(member, since)| (member.to_string(), since.elapsed()));
         let failing = vaults.handles.iter().filter_map(|vault| Some((vault.name().to_owned(), vault.trouble()?.0)));
         let down = members.chain(failing).map(|(name, lasted)| (name, lasted >= after)).collect();
@@ -174,6 +175,11 @@ impl Passes {
     }
 
     async fn pass_if_due(&mut self, group: &Group) -> Step {
+        // A pass would not count the copies of a busy member that is suspected for a moment.
+        let is_in_doubt = |member: &ReplicaId| !group.links.is_up(*member) && group.links.may_be_up(*member);
+        if group.members.current().members.iter().any(is_in_doubt) {
+            return Ok(Next::NotDue);
+        }
         let (began, situation, config) = (Instant::now(), Situation::of(group), &group.host.config);
         // The census still counts the objects of a placement that no bucket has any more.
         if let Ok(rules) = rules_in_use(group) {

@@ -14,6 +14,8 @@ use super::Link;
 
 /// A request is given up when its peer has been down or suspected for this long.
 const LOST_AFTER: Duration = Duration::from_secs(2);
+/// A busy member is often suspected for a shorter time than this, and then responds again.
+const BRIEF_SUSPICION: Duration = Duration::from_secs(1);
 /// From this round trip on, a peer counts as being in another region.
 const DISTANT: Duration = Duration::from_millis(5);
 
@@ -38,6 +40,7 @@ pub struct PeerAccount {
 pub(crate) struct Links {
     links: Mutex<BTreeMap<ReplicaId, Arc<dyn Link>>>,
     accounts: Mutex<Vec<PeerAccount>>,
+    suspected_since: Mutex<BTreeMap<ReplicaId, Instant>>,
     /// The measure of this node, followed by those of its peers.
     measures: Mutex<Vec<(ReplicaId, Measure)>>,
     /// The round trip to the nearest majority, in microseconds.
@@ -63,6 +66,12 @@ impl Links {
     /// Whether a peer has a link and is not suspected.
     pub(crate) fn is_up(&self, peer: ReplicaId) -> bool {
         self.link_to(peer).is_some() && !self.is_suspected(peer)
+    }
+
+    /// Whether a peer has a link, and has not been suspected for long enough to give up redundancy or to start a repair.
+    pub(crate) fn may_be_up(&self, peer: ReplicaId) -> bool {
+        self.link_to(peer).is_some()
+            && self.suspected_since.lock().get(&peer).is_none_or(|since| since.elapsed() < BRIEF_SUSPICION)
     }
 
     /// Returns once a peer has been down or suspected for a while.
@@ -150,6 +159,9 @@ impl Links {
 
     /// What the loop thinks of the peers.
     pub(crate) fn note(&self, accounts: Vec<PeerAccount>) {
+        let suspects = accounts.iter().filter(|account| account.suspected).map(|account| ReplicaId(account.replica));
+        let mut since = self.suspected_since.lock();
+        *since = suspects.map(|peer| (peer, since.get(&peer).copied().unwrap_or_else(Instant::now))).collect();
         *self.accounts.lock() = accounts;
     }
 
@@ -159,6 +171,6 @@ impl Links {
     }
 
     fn is_suspected(&self, peer: ReplicaId) -> bool {
-        self.accounts.lock().iter().any(|account| account.replica == peer.0 && account.suspected)
+        self.suspected_since.lock().contains_key(&peer)
     }
 }

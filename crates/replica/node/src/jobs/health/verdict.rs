@@ -206,7 +206,9 @@ impl Facts {
             return Stored::Unknown(UNCHECKED);
         };
         if let Some(count) = counted.lost_chunks.get(region) {
-            return Stored::Lost(*count);
+            // A member that has returned since the pass may have these chunks.
+            let has_returned = self.pulses.keys().any(|member| !census.counted_members.contains_key(member));
+            return if has_returned { Stored::Unknown(UNCHECKED) } else { Stored::Lost(*count) };
         }
         // The census leaves out the chunks that it could not read.
         if self.has_suspects() || self.report.lost + self.report.unavailable + self.report.restoring.unwrap_or(0) > 0 {
