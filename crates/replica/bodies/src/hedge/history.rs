@@ -136,6 +136,13 @@ impl Transfer {
         self.history.0.lock().running.get(&self.number).is_some_and(Running::is_late)
     }
 
+    /// Whether it has taken little longer than usual so far. False without a history.
+    pub(super) fn is_on_schedule(&self) -> bool {
+        let is_usual = |running: &Running| running.waits_since.elapsed() < running.late_after / 2;
+        self.history.late_after(self.len).is_some()
+            && self.history.0.lock().running.get(&self.number).is_some_and(is_usual)
+    }
+
     /// Records that the chunk was read or written without this transfer. That is a loss only if the transfer is late.
     pub(super) fn note_overtaken(&self) {
         let mut state = self.history.0.lock();

@@ -102,6 +102,29 @@ async fn holders_that_are_all_slow_get_no_hedge_and_are_still_used() {
 }
 
 #[tokio::test]
+async fn a_transfer_that_is_on_schedule_is_repeated_only_if_its_holder_goes_down() {
+    let (world, state) = (World::default(), parking_lot::Mutex::new(Availability::Up));
+    world.histories[1].note_reported(LEN, NEVER);
+    let holder = |history: &History| Holder { history: history.clone(), is_avoided: false };
+    let availability = |at: usize| if at == 1 { *state.lock() } else { Availability::Up };
+    let put = |at: usize, _: Vec<Shape>| if at == 1 { pending::<bool>().boxed() } else { ready(true).boxed() };
+    let write = Write {
+        holders: world.histories.iter().map(holder).collect(),
+        plan: &Code(1, 1),
+        availability: &availability,
+        put: &put,
+        budget: &world.budget,
+        len: LEN,
+        margin: Duration::ZERO,
+    };
+    let mut write = write.run();
+    *state.lock() = Availability::Slow;
+    assert!(timeout(LATE_MIN * 3, &mut write).await.is_err());
+    *state.lock() = Availability::Down;
+    assert_eq!(copies(&write.await), [0, 2]);
+}
+
+#[tokio::test]
 async fn an_exhausted_budget_allows_only_failovers_until_transfers_refill_it() {
     let world = World::default();
     assert!(world.budget.spend(1 << 30));

@@ -210,6 +210,10 @@ impl Run<'_> {
         if !is_slow(*holder) && !transfer.is_late() {
             return;
         }
+        // A member behind a full link counts as slow too. Repeating transfers that it delivers would add to the overload.
+        if availability(*holder) == Availability::Slow && transfer.is_on_schedule() {
+            return;
+        }
         let slow = [&[*holder][..], &self.slow[..]].concat();
         let Some((pieces, _)) = self.choose(&slow) else { return };
         if pieces.iter().any(|(other, _)| other == holder) {
