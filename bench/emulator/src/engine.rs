@@ -15,6 +15,7 @@ use anyhow::Result;
 use crate::control::{Reply, Request};
 use crate::link::{Link, Params};
 use crate::tun::{Tun, VNET_HDR};
+use crate::uplink::Uplink;
 
 /// Packets read from one device before looking at the clock for due ones.
 const BATCH: usize = 16;
@@ -42,6 +43,8 @@ pub struct Engine {
     tuns: Vec<Tun>,
     /// `links[from][to]`.
     links: Vec<Vec<Link>>,
+    /// `uplinks[from]`.
+    uplinks: Vec<Uplink>,
     /// First two bytes of the emulated network's addresses.
     prefix: [u8; 2],
     heap: BinaryHeap<Reverse<(u64, u64, usize)>>,
@@ -61,6 +64,8 @@ pub struct Options {
     pub seed: u64,
     pub spin_ns: u64,
     pub max_in_flight: usize,
+    /// Each region gets a copy.
+    pub uplink: Uplink,
 }
 
 /// A control request with the way back for its answer.
@@ -72,6 +77,7 @@ pub struct Call {
 impl Engine {
     pub fn new(regions: Vec<String>, tuns: Vec<Tun>, params: Vec<Vec<Params>>, o: Options) -> Self {
         Self {
+            uplinks: vec![o.uplink; regions.len()],
             regions,
             tuns,
             links: params.into_iter().map(|row| row.into_iter().map(Link::new).collect()).collect(),
@@ -156,7 +162,7 @@ impl Engine {
                 self.links[from][to].stats.dropped_queue += 1;
                 continue;
             }
-            let Ok(at) = self.links[from][to].admit(now_ns(), n - head, &mut self.rng) else {
+            let Ok(at) = self.uplinks[from].admit(&mut self.links[from][to], now_ns(), n - head, &mut self.rng) else {
                 continue;
             };
             self.in_flight_bytes += n;

@@ -7,11 +7,13 @@
 mod check;
 mod control;
 mod engine;
+mod line;
 mod link;
 mod matrix;
 mod netns;
 mod orders;
 mod tun;
+mod uplink;
 
 use std::fs;
 use std::io;
@@ -117,6 +119,9 @@ struct Up {
     /// Bandwidth of every directed link in Mbit/s; 0 is no cap.
     #[arg(long, default_value_t = 0.0)]
     mbit: f64,
+    /// Bandwidth in Mbit/s that all packets leaving a region share; 0 is no cap.
+    #[arg(long, default_value_t = 0.0)]
+    uplink_mbit: f64,
     /// Longest queue before a bandwidth cap.
     #[arg(long, default_value_t = 50.0)]
     queue_ms: f64,
@@ -319,6 +324,7 @@ fn up_here(name: &str, paths: &Paths, up: Up) -> Result<()> {
         ("jitter-corr-ms", up.jitter_corr_ms, 1e6),
         ("loss", up.loss, 100.0),
         ("mbit", up.mbit, 1e6),
+        ("uplink-mbit", up.uplink_mbit, 1e6),
         ("queue-ms", up.queue_ms, 1e6),
     ] {
         if !(0.0..=max).contains(&v) {
@@ -385,6 +391,7 @@ fn up_here(name: &str, paths: &Paths, up: Up) -> Result<()> {
         seed: up.seed,
         spin_ns: up.spin_us * 1000,
         max_in_flight: up.max_in_flight_mib << 20,
+        uplink: uplink::Uplink::new(control::mbit_to_bps(up.uplink_mbit), control::ms_to_ns(up.queue_ms)),
     };
     let mut engine = engine::Engine::new(m.regions, tuns, params, options);
 

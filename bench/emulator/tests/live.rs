@@ -1,4 +1,4 @@
-//! Brings a small network up and checks delays, faults and clean-up.
+//! Brings a small network up and checks delays, faults, uplinks and clean-up.
 //!
 //! Needs root, TUN and iproute2: `cargo test -- --ignored`.
 
@@ -83,4 +83,27 @@ fn delays_faults_and_clean_up() {
         assert!(!Path::new(&format!("/run/netns/{NAME}-{r}")).exists());
     }
     assert!(!wan(&["hosts"]).status.success());
+
+    uplinks_are_shared_by_destinations_but_not_by_regions(matrix);
+}
+
+/// Not a test of its own, because it uses the same network name.
+fn uplinks_are_shared_by_destinations_but_not_by_regions(matrix: &str) {
+    assert!(!wan(&["up", "--matrix", matrix, "--uplink-mbit=-1", "--daemon"]).status.success());
+    let _down = Down;
+    // At one bit a second and without a queue, the first packet occupies an uplink for minutes.
+    ok(&["up", "--matrix", matrix, "--uplink-mbit", "0.000001", "--queue-ms", "0", "--daemon"]);
+    // Region b sends first, because its ICMP response to region a would take its uplink.
+    for (from, to) in [("b", 3), ("a", 2), ("a", 3)] {
+        ok(&["exec", from, "--", "bash", "-c", &format!("echo > /dev/udp/10.77.{to}.1/9")]);
+    }
+    let passed_and_dropped = |from: &str, to: &str| {
+        let links: Vec<serde_json::Value> = serde_json::from_str(&ok(&["show", "--json"])).expect("JSON");
+        let link = links.iter().find(|link| link["from"] == from && link["to"] == to).expect("the link exists");
+        ["packets", "dropped_queue"].map(|counter| link["stats"][counter].as_u64().expect("a counter"))
+    };
+    let last = (0..1000).map(|_| passed_and_dropped("a", "c")).find(|counts| *counts != [0, 0]);
+    assert_eq!(last, Some([0, 1]));
+    assert_eq!(passed_and_dropped("a", "b"), [1, 0]);
+    assert_eq!(passed_and_dropped("b", "c"), [1, 0]);
 }
