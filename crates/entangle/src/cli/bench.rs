@@ -67,6 +67,9 @@ pub(crate) struct BenchArgs {
     /// Send a new request ID with each write, as the AWS SDKs do
     #[arg(long)]
     pub(crate) request_ids: bool,
+    /// Give the objects random keys instead of ascending ones
+    #[arg(long)]
+    pub(crate) random_keys: bool,
     /// Bucket; created if missing. The objects are left in it
     #[arg(long, value_name = "NAME", default_value = "entangle-bench", value_parser = bucket_path::parse_name)]
     pub(crate) bucket: String,

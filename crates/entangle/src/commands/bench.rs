@@ -107,6 +107,7 @@ async fn options(args: &BenchArgs, environment: &Environment) -> Result<Options,
         apart: args.apart,
         size: args.size.clone(),
         request_ids: args.request_ids,
+        random_keys: args.random_keys,
         clients,
         rate: args.rate,
         extent: match args.requests {

@@ -95,6 +95,8 @@ pub struct Options {
     pub size: RangeInclusive<usize>,
     /// Each write carries a new request ID, as the AWS SDKs send one. It has no effect with etcd.
     pub request_ids: bool,
+    /// Keys end in a hash of the object's number, so that consecutive writes are scattered over the key space.
+    pub random_keys: bool,
     /// Clients at the same time; at least one for each place.
     pub clients: usize,
     /// Requests a second of all clients together, in an open loop; `None`: a closed loop.

@@ -19,6 +19,7 @@ pub(super) struct Objects {
     new: String,
     count: u64,
     picker: Picker,
+    random_keys: bool,
     /// All below this are there.
     present: AtomicU64,
     growth: Mutex<Growth>,
@@ -36,13 +37,21 @@ struct Growth {
 
 impl Objects {
     /// `count` objects are there. `run` is in the names of all, `part` and `run` in those of new ones.
-    pub(super) fn new(run: u64, region: Option<&str>, salt: u64, count: u64, picker: Picker) -> Self {
+    pub(super) fn new(
+        run: u64,
+        region: Option<&str>,
+        salt: u64,
+        count: u64,
+        picker: Picker,
+        random_keys: bool,
+    ) -> Self {
         let region = region.map(|region| format!("{region}/")).unwrap_or_default();
         Self {
             first: format!("{run:x}/{region}"),
             new: format!("{run:x}-{salt:x}/{region}"),
             count,
             picker,
+            random_keys,
             present: AtomicU64::new(count),
             growth: Mutex::new(Growth { next: count, ..Growth::default() }),
         }
@@ -61,7 +70,13 @@ impl Objects {
     /// Writes the name of an object behind what is there.
     pub(super) fn write_name(&self, number: u64, out: &mut String) {
         let start = if number < self.count { &self.first } else { &self.new };
-        write!(out, "{start}{number:09}").expect("a string takes what comes");
+        let written = if self.random_keys {
+            // The first word is a bijection of the seed, so two objects never share a key.
+            write!(out, "{start}{:016x}", Random::new(number).word())
+        } else {
+            write!(out, "{start}{number:09}")
+        };
+        written.expect("a string takes what comes");
     }
 
     /// One that is there.
@@ -103,7 +118,7 @@ mod tests {
 
     #[test]
     fn nobody_picks_what_is_not_there_yet() {
-        let objects = Objects::new(0xab, Some("eu"), 0xc, 10, Picker::new(Pick::Latest, 10));
+        let objects = Objects::new(0xab, Some("eu"), 0xc, 10, Picker::new(Pick::Latest, 10), false);
         let begun = [objects.begin(), objects.begin(), objects.begin()];
         assert_eq!(begun, [10, 11, 12]);
         objects.end(12, true);

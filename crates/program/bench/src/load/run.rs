@@ -135,7 +135,7 @@ fn take(left: &AtomicU64) -> bool {
 
 fn objects(options: &Options, salt: u64) -> (Vec<Objects>, Vec<usize>) {
     let picker = Picker::new(options.pick, options.objects);
-    let new = |region| Objects::new(options.run, region, salt, options.objects, picker);
+    let new = |region| Objects::new(options.run, region, salt, options.objects, picker, options.random_keys);
     if !options.apart {
         return (vec![new(None)], vec![0; options.places.len()]);
     }

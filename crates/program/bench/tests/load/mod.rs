@@ -24,6 +24,7 @@ fn options(target: Target, mix: &str) -> Options {
         apart: false,
         size: 100..=100,
         request_ids: false,
+        random_keys: false,
         clients: 4,
         rate: None,
         extent: Extent::Time(Duration::from_secs(2)),
@@ -184,6 +185,18 @@ fn each_write_has_a_new_request_id_if_asked_for() {
     }
     let distinct: BTreeSet<_> = sent.iter().map(|(_, id)| id).collect();
     assert_eq!(distinct.len() as u64, asked.creations + asked.updates);
+}
+
+#[test]
+fn random_keys_are_distinct_scattered_and_found_again() {
+    let (server, target) = Server::start(Manner::default());
+    let extent = Extent::Requests(1_000);
+    let report = measure(Options { extent, random_keys: true, ..options(target, "mixed") });
+    assert!(report.total.errors.is_empty(), "{:?}", report.total.errors);
+    let (asked, names) = (server.asked(), server.names());
+    assert!(asked.reads > 0 && asked.updates == 0, "{asked:?}");
+    let first_digits: BTreeSet<_> = names.iter().filter_map(|name| name.rsplit('/').next()?.chars().next()).collect();
+    assert_eq!(first_digits.len(), 16, "{first_digits:?}");
 }
 
 #[test]
