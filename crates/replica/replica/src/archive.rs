@@ -10,7 +10,7 @@ use catalog::query;
 use ledger::Entry;
 use ledger::tree::Hash;
 use parking_lot::Mutex;
-use store::log::{Archive, LogError, LogRow, NameIndex, decode_tile};
+use store::log::{Archive, LogError, LogRow, NameIndex, decode_tile, is_tile_of};
 use store::state::FjallState;
 use types::archive::{LedgerSegment, TILE_ENTRIES};
 use types::limits::CHUNK_LEN;
@@ -87,6 +87,14 @@ impl Archive for ArchiveReader {
         let continues = self.tiles.get(&(body, tile.wrapping_sub(1))).is_some();
         let rows = decode_tile(&self.bytes(&segment, range, continues)?, &archived.root);
         Ok(self.tiles.keep((body, tile), rows.ok_or_else(|| malformed(&segment))?.into()))
+    }
+
+    fn holds(&self, tile: u64, rows: &[LogRow]) -> Result<bool, LogError> {
+        let segment = self.segment_of(tile * TILE_ENTRIES)?;
+        let (_, range) = segment.tile_of(tile * TILE_ENTRIES).ok_or_else(|| malformed(&segment))?;
+        // The caller compares the tiles of a segment in order.
+        let continues = tile * TILE_ENTRIES > segment.first;
+        Ok(is_tile_of(&self.bytes(&segment, range, continues)?, rows))
     }
 
     fn segment(&self, index: u64) -> Result<(Range<u64>, [u8; Entry::LEN]), LogError> {

@@ -20,7 +20,7 @@ use ledger::block::{self, Cut};
 use ledger::encoder::leaf_hash_with;
 use ledger::tree::{Frontier, Hash, StoredHash};
 use minicbor::{Decode, Encode};
-use store::log::{LogFiles, LogRow};
+use store::log::{LogFiles, LogRow, TileDigester};
 use store::state::{Snapshot, State, StateBatch};
 use types::state::{ReadError, Table, Write};
 use types::{GroupId, Timestamp};
@@ -134,6 +134,7 @@ pub struct Sealer<S: ?Sized> {
     overlay: Arc<Overlay>,
     ledger: bool,
     frontier: Frontier,
+    tile_digester: TileDigester,
     digest: StateDigest,
     cut: Timestamp,
     rows_from: u64,
@@ -190,6 +191,7 @@ impl<S: State + ?Sized> Sealer<S> {
             overlay,
             ledger,
             frontier: Frontier::new(),
+            tile_digester: TileDigester::default(),
             digest: StateDigest::new(),
             cut: Timestamp::ZERO,
             rows_from: 0,
@@ -294,6 +296,7 @@ impl<S: State + ?Sized> Sealer<S> {
         crate::faults::pass("state_sealed");
         if !items.is_empty() {
             self.log.append_with_roots(first, &items, &roots)?;
+            self.tile_digester.add(&self.log, first, &items, &roots);
         }
         crate::faults::pass("log_sealed");
         self.overlay.sealed(self.cut, changes.newest);
@@ -519,6 +522,28 @@ mod tests {
         };
         for len in 2..=6 {
             assert_eq!(sealed_in_groups_of(len), sealed_in_groups_of(1), "groups of {len}");
+        }
+    }
+
+    #[test]
+    fn only_tiles_that_one_sealer_has_formed_entirely_have_a_digest() {
+        let seal_up_to = |node: &mut Node, size: u64| {
+            while node.sealer.log.len() < size {
+                let first = node.sealer.cut().0 + 1;
+                seal_three(node, first, true);
+            }
+        };
+        let mut before = Node::new();
+        seal_up_to(&mut before, 300);
+        // As after a state transfer, the files are filled from the rows of the state.
+        let mut after = Node::resume(before.state.clone(), Arc::new(LogFiles::open(Arc::new(MemDisk::new())).unwrap()));
+        seal_up_to(&mut after, 768);
+        assert!(after.sealer.log.sealed_tile(0..256).is_none() && after.sealer.log.sealed_tile(256..512).is_none());
+
+        for (log, range) in [(&before.sealer.log, 0..256), (&after.sealer.log, 512..768)] {
+            let sealed = log.sealed_tile(range.clone()).unwrap();
+            assert_eq!(sealed.rows, crate::log::Files(log).rows(range).unwrap());
+            assert_eq!(sealed.root, ledger::tree::root_of(sealed.rows.iter().map(|row| row.entry)));
         }
     }
 

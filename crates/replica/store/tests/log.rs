@@ -4,10 +4,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ledger::tree::{Frontier, inclusion_proof, leaf_hash, root_at, verify_inclusion};
+use ledger::tree::{Frontier, StoredHash, inclusion_proof, leaf_hash, root_at, verify_inclusion};
 use sha2::{Digest as _, Sha256};
 use store::disk::{Disk, MemDisk};
-use store::log::{LogError, LogFiles, LogRow, VerifiedLog};
+use store::log::{LogError, LogFiles, LogRow, SealedTile, TileDigester, VerifiedLog, encode_tile, is_tile_of};
 
 use crate::support::Dice;
 
@@ -389,8 +389,83 @@ fn dropping_archived_entries_survives_a_power_failure_at_any_write() {
 #[test]
 fn an_archived_tile_opens_only_under_its_root() {
     let (tile, root) = (rows(0..256), root(256));
-    let bytes = store::log::encode_tile(&tile);
+    let bytes = encode_tile(&tile);
     assert_eq!(store::log::decode_tile(&bytes, &root), Some(tile));
-    assert_eq!(store::log::decode_tile(&store::log::encode_tile(&rows(1..257)), &root), None);
+    assert_eq!(store::log::decode_tile(&encode_tile(&rows(1..257)), &root), None);
     assert!((0..bytes.len()).step_by(7).all(|len| store::log::decode_tile(&bytes[..len], &root).is_none()));
+}
+
+#[test]
+fn an_encoded_tile_matches_only_its_own_entries_and_side_records() {
+    let tile = rows(0..256);
+    let bytes = encode_tile(&tile);
+    assert!(is_tile_of(&bytes, &tile));
+    let (mut other_entry, mut other_side) = (tile.clone(), tile.clone());
+    other_entry[255].entry[127] ^= 1;
+    other_side[1].side = Bytes::from_static(b"x");
+    assert!(!is_tile_of(&bytes, &other_entry) && !is_tile_of(&bytes, &other_side));
+    assert!((0..bytes.len()).step_by(7).all(|len| !is_tile_of(&bytes[..len], &tile)));
+}
+
+/// Appends rows in batches that cross the ends of tiles, as a sealer does.
+fn seal(log: &LogFiles, digester: &mut TileDigester, range: std::ops::Range<u64>) {
+    let (mut frontier, mut roots) = (Frontier::new(), Vec::<StoredHash>::new());
+    for row in rows(0..range.end) {
+        frontier.append_with(row.leaf, |hash| roots.extend(Some(hash).filter(|hash| hash.level > 0)));
+    }
+    for first in range.clone().step_by(100) {
+        let batch = rows(first..range.end.min(first + 100));
+        log.append_with_roots(first, &batch, &roots).unwrap();
+        digester.add(log, first, &batch, &roots);
+    }
+}
+
+#[test]
+fn a_sealed_tile_is_not_returned_after_a_flipped_bit_in_any_file() {
+    let disk = MemDisk::new();
+    let log = open(&disk).unwrap();
+    seal(&log, &mut TileDigester::default(), 0..256);
+    let mut dice = Dice::new(5);
+    for name in ["entries", "hash-0", "side", "side-index"] {
+        let len = disk.bytes(name).unwrap().len() as u64;
+        for _ in 0..100 {
+            let (offset, mask) = (dice.roll(len) as usize, 1 << dice.roll(8));
+            assert!(disk.flip(name, offset, mask));
+            assert!(log.sealed_tile(0..256).is_none(), "{name} at {offset}");
+            disk.flip(name, offset, mask);
+        }
+    }
+    // The root does not come from the files, so a caller can compare the stored one with it.
+    assert!(disk.flip("hash-1", 0, 1));
+    assert_eq!(log.sealed_tile(0..256), Some(SealedTile { root: root(256), rows: rows(0..256) }));
+}
+
+#[test]
+fn a_digest_stands_only_for_a_whole_tile_that_is_still_as_it_was_sealed() {
+    let disk = MemDisk::new();
+    let (log, mut digester) = (open(&disk).unwrap(), TileDigester::default());
+    let sealed = |log: &LogFiles| -> Vec<u64> {
+        (0..6).filter(|tile| log.sealed_tile(tile * 256..(tile + 1) * 256).is_some()).collect()
+    };
+    seal(&log, &mut digester, 0..300);
+    // The digester does not see this row of tile 1.
+    log.append(300, &rows(300..301)).unwrap();
+    seal(&log, &mut digester, 301..1100);
+    log.sync().unwrap();
+    seal(&log, &mut digester, 1100..1300);
+    assert_eq!(sealed(&log), [0, 2, 3, 4]);
+    assert!(log.sealed_tile(0..255).is_none() && log.sealed_tile(1..257).is_none());
+
+    log.truncate(1200).unwrap();
+    assert_eq!(sealed(&log), [0, 2, 3]);
+    let other = rows(2200..2300);
+    log.append(1200, &other).unwrap();
+    assert_eq!(sealed(&log), [0, 2, 3], "tile 4 has other entries now");
+
+    log.replace_side(540, b"erased").unwrap();
+    assert_eq!(sealed(&log), [0, 3]);
+    log.rewrite(256..1300, &mut |range| log.rows(range)).unwrap();
+    assert_eq!(sealed(&log), [3]);
+    drop(log);
+    assert!(sealed(&open(&disk).unwrap()).is_empty());
 }

@@ -18,6 +18,14 @@ pub trait Archive: Send + Sync {
     /// The 256 rows of a tile, whose entries were compared with its root.
     fn tile(&self, tile: u64) -> Result<Arc<[LogRow]>, LogError>;
 
+    /// Whether a stored tile has exactly the entries and side records of these rows. It need not be compared with its root.
+    fn holds(&self, tile: u64, rows: &[LogRow]) -> Result<bool, LogError> {
+        match self.tile(tile) {
+            Err(LogError::Lost(_)) => Ok(false),
+            stored => Ok(*stored? == *rows),
+        }
+    }
+
     /// The entries of the segment that holds an entry, and the first of them. Reads no segment.
     fn segment(&self, index: u64) -> Result<(Range<u64>, [u8; ENTRY_LEN]), LogError>;
 
@@ -69,8 +77,7 @@ impl LogFiles {
 /// Compresses the rows of a full tile.
 #[must_use]
 pub fn encode_tile(rows: &[LogRow]) -> Vec<u8> {
-    let mut plain: Vec<u8> = rows.iter().flat_map(|row| row.entry).collect();
-    rows.iter().for_each(|row| put_side(&mut plain, &row.side));
+    let plain = plain_bytes(rows);
     let len = u32::try_from(plain.len()).expect("side records are bounded");
     [&[VERSION][..], &len.to_be_bytes(), &lz4_flex::block::compress(&plain)].concat()
 }
@@ -78,9 +85,7 @@ pub fn encode_tile(rows: &[LogRow]) -> Vec<u8> {
 /// The inverse of [`encode_tile`]. `None` if the bytes are malformed, or their entries have another root.
 #[must_use]
 pub fn decode_tile(bytes: &[u8], root: &Hash) -> Option<Vec<LogRow>> {
-    let (len, compressed) = bytes.strip_prefix(&[VERSION])?.split_first_chunk()?;
-    let len = Some(u32::from_be_bytes(*len) as usize).filter(|len| *len <= PLAIN_LEN_MAX)?;
-    let plain = Bytes::from(lz4_flex::block::decompress(compressed, len).ok()?);
+    let plain = Bytes::from(decompress(bytes)?);
     let (entries, mut sides) = plain.split_at_checked(TILE_WIDTH * ENTRY_LEN)?;
     let mut rows = Vec::with_capacity(TILE_WIDTH);
     for entry in entries.as_chunks::<ENTRY_LEN>().0 {
@@ -89,4 +94,23 @@ pub fn decode_tile(bytes: &[u8], root: &Hash) -> Option<Vec<LogRow>> {
         sides = rest;
     }
     (sides.is_empty() && root_of_hashes(rows.iter().map(|row| row.leaf)) == *root).then_some(rows)
+}
+
+/// Whether an encoded tile has exactly the entries and side records of these rows. Computes no hash.
+#[must_use]
+pub fn is_tile_of(bytes: &[u8], rows: &[LogRow]) -> bool {
+    decompress(bytes).is_some_and(|plain| plain == plain_bytes(rows))
+}
+
+fn plain_bytes(rows: &[LogRow]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(rows.iter().map(|row| ENTRY_LEN + 4 + row.side.len()).sum());
+    rows.iter().for_each(|row| plain.extend_from_slice(&row.entry));
+    rows.iter().for_each(|row| put_side(&mut plain, &row.side));
+    plain
+}
+
+fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (len, compressed) = bytes.strip_prefix(&[VERSION])?.split_first_chunk()?;
+    let len = Some(u32::from_be_bytes(*len) as usize).filter(|len| *len <= PLAIN_LEN_MAX)?;
+    lz4_flex::block::decompress(compressed, len).ok()
 }

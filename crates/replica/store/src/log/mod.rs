@@ -21,19 +21,22 @@ mod paths;
 mod rewrite;
 mod rows;
 mod salvage;
+mod sealed;
 mod side;
 mod verify;
 
-pub use archive::{Archive, decode_tile, encode_tile};
+pub use archive::{Archive, decode_tile, encode_tile, is_tile_of};
 pub use names::NameIndex;
 pub use rewrite::{ReadRows, TileRoots};
 pub use salvage::{DAMAGED_SIDE, Expected, salvage};
+pub use sealed::{SealedTile, TileDigester};
 pub use side::VisitSide;
 pub use verify::{VerifiedLog, VisitRow};
 
 use crate::disk::{Disk, DiskFile, is_full};
 use mark::{Mark, MarkFile};
 use rows::RowFiles;
+use sealed::TileDigests;
 
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 128;
@@ -134,6 +137,7 @@ pub struct LogFiles {
     /// Held by a rewrite and by a replacement of side records, which the rewrite would otherwise undo. Taken before `writer`.
     maintenance: Mutex<()>,
     archive: RwLock<Option<Arc<dyn Archive>>>,
+    digests: Mutex<TileDigests>,
     is_suspect: AtomicBool,
 }
 

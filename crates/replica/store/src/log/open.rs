@@ -37,6 +37,7 @@ impl LogFiles {
             writer: Mutex::new(writer),
             maintenance: Mutex::new(()),
             archive: RwLock::new(None),
+            digests: Mutex::default(),
             is_suspect: AtomicBool::new(false),
         };
         log.redo()?;

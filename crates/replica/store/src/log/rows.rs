@@ -109,6 +109,15 @@ impl RowFiles {
 
     pub(super) fn rows(&self, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
         let (entries, leaves) = self.entries_and_leaves(range.clone())?;
+        self.with_sides(range, &entries, &leaves)
+    }
+
+    /// Like [`RowFiles::rows`], without comparing entries with their leaf hashes.
+    pub(super) fn unchecked_rows(&self, range: Range<u64>) -> Result<Vec<LogRow>, LogError> {
+        self.with_sides(range.clone(), &self.entries(range.clone())?, &self.leaves(range)?)
+    }
+
+    fn with_sides(&self, range: Range<u64>, entries: &[u8], leaves: &[u8]) -> Result<Vec<LogRow>, LogError> {
         let (entries, leaves) = (entries.as_chunks::<ENTRY_LEN>().0, leaves.as_chunks::<HASH_LEN>().0);
         let mut rows = Vec::with_capacity(entries.len());
         let _ = self.visit_sides(range, &mut |_, side| {

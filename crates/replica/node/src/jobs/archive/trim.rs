@@ -1,5 +1,6 @@
 //! Drops archived entries from this member's files, once it has read them back from the archive.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use catalog::query;
@@ -38,7 +39,11 @@ pub(super) async fn step(group: &Arc<Group>, verified: &mut u64) -> Result<bool,
         let drop_entries = move || {
             state.sync()?;
             ledger.anchors.keep_below(floor, &log);
-            Ok::<_, ArchiveError>(log.rewrite(floor..log.len(), &mut |range| log.rows(range))?)
+            let mut read = |range: Range<u64>| match log.sealed_tile(range.clone()) {
+                Some(sealed) => Ok(sealed.rows),
+                None => log.rows(range),
+            };
+            Ok::<_, ArchiveError>(log.rewrite(floor..log.len(), &mut read)?)
         };
         match blocking(drop_entries).await? {
             // The damage may be in the next segment, and is then dropped with that one.
@@ -61,6 +66,14 @@ pub(super) async fn step(group: &Arc<Group>, verified: &mut u64) -> Result<bool,
 fn compare(group: &Group, view: &dyn StateRead, segment: &LedgerSegment) -> Result<(), ArchiveError> {
     let (log, erased) = (&group.ledger.log, query::forgotten(view, segment.entries(), OrderKey::default())?);
     let (_, name_index) = log.archive()?.names(segment.first)?;
+    // An erasure would miss a name that the index lacks.
+    let check_names = |rows: &[LogRow]| {
+        let mut named = rows.iter().filter_map(|row| names(&row.side).ok().flatten());
+        if name_index.as_ref().is_some_and(|known| named.any(|(bucket, key)| !known.may_hold(bucket, key))) {
+            return Err(ArchiveError::Differs(segment.name()));
+        }
+        Ok(())
+    };
     for range in tiles(segment.entries().start.max(log.floor())..segment.entries().end) {
         group.host.advance()?;
         let tile = range.start / TILE_ENTRIES;
@@ -69,15 +82,19 @@ fn compare(group: &Group, view: &dyn StateRead, segment: &LedgerSegment) -> Resu
             log.suspect();
             return Err(ArchiveError::Differs(segment.name()));
         }
+        // If both copies are exactly what this member has sealed, no entry needs to be hashed again.
+        if let Some(sealed) = log.sealed_tile(range.clone())
+            && root == sealed.root
+            && log.archive()?.holds(tile, &sealed.rows)?
+        {
+            check_names(&sealed.rows)?;
+            continue;
+        }
         let archived = match log.archive()?.tile(tile) {
             Err(LogError::Lost(_)) => continue,
             archived => archived?,
         };
-        // An erasure would miss a name that the index lacks.
-        let mut named = archived.iter().filter_map(|row| names(&row.side).ok().flatten());
-        if name_index.as_ref().is_some_and(|known| named.any(|(bucket, key)| !known.may_hold(bucket, key))) {
-            return Err(ArchiveError::Differs(segment.name()));
-        }
+        check_names(&archived[..])?;
         // A damaged row has nothing that the archive could lack.
         let own_row = |(index, archived): (u64, &LogRow)| match Files(log).rows(index..index + 1) {
             Ok(mut rows) => Ok(rows.remove(0)),

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use catalog::{notify, query};
 use ledger::Entry;
 use ledger::side::names;
-use store::log::{LogError, LogFiles, LogRow, NameIndex, decode_tile, encode_tile};
+use ledger::tree::Hash;
+use store::log::{LogError, LogFiles, LogRow, NameIndex, decode_tile, encode_tile, is_tile_of};
 use store::state::{Snapshot, State as _};
 use types::archive::{ArchivedTile, Expiry, LedgerSegment, SEGMENT_TILES_MAX, TILE_ENTRIES};
 use types::fact::FactKind;
@@ -161,14 +162,15 @@ pub(super) async fn store(
         let is_gap = old.iter().flat_map(LedgerSegment::gaps).any(|gap| gap.contains(&range.start));
         let work = move || {
             let own = range.start - base..range.end - base;
-            let read = || read_tile(&log, own.clone(), has_expired).or_else(|error| salvage(range.clone(), error));
-            let mut rows = match (!is_gap).then(read) {
-                None | Some(Err(LogError::Lost(_))) => Vec::new(),
-                Some(rows) => rows?,
+            let salvaged = |error| salvage(range.clone(), error).map(|rows| (rows, None));
+            let read = || read_tile(&log, own.clone(), has_expired).or_else(salvaged);
+            let (mut rows, sealed_root) = match (!is_gap).then(read) {
+                None | Some(Err(LogError::Lost(_))) => (Vec::new(), None),
+                Some(tile) => tile?,
             };
             forget(view.as_ref(), &erased, range.start, &mut rows)?;
             let spared = if expires { expire(view.as_ref(), &mut rows)? } else { 0 };
-            Ok::<_, ArchiveError>(Encoded { spared, ..encode(&log, own.start / TILE_ENTRIES, rows)? })
+            Ok::<_, ArchiveError>(Encoded { spared, ..encode(&log, own.start / TILE_ENTRIES, rows, sealed_root)? })
         };
         let tile = blocking(work).await??;
         progress::advance();
@@ -204,23 +206,35 @@ pub(super) async fn store(
     Ok(segment)
 }
 
-fn encode(log: &LogFiles, tile: u64, rows: Vec<LogRow>) -> Result<Encoded, LogError> {
+fn encode(log: &LogFiles, tile: u64, rows: Vec<LogRow>, sealed_root: Option<Hash>) -> Result<Encoded, LogError> {
     let root: [u8; 32] = log.hashes(1, tile..tile + 1)?.try_into().expect("one hash was read");
     if rows.is_empty() {
         return Ok(Encoded { root, ..Encoded::default() });
     }
     let bytes = encode_tile(&rows);
     // A rewritten segment is the only copy, so a defect here must not reach it.
-    if decode_tile(&bytes, &root).as_ref() != Some(&rows) {
+    let is_intact = if sealed_root == Some(root) {
+        is_tile_of(&bytes, &rows)
+    } else {
+        decode_tile(&bytes, &root).as_ref() == Some(&rows)
+    };
+    if !is_intact {
         log.suspect();
         return Err(unreadable(format!("the tile at entry {} does not match its root", tile * TILE_ENTRIES)));
     }
     Ok(Encoded { root, bytes, rows, spared: 0 })
 }
 
-/// The local files may still have details that the archive has lost to the retention.
-fn read_tile(log: &LogFiles, range: Range<u64>, has_expired: bool) -> Result<Vec<LogRow>, LogError> {
-    if has_expired { Ok(log.archive()?.tile(range.start / TILE_ENTRIES)?.to_vec()) } else { Files(log).rows(range) }
+/// Returns the verified rows of a tile, and their root if it is known from their sealing.
+fn read_tile(log: &LogFiles, range: Range<u64>, has_expired: bool) -> Result<(Vec<LogRow>, Option<Hash>), LogError> {
+    // The local files may still have details that the archive has lost to the retention.
+    if has_expired {
+        return Ok((log.archive()?.tile(range.start / TILE_ENTRIES)?.to_vec(), None));
+    }
+    match log.sealed_tile(range.clone()) {
+        Some(sealed) => Ok((sealed.rows, Some(sealed.root))),
+        None => Ok((Files(log).rows(range)?, None)),
+    }
 }
 
 /// Removes the details of writes to objects, unless their versions still exist. Returns how many those are.
