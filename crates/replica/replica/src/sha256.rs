@@ -11,10 +11,16 @@ pub(super) fn sha256(message: &[u8]) -> Hash {
 
 /// Gives what [`types::journal::body_hash`] gives.
 pub fn body_hash(salt: &[u8; 32], body: &[u8]) -> [u8; 32] {
-    // A context takes allocations, which cost more than it saves on a few blocks.
-    const LEN_MIN: usize = 2048;
-    if body.len() < LEN_MIN {
-        return types::journal::body_hash(salt, body);
+    // A context takes allocations, which cost more than a copy of a short body.
+    const COPIED_LEN_MAX: usize = 2048;
+    const PREFIX_LEN: usize = BODY_DOMAIN.len() + 32;
+    if body.len() <= COPIED_LEN_MAX {
+        let mut buffer = [0; PREFIX_LEN + COPIED_LEN_MAX];
+        let message = &mut buffer[..PREFIX_LEN + body.len()];
+        message[..BODY_DOMAIN.len()].copy_from_slice(BODY_DOMAIN);
+        message[BODY_DOMAIN.len()..PREFIX_LEN].copy_from_slice(salt);
+        message[PREFIX_LEN..].copy_from_slice(body);
+        return sha256(message);
     }
     let mut context = Context::new(&SHA256);
     [BODY_DOMAIN, salt, body].into_iter().for_each(|part| context.update(part));
@@ -27,7 +33,9 @@ mod tests {
 
     #[test]
     fn both_implementations_give_a_body_the_same_hash() {
-        let body = vec![7; 10_000];
-        assert_eq!(body_hash(&[1; 32], &body), types::journal::body_hash(&[1; 32], &body));
+        for len in [0, 1, 1200, 2048, 2049, 10_000] {
+            let body: Vec<u8> = (0..=250).cycle().take(len).collect();
+            assert_eq!(body_hash(&[1; 32], &body), types::journal::body_hash(&[1; 32], &body), "{len} bytes");
+        }
     }
 }
