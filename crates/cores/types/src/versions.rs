@@ -125,8 +125,6 @@ pub const LOGIC_WITH_FORK_ERASURE: u32 = 7;
 pub const LOGIC_WITH_WIDE_SLOTS: u32 = 7;
 /// The first cluster version whose members know `Frame::Hurry` and quiet heartbeats. An older group is always hurried.
 pub const LOGIC_WITH_HURRY: u32 = 7;
-/// The cluster version from which a single node tags its data shards.
-pub const LOGIC_WITH_SHARD_TAGS: u32 = 7;
 /// The first cluster version whose members report their fitness.
 pub const LOGIC_WITH_FITNESS: u32 = 7;
 /// The first cluster version whose members know `Call::Health`.

@@ -111,6 +111,22 @@ async fn ranges_span_data_shards_and_a_read_has_a_damaged_shard_repaired() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_single_node_tags_its_data_shards_without_an_upgrade() {
+    let folder = tempfile::tempdir().unwrap();
+    let has_attributes =
+        rustix::fs::setxattr(folder.path(), "user.test", b"1", rustix::fs::XattrFlags::empty()).is_ok();
+    let node = start(&folder, StorageConfig::default());
+    create_bucket(&node, "photos").await;
+    set_code(&node, "photos", 3, 1).await;
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    within(TIMEOUT, async || is_coded(&folder, 1)).await;
+    let is_tagged = |path: &PathBuf| rustix::fs::getxattr(path, "user.entangle.tag1", &mut [0_u8; 32]).is_ok();
+    let tagged = disks(&folder).iter().flat_map(|disk| bodies(disk)).filter(is_tagged).count();
+    assert_eq!(tagged, if has_attributes { 3 } else { 0 });
+    node.shutdown().await;
+}
+
 #[tokio::test]
 async fn data_shards_get_a_tag_only_after_their_whole_chunk_has_matched_its_digest() {
     const CODE: (u8, u8) = (2, 2);

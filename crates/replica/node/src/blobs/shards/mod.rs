@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use store::external::Shape;
 use types::ReplicaId;
-use types::versions::LOGIC_WITH_SHARD_TAGS;
 
 use super::Blobs;
 use crate::net::RequestFailed;
@@ -49,9 +48,9 @@ impl Blobs {
         }
     }
 
-    /// Only a single node reads its data shards by their tags.
+    /// Only a single node reads its data shards by their tags. It runs the newest cluster version, whatever its epoch records.
     fn tags_shards(&self) -> bool {
-        self.is_single_node() && self.membership().logic >= LOGIC_WITH_SHARD_TAGS
+        self.is_single_node()
     }
 
     fn is_up(&self, member: ReplicaId) -> bool {
