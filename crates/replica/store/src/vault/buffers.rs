@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::direct::ALIGN_LEN;
+
 /// Shorter buffers are left to the allocator.
 const POOLED_LEN_MIN: usize = 512 * 1024;
 /// Capacities are multiples of this, so that a buffer serves files of nearly the same length.
@@ -45,6 +47,18 @@ impl Buffers {
         let reused = position.and_then(|position| pool.unused.remove(position));
         drop(pool);
         reused.unwrap_or_else(|| Vec::with_capacity(capacity))
+    }
+
+    /// A buffer with capacity for `len` more bytes. It begins with padding, so that the bytes from `offset` on can be written
+    /// to a disk without a copy.
+    #[must_use]
+    pub fn take_aligned(&self, len: usize, offset: usize) -> Vec<u8> {
+        if len < POOLED_LEN_MIN {
+            return Vec::with_capacity(len);
+        }
+        let mut buffer = self.take(len + ALIGN_LEN);
+        buffer.resize(buffer.as_ptr().addr().wrapping_add(offset).wrapping_neg() % ALIGN_LEN, 0);
+        buffer
     }
 
     /// Shares a filled buffer. It returns to the pool when the last slice of it is dropped.
@@ -119,6 +133,15 @@ mod tests {
         assert_eq!(unused_len(&buffers), LEN + CAPACITY_STEP);
         assert!(buffers.take(LEN + 2).is_empty());
         assert_eq!(unused_len(&buffers), 0);
+    }
+
+    #[test]
+    fn padding_aligns_the_bytes_at_an_offset() {
+        for offset in [0, 1, 91, ALIGN_LEN + 5] {
+            let buffer = Buffers::default().take_aligned(LEN, offset);
+            assert!((buffer.as_ptr().addr() + buffer.len() + offset).is_multiple_of(ALIGN_LEN));
+            assert!(buffer.capacity() >= buffer.len() + LEN);
+        }
     }
 
     #[test]

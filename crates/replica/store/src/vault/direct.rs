@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 
 /// Direct IO needs addresses, offsets and lengths that are multiples of the device's block size.
-const ALIGN_LEN: usize = 4096;
+pub(super) const ALIGN_LEN: usize = 4096;
 /// Shorter files go through the cache.
 const DIRECT_LEN_MIN: usize = 512 * 1024;
 /// Bytes at an unaligned address are copied to an aligned buffer of this length.

@@ -16,7 +16,7 @@ pub fn encode_shards(chunk: &Bytes, code: (u8, u8), buffers: &Buffers) -> Result
     let (data, parity, len) = (usize::from(code.0), usize::from(code.1), shard_len(chunk.len(), code.0));
     let mut encoder = ReedSolomonEncoder::new(data, parity, len.min(STRIP_LEN))?;
     let mut shards: Vec<Bytes> = (0..data).map(|number| padded_slice(chunk, number * len, len, buffers)).collect();
-    let mut outputs: Vec<Vec<u8>> = (0..parity).map(|_| buffers.take(len)).collect();
+    let mut outputs: Vec<Vec<u8>> = (0..parity).map(|_| buffers.take_aligned(len, 0)).collect();
     for start in (0..len).step_by(STRIP_LEN) {
         let end = len.min(start + STRIP_LEN);
         encoder.reset(data, parity, end - start)?;
@@ -28,7 +28,7 @@ pub fn encode_shards(chunk: &Bytes, code: (u8, u8), buffers: &Buffers) -> Result
             output.extend_from_slice(strip);
         }
     }
-    shards.extend(outputs.into_iter().map(|output| buffers.freeze(output)));
+    shards.extend(outputs.into_iter().map(|output| without_padding(output, len, buffers)));
     Ok(shards)
 }
 
@@ -36,10 +36,17 @@ fn padded_slice(chunk: &Bytes, start: usize, len: usize, buffers: &Buffers) -> B
     if start + len <= chunk.len() {
         return chunk.slice(start..start + len);
     }
-    let mut padded = buffers.take(len);
+    let mut padded = buffers.take_aligned(len, 0);
+    let end = padded.len() + len;
     padded.extend_from_slice(&chunk[start.min(chunk.len())..]);
-    padded.resize(len, 0);
-    buffers.freeze(padded)
+    padded.resize(end, 0);
+    without_padding(padded, len, buffers)
+}
+
+/// The shard of `len` bytes at the end of an aligned buffer.
+fn without_padding(buffer: Vec<u8>, len: usize, buffers: &Buffers) -> Bytes {
+    let start = buffer.len() - len;
+    buffers.freeze(buffer).slice(start..)
 }
 
 #[cfg(test)]

@@ -237,7 +237,8 @@ impl Vault {
 
     /// The bytes of a shard, compared with the checksum that is stored with them.
     pub async fn get_shard(&self, name: PieceName) -> Result<Bytes, VaultError> {
-        read::contents(&self.volumes, Name::Shard(name), ReadOptions::default()).await
+        let options = ReadOptions { buffers: Some(self.volumes.buffers.clone()), ..ReadOptions::default() };
+        read::contents(&self.volumes, Name::Shard(name), options).await
     }
 
     /// Removes a body. What is not there any more is no error; a crash may undo a removal, never more.
