@@ -23,7 +23,7 @@ pub mod notify;
 pub mod object;
 pub mod order;
 pub mod outcome;
-mod shared_bytes;
+pub mod shared_bytes;
 pub mod sign;
 pub mod slot;
 pub mod state;

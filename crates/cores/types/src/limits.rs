@@ -250,8 +250,13 @@ pub const MESH_REQUEST_LEN_MAX: usize = 64 * 1024;
 pub const MESH_PUSH_LEN_MAX: usize = CHUNK_LEN + MESH_REQUEST_LEN_MAX;
 /// Bytes of one frame of an answer; an answer has as many as it wants.
 pub const MESH_ANSWER_FRAME_LEN_MAX: usize = 256 * 1024;
-/// Requests that one replica has open at another; one more waits.
+/// Requests that one replica has open at another, apart from transfers of bodies; one more waits.
 pub const MESH_REQUESTS_MAX: u32 = 16;
+/// Bytes of bodies that one replica is pushing to another, and likewise bytes that it is fetching; one more transfer waits.
+/// A path of 1 Gbit/s holds this much at a round trip of half a second.
+pub const MESH_TRANSFERS_LEN_MAX: usize = 16 * MESH_PUSH_LEN_MAX;
+/// Transfers in each of those two directions, however short they are.
+pub const MESH_TRANSFERS_MAX: u32 = 256;
 /// Brief requests that it has open there besides: writes that the other is to coordinate. One more is not sent.
 pub const MESH_BRIEF_REQUESTS_MAX: u32 = 256;
 /// Bytes of one stream that were sent and not yet read at the other end.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use minicbor::Decoder;
 use minicbor::decode::Error;
 
-pub(crate) use crate::object::cbor_bytes::encode;
+pub use crate::object::cbor_bytes::encode;
 
 thread_local! {
     /// Empty outside [`slicing`].
@@ -17,14 +17,15 @@ thread_local! {
 }
 
 /// While `run` runs, [`decode`] returns slices of `input` for byte strings that lie in it.
-pub(crate) fn slicing<T>(input: &Bytes, run: impl FnOnce() -> T) -> T {
+pub fn slicing<T>(input: &Bytes, run: impl FnOnce() -> T) -> T {
     INPUT.set(input.clone());
     let result = run();
     INPUT.set(Bytes::new());
     result
 }
 
-pub(crate) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, Error> {
+/// Reads a byte string.
+pub fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, Error> {
     let bytes = decoder.bytes()?;
     Ok(INPUT.with_borrow(|input| {
         let (outer, inner) = (input.as_ptr_range(), bytes.as_ptr_range());

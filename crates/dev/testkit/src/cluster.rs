@@ -74,7 +74,7 @@ impl Link for TestLink {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             self.way.carry(request.len()).await;
-            let answer = self.target.request(self.from, &request).await.map_err(RequestFailed)?;
+            let answer = self.target.request(self.from, request).await.map_err(RequestFailed)?;
             self.way.carry(answer.len()).await;
             tokio::time::sleep(self.delay).await;
             if answer.len() > len_max { Err(RequestFailed("too long".to_owned())) } else { Ok(answer) }

@@ -227,7 +227,7 @@ fn propose(command: &[u8]) -> Vec<u8> {
 async fn a_peer_has_nothing_proposed_that_would_stop_the_group() {
     let group = group(Duration::from_millis(1)).await;
     let answer = async |command: &[u8]| {
-        let answer = group.node(3).peers().request(ReplicaId(1), &propose(command)).await.unwrap();
+        let answer = group.node(3).peers().request(ReplicaId(1), propose(command).into()).await.unwrap();
         assert_eq!(answer[..2], [2, 0x82]);
         answer[2]
     };
@@ -256,7 +256,7 @@ async fn a_peer_has_nothing_proposed_that_would_stop_the_group() {
         DeleteItem { key: "cat".to_owned(), version: None, condition: Default::default(), ..DeleteItem::default() };
     let delete = DeleteObjects { bucket: "photos".to_owned(), items: vec![item] };
     assert_eq!(answer(&command(Op::DeleteObjects(delete))).await, DONE);
-    let short = group.node(3).peers().request(ReplicaId(1), &propose(b"x")[..5]).await;
+    let short = group.node(3).peers().request(ReplicaId(1), propose(b"x")[..5].to_vec().into()).await;
     assert!(short.is_err());
     put(group.node(1), "photos", "cat", b"alive").await;
     assert_eq!(read(group.node(3), "cat").await, Some(b"alive".to_vec()));
@@ -305,7 +305,8 @@ async fn what_is_new_waits_until_the_group_was_upgraded() {
     assert!(refused.to_string().contains("entangle cluster upgrade"), "{refused}");
     let (principal, op, judged) = ("peer".to_owned(), tag("peer's"), Vec::new());
     let command = Command { salt: [7; 32], principal, request: None, op, judged, logic: 0, forwarded: None };
-    let answer = group.node(3).peers().request(ReplicaId(1), &propose(&command.to_bytes().unwrap())).await.unwrap();
+    let answer =
+        group.node(3).peers().request(ReplicaId(1), propose(&command.to_bytes().unwrap()).into()).await.unwrap();
     assert_eq!(answer[..3], [2, 0x82, 1], "declined for a peer, too");
     group.node(1).change(Change::Upgrade).await.unwrap();
     within(PATIENCE, async || (group.node(2).membership().logic == catalog::LOGIC_VERSION).then_some(())).await;

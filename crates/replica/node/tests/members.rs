@@ -252,7 +252,7 @@ async fn a_member_that_has_just_died_is_not_taken_for_an_old_build() {
     let third = group.nodes[2].take().unwrap();
     let peers = third.peers().clone();
     // The request for the cluster version (`docs/formats/peer.md`).
-    let responds = async || peers.request(ReplicaId(1), &[2, 0x82, 6, 0x80]).await.is_ok();
+    let responds = async || peers.request(ReplicaId(1), vec![2, 0x82, 6, 0x80].into()).await.is_ok();
     assert!(responds().await);
     third.shutdown().await;
     drop(third);

@@ -192,6 +192,9 @@ pub(super) trait Source {
     /// waits: nothing is lost then.
     async fn read(&mut self, buffer: &mut [u8]) -> Result<usize, Self::Error>;
 
+    /// The same, but appends up to `len` bytes to a buffer that has the capacity for them.
+    async fn append(&mut self, buffer: &mut Vec<u8>, len: usize) -> Result<usize, Self::Error>;
+
     /// Turns the payload of a frame as it arrived into its plain form.
     fn open(&self, header: Header, payload: BytesMut) -> Result<Bytes, FrameError>;
 }
@@ -248,6 +251,29 @@ impl<S: Source> Reader<S> {
         }
         let payload = self.begun.take().map(|(_, payload, _)| payload).unwrap_or_default();
         Ok(Some((header.kind, self.source.open(header, payload)?)))
+    }
+
+    /// Appends up to `len` further bytes of the frame whose header was read, which must not be sealed. Once a part of a frame
+    /// was read this way, the rest must be too.
+    pub(super) async fn append(&mut self, buffer: &mut Vec<u8>, len: usize) -> Result<(), S::Error> {
+        let Some((header, payload, filled)) = &mut self.begun else { return Ok(()) };
+        // This fails if the link requires a seal.
+        self.source.open(*header, BytesMut::new())?;
+        // A call of `next` that was dropped may have read the beginning.
+        let beginning = core::mem::take(payload);
+        buffer.extend_from_slice(&beginning[..beginning.len().min(*filled)]);
+        let end = header.len.min(*filled + len);
+        buffer.reserve(end - *filled);
+        while *filled < end {
+            match self.source.append(buffer, end - *filled).await? {
+                0 => return Err(FrameError::Torn.into()),
+                len => *filled += len,
+            }
+        }
+        if end == header.len {
+            self.begun = None;
+        }
+        Ok(())
     }
 
     /// As [`Reader::next`], where the stream must not end.

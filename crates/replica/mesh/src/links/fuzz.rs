@@ -32,6 +32,13 @@ impl Source for Memory<'_> {
         Ok(len)
     }
 
+    async fn append(&mut self, buffer: &mut Vec<u8>, len: usize) -> Result<usize, FrameError> {
+        let (now, rest) = self.0.split_at(len.min(self.0.len()).min(7));
+        buffer.extend_from_slice(now);
+        self.0 = rest;
+        Ok(now.len())
+    }
+
     fn open(&self, header: Header, payload: BytesMut) -> Result<Bytes, FrameError> {
         let seal = Seal::new(false);
         seal.receive_with(0, &[0; 32]);

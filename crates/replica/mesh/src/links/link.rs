@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::Semaphore;
 use types::ReplicaId;
 use types::limits::{
     MESH_JOURNAL_FRAME_LEN_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_PUSH_LEN_MAX, MESH_REQUEST_LEN_MAX,
@@ -17,7 +17,9 @@ use super::identity::key_exchange_name;
 use super::link_state::{LinkState, Queued, SendError};
 use super::probe::Observation;
 use super::request::{RequestError, Response};
-use super::stream::{Outgoing, StreamError};
+use super::stream::StreamError;
+use super::transfers::Allocator;
+use super::version::TRANSFERS_VERSION;
 use crate::routing::Transport;
 
 /// Seconds of a day.
@@ -26,8 +28,6 @@ const DAY_S: i64 = 24 * 60 * 60;
 pub(super) const URGENT_PRIORITY: i32 = 2;
 /// See [`URGENT_PRIORITY`].
 pub(super) const JOURNAL_PRIORITY: i32 = 1;
-/// See [`URGENT_PRIORITY`].
-pub(super) const BULK_PRIORITY: i32 = 0;
 
 /// A link to a peer, while it is up. Clones are the same link.
 #[derive(Clone)]
@@ -110,17 +110,29 @@ impl Link {
     /// # Errors
     /// When the link is down or goes down, or the request is longer than [`types::limits::MESH_PUSH_LEN_MAX`].
     pub async fn request(&self, bytes: Bytes) -> Result<Response, RequestError> {
-        check_len(bytes.len(), MESH_PUSH_LEN_MAX)?;
-        let connection = self.inner.connection()?;
-        let waited = async {
-            let slot = self.inner.requests.clone().acquire_owned().await.map_err(|_| StreamError::GivenUp)?;
-            self.ask(connection.open_bi().await?, bytes, slot).await
+        self.ask(vec![bytes], (&self.inner.requests, 1)).await
+    }
+
+    /// Pushes or fetches a body: sends these parts as one request, whose answer has about `response_len` bytes at most. Waits
+    /// while [`types::limits::MESH_TRANSFERS_LEN_MAX`] bytes are on their way in the same direction. The caller must read the
+    /// answer as it arrives.
+    ///
+    /// # Errors
+    /// As [`Link::request`].
+    pub async fn transfer(&self, parts: Vec<Bytes>, response_len: usize) -> Result<Response, RequestError> {
+        let inner = &self.inner;
+        // An older peer relies on the limit of requests to bound its memory.
+        let cost = if inner.version < TRANSFERS_VERSION {
+            (&inner.requests, 1)
+        } else {
+            inner.transfers.cost(parts.iter().map(Bytes::len).sum(), response_len)
         };
-        tokio::select! {
-            biased;
-            _ = connection.closed() => Err(SendError::Down.into()),
-            asked = waited => Ok(asked.map_err(|_| SendError::Down)?),
-        }
+        self.ask(parts, cost).await
+    }
+
+    /// Receives the peer's long requests into buffers of this allocator. Only the first call has an effect.
+    pub fn set_allocator(&self, allocator: Arc<dyn Allocator>) {
+        self.inner.transfers.allocator.get_or_init(|| allocator);
     }
 
     /// Asks for something without waiting behind other requests, and takes the whole answer, of up to `len_max` bytes. `None`:
@@ -137,20 +149,23 @@ impl Link {
             Ok(stream) = connection.open_bi() => stream,
             () = std::future::ready(()) => return Ok(None),
         };
-        let response = self.ask(stream, bytes, slot).await.map_err(|_| SendError::Down)?;
-        response.collect(len_max).await.map(Some)
+        let response = Response::request(self.inner.clone(), stream, vec![bytes], slot).await;
+        response.map_err(|_| SendError::Down)?.collect(len_max).await.map(Some)
     }
 
-    async fn ask(
-        &self,
-        (send, receive): (quinn::SendStream, quinn::RecvStream),
-        bytes: Bytes,
-        slot: OwnedSemaphorePermit,
-    ) -> Result<Response, StreamError> {
-        let mut send = Outgoing::of_link(send, BULK_PRIORITY, &self.inner.keys);
-        send.write(Kind::Request, bytes).await?;
-        send.finish()?;
-        Ok(Response::new(self.inner.clone(), receive, slot))
+    async fn ask(&self, parts: Vec<Bytes>, (limit, cost): (&Arc<Semaphore>, u32)) -> Result<Response, RequestError> {
+        check_len(parts.iter().map(Bytes::len).sum(), MESH_PUSH_LEN_MAX)?;
+        let connection = self.inner.connection()?;
+        let waited = async {
+            let slot = limit.clone().acquire_many_owned(cost).await.map_err(|_| StreamError::GivenUp)?;
+            let stream = connection.open_bi().await?;
+            Response::request(self.inner.clone(), stream, parts, slot).await
+        };
+        tokio::select! {
+            biased;
+            _ = connection.closed() => Err(SendError::Down.into()),
+            asked = waited => Ok(asked.map_err(|_| SendError::Down)?),
+        }
     }
 
     /// How the link does.
@@ -169,6 +184,7 @@ impl Link {
             name: inner.name.clone(),
             up_for: now,
             round_trip: record.round_trip(),
+            queueing: stats.path.rtt.saturating_sub(record.shortest()),
             probe_loss: record.loss(),
             packets_sent: stats.path.sent_packets,
             packets_lost: stats.path.lost_packets,

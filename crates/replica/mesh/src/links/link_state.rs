@@ -22,6 +22,8 @@ use super::keying::Session;
 use super::probe::Record;
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
 use super::relay;
+use super::send_order::SendOrder;
+use super::transfers::Transfers;
 use super::urgent::UrgentQueue;
 use crate::routing::Transport;
 
@@ -85,6 +87,8 @@ pub(super) struct LinkState {
     pub(super) journal_capacity: Arc<Semaphore>,
     pub(super) requests: Arc<Semaphore>,
     pub(super) brief_requests: Arc<Semaphore>,
+    pub(super) transfers: Transfers,
+    pub(super) send_order: SendOrder,
     pub(super) keys: Session,
     pub(super) record: Mutex<Record>,
     pub(super) certificate_expires_s: AtomicU64,
@@ -127,6 +131,8 @@ impl LinkState {
             journal_capacity: Arc::new(Semaphore::new(MESH_JOURNAL_QUEUE_LEN_MAX)),
             requests: Arc::new(Semaphore::new(MESH_REQUESTS_MAX as usize)),
             brief_requests: Arc::new(Semaphore::new(MESH_BRIEF_REQUESTS_MAX as usize)),
+            transfers: Transfers::new(),
+            send_order: SendOrder::default(),
             keys,
             record: Mutex::new(Record::new(config.probe_interval, config.idle_timeout, Duration::ZERO)),
             certificate_expires_s: AtomicU64::new(member.expires_s),

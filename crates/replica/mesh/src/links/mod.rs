@@ -9,9 +9,9 @@
 //! | journal | frames up to 17 MiB, one stream per direction | as sent | the sender waits |
 //! | request | a question, and an answer of any length, on a stream of its own | within the answer | both sides wait |
 //!
-//! Urgent goes before journal, journal before answers. What was queued when a link goes down is lost: whoever needs it
-//! sends it again when the next link is up (urgent messages are repeated by their protocol, journals are resumed from a
-//! position).
+//! Urgent goes before journal, journal before short requests and answers, and those before long ones. What was queued
+//! when a link goes down is lost: whoever needs it sends it again when the next link is up (urgent messages are repeated by
+//! their protocol, journals are resumed from a position).
 //!
 //! When the direct path to a peer fails, the packets of its link take a relay ([`crate::routing`]). The link stays up, and its
 //! user sees only a longer round trip. Where UDP does not pass, the same packets travel through a TCP connection.
@@ -53,9 +53,11 @@ mod request;
 mod reroute;
 mod router;
 mod run;
+mod send_order;
 mod shared;
 mod socket;
 mod stream;
+mod transfers;
 mod transport;
 mod tunnel;
 mod udp_check;
@@ -78,6 +80,7 @@ pub use peers::PeerStatus;
 pub use refusal::{Refusal, RefusalKind};
 pub use relay::RelayCounters;
 pub use request::{RequestError, Responder, Response};
+pub use transfers::Allocator;
 pub use transport::MEMBER_STREAM_WINDOW_LEN;
 pub use tunnel::TcpStatus;
 pub use version::Versions;

@@ -3,14 +3,18 @@
 use core::fmt;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use types::limits::MESH_ANSWER_FRAME_LEN_MAX;
 
-use super::frame::{Kind, Reader};
+use super::frame::{Header, Kind, Reader};
 use super::link_state::{LinkState, SendError};
 use super::refusal::truncate_reason;
+use super::send_order::{SendOrder, Turn};
 use super::stream::{Incoming, Outgoing, StreamError, link_frames};
+
+/// The priority of short requests and answers. Long ones have lower ones.
+const SHORT_PRIORITY: i32 = 0;
 
 /// Why a request got no answer, or not all of it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -37,12 +41,23 @@ pub struct Response {
     link: Arc<LinkState>,
     stream: Reader<Incoming>,
     ended: bool,
+    _request: Sending,
     _slot: OwnedSemaphorePermit,
 }
 
 impl Response {
-    pub(super) fn new(link: Arc<LinkState>, stream: quinn::RecvStream, slot: OwnedSemaphorePermit) -> Self {
-        Self { stream: link_frames(stream, &link.keys), link, ended: false, _slot: slot }
+    /// Sends a request, whose length the caller has checked.
+    pub(super) async fn request(
+        link: Arc<LinkState>,
+        (send, receive): (quinn::SendStream, quinn::RecvStream),
+        parts: Vec<Bytes>,
+        slot: OwnedSemaphorePermit,
+    ) -> Result<Self, StreamError> {
+        let mut request = Sending::new(send, &link);
+        request.take_turn(parts.iter().map(Bytes::len).sum());
+        request.stream.write_parts(Kind::Request, parts).await?;
+        request.finish()?;
+        Ok(Self { stream: link_frames(receive, &link.keys), link, ended: false, _request: request, _slot: slot })
     }
 
     /// The next piece, of up to [`types::limits::MESH_ANSWER_FRAME_LEN_MAX`] bytes; `None` at the end. An answer is
@@ -63,11 +78,7 @@ impl Response {
                 self.ended = true;
                 Ok(None)
             }
-            Err(StreamError::Frame(garbage)) => {
-                self.link.refuse_garbage(&garbage);
-                Err(RequestError::BrokenOff)
-            }
-            Err(StreamError::GivenUp | StreamError::Connection(_)) => Err(RequestError::BrokenOff),
+            Err(error) => Err(self.interrupted(&error)),
         }
     }
 
@@ -75,15 +86,34 @@ impl Response {
     ///
     /// # Errors
     /// As [`Response::next`], and when it is longer.
-    pub async fn collect(mut self, len_max: usize) -> Result<Bytes, RequestError> {
-        let mut all = BytesMut::new();
-        while let Some(piece) = self.next().await? {
-            if all.len() + piece.len() > len_max {
-                return Err(RequestError::TooLong { max: len_max });
+    pub async fn collect(self, len_max: usize) -> Result<Bytes, RequestError> {
+        Ok(self.collect_into(Vec::new(), len_max).await?.into())
+    }
+
+    /// The same, read straight into an empty buffer.
+    ///
+    /// # Errors
+    /// As [`Response::collect`].
+    pub async fn collect_into(mut self, mut all: Vec<u8>, len_max: usize) -> Result<Vec<u8>, RequestError> {
+        let check = |len: usize| if len > len_max { Err(RequestError::TooLong { max: len_max }) } else { Ok(()) };
+        while !self.ended {
+            let header = self.stream.header().await.map_err(|error| self.interrupted(&error))?;
+            if let Some(Header { kind: Kind::Answer, len, is_sealed: false }) = header {
+                check(all.len() + len)?;
+                self.stream.append(&mut all, len).await.map_err(|error| self.interrupted(&error))?;
+            } else if let Some(piece) = self.next().await? {
+                check(all.len() + piece.len())?;
+                all.extend_from_slice(&piece);
             }
-            all.extend_from_slice(&piece);
         }
-        Ok(all.freeze())
+        Ok(all)
+    }
+
+    fn interrupted(&self, error: &StreamError) -> RequestError {
+        if let StreamError::Frame(garbage) = error {
+            self.link.refuse_garbage(garbage);
+        }
+        RequestError::BrokenOff
     }
 }
 
@@ -95,13 +125,14 @@ impl fmt::Debug for Response {
 
 /// Takes the answer to a peer's request. Dropped before [`Responder::finish`], it breaks the answer off, and the peer knows.
 pub struct Responder {
-    stream: Outgoing,
-    ended: bool,
+    answer: Sending,
+    /// The request's share of the bytes that the peer may have unanswered.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Responder {
-    pub(super) fn new(stream: Outgoing) -> Self {
-        Self { stream, ended: false }
+    pub(super) fn new(link: &LinkState, stream: quinn::SendStream, permit: Option<OwnedSemaphorePermit>) -> Self {
+        Self { answer: Sending::new(stream, link), _permit: permit }
     }
 
     /// Sends a piece of the answer, of any length; waits while the peer does not read.
@@ -109,14 +140,15 @@ impl Responder {
     /// # Errors
     /// When the link is down or the peer has lost interest.
     pub async fn send(&mut self, mut bytes: Bytes) -> Result<(), SendError> {
+        self.answer.take_turn(bytes.len());
         while !bytes.is_empty() {
             let piece = bytes.split_to(bytes.len().min(MESH_ANSWER_FRAME_LEN_MAX));
-            self.stream.write(Kind::Answer, piece).await.map_err(|_| SendError::Down)?;
+            self.answer.stream.write(Kind::Answer, piece).await.map_err(|_| SendError::Down)?;
         }
         Ok(())
     }
 
-    /// Says that the answer is complete.
+    /// Says that the answer is complete. After a long one, waits until it has arrived or the peer has lost interest.
     ///
     /// # Errors
     /// As [`Responder::send`].
@@ -134,22 +166,53 @@ impl Responder {
     }
 
     async fn end(mut self, kind: Kind, payload: Bytes) -> Result<(), SendError> {
-        self.stream.write(kind, payload).await.map_err(|_| SendError::Down)?;
-        self.ended = true;
-        self.stream.finish().map_err(|_| SendError::Down)
-    }
-}
-
-impl Drop for Responder {
-    fn drop(&mut self) {
-        if !self.ended {
-            self.stream.abandon();
+        self.answer.stream.write(kind, payload).await.map_err(|_| SendError::Down)?;
+        self.answer.finish().map_err(|_| SendError::Down)?;
+        if self.answer.turn.is_some() {
+            self.answer.stream.settled().await;
         }
+        Ok(())
     }
 }
 
 impl fmt::Debug for Responder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Responder(..)")
+    }
+}
+
+/// The sending half of a request's stream. Dropping it cancels a message that is unfinished, and what is left of a long one.
+/// The library would send the rest even to a peer that has stopped the stream.
+struct Sending {
+    stream: Outgoing,
+    order: SendOrder,
+    turn: Option<Turn>,
+    is_finished: bool,
+}
+
+impl Sending {
+    fn new(stream: quinn::SendStream, link: &LinkState) -> Self {
+        let stream = Outgoing::of_link(stream, SHORT_PRIORITY, &link.keys);
+        Self { stream, order: link.send_order.clone(), turn: None, is_finished: false }
+    }
+
+    /// Call it before `len` bytes are written. The first long piece fixes the stream's priority.
+    fn take_turn(&mut self, len: usize) {
+        if self.turn.is_none() {
+            self.turn = self.order.enter(len).inspect(|turn| self.stream.set_priority(turn.priority));
+        }
+    }
+
+    fn finish(&mut self) -> Result<(), StreamError> {
+        self.is_finished = true;
+        self.stream.finish()
+    }
+}
+
+impl Drop for Sending {
+    fn drop(&mut self) {
+        if !self.is_finished || self.turn.is_some() {
+            self.stream.abandon();
+        }
     }
 }

@@ -15,7 +15,7 @@ use super::event::{Event, Received};
 use super::frame::{FrameError, Kind};
 use super::identity;
 use super::keying::Message;
-use super::link::{BULK_PRIORITY, JOURNAL_PRIORITY, Link, URGENT_PRIORITY};
+use super::link::{JOURNAL_PRIORITY, Link, URGENT_PRIORITY};
 use super::link_state::{DownReason, LinkState, Queued};
 use super::probe::{Datagram, ticks};
 use super::refusal::{Refusal, RefusalKind};
@@ -46,6 +46,7 @@ impl Beginning {
         if inner.transport == Transport::Tcp {
             tracing::warn!(peer = %inner.peer, "UDP to a peer does not pass; the link uses TCP");
         }
+        super::transport::raise_limits(&connection);
         let mut tasks = JoinSet::new();
         if let Some((mut stream, answer)) = welcome {
             tasks.spawn(async move {
@@ -325,8 +326,10 @@ impl Receiver {
 
     /// A stream in both directions: a request, of the user or for a certificate.
     async fn answer(self, send: quinn::SendStream, receive: quinn::RecvStream) -> Result<(), StreamError> {
-        let (kind, bytes) = link_frames(receive, &self.inner.keys).expect(&[Kind::Request, Kind::Renew]).await?;
-        if kind == Kind::Renew {
+        let mut frames = link_frames(receive, &self.inner.keys);
+        let header = frames.header().await?.ok_or(FrameError::Torn)?;
+        if header.kind != Kind::Request {
+            frames.expect(&[Kind::Renew]).await?;
             let mut stream = Outgoing::new(send);
             let renewed = renew::issue_for_peer(&self.shared.credentials, &self.inner);
             return match renewed {
@@ -334,8 +337,14 @@ impl Receiver {
                 Err(reason) => stream.write(Kind::AnswerFailed, reason).await,
             };
         }
+        let received = self.inner.transfers.receive(frames, header).await?;
         self.told.cancelled().await;
-        let responder = Responder::new(Outgoing::of_link(send, BULK_PRIORITY, &self.inner.keys));
+        let Some((bytes, permit)) = received else {
+            let refused =
+                Responder::new(&self.inner, send, None).fail("too many earlier transfers are unfinished").await;
+            return refused.map_err(|_| StreamError::GivenUp);
+        };
+        let responder = Responder::new(&self.inner, send, permit);
         self.shared.emit(Event::Request { peer: self.inner.peer, bytes, responder }).await;
         Ok(())
     }

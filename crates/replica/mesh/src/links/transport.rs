@@ -13,7 +13,7 @@ use quinn::{
 use rustls_pki_types::CertificateDer;
 use types::limits::{
     MESH_BRIEF_REQUESTS_MAX, MESH_INCOMING_LEN_MAX, MESH_INCOMING_MAX, MESH_INCOMING_TOTAL_LEN_MAX, MESH_REQUESTS_MAX,
-    MESH_STREAM_WINDOW_LEN,
+    MESH_STREAM_WINDOW_LEN, MESH_TRANSFERS_LEN_MAX, MESH_TRANSFERS_MAX,
 };
 
 /// Streams in one direction that a peer may open: urgent, journal and control.
@@ -22,6 +22,8 @@ const UNI_STREAMS_MAX: u32 = 3;
 const EXTRA_STREAMS_MAX: u32 = 2;
 /// The library gives closed streams back only when they are an eighth of all.
 const SPARE_STREAMS: u32 = MESH_BRIEF_REQUESTS_MAX / 4;
+/// Streams that may be left unread, and one more for brief requests, which are read as they come.
+const UNREAD_STREAMS_MAX: u32 = MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX + UNI_STREAMS_MAX + 1;
 /// Bytes of probes that wait to be sent or read: a few hundred of them.
 const DATAGRAM_BUFFER_LEN: usize = 16 * 1024;
 /// Bytes that the UDP socket holds while the process is not scheduled. What does not fit is lost, which the sender takes for
@@ -57,10 +59,9 @@ const GATEWAY_STREAM_WINDOW_LEN: u32 = 512 * 1024;
 
 /// Windows and time-outs of every connection.
 ///
-/// The connection's window holds those of all streams that may be left unread, so that these hold up no other; and one more for
-/// brief requests, which are read as they come. That is the most that one peer can make us keep.
+/// The connection's window holds those of all streams that may be left unread, so that these hold up no other. That is the most
+/// that a stranger can make us keep. A link gets more from [`raise_limits`].
 pub(super) fn transport(idle_timeout: Duration, stream_window_len: u32) -> TransportConfig {
-    let streams = MESH_REQUESTS_MAX + EXTRA_STREAMS_MAX + UNI_STREAMS_MAX + 1;
     let idle_timeout = IdleTimeout::try_from(idle_timeout).unwrap_or(IdleTimeout::from(VarInt::from_u32(3000)));
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW_LEN);
@@ -82,11 +83,25 @@ pub(super) fn transport(idle_timeout: Duration, stream_window_len: u32) -> Trans
         ))
         .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS_MAX))
         .stream_receive_window(VarInt::from_u32(stream_window_len))
-        .receive_window(VarInt::from_u32(stream_window_len * streams))
-        .send_window(u64::from(MESH_STREAM_WINDOW_LEN) * u64::from(2 * streams))
+        .receive_window(VarInt::from_u32(stream_window_len * UNREAD_STREAMS_MAX))
+        .send_window(u64::from(MESH_STREAM_WINDOW_LEN) * u64::from(2 * UNREAD_STREAMS_MAX))
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_LEN))
         .datagram_send_buffer_size(DATAGRAM_BUFFER_LEN);
     transport
+}
+
+/// Adds the streams and the window for transfers, once the peer is known to be a member.
+///
+/// Priorities do not apply to the connection's window or to the send buffer, so neither may ever fill: a vote would then wait
+/// behind bodies. The buffer only refers to messages that are limited already.
+pub(super) fn raise_limits(connection: &quinn::Connection) {
+    // The library announces freed streams and bytes only when they are an eighth of the limit.
+    let with_spare = |needed: u64| VarInt::from_u64(needed + needed / 6).unwrap_or(VarInt::MAX);
+    let streams = MESH_REQUESTS_MAX + MESH_BRIEF_REQUESTS_MAX + 2 * MESH_TRANSFERS_MAX + EXTRA_STREAMS_MAX;
+    let window_len = u64::from(MEMBER_STREAM_WINDOW_LEN * UNREAD_STREAMS_MAX) + 2 * MESH_TRANSFERS_LEN_MAX as u64;
+    connection.set_max_concurrent_bi_streams(with_spare(streams.into()));
+    connection.set_receive_window(with_spare(window_len));
+    connection.set_send_window(u64::MAX);
 }
 
 /// For a connection through a TCP tunnel. A burst waits in TCP's buffers, where heartbeats cannot overtake it, so the window

@@ -116,7 +116,7 @@ fn keying() -> [(&'static str, Bytes); 6] {
     let accept = Message::Accept { epoch: 3, is_simulated: false, confirmation: secrets.slave_confirmation };
     let seal = Seal::new(true);
     seal.send_with(3, &secrets.master_key);
-    let (header, sealed) = seal.seal(Kind::Urgent, Bytes::from_static(b"now")).unwrap();
+    let (header, sealed) = seal.seal(Kind::Urgent, &[Bytes::from_static(b"now")]).unwrap().unwrap();
     [
         ("terms", Terms { policy, sae_id: Some("tokyo".into()) }.append_to(&[])),
         ("master-key", Bytes::copy_from_slice(&secrets.master_key)),

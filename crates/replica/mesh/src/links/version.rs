@@ -6,6 +6,8 @@ use core::fmt;
 pub(super) const ROUTING_VERSION: u16 = 2;
 /// The first protocol version whose announcements name transports and UDP faults.
 pub(super) const TRANSPORT_VERSION: u16 = 3;
+/// The first protocol version in which transfers are limited by bytes, and do not count as requests.
+pub(super) const TRANSFERS_VERSION: u16 = 4;
 
 /// The range of protocol versions that a build supports. Two nodes use the highest common version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +20,7 @@ pub struct Versions {
 
 impl Versions {
     /// The versions that this build supports.
-    pub const CURRENT: Self = Self { min: 1, max: 3 };
+    pub const CURRENT: Self = Self { min: 1, max: 4 };
 
     /// The version that two nodes use, if there is one.
     #[must_use]

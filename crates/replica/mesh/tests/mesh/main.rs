@@ -10,4 +10,5 @@ mod relay;
 mod strangers;
 mod support;
 mod tcp;
+mod transfers;
 mod wrong_clock;

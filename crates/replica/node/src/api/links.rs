@@ -8,14 +8,18 @@ use std::time::{Duration, Instant};
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
-use mesh::links::{Event, Events, Refusal, RefusalKind};
+use mesh::links::{Allocator, Event, Events, Refusal, RefusalKind};
 use parking_lot::Mutex;
+use store::vault::Buffers;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::JoinSet;
 use types::ReplicaId;
 use types::limits::MESH_URGENT_LEN_MAX;
 
 use super::peers::Peers;
+use crate::net::load::Load;
+use crate::net::payload::payload_offset;
 use crate::net::round_trip::ShortestRoundTrip;
 use crate::net::{Link, LinkClosed, RequestFailed, RoundTrips};
 
@@ -65,7 +69,11 @@ fn peer_of(event: &Event) -> Option<ReplicaId> {
 
 async fn hand_over(peers: &Peers, serving: &Handle, event: Event) {
     match event {
-        Event::Up { peer, link } => peers.up(peer, Arc::new(MeshLink(link, Handle::current(), Mutex::default()))),
+        Event::Up { peer, link } => {
+            let buffers = peers.buffers();
+            link.set_allocator(Arc::new(AlignedBuffers(buffers.clone())));
+            peers.up(peer, Arc::new(MeshLink(link, Handle::current(), Mutex::default(), buffers)));
+        }
         Event::Down { peer, reason } => {
             tracing::info!(%peer, %reason, "the link to a peer is down");
             peers.down(peer);
@@ -84,7 +92,7 @@ async fn hand_over(peers: &Peers, serving: &Handle, event: Event) {
             let peers = peers.clone();
             serving.spawn(async move {
                 // Who asked may be gone: then nobody misses the answer.
-                let _ = match peers.request(peer, &bytes).await {
+                let _ = match peers.request(peer, bytes).await {
                     Ok(answer) if answer.is_empty() => responder.finish().await,
                     Ok(answer) => match responder.send(answer).await {
                         Ok(()) => responder.finish().await,
@@ -187,8 +195,21 @@ fn advice(kind: RefusalKind) -> &'static str {
     }
 }
 
-/// A link, the runtime that drives it, and its recent round trips.
-struct MeshLink(mesh::links::Link, Handle, Mutex<ShortestRoundTrip>);
+/// Receives a chunk or shard into a pooled buffer, at an address from which it can be written to a disk without a copy.
+struct AlignedBuffers(Buffers);
+
+impl Allocator for AlignedBuffers {
+    fn take(&self, head: &[u8], len: usize) -> Vec<u8> {
+        self.0.take_aligned(len, payload_offset(head).unwrap_or(0))
+    }
+
+    fn freeze(&self, buffer: Vec<u8>) -> Bytes {
+        self.0.freeze(buffer)
+    }
+}
+
+/// A link, the runtime that drives it, its recent round trips and traffic, and the buffers for what it fetches.
+struct MeshLink(mesh::links::Link, Handle, Mutex<(ShortestRoundTrip, Load)>, Buffers);
 
 impl Link for MeshLink {
     fn send(&self, frame: Bytes) -> BoxFuture<'_, Result<(), LinkClosed>> {
@@ -215,6 +236,25 @@ impl Link for MeshLink {
             .boxed()
     }
 
+    fn transfer(&self, parts: Vec<Bytes>, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {
+        let (link, buffers) = (self.0.clone(), self.3.clone());
+        let transfer = async move {
+            let response = link.transfer(parts, len_max).await?;
+            response.collect_into(buffers.take(len_max), len_max).await.map(|bytes| buffers.freeze(bytes))
+        };
+        async move {
+            // A download whose client has stalled does not poll its fetches, which would then keep their share of the link.
+            // Dropping the set cancels the task.
+            let mut task = JoinSet::new();
+            task.spawn(transfer);
+            match task.join_next().await {
+                Some(Ok(response)) => response.map_err(|error| RequestFailed(error.to_string())),
+                _ => Err(RequestFailed(LinkClosed.to_string())),
+            }
+        }
+        .boxed()
+    }
+
     fn runtime(&self) -> Option<&Handle> {
         Some(&self.1)
     }
@@ -224,9 +264,13 @@ impl Link for MeshLink {
     }
 
     fn round_trips(&self) -> Option<RoundTrips> {
-        let measured = self.0.observation().round_trip?;
-        let shortest = self.2.lock().update(Instant::now(), measured.last, measured.min);
-        Some(RoundTrips { median: measured.p50, shortest })
+        let (seen, now) = (self.0.observation(), Instant::now());
+        let (measured, (shortest, load)) = (seen.round_trip?, &mut *self.2.lock());
+        Some(RoundTrips {
+            median: measured.p50,
+            shortest: shortest.update(now, measured.last, measured.min),
+            is_full: load.is_full(now, seen.bytes_sent + seen.bytes_received, seen.queueing),
+        })
     }
 }
 

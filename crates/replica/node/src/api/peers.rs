@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use store::vault::Buffers;
 use tokio::sync::Semaphore;
 use types::journal::RecordKind;
 use types::limits::{PEER_FRAMES_LEN_MAX, PEER_FRAMES_MAX};
@@ -142,9 +143,14 @@ impl Peers {
 
     /// Serves a peer's request. The error is the text to send back to the peer.
     #[boxed]
-    pub async fn request(&self, peer: ReplicaId, bytes: &[u8]) -> Result<Bytes, String> {
+    pub async fn request(&self, peer: ReplicaId, bytes: Bytes) -> Result<Bytes, String> {
         let group = self.group.upgrade().ok_or_else(|| Stopping.to_string())?;
-        requests::serve(&group, &self.erasure, &self.exports, peer, bytes).await.map_err(|error| error.to_string())
+        requests::serve(&group, &self.erasure, &self.exports, peer, &bytes).await.map_err(|error| error.to_string())
+    }
+
+    /// The node's pool of large buffers. Without a node, one that keeps nothing.
+    pub(super) fn buffers(&self) -> Buffers {
+        self.group.upgrade().map(|group| group.blobs.vault.buffers().clone()).unwrap_or_default()
     }
 
     fn tell(&self, peer: ReplicaId, heard: Heard) {

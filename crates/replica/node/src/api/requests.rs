@@ -17,7 +17,7 @@ use crate::group::repair::peers;
 use crate::group::transfer::serve::ServeError;
 use crate::jobs::erase::Progress;
 use crate::net::LinkClosed;
-use crate::net::requests::{Raw, Request, decode, encode, respond};
+use crate::net::requests::{Raw, Request, encode, respond};
 use driver::FrameError;
 
 /// Why a peer's request was not served.
@@ -49,10 +49,10 @@ pub(super) async fn serve(
     erasure: &Mutex<Progress>,
     exports: &Exports,
     peer: ReplicaId,
-    bytes: &[u8],
+    bytes: &Bytes,
 ) -> Result<Bytes, RequestError> {
     let snapshots = &group.transfer.snapshots;
-    Ok(match decode(bytes)? {
+    Ok(match Request::from_shared(bytes)? {
         Request::Give(chunk, reply) => respond(reply, Raw(group.blobs.give_chunk(chunk).await?)),
         Request::Keep(chunk, _) => {
             let link = group.links.link_to(peer).ok_or(LinkClosed)?;

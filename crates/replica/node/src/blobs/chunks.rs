@@ -4,6 +4,8 @@ use bodies::chunk::WireChunk;
 use bodies::range;
 use bytes::Bytes;
 use store::vault::VaultError;
+use tokio::sync::SemaphorePermit;
+use types::limits::CHUNK_LEN;
 use types::state::ReadError;
 
 use super::Blobs;
@@ -11,6 +13,9 @@ use crate::error::WriteError;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::net::requests::{AskError, Raw, Request};
 use crate::net::{Link, RequestFailed};
+
+/// Bytes of chunks that are in memory because peers have asked for ranges of them. Links count only the ranges.
+pub(super) const RANGE_READS_LEN_MAX: usize = 16 * CHUNK_LEN;
 
 /// Why a chunk could not be read, fetched or stored.
 #[derive(Debug, thiserror::Error)]
@@ -57,9 +62,15 @@ impl Blobs {
 
     /// Whole blocks of a chunk with their proof, for another member.
     pub(crate) async fn give_range(&self, chunk: WireChunk, start: u64, end: u64) -> Result<Bytes, ChunkError> {
+        let _permit = self.permit_range_read(chunk).await;
         let bytes = self.give_chunk(chunk).await?;
         let blocks = usize::try_from(start).ok().zip(usize::try_from(end).ok()).ok_or(ChunkError::Mismatch)?;
         blocking(move || range::prove(&bytes, blocks.0..blocks.1)).await?.ok_or(ChunkError::Mismatch)
+    }
+
+    /// Waits until a whole chunk, or a shard of it, may be read for the sake of a range.
+    pub(super) async fn permit_range_read(&self, chunk: WireChunk) -> Option<SemaphorePermit<'_>> {
+        self.range_reads.acquire_many(chunk.chunk.len.min(CHUNK_LEN as u32)).await.ok()
     }
 
     /// Fetches a chunk from the asker and places it, durably.

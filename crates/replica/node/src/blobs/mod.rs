@@ -6,9 +6,11 @@ pub(crate) mod backup;
 mod chunks;
 mod erased;
 pub(crate) mod fetch;
+mod filling;
 mod grant;
 pub(crate) mod health;
 mod hedging;
+mod hit_rates;
 pub(crate) mod holders;
 pub(crate) mod metadata;
 mod moved;
@@ -70,6 +72,8 @@ pub(crate) struct Blobs {
     bodies: Arc<Semaphore>,
     /// Permits for chunks on their way to the disk, beyond the first of each body.
     chunks_ahead: Arc<Semaphore>,
+    /// Permits for the bytes of chunks and shards that are read whole to give a range of them to a peer.
+    range_reads: Semaphore,
     admission: admission::LinkGates,
     placed: Placed,
     replica: ReplicaId,
@@ -120,6 +124,7 @@ impl Blobs {
             links,
             membership,
             bodies: Arc::new(Semaphore::new(BODIES_MAX)),
+            range_reads: Semaphore::new(chunks::RANGE_READS_LEN_MAX),
             admission: admission::LinkGates::default(),
             placed: Placed::default(),
         }

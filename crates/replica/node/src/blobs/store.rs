@@ -1,7 +1,7 @@
 //! Stores a chunk durably: as copies or shards on the members, or in the external vaults of its bucket.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bodies::chunk::WireChunk;
@@ -25,7 +25,7 @@ use super::topology::{Piece, Stripe, tolerance};
 use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
 use crate::host::lifetime::blocking;
-use crate::net::requests::{Request, encode};
+use crate::net::requests::{AskError, Request};
 
 /// After this time a push to a silent member has failed.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -90,7 +90,6 @@ impl Blobs {
             is_fetched,
             hashes: Mutex::new(hashes),
             shards: OnceCell::new(),
-            push: OnceLock::new(),
             failures: Mutex::default(),
         });
         let holder =
@@ -162,8 +161,6 @@ struct MemberUpload {
     is_fetched: bool,
     hashes: Mutex<Option<BlockHashes>>,
     shards: OnceCell<Vec<Contents>>,
-    /// The encoded request for a full copy.
-    push: OnceLock<Bytes>,
     failures: Mutex<Vec<(ReplicaId, WriteError)>>,
 }
 
@@ -190,22 +187,15 @@ impl MemberUpload {
         }
         let link =
             self.blobs.links.link_to(member).ok_or_else(|| WriteError::Copies("it is unreachable".to_owned()))?;
-        let request = self.push.get_or_init(|| {
-            encode(&if self.is_fetched { Request::keep(chunk).request } else { Request::push(chunk, bytes).request })
-        });
+        let request = if self.is_fetched { Request::keep(chunk) } else { Request::push(chunk, bytes) };
         // With arbiters a group can keep its quorum and have no other holder, and the client should learn that soon.
         let membership = self.blobs.membership();
         let gives_up = !membership.arbiters.is_empty() && membership.has(self.blobs.replica);
         let pushed = tokio::select! {
-            pushed = tokio::time::timeout(PUSH_TIMEOUT, link.request(request.clone(), 0)) => pushed,
-            () = self.blobs.links.lost(member), if gives_up => {
-                return Err(WriteError::Copies("it is unreachable".to_owned()));
-            }
+            pushed = request.send(link.as_ref(), PUSH_TIMEOUT) => pushed,
+            () = self.blobs.links.lost(member), if gives_up => Err(AskError::Unreachable),
         };
-        match pushed {
-            Ok(response) => response.map(drop).map_err(|error| WriteError::Copies(error.to_string())),
-            Err(_) => Err(WriteError::Copies("it does not respond".to_owned())),
-        }
+        pushed.map(drop).map_err(|error| WriteError::Copies(error.to_string()))
     }
 
     async fn put_shards(&self, member: ReplicaId, shapes: Vec<Shape>) -> Result<(), WriteError> {

@@ -22,6 +22,7 @@ use types::object::{Body, Chunk, Placement, PlacementId};
 
 use super::Blobs;
 use super::admission::{Admitted, LinkLimit};
+use super::filling::Filling;
 use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
@@ -44,7 +45,7 @@ pub struct BodyWriter {
     placed_at: Timestamp,
     /// What the bytes are encrypted with before they leave this writer.
     key: Option<Arc<BodyKey>>,
-    filling: Vec<u8>,
+    filling: Filling,
     /// Durable, in order.
     chunks: Vec<Chunk>,
     /// Those that follow, on their way to the disk, with their indexes.
@@ -84,7 +85,7 @@ impl BodyWriter {
             id: PlacementId(random()),
             placed_at,
             key: is_encrypted.then(|| Arc::new(BodyKey::draw())),
-            filling: Vec::new(),
+            filling: Filling::default(),
             chunks: Vec::new(),
             flying: VecDeque::new(),
             launched: 0,
@@ -130,13 +131,9 @@ impl BodyWriter {
             Box::pin(self.renew()).await?;
         }
         while !bytes.is_empty() {
-            if self.filling.capacity() < CHUNK_LEN && self.filling.len() + bytes.len() > INLINE_BODY_LEN_MAX {
-                let start = core::mem::replace(&mut self.filling, self.blobs.vault.buffers().take(CHUNK_LEN));
-                self.filling.extend_from_slice(&start);
-            }
             let room = CHUNK_LEN - self.filling.len();
             let piece = bytes.split_to(room.min(bytes.len()));
-            self.filling.extend_from_slice(&piece);
+            self.filling.extend(&piece, self.launched == 0, self.blobs.vault.buffers());
             if self.filling.len() == CHUNK_LEN {
                 self.launch().await?;
             }
@@ -149,7 +146,7 @@ impl BodyWriter {
     pub async fn finish(mut self) -> Result<PlacedBody, WriteError> {
         let is_short = self.launched == 0 && !self.is_internal && self.filling.len() <= INLINE_BODY_LEN_MAX;
         if is_short && self.filling.len() <= self.blobs.inline_len_max(&self.bucket)? {
-            let bytes = Bytes::from(core::mem::take(&mut self.filling));
+            let bytes = core::mem::take(&mut self.filling).freeze(self.blobs.vault.buffers());
             return Ok(match &self.key {
                 None => inline(bytes),
                 Some(key) => inline_encrypted(&self.blobs.host.keys.cluster, key, bytes),
@@ -324,7 +321,7 @@ impl BodyWriter {
                 None => bytes,
                 Some(key) => encrypt_chunk(key, index, bytes).await?,
             };
-            let bytes = blobs.vault.buffers().freeze(bytes);
+            let bytes = bytes.freeze(blobs.vault.buffers());
             blobs.host.metrics.placed(bytes.len());
             let put = blobs.store((stripe.as_deref(), &bucket), (id, placed_at, index), bytes.clone()).await;
             if stripe.is_none() && matches!(put, Err(WriteError::Copies(_))) {
@@ -367,11 +364,10 @@ impl BodyWriter {
         }
     }
 
-    /// The memory that a code adds to the full chunk while it is stored. A single node copies no shard into a request.
+    /// The memory that a code adds to the full chunk while it is stored.
     fn shards_len(&self) -> u64 {
         match self.blobs.layout(&self.bucket) {
-            Ok(Some(layout)) if layout.is_single_node() => allocated_len(self.filling.len(), layout.code) as u64,
-            Ok(Some(layout)) => Transfer::Upload(u64::MAX).shards_len(layout.code),
+            Ok(Some(layout)) => allocated_len(self.filling.len(), layout.code) as u64,
             Ok(None) | Err(_) => 0,
         }
     }
@@ -435,9 +431,9 @@ fn too_many_chunks() -> WriteError {
 }
 
 /// Encrypts a chunk where it holds up no other task.
-async fn encrypt_chunk(key: Arc<BodyKey>, index: u32, mut bytes: Vec<u8>) -> Result<Vec<u8>, WriteError> {
+async fn encrypt_chunk(key: Arc<BodyKey>, index: u32, mut bytes: Filling) -> Result<Filling, WriteError> {
     let encrypted = tokio::task::spawn_blocking(move || {
-        key.apply(u64::from(index) * CHUNK_LEN as u64, &mut bytes);
+        key.apply(u64::from(index) * CHUNK_LEN as u64, bytes.bytes_mut());
         bytes
     });
     encrypted.await.map_err(|error| WriteError::Body(error.to_string()))

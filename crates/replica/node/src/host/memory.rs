@@ -16,6 +16,8 @@ pub use bodies::chunk::holding;
 const MIB: u64 = 1 << 20;
 /// The smallest budget.
 pub const BUDGET_LEN_MIN: u64 = 256 * MIB;
+/// A body up to this length is received into a buffer of this length, instead of one for a whole chunk.
+pub(crate) const MEDIUM_BODY_LEN_MAX: usize = 512 * 1024;
 /// Set aside for the program, the state's write buffers and the journal's queues.
 const BASE_LEN: u64 = 96 * MIB;
 /// Set aside for each connection: its buffers and a short request or response.
@@ -123,6 +125,8 @@ impl Transfer {
         let len = match self {
             // The body, its command and its journal record.
             Self::Upload(len) | Self::Copy(len) if len <= INLINE_BODY_LEN_MAX as u64 => 3 * len,
+            // Its buffer, and the bytes that wait to be hashed.
+            Self::Upload(len) if len <= MEDIUM_BODY_LEN_MAX as u64 => MEDIUM_BODY_LEN_MAX as u64 + len,
             // The chunk that is being filled, the one being written, and the bytes that wait to be hashed.
             Self::Upload(len) => chunk + len.min(MIB) + if len > chunk { chunk } else { 0 },
             // The chunk that is being sent, and the next one.
@@ -141,8 +145,8 @@ impl Transfer {
     pub(crate) fn shards_len(self, code @ (data, parity): (u8, u8)) -> u64 {
         let chunk = CHUNK_LEN as u64;
         match self {
-            // The shards of the chunk that is being written, and the requests that carry them.
-            Self::Upload(len) => 2 * len.min(chunk) * (u64::from(data) + u64::from(parity)) / u64::from(data.max(1)),
+            // The shards of the chunk that is being written.
+            Self::Upload(len) => len.min(chunk) * (u64::from(data) + u64::from(parity)) / u64::from(data.max(1)),
             // The shards of the chunks that are being decoded.
             Self::Download(len) | Self::CopySource(len) => len.min(2 * chunk),
             Self::Copy(len) => Self::Upload(len).shards_len(code) + Self::Download(len).shards_len(code),

@@ -7,16 +7,20 @@
 //! | --- | --- |
 //! | `links.rs` | the table of open links |
 //! | `requests.rs`, `responses.rs` | the types and format of requests and responses |
+//! | `payload.rs` | requests whose chunk or shard is not copied |
 //! | `groups.rs` | calls between nodes of different groups |
 //! | `repair.rs` | listings and reports of repair passes |
 //! | `feed.rs` | streams the local journal to one peer |
 //! | `round_trip.rs` | the round trip of a link without its queues |
+//! | `load.rs` | whether a link is full |
 //! | `seals.rs` | signed batches of the peers' journals, for receipts |
 
 pub(crate) mod feed;
 pub(crate) mod groups;
 pub(crate) mod health;
 mod links;
+pub(crate) mod load;
+pub(crate) mod payload;
 pub(crate) mod repair;
 pub(crate) mod requests;
 pub(crate) mod responses;
@@ -50,6 +54,8 @@ pub struct RoundTrips {
     pub median: Duration,
     /// The shortest, which probably met no queue.
     pub shortest: Duration,
+    /// Whether the link's own traffic keeps a queue standing.
+    pub is_full: bool,
 }
 
 /// A connection to a peer.
@@ -68,6 +74,12 @@ pub trait Link: Send + Sync {
         Box::pin(async move { self.request(request, len_max).await.map(Some) })
     }
 
+    /// Pushes or fetches a body. The request comes in consecutive parts. Transfers are limited by their bytes, so `len_max`
+    /// should be the length that the response is expected to have.
+    fn transfer(&self, parts: Vec<Bytes>, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {
+        self.request(parts.concat().into(), len_max)
+    }
+
     /// The runtime that drives the link, if it has one. A task that sends on it all the time should run on it.
     fn runtime(&self) -> Option<&tokio::runtime::Handle> {
         None
@@ -78,6 +90,6 @@ pub trait Link: Send + Sync {
 
     /// The same, together with the shortest round trip.
     fn round_trips(&self) -> Option<RoundTrips> {
-        self.round_trip().map(|median| RoundTrips { median, shortest: median })
+        self.round_trip().map(|median| RoundTrips { median, shortest: median, is_full: false })
     }
 }

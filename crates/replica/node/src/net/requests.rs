@@ -6,18 +6,22 @@ use std::time::Duration;
 
 use autopilot::{LESSONS_MAX, Lesson, Plan};
 use bodies::chunk::WireChunk;
+use bodies::range::hashes_len;
+use bodies::shards::stored_len;
 use bytes::Bytes;
 use driver::{FrameError, PROTOCOL_VERSION};
 use ledger::handover::HANDOVER_LEN_MAX;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
+use store::vault::Contents;
 use types::groups::GroupInfo;
 use types::identity::Rotation;
 use types::limits::{CHUNK_LEN, INLINE_BODY_LEN_MAX, MESH_REQUEST_LEN_MAX, SIDE_LEN_MAX, SNAPSHOT_PIECE_LEN_MAX};
-use types::object::{PlacementId, cbor_bytes};
+use types::object::PlacementId;
 use types::storage::VaultSpec;
-use types::{Epoch, OrderKey, Timestamp};
+use types::{Epoch, OrderKey, Timestamp, shared_bytes};
 
+use super::payload::{cbor_contents, encode_parts};
 use super::repair::{Checking, ChunkPage, DiscardOrder, Located, PieceState, Report, VaultsReport, WireShape};
 use super::responses::{Directory, Entries, Fitness, Forwarded, Learned, Offer, Progress, Rows, Same, WrappedSecret};
 use super::{Link, RequestFailed};
@@ -123,7 +127,7 @@ requests! {
     /// The secret of a key rotation, if the peer has it and the asker is a member.
     46 RotationSecret = rotation_secret(0 request: SecretRequest) -> Option<WrappedSecret>, SHORT;
     /// Store this chunk durably. From cluster version 5 on.
-    20 Push = push(0 chunk: WireChunk, 1 bytes: Bytes as "cbor_bytes") -> Raw, 0;
+    20 Push = push(0 chunk: WireChunk, 1 bytes: Bytes as "shared_bytes") -> Raw, 0;
     /// Whole blocks of a chunk, from this offset to that one, with their proof.
     21 GiveRange = give_range(0 chunk: WireChunk, 1 start: u64, 2 end: u64) -> Raw, CHUNK_LEN;
     /// The chunks whose placement IDs begin with a byte in this inclusive range.
@@ -175,7 +179,7 @@ requests! {
 requests! {
     enum ShardRequest in Request::Shards {}
     /// Store this shard durably; with `true`, only if its body was not erased.
-    0 Put = put(0 chunk: WireChunk, 1 shape: WireShape, 2 bytes: Bytes as "cbor_bytes", 3 is_repair: bool) -> Raw, 0;
+    0 Put = put(0 chunk: WireChunk, 1 shape: WireShape, 2 shard: Contents as "cbor_contents", 3 is_repair: bool) -> Raw, 0;
     /// The shard, or its bytes from one offset to another and its block hashes. Empty if the peer has no good one.
     1 Give = give(0 chunk: WireChunk, 1 shape: WireShape, 2 range: Option<(u32, u32)>) -> Raw, 2 * CHUNK_LEN;
     /// Which shards of a chunk the peer has, of these codes and those that it knows.
@@ -196,6 +200,41 @@ requests! {
     2 Relist = relist(0 prefixes: Vec<u8>) -> bool, SHORT;
 }
 
+impl Request {
+    /// If the request is a step of writing or reading a body, the longest response that it can have. As many of these may be
+    /// open as their bytes allow, so serving one must not hold much more memory than its request and response.
+    fn transfer_len(&self) -> Option<usize> {
+        let proof_len = |chunk: &WireChunk, start: u64, end: u64| {
+            usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX).saturating_add(hashes_len(chunk.chunk))
+        };
+        match self {
+            Self::Push(..) | Self::Shards(ShardRequest::Put(..)) => Some(0),
+            Self::Give(chunk, _) => Some(chunk.chunk.len as usize),
+            Self::GiveRange(chunk, start, end, _) => Some(proof_len(chunk, *start, *end)),
+            Self::Shards(ShardRequest::Give(chunk, _, Some((start, end)), _)) => {
+                Some(proof_len(chunk, (*start).into(), (*end).into()))
+            }
+            Self::Shards(ShardRequest::Give(chunk, shape, None, _)) => Some(stored_len(chunk.chunk, shape.shard()?)),
+            Self::Shards(ShardRequest::Locate(..)) => Some(MESH_REQUEST_LEN_MAX),
+            _ => None,
+        }
+    }
+
+    /// The encoded request. A chunk or shard is not copied.
+    fn parts(&self) -> Vec<Bytes> {
+        let payload = match self {
+            Self::Push(_, bytes, _) | Self::Shards(ShardRequest::Put(_, _, Contents { bytes, .. }, ..)) => Some(bytes),
+            _ => None,
+        };
+        encode_parts(self, payload)
+    }
+
+    /// Decodes a request. Its chunk or shard is a slice of `bytes`.
+    pub(crate) fn from_shared(bytes: &Bytes) -> Result<Self, FrameError> {
+        shared_bytes::slicing(bytes, || decode(bytes))
+    }
+}
+
 /// A request to send, whose response is a `T` of up to `len_max` bytes.
 pub(crate) struct Ask<T> {
     pub(crate) request: Request,
@@ -209,7 +248,11 @@ impl<T: Response> Ask<T> {
     }
 
     pub(crate) async fn send_untimed(&self, link: &dyn Link) -> Result<T, AskError> {
-        Ok(T::from_bytes(link.request(encode(&self.request), self.len_max).await?)?)
+        let response = match self.request.transfer_len() {
+            Some(len) => link.transfer(self.request.parts(), len.min(self.len_max)),
+            None => link.request(encode(&self.request), self.len_max),
+        };
+        Ok(T::from_bytes(response.await?)?)
     }
 
     /// [`Link::request_briefly`], without a timeout. `None`: nothing was sent.
@@ -338,7 +381,29 @@ pub(crate) enum AskError {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use types::object::Chunk;
+
     use super::*;
+    use crate::net::payload::payload_offset;
+
+    #[test]
+    fn a_payload_is_neither_copied_nor_encoded_differently() {
+        let payload = Bytes::from(vec![0x5a; 100_000]);
+        let chunk =
+            WireChunk::new(PlacementId([0x5a; 16]), Timestamp(0x5a), 0x5a, Chunk { len: 200_000, digest: [0x5a; 32] });
+        let shard = Contents { trailer: Bytes::from_static(b"hashes"), ..Contents::from(payload.clone()) };
+        let put = ShardRequest::put(chunk, WireShape(2, 2, 1), shard.clone(), true).request;
+        // A released build sends a byte string, and then `true`.
+        assert!(encode(&put).ends_with(&[&[0x5a, 0, 1, 0x86, 0xa6], &shard.joined()[..], &[0xf5]].concat()));
+        for request in [Request::push(chunk, payload.clone()).request, put] {
+            let (parts, whole) = (request.parts(), encode(&request));
+            assert!(parts[1].as_ptr() == payload.as_ptr() && parts.concat() == whole);
+            assert_eq!(payload_offset(&whole[..256]), Some(parts[0].len()));
+            let received = Request::from_shared(&whole).unwrap().parts();
+            assert!(received[1].as_ptr() == whole[parts[0].len()..].as_ptr() && received.concat() == whole);
+        }
+        assert_eq!(payload_offset(&encode(&Request::give(chunk).request)), None);
+    }
 
     #[test]
     fn requests_have_the_bytes_that_released_builds_expect() {

@@ -71,22 +71,23 @@ impl Seal {
         self.receiving.lock().keys.remove(&epoch);
     }
 
-    /// The header and payload to send. Fails if a seal is required and there is no key.
-    pub(in crate::links) fn seal(&self, kind: Kind, payload: Bytes) -> Result<(Header, Bytes), FrameError> {
+    /// The header and sealed payload of a frame with these parts, or `None` if they are sent as they are. Fails if a seal is
+    /// required and there is no key.
+    pub(in crate::links) fn seal(&self, kind: Kind, parts: &[Bytes]) -> Result<Option<(Header, Bytes)>, FrameError> {
         let sending = self.sending.lock().clone();
         let Some(sending) = sending.filter(|_| kind.is_payload()) else {
-            return self.check_unsealed(kind).map(|()| (Header::plain(kind, payload.len()), payload));
+            return self.check_unsealed(kind).map(|()| None);
         };
-        let mut out = BytesMut::with_capacity(payload.len() + SEAL_LEN);
+        let mut out = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum::<usize>() + SEAL_LEN);
         out.put_u32(sending.epoch);
         out.put_u64(sending.counter.fetch_add(1, Ordering::Relaxed));
-        out.put_slice(&payload);
+        parts.iter().for_each(|part| out.put_slice(part));
         let (nonce, text) = out.split_at_mut(NONCE_LEN);
         let tag = Nonce::try_assume_unique_for_key(nonce)
             .and_then(|nonce| sending.key.seal_in_place_separate_tag(nonce, Aad::from([kind as u8]), text))
             .map_err(|_| FrameError::Seal(kind))?;
         out.put_slice(tag.as_ref());
-        Ok((Header { kind, len: out.len(), is_sealed: true }, out.freeze()))
+        Ok(Some((Header { kind, len: out.len(), is_sealed: true }, out.freeze())))
     }
 
     /// The plain payload of a received frame.
@@ -133,9 +134,9 @@ mod tests {
     fn a_sealed_frame_opens_only_unchanged_and_with_the_key_of_its_epoch() {
         let (sender, receiver) = (Seal::new(true), Seal::new(true));
         sender.send_with(1, &[1; 32]);
-        let (header, sealed) = sender.seal(Kind::Journal, TEXT).unwrap();
+        let (header, sealed) = sender.seal(Kind::Journal, &[TEXT.slice(..5), TEXT.slice(5..)]).unwrap().unwrap();
         assert!(!sealed.windows(TEXT.len()).any(|window| window == TEXT));
-        assert_ne!(sender.seal(Kind::Journal, TEXT).unwrap().1[NONCE_LEN..], sealed[NONCE_LEN..]);
+        assert_ne!(sender.seal(Kind::Journal, &[TEXT]).unwrap().unwrap().1[NONCE_LEN..], sealed[NONCE_LEN..]);
         let open = |header, bytes: &[u8]| receiver.open(header, bytes.into());
         assert_eq!(open(header, &sealed), Err(FrameError::Seal(Kind::Journal)));
         receiver.receive_with(1, &[1; 32]);
@@ -155,10 +156,11 @@ mod tests {
     #[test]
     fn a_required_seal_lets_no_plain_payload_out_or_in() {
         let (required, preferred) = (Seal::new(true), Seal::new(false));
-        assert_eq!(required.seal(Kind::Urgent, TEXT), Err(FrameError::Unsealed(Kind::Urgent)));
-        let (header, plain) = preferred.seal(Kind::Urgent, TEXT).unwrap();
+        assert_eq!(required.seal(Kind::Urgent, &[TEXT]), Err(FrameError::Unsealed(Kind::Urgent)));
+        assert_eq!(preferred.seal(Kind::Urgent, &[TEXT]), Ok(None));
+        let (header, plain) = (Header::plain(Kind::Urgent, TEXT.len()), TEXT);
         assert_eq!(required.open(header, plain[..].into()), Err(FrameError::Unsealed(Kind::Urgent)));
         assert_eq!(preferred.open(header, plain[..].into()), Ok(TEXT));
-        assert!(required.seal(Kind::Certificate, TEXT).is_ok());
+        assert!(required.seal(Kind::Certificate, &[TEXT]).is_ok());
     }
 }

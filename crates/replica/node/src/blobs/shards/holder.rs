@@ -19,9 +19,9 @@ impl Blobs {
     pub(crate) async fn serve_shards(&self, request: ShardRequest) -> Result<Bytes, ChunkError> {
         let checked = |shape: WireShape| shape.shard().ok_or(ChunkError::Mismatch);
         Ok(match request {
-            ShardRequest::Put(chunk, shape, bytes, is_repair, _) => {
+            ShardRequest::Put(chunk, shape, shard, is_repair, _) => {
                 let _writing = self.permit_push(chunk)?;
-                let stored = self.keep_shards(chunk, vec![(checked(shape)?, bytes.into())], is_repair).await?;
+                let stored = self.keep_shards(chunk, vec![(checked(shape)?, shard)], is_repair).await?;
                 stored.into_iter().collect::<Result<(), _>>().map(|()| Bytes::new())?
             }
             ShardRequest::Give(chunk, shape, range, reply) => {
@@ -77,6 +77,7 @@ impl Blobs {
 
     /// The shard, or a range of it with the block hashes. Empty if this member has no good one.
     async fn give_shard(&self, chunk: WireChunk, shape: Shape, range: Option<(u32, u32)>) -> Result<Bytes, ChunkError> {
+        let _permit = if range.is_some() { self.permit_range_read(chunk).await } else { None };
         let bytes = match self.own_shard(chunk, shape).await {
             Ok(bytes) => bytes,
             Err(VaultError::Missing(_)) => return Ok(Bytes::new()),

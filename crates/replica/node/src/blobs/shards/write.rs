@@ -166,7 +166,7 @@ impl Blobs {
         }
         // One after the other, so that the member sees which disks have a shard already.
         for (shape, shard) in shards {
-            let request = ShardRequest::put(chunk, shape.into(), shard.joined(), is_repair);
+            let request = ShardRequest::put(chunk, shape.into(), shard, is_repair);
             match self.ask_holder(member, request).await {
                 Ok(_) => stored.push(shape),
                 Err(error) => return (stored, Some(error.to_string())),

@@ -12,7 +12,7 @@ use types::limits::MESH_REQUESTS_MAX;
 use crate::host::lifetime::Stopping;
 
 const WINDOW_MIN: usize = 2;
-/// Leaves a quarter of a link's requests to large objects and everything else.
+/// Leaves a quarter of a link's requests to everything else.
 pub(super) const WINDOW_MAX: usize = MESH_REQUESTS_MAX as usize * 3 / 4;
 /// How long a response may take beyond two round trips: the peer reads the piece from its disk first.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(250);
