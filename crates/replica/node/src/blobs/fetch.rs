@@ -16,6 +16,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use store::external::{ExternalError, Listing, Shape, code};
 use store::vault::VaultError;
+use types::ReplicaId;
 use types::limits::CHUNK_LEN;
 use types::object::PlacementId;
 
@@ -40,6 +41,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Whereabouts {
     pieces: Mutex<Vec<Piece>>,
     shards: Mutex<Vec<Shard>>,
+    /// The member that probably wrote it, and so chose the holders of its copies.
+    writer: Option<ReplicaId>,
 }
 
 impl Whereabouts {
@@ -48,7 +51,11 @@ impl Whereabouts {
     }
 
     pub(crate) fn at(pieces: Vec<Piece>) -> Self {
-        Self { pieces: Mutex::new(pieces), shards: Mutex::default() }
+        Self { pieces: Mutex::new(pieces), shards: Mutex::default(), writer: None }
+    }
+
+    pub(crate) fn with_writer(self, writer: Option<ReplicaId>) -> Self {
+        Self { writer, ..self }
     }
 
     pub(crate) fn with_layout(self, layout: Option<&Layout>, body: PlacementId) -> Self {
@@ -330,14 +337,20 @@ impl Blobs {
         if let Some(bytes) = self.read_expected_shards(chunk, blocks, expected, failures).await {
             return Some(bytes);
         }
-        let copy = async { Some((self.read_copies(chunk, blocks, failures).await?, Vec::new())) };
+        let copy = async { Some((self.read_copies(chunk, blocks, whereabouts.writer, failures).await?, Vec::new())) };
         let (bytes, shards) =
             first_of(copy.boxed(), head_start, self.search_shards(chunk, blocks, failures).boxed()).await?;
         *whereabouts.shards.lock() = shards;
         Some(bytes)
     }
 
-    async fn read_copies(&self, chunk: WireChunk, blocks: &Option<Range<usize>>, failures: &Failures) -> Option<Bytes> {
+    async fn read_copies(
+        &self,
+        chunk: WireChunk,
+        blocks: &Option<Range<usize>>,
+        writer: Option<ReplicaId>,
+        failures: &Failures,
+    ) -> Option<Bytes> {
         let membership = self.membership();
         for member in membership.members.iter().filter(|member| **member != self.replica && !self.links.is_up(**member))
         {
@@ -346,8 +359,12 @@ impl Blobs {
         let has_ranges = membership.logic >= catalog::LOGIC_WITH_VAULTS;
         let len = blocks.as_ref().map_or(chunk.chunk.len as usize, ExactSizeIterator::len);
         let (mut sources, mut peers) = (Vec::new(), self.links.peers());
-        // A member that has just become an arbiter may still have a copy.
-        peers.sort_by_cached_key(|peer| (membership.is_arbiter(*peer), self.source_rank(*peer)));
+        let hit_rates = &self.hedging.hit_rates;
+        peers.sort_by_cached_key(|peer| {
+            let (availability, rank) = self.source_rank(*peer);
+            // A member that has just become an arbiter may still have a copy.
+            (membership.is_arbiter(*peer), availability, hit_rates.cost(Instant::now(), writer, *peer, rank))
+        });
         for peer in peers {
             let Some(link) = self.links.link_to(peer) else { continue };
             let (expected, blocks) = (link.round_trip().unwrap_or_default() * 2, blocks.clone());
@@ -361,7 +378,10 @@ impl Blobs {
             };
             let timed = async move {
                 let read = tokio::time::timeout(PEER_TIMEOUT, read).await;
-                read.map_err(|_| failures.outages.lock().push("a member did not respond".to_owned())).ok()?
+                let read =
+                    read.map_err(|_| failures.outages.lock().push("a member did not respond".to_owned())).ok()?;
+                hit_rates.note(Instant::now(), writer, peer, read.is_some());
+                read
             };
             sources.push(Source::new(self.hedging.of(peer).reads, len, expected, timed.boxed()));
         }

@@ -12,6 +12,7 @@ use types::ReplicaId;
 use types::object::PlacementId;
 
 use super::Blobs;
+use super::hit_rates::HitRates;
 use super::holders::{Candidate, MemberPlan};
 use super::pins::Pins;
 use super::shards::layout::Layout;
@@ -23,6 +24,7 @@ const UNFINISHED_MAX: usize = 4;
 pub(crate) struct Hedging {
     pub(crate) reads: Budget,
     pub(crate) writes: Budget,
+    pub(super) hit_rates: HitRates,
     /// The bodies with a write that their upload may not be waiting for. An erasure must wait for it.
     pub(super) writing: Arc<Pins>,
     /// One entry for each node that this process has had a link to, and for this node.
@@ -48,6 +50,7 @@ impl Hedging {
         Self {
             reads: Budget::default(),
             writes: Budget::default(),
+            hit_rates: HitRates::default(),
             writing: Arc::default(),
             members: Mutex::default(),
             unfinished: Arc::new(Semaphore::new(UNFINISHED_MAX)),

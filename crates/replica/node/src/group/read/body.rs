@@ -14,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use futures::future::OptionFuture;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::Semaphore;
+use types::ReplicaId;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN};
 use types::object::{Placement, SealedKey};
 
@@ -61,11 +62,16 @@ struct Placed {
 struct Expected {
     stripe: Option<Arc<Stripe>>,
     layout: Option<Arc<Layout>>,
+    writer: Option<ReplicaId>,
 }
 
 impl Expected {
-    fn of(blobs: &Blobs, bucket: &str) -> Self {
-        Self { stripe: blobs.stripe(bucket).ok().flatten(), layout: blobs.layout(bucket).ok().flatten().map(Arc::new) }
+    fn of(blobs: &Blobs, object: &CachedObject) -> Self {
+        Self {
+            stripe: blobs.stripe(&object.bucket).ok().flatten(),
+            layout: blobs.layout(&object.bucket).ok().flatten().map(Arc::new),
+            writer: Some(object.row.order.id.replica),
+        }
     }
 }
 
@@ -75,7 +81,7 @@ pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>
     }
     let fetches = plan(&blobs.pins, &object.pieces, &range);
     let is_large = fetches.iter().any(|fetch| matches!(fetch, Fetch::Chunk { .. }));
-    let expected = if is_large { Expected::of(&blobs, &object.bucket) } else { Expected::default() };
+    let expected = if is_large { Expected::of(&blobs, object) } else { Expected::default() };
     // An external vault bills each request, and may be near.
     match blobs.links.distance().filter(|_| is_large && expected.stripe.is_none()) {
         Some(round_trip) => Box::pin(stream::once(stream_from_afar(blobs, expected, fetches, round_trip)).flatten()),
@@ -182,7 +188,7 @@ impl Segments {
             (start..end, fetch)
         };
         let fetches = plan(&blobs.pins, &object.pieces, range).into_iter().map(locate).collect();
-        Self { expected: Expected::of(&blobs, &object.bucket), blobs, fetches }
+        Self { expected: Expected::of(&blobs, object), blobs, fetches }
     }
 
     /// The number of segments.
@@ -263,8 +269,10 @@ impl Placed {
     }
 
     fn whereabouts(&self, expected: &Expected) -> &Whereabouts {
-        let (id, Expected { stripe, layout }) = (self.placement.id, expected);
-        self.whereabouts.get_or_init(|| Whereabouts::of(stripe.as_deref(), id).with_layout(layout.as_deref(), id))
+        let (id, Expected { stripe, layout, writer }) = (self.placement.id, expected);
+        self.whereabouts.get_or_init(|| {
+            Whereabouts::of(stripe.as_deref(), id).with_layout(layout.as_deref(), id).with_writer(*writer)
+        })
     }
 
     /// What its bytes are encrypted with. The key is sealed for the digests that its chunks are compared with.
