@@ -27,6 +27,10 @@ pub enum SlowMutant {
     IgnoresOutstanding,
     /// Late and unanswered probes do not count.
     IgnoresProbes,
+    /// The lag on a link that the members' own traffic fills makes a member slow.
+    BlamesFullLinks,
+    /// A full link excuses the lag of a member that waits for a CPU, too.
+    IgnoresPauses,
     /// A member is compared with a fixed limit, and not with the others.
     FixedLimit,
     /// A slow member is taken back at its first good measurement.

@@ -9,6 +9,7 @@ use crate::effect::{Effect, Observation};
 use crate::frame::{Frame, Piece, Probe};
 use crate::measure::flushes::Flushes;
 use crate::measure::outliers::{Baseline, HOLD_NS, MARGIN_NS};
+use crate::measure::pauses::Pauses;
 use crate::measure::probes::Lag;
 use crate::measure::{Condition, Measure};
 use crate::peers::{Peer, Peers};
@@ -29,6 +30,7 @@ const STALLED_READ_LEN_MAX: usize = 64 << 20;
 #[derive(Default)]
 pub(crate) struct Meter {
     pub(crate) flushes: Flushes,
+    pub(crate) pauses: Pauses,
     /// The runtime has found a stall that the journal may not show.
     pub(crate) is_declared_stalled: bool,
     pub(crate) mutant: Option<SlowMutant>,
@@ -42,6 +44,7 @@ pub(crate) struct Meter {
 impl Meter {
     /// Renews all measures, tells the core and the peers, and hedges late votes.
     pub(crate) fn update<W, R>(&mut self, context: &mut Context<W, R>, peers: &mut Peers) {
+        self.pauses.end_period();
         self.measure_own(context, peers);
         let is_troubled = self.measure_peers(context, peers);
         self.updated_ns = context.now.mono_ns;
@@ -154,7 +157,10 @@ impl Meter {
         let delay_ns = flush_ns + lag_ns;
         // Silence shows neither that a member is slow nor that it has recovered.
         if !peer.health.is_suspected {
-            let percent = self.usual_flush.percent_of_limit(flush_ns).max(self.usual_lag.percent_of_limit(lag_ns));
+            // The peer's own pauses look like the queue of a full link, so it reports them.
+            let pause_ns = if self.mutates(SlowMutant::IgnoresPauses) { 0 } else { report(peer).pause_ns };
+            let blamed_ns = lag_ns.min(lag.unexplained_ns.max(pause_ns));
+            let percent = self.usual_flush.percent_of_limit(flush_ns).max(self.usual_lag.percent_of_limit(blamed_ns));
             let percent = if delay_ns > context.timers.slow_margin_ns { percent } else { 0 };
             peer.outlier.update(
                 context.now.mono_ns,
@@ -198,6 +204,7 @@ impl Meter {
                     flush_ns: own.flush_ns,
                     is_stalled: own.is_stalled(),
                     finds_slow: peer.measure.condition == Condition::Slow,
+                    pause_ns: self.pauses.typical_ns(),
                     echo: peer.probes.send(now_ns),
                 };
                 context.emit(Effect::Send(*id, Frame::Probe(probe)));

@@ -10,6 +10,7 @@ const NEAR: Scenario = Scenario {
     is_distant: false,
     member: 1,
     fault: Fault::Dead,
+    has_full_links: false,
     rate: 20,
     body_len: 1,
     shares_keys: false,
@@ -94,6 +95,24 @@ fn nobody_is_excluded_when_all_are_slow() {
     let [with, without] = mutate(Scenario { fault: Fault::AllDisks(100), ..NEAR }, SlowMutant::FixedLimit);
     assert_eq!((with.changes, with.recoveries), (0, 0));
     assert!(without.changes > 0);
+}
+
+#[test]
+fn nobody_is_excluded_for_links_that_bodies_fill() {
+    for (group, is_distant) in [((3, 1), false), ((3, 1), true), ((5, 2), true)] {
+        let full = Scenario { fault: Fault::Healthy, has_full_links: true, group, is_distant, rate: 5, ..NEAR };
+        let [with, without] = mutate(full, SlowMutant::BlamesFullLinks);
+        assert!(with.changes == 0 && without.changes > 0);
+    }
+}
+
+#[test]
+fn full_links_hide_no_fault() {
+    let full = Scenario { has_full_links: true, ..NEAR };
+    let [with, without] = mutate(Scenario { fault: Fault::Starved, ..full }, SlowMutant::IgnoresPauses);
+    assert!(with.is_slow && with.has_returned && !without.is_slow);
+    assert!(measure(Scenario { fault: Fault::SlowDisk(50), ..full }).is_slow);
+    assert!(measure(Scenario { fault: Fault::Deaf, ..full }).changes > 0);
 }
 
 #[test]

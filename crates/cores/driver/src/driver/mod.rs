@@ -199,6 +199,7 @@ impl<W, R> Driver<W, R> {
     /// Does whatever is due.
     pub fn handle_tick(&mut self, now: Now) {
         self.context.now = now;
+        self.measure_pause();
         self.context.watch_clock();
         self.context.consensus.handle_tick(now);
         self.agenda.extend(TURN);
@@ -229,6 +230,13 @@ impl<W, R> Driver<W, R> {
     /// The shortest recent round trip on the link to a peer. May be called between two effects.
     pub fn handle_shortest_round_trip(&mut self, peer: ReplicaId, round_trip_ns: u64) {
         self.deliveries.handle_round_trip(peer, round_trip_ns);
+    }
+
+    /// The traffic between this replica and a peer fills their link. May be called between two effects.
+    pub fn handle_full_link(&mut self, peer: ReplicaId) {
+        if !self.meter.mutates(dace::SlowMutant::BlamesFullLinks) {
+            self.peers.get(&self.context, peer).probes.handle_full_link(self.context.now.mono_ns);
+        }
     }
 
     /// A frame arrived on either lane.

@@ -28,10 +28,11 @@ pub(super) enum Task {
     PublishHeartbeat(Taken),
     Retry,
     Trim,
+    End,
 }
 
 /// The tasks of a tick. The first flush comes early, so that the disk works while the others run.
-pub(super) const TURN: [Task; 15] = [
+pub(super) const TURN: [Task; 16] = [
     Task::Admit,
     Task::Leases,
     Task::Assess,
@@ -47,6 +48,7 @@ pub(super) const TURN: [Task; 15] = [
     Task::Retry,
     Task::Trim,
     Task::Flush,
+    Task::End,
 ];
 
 impl<W, R> Driver<W, R> {
@@ -138,6 +140,15 @@ impl<W, R> Driver<W, R> {
                 self.snapshots.fetch(context, peers, self.progress.cut);
             }
             Task::Trim => self.journals.trim(context),
+            Task::End => self.meter.pauses.due_ns = Some(self.deadline().max(self.context.now.mono_ns)),
+        }
+    }
+
+    /// Notes how late this turn begins. An input may have moved the deadline since the last turn, in either direction.
+    pub(super) fn measure_pause(&mut self) {
+        let now_ns = self.context.now.mono_ns;
+        if let Some(due_ns) = self.meter.pauses.due_ns.take().filter(|due_ns| *due_ns < now_ns) {
+            self.meter.pauses.note(now_ns.saturating_sub(due_ns.max(self.deadline())));
         }
     }
 

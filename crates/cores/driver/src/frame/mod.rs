@@ -69,8 +69,11 @@ pub struct Probe {
     /// Whether the sender finds the receiver slow.
     #[n(3)]
     pub finds_slow: bool,
-    /// `sent_ns` of the newest probe from the receiver, and how long ago that arrived.
+    /// How late the sender's turns typically begin, because it waits for a CPU.
     #[n(4)]
+    pub pause_ns: u64,
+    /// `sent_ns` of the newest probe from the receiver, and how long ago that arrived.
+    #[n(5)]
     pub echo: Option<(u64, u64)>,
 }
 

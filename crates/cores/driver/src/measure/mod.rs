@@ -5,6 +5,7 @@
 
 pub(crate) mod flushes;
 pub(crate) mod outliers;
+pub(crate) mod pauses;
 pub(crate) mod probes;
 
 /// How well a member responds.

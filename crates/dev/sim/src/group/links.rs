@@ -244,6 +244,9 @@ impl World {
             if let Some(life) = machine.life.as_mut().filter(|life| life.transport.connections[peer].is_some()) {
                 life.driver.handle_round_trip(replica, Some(round_trip));
                 life.driver.handle_shortest_round_trip(replica, round_trip);
+                if self.net.is_full(at, peer) {
+                    life.driver.handle_full_link(replica);
+                }
             }
         }
     }

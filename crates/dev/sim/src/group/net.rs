@@ -47,6 +47,8 @@ pub(crate) struct Net {
     pub(crate) orders_urgent: bool,
     /// A fifth of the packets to and from this machine is lost, and sent again after a timeout.
     pub(crate) lossy: Option<usize>,
+    /// Bodies fill the links of this machine, whose routers queue its packets for up to 50 ms and drop one in twenty.
+    pub(crate) full: Option<usize>,
     /// The time of the current event.
     pub(crate) now: Instant,
 }
@@ -63,12 +65,17 @@ impl Net {
             last: [0; 2],
         };
         let links = delays.iter().map(|row| row.iter().map(link).collect()).collect();
-        Self { links, jitter, loss: 0, doubling: 0, backlog: 0, orders_urgent: false, lossy: None, now: 0 }
+        Self { links, jitter, loss: 0, doubling: 0, backlog: 0, orders_urgent: false, lossy: None, full: None, now: 0 }
     }
 
     /// The usual one-way delay.
     pub(crate) fn delay(&self, from: usize, to: usize) -> u64 {
         self.links[from][to].delay
+    }
+
+    /// Whether bodies fill the link between two machines.
+    pub(crate) fn is_full(&self, one: usize, other: usize) -> bool {
+        self.full.is_some_and(|at| at == one || at == other)
     }
 
     /// Whether anything passes at `now`.
@@ -112,6 +119,12 @@ impl Net {
         let mut delay = link.delay * factor;
         while self.lossy.is_some_and(|at| at == from || at == to) && random.one_in(5) {
             delay += 2 * link.delay + 30 * MS;
+        }
+        if self.is_full(from, to) {
+            delay += random.below(50 * MS);
+            while random.one_in(20) {
+                delay += 2 * link.delay + 80 * MS;
+            }
         }
         delay + random.below(delay * self.jitter / 1000 + 1)
     }

@@ -59,6 +59,8 @@ pub struct Scenario {
     pub member: usize,
     /// Its fault.
     pub fault: Fault,
+    /// Whether bodies fill its links while the fault lasts.
+    pub has_full_links: bool,
     /// The requests per second at each member, the faulty one included. Half are puts, and the rest gets and listings.
     pub rate: u64,
     /// The size of the objects.
@@ -88,6 +90,8 @@ pub struct Outcome {
     pub changes: u64,
     /// The recoveries that were begun.
     pub recoveries: u64,
+    /// Whether all members found the faulty one slow at the end of the fault.
+    pub is_slow: bool,
     /// Whether all members found the faulty one stalled at the end of the fault.
     pub is_stalled: bool,
     /// Whether any journal was still being sent to it then.
@@ -139,6 +143,7 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     let has_ended =
         world.play_until(end + 30 * SECOND, |world| requests.iter().all(|at| latency(world, *at).is_some()))?;
     ensure(has_ended, "liveness", || format!("a request at a healthy member has not succeeded: {scenario:?}"))?;
+    let is_slow = all_find(&world, scenario.member, |measure| measure.is_slow());
     let is_stalled = all_find(&world, scenario.member, |measure| measure.is_stalled());
     let mut lives = world.machines.iter().filter_map(|machine| machine.life.as_ref());
     let is_fed = lives.any(|life| life.transport.feeds(scenario.member));
@@ -158,7 +163,18 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     };
     let onset_ms = early.iter().filter_map(|at| latency(&world, *at)).max().unwrap_or(0) / MS;
     let [put_us, first_put_us, read_us] = [puts, first_puts, reads].map(|chosen| quantiles_us(&chosen));
-    Ok(Outcome { put_us, first_put_us, read_us, onset_ms, changes, recoveries, is_stalled, is_fed, has_returned })
+    Ok(Outcome {
+        put_us,
+        first_put_us,
+        read_us,
+        onset_ms,
+        changes,
+        recoveries,
+        is_slow,
+        is_stalled,
+        is_fed,
+        has_returned,
+    })
 }
 
 fn start(scenario: &Scenario) -> Result<World, Box<Violation>> {
@@ -188,6 +204,7 @@ fn draw(world: &mut World, random: &mut Random, scenario: &Scenario, number: u64
 
 fn inflict(world: &mut World, scenario: &Scenario, elapsed: u64) -> Checked {
     let (at, now) = (scenario.member, world.queue.now());
+    world.net.full = scenario.has_full_links.then_some(at);
     let machine = &mut world.machines[at];
     match scenario.fault {
         Fault::Healthy => {}
@@ -209,7 +226,7 @@ fn inflict(world: &mut World, scenario: &Scenario, elapsed: u64) -> Checked {
 /// Lets the group become idle, and ends the fault. Returns whether the member then catches up and is taken back.
 fn heal(world: &mut World, member: usize) -> Result<bool, Box<Violation>> {
     world.play_until(world.queue.now() + 3 * SECOND, |_| false)?;
-    world.net.lossy = None;
+    (world.net.lossy, world.net.full) = (None, None);
     for machine in &mut world.machines {
         (machine.disk.delay, machine.disk.hung_until) = (0, 0);
     }

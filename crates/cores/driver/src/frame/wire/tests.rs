@@ -116,7 +116,14 @@ fn frames() -> Vec<Frame> {
         Frame::ClockReply(ClockReply { sent_ns: 5, wall_ns: 7, reading: Some(Timestamp(8)) }),
         Frame::Hurry,
         Frame::Piece(Piece { session: 1, beat: Some(beat()), is_quiet: true, ..Piece::default() }),
-        Frame::Probe(Probe { sent_ns: 5, flush_ns: 7, is_stalled: false, finds_slow: true, echo: Some((3, 1)) }),
+        Frame::Probe(Probe {
+            sent_ns: 5,
+            flush_ns: 7,
+            is_stalled: false,
+            finds_slow: true,
+            pause_ns: 9,
+            echo: Some((3, 1)),
+        }),
     ]
 }
 

@@ -70,6 +70,9 @@ impl Transport {
             driver.handle_round_trip(*peer, round_trips.map(|measured| nanos(measured.median)));
             if let Some(measured) = round_trips {
                 driver.handle_shortest_round_trip(*peer, nanos(measured.shortest));
+                if measured.is_full {
+                    driver.handle_full_link(*peer);
+                }
             }
         }
         for (session, (peer, _)) in self.feeds.extract_if(.., |_, (_, task)| task.is_finished()) {
