@@ -17,13 +17,15 @@ load-curve          wan,etcd,plots  write latency against offered load in three 
 versus              wan,etcd,plots  writes, reads, contention, rising load and failover by region, against Raft and etcd
 packets             wan             two builds of five members: packets, CPU time, latency and failover
 capped              wan,etcd        write throughput over links of 100 Mbit/s
+uplinks             wan,etcd        write throughput of five sites that each have one uplink of 20 Mbit/s
+long-path           wan             how much of a long 200 Mbit/s path PUTs and GETs fill, and small writes beside them
 overload            wan             errors, goodput and recovery at three times the capacity of the links
 slow-member         wan,etcd        latency at the other members while one has a slow or hung disk, loses packets or lacks CPU
 mesh                wan,etcd        write latency after a link is cut, with and without relaying
 autopilot           wan,etcd,plots  a load that moves between regions, and contended keys
 applications        wan,minio,apps  whole jobs of delta-rs, restic and rclone in three regions, against MinIO in one
 many-leases         wan             local reads of 1,000 buckets and beside a busy prefix; the pause after a holder is killed
-round-trips         wan             copies, parts and remote objects, in round trips to a majority
+round-trips         wan             PUTs, copies, parts and remote objects, in round trips to a majority
 plan                wan             the latencies of entangle cluster plan against measurements in three layouts
 listings            wan             listings while all regions write
 residency           wan             a bucket in a one-region group against a global bucket

@@ -92,7 +92,8 @@ def processor_us(store):
     return used
 
 
-def load(store, api, op, options, under=(), flags=()):
+def load(store, api, op, options, under=(), flags=(), requests=None):
+    """Measures so many requests, or else for `options.seconds`."""
     command = [default_binary(), "bench", "--json", "--api", api, "--op", op, "--size", "1KiB", "--objects", 500]
     command += ["--clients", options.clients, "--warm-up", 0, *flags]
     for at in range(store.nodes):
@@ -101,7 +102,8 @@ def load(store, api, op, options, under=(), flags=()):
     # A load of its own warms up and writes what is read, so that the processor time is that of the requests that count.
     run(*command, "--seconds", WARM_UP_SECONDS[op], "--run", 1 if op == "put" else 2)
     before = processor_us(store)
-    done = run(*under, *command, "--seconds", options.seconds, "--run", 3 if op == "put" else 2)
+    extent = ["--requests", requests] if requests else ["--seconds", options.seconds]
+    done = run(*under, *command, *extent, "--run", 3 if op == "put" else 2)
     report = json.loads(done.stdout)["bench"]
     found = {name: report[name] for name in ("per_second", "p50_us", "p99_us")}
     found |= {"failed": sum(report["errors"].values()), "generator": report["generator"]["cpu_us_per_request"]}

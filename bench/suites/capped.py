@@ -1,24 +1,20 @@
 """Saturates three GCP regions with writes over links of 100 Mbit/s: Entangle, Raft and etcd.
 
-The emulator caps each directed link, not a node's uplink, so a node can send at the full rate to each of its two peers.
+Each directed link has its own cap, so a node can send at the full rate to each of its two peers; `uplinks` caps their sum.
 A leader's links each carry every write. Without a leader, a link carries only the writes of the region that sends on it.
 Raft and etcd have the best leader. Entangle and Raft receive native writes.
 """
 
 import argparse
-import concurrent.futures
 import functools
-import os
-import pathlib
 import resource
 import sys
-import time
 from typing import Any
 
 import systems
 import wan
 from harness.peers import ETCD
-from support import networks, rounds, suite
+from support import full_links, networks, rounds, suite
 
 SYSTEMS = ["dace", "raft", "etcd"]
 KIB = 1024
@@ -26,8 +22,6 @@ KIB = 1024
 CLIENTS_MAX = 1024
 # Each region keeps as many bytes in flight as a link carries in this time, which exceeds the longest round trip.
 IN_FLIGHT_SECONDS = 0.33
-# The kernel's default limits would hold etcd's TCP connections below the cap at these round trips.
-TCP_BUFFERS = [f"net.ipv4.{name}=4096 131072 {64 * KIB * KIB}" for name in ("tcp_rmem", "tcp_wmem")]
 
 
 def clients_per_region(kib: int, options: argparse.Namespace) -> int:
@@ -37,27 +31,14 @@ def clients_per_region(kib: int, options: argparse.Namespace) -> int:
 
 def saturate(system: Any, kib: int, options: argparse.Namespace) -> rounds.Figures:
     target = system.to_load if isinstance(system, systems.Etcd) else [*system.to_load, "--api", "native"]
-    # The bucket exists beforehand, so that the generators of all regions start together.
-    wan.everywhere(system, "put", to=target, clients=1, requests=1, warm_up=0)
-    os.sync()
-    load = {"size": kib * KIB, "clients": clients_per_region(kib, options), "warm_up": options.warm_up, "seconds": options.seconds}
-    nodes = system.processes.values()
-    with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        reports = pool.submit(wan.everywhere, system, "put", to=target, **load)
-        # CPU time and link traffic are sampled while the load runs, because a pause would shrink the congestion windows.
-        time.sleep(options.warm_up)
-        began, cpu_before, bytes_before = time.monotonic(), rounds.cpu_us(nodes), system.wan.counts("bytes")
-        time.sleep(options.seconds)
-        seconds, used, bytes_after = time.monotonic() - began, rounds.cpu_us_since(cpu_before, nodes), system.wan.counts("bytes")
-        figures = rounds.regional(reports.result())
-    writes = max(1.0, figures["per_second"] * seconds)
-    busiest_link = max(now - then for now, then in zip(bytes_after, bytes_before, strict=True))
-    return figures | {"busiest_us": max(used) / writes, "all_us": sum(used) / writes, "link_mbit": busiest_link * 8 / 1e6 / seconds}
+    load = {"size": kib * KIB, "clients": clients_per_region(kib, options)}
+    figures, mbit = full_links.saturate(system, system.wan.regions, target, load, options.warm_up, options.seconds)
+    return figures | {"link_mbit": max(mbit.values())}
 
 
 def measure(name: str, kib: int, options: argparse.Namespace) -> rounds.Figures:
     # Offload keeps the emulator's share of the cores small.
-    flags = ["--offload", "--mbit", options.mbit, "--queue-ms", options.queue_ms, *(f"--sysctl={setting}" for setting in TCP_BUFFERS)]
+    flags = ["--offload", "--mbit", options.mbit, "--queue-ms", options.queue_ms, *networks.TCP_BUFFERS]
     with networks.running(systems.SYSTEMS[name], "gcp3", options, flags) as system:
         return saturate(system, kib, options)
 
@@ -93,8 +74,7 @@ def main() -> None:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     print(suite.heading(options, *([ETCD] if "etcd" in options.systems else [])))
-    tcp = pathlib.Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip()
-    print(f"Each directed link carries {options.mbit} Mbit/s and queues {options.queue_ms} ms. etcd's TCP uses {tcp}.")
+    print(f"Each directed link carries {options.mbit} Mbit/s and queues {options.queue_ms} ms. etcd's TCP uses {networks.tcp()}.")
     print(f"Medians of {options.rounds} rounds of {options.seconds:g} s. p50 is the mean of the regions; µs are CPU time per write.\n")
     missing: list[str] = []
     for kib in options.kib:

@@ -2,7 +2,8 @@
 
 Each figure is the median of its region's requests; the table shows the worst region. A remote object was just written in another
 region, and is read once, where it has no copy, as soon as a message from the writer could arrive there, unless
-the row says otherwise. Exits with 3 if a request exceeds its limit, which allows for local work.
+the row says otherwise. A PUT has a warm path: it follows others of its size, which have opened the congestion window.
+Exits with 3 if a request exceeds its limit, which allows for local work. For a short run, use `--requests puts`.
 """
 
 import argparse
@@ -22,6 +23,9 @@ from support.regional import call, connect, timed_ms
 
 # Round trips, without the local work.
 TARGETS = {"CopyObject": 1, "UploadPart, 1 kB": 1, "UploadPart, 200 kB": 2}
+# The size, and the limit in round trips with the local work.
+PUTS = {"PutObject, 200 KiB": (200 << 10, 1.4), "PutObject, 1 MiB": (1 << 20, 1.8), "PutObject, 4 MiB": (4 << 20, None)}
+WARMING_PUTS = 4
 # The size, and the seconds between the write and the read; `None` for the one-way delay between their regions.
 READS = {"140 kB": (140_000, None), "16 MiB": (16 << 20, None), "16 MiB, 0.5 s later": (16 << 20, 0.5), "16 MiB, at once": (16 << 20, 0.0)}
 FIRST_BYTE_MAX, SLACK = 2.5, 0.25
@@ -33,7 +37,16 @@ def majority_ms(system: Any, region: str) -> float:
     return float(wan.nearest(lambda a, b: system.wan.matrix[a][b], region, system.wan.regions, 2))
 
 
-def writes(system: Any, region: str, rounds: int) -> dict[str, list[float]]:
+def puts(system: Any, region: str, rounds: int) -> dict[str, list[float]]:
+    client = connect(system, region)
+    found = {}
+    for name, (size, _) in PUTS.items():
+        times = [timed_ms(call, client, "PUT", f"/trips/{region}-{size}-{number}", os.urandom(size)) for number in range(WARMING_PUTS + rounds)]
+        found[name] = times[WARMING_PUTS:]
+    return found
+
+
+def copies_and_parts(system: Any, region: str, rounds: int) -> dict[str, list[float]]:
     client = connect(system, region)
     call(client, "PUT", "/trips/source", b"x")
     upload = re.findall(r"<UploadId>(.*)</UploadId>", call(client, "POST", "/trips/parts?uploads=").body.decode())[0]
@@ -66,11 +79,13 @@ def measure(system: Any, options: argparse.Namespace) -> Times:
     def note(name: str, region: str, ms: float) -> None:
         times.setdefault(name, {}).setdefault(region, []).append(ms / majority_ms(system, region))
 
-    for region in regions:
+    chosen = [writes for kind, writes in (("parts", copies_and_parts), ("puts", puts)) if kind in options.requests]
+    for writes, region in itertools.product(chosen, regions):
         for name, found in writes(system, region, 3 * options.rounds).items():
             for ms in found:
                 note(name, region, ms)
-    for (name, how), _, (writer, reader) in itertools.product(READS.items(), range(options.rounds), itertools.permutations(regions, 2)):
+    reads = READS if "reads" in options.requests else {}
+    for (name, how), _, (writer, reader) in itertools.product(reads.items(), range(options.rounds), itertools.permutations(regions, 2)):
         if read := remote_read(system, writer, reader, f"/trips/{next(numbers)}", *how):
             note(f"First byte of a remote object, {name}", reader, read[0])
             note(f"Last byte, {name}", reader, read[1])
@@ -80,6 +95,8 @@ def measure(system: Any, options: argparse.Namespace) -> Times:
 def main() -> None:
     parser = suite.parser(__doc__, rounds=3)
     parser.add_argument("--old", type=pathlib.Path, help="another build to measure too")
+    requests = ["parts", "puts", "reads"]
+    parser.add_argument("--requests", nargs="+", choices=requests, default=requests, help="`parts` includes copies; default: all")
     options = parser.parse_args()
     print(suite.heading(options))
     kinds: dict[str, Any] = {"This build": networks.Defaults}
@@ -91,9 +108,10 @@ def main() -> None:
             worst[title] = {name: max(map(statistics.median, found.values())) for name, found in measure(system, options).items()}
     own = worst["This build"]
     limits = {name: target + SLACK for name, target in TARGETS.items()} | {name: FIRST_BYTE_MAX for name in own if name.startswith("First")}
+    limits |= {name: limit for name, (_, limit) in PUTS.items() if limit}
     rows = [[name, *(f"{found[name]:.2f}" for found in worst.values()), limits.get(name, "")] for name in own]
     wan.table(sys.stdout, ["Round trips", *worst, "Limit"], rows)
-    sys.exit(0 if all(own[name] <= limit for name, limit in limits.items()) else 3)
+    sys.exit(0 if all(own[name] <= limit for name, limit in limits.items() if name in own) else 3)
 
 
 if __name__ == "__main__":

@@ -15,6 +15,10 @@ from loopback import Loopback
 EMULATOR = os.environ.get("ENTANGLE_WAN")
 # Round trips in milliseconds, from each region to each.
 Matrix = dict[str, dict[str, float]]
+# The sender's region and the receiver's.
+Link = tuple[str, str]
+# Flags of the emulator. The kernel's default limits would hold etcd's TCP connections back at these round trips.
+TCP_BUFFERS = [f"--sysctl=net.ipv4.{name}=4096 131072 {64 << 20}" for name in ("tcp_rmem", "tcp_wmem")]
 
 
 class Network(wan.Wan):
@@ -32,6 +36,10 @@ class Network(wan.Wan):
         """Returns a counter, such as `packets` or `bytes`, of each directed link."""
         shown = json.loads(self.call("show", "--json"))
         return [link["stats"][counter] for link in (shown["links"] if isinstance(shown, dict) else shown)]
+
+    def traffic(self) -> dict[Link, int]:
+        """Returns the bytes that each directed link has carried."""
+        return {(link["from"], link["to"]): link["stats"]["bytes"] for link in json.loads(self.call("show", "--json"))}
 
 
 class Defaults(wan.Entangle):
@@ -69,6 +77,11 @@ def running(kind: Any, where: str | Matrix, options: argparse.Namespace, flags: 
             yield system
         finally:
             system.stop()
+
+
+def tcp() -> str:
+    """Names the congestion control of TCP connections."""
+    return pathlib.Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip()
 
 
 def require() -> None:
