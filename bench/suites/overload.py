@@ -1,12 +1,14 @@
 """Offers three GCP regions more writes than their links carry, through routers that drop.
 
-A case passes if the only error is SlowDown, every member stays ready, the links carry at most 1.3 times the bytes that
-are due, and small writes have their usual latency five seconds after the last write has ended.
+A case passes if the only error is SlowDown, every member stays ready and none counts as slow, the links carry at most
+1.3 times the bytes that are due, and small writes have their usual latency five seconds after the last write has ended.
 """
 
 import argparse
 import concurrent.futures
 import dataclasses
+import itertools
+import re
 import resource
 import sys
 import time
@@ -61,6 +63,11 @@ def is_ready(system: Any, region: str) -> bool:
         return False
 
 
+def finds_a_member_slow(system: Any, region: str) -> bool:
+    _, metrics = system.wan.get(region, wan.ADMIN_PORT, "/metrics")
+    return bool(re.search(r"^entangle_peer_slow\{.*\} 1", metrics, re.MULTILINE))
+
+
 def overload(system: Any, case: Case, options: argparse.Namespace) -> tuple[list[str], list[str]]:
     """Returns the row of a case, and the conditions that it has failed."""
     network, usual_ms = system.wan, small_write_ms(system)
@@ -68,11 +75,14 @@ def overload(system: Any, case: Case, options: argparse.Namespace) -> tuple[list
     rate = options.load * case.capacity
     clients = min(CLIENTS_MAX, round(rate * min(options.seconds, WAIT_SECONDS[case.is_inline])) + 1)
     load = {"size": case.kib * KIB, "rate": f"{rate:.3f}", "clients": clients, "warm_up": 0, "seconds": options.seconds, "timeout": 60}
-    unready = set()
+    unready, excluding, regions = set(), set(), itertools.cycle(network.regions)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         running = pool.submit(wan.everywhere, system, "put", **load)
         while not concurrent.futures.wait([running], timeout=0.25).done:
             unready |= {region for region in network.regions if not is_ready(system, region)}
+            # A member stays slow for at least two seconds, so the regions can take turns.
+            if (asked := next(regions)) not in unready and finds_a_member_slow(system, asked):
+                excluding.add(asked)
         reports = list(running.result().values())
     sent, packets, dropped = (sum(network.counts(counter)) - then for counter, then in before.items())
     time.sleep(RECOVERY_SECONDS)
@@ -83,6 +93,7 @@ def overload(system: Any, case: Case, options: argparse.Namespace) -> tuple[list
     per_second = sum(report["per_second"] for report in reports)
     failures = [f"{count} x {name}" for name, count in errors if "SlowDown" not in name]
     failures += [f"{region} was not ready" for region in sorted(unready)]
+    failures += [f"{region} found a member slow" for region in sorted(excluding)]
     failures += ["too many bytes"] if sent > SENT_RATIO_MAX * due else []
     failures += ["still slow"] if slowdown > LATENCY_RATIO_MAX else []
     row = [f"{case.kib:,} KiB at {case.mbit} Mbit/s", "FAIL: " + ", ".join(failures) if failures else "pass", f"{per_second:,.1f}"]
