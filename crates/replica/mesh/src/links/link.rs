@@ -184,7 +184,7 @@ impl Link {
             name: inner.name.clone(),
             up_for: now,
             round_trip: record.round_trip(),
-            queueing: stats.path.rtt.saturating_sub(record.shortest()),
+            packet_round_trip: stats.path.rtt,
             probe_loss: record.loss(),
             packets_sent: stats.path.sent_packets,
             packets_lost: stats.path.lost_packets,

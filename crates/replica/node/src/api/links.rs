@@ -269,7 +269,7 @@ impl Link for MeshLink {
         Some(RoundTrips {
             median: measured.p50,
             shortest: shortest.update(now, measured.last, measured.min),
-            is_full: load.is_full(now, seen.bytes_sent + seen.bytes_received, seen.queueing),
+            is_full: load.is_full(now, [seen.bytes_sent, seen.bytes_received], seen.packet_round_trip),
         })
     }
 }

@@ -54,7 +54,7 @@ pub struct RoundTrips {
     pub median: Duration,
     /// The shortest, which probably met no queue.
     pub shortest: Duration,
-    /// Whether the link's own traffic keeps a queue standing.
+    /// Whether the link's own traffic may be filling it.
     pub is_full: bool,
 }
 

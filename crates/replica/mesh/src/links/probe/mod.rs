@@ -25,8 +25,8 @@ pub struct Observation {
     pub up_for: Duration,
     /// Round trips of our probes; `None` until the first echo.
     pub round_trip: Option<RoundTrip>,
-    /// By how much the smoothed round trip of packets exceeds the shortest one of a probe. It leaves out retransmissions.
-    pub queueing: Duration,
+    /// The smoothed round trip of packets. It follows a queue sooner than the probes do.
+    pub packet_round_trip: Duration,
     /// Share of our probes that were not echoed, of those sent long enough ago; 0 to 1.
     pub probe_loss: f64,
     /// Packets sent.
