@@ -72,6 +72,13 @@ fn ranking_by_round_trips_lets_a_slow_disk_slow_its_neighbour() {
 }
 
 #[test]
+fn measuring_does_not_lengthen_the_pause_after_a_death() {
+    let runs = (0..3).map(|member| Scenario { member, is_distant: true, rate: 50, duration_ms: 0, ..NEAR });
+    let outcomes: Vec<_> = runs.map(|scenario| mutate(scenario, SlowMutant::Unmeasured)).collect();
+    assert!(outcomes.iter().all(|[with, without]| 100 * with.onset_ms <= 105 * without.onset_ms));
+}
+
+#[test]
 fn a_hung_disk_is_known_to_all_and_its_member_returns() {
     let [with, without] = mutate(Scenario { fault: Fault::HungDisk, ..NEAR }, SlowMutant::IgnoresOutstanding);
     assert!(with.is_stalled && with.is_fed && with.has_returned);
