@@ -18,7 +18,7 @@ use types::ReplicaId;
 use types::limits::MESH_URGENT_LEN_MAX;
 
 use super::peers::Peers;
-use crate::net::load::Load;
+use crate::net::load::{Load, Totals};
 use crate::net::payload::payload_offset;
 use crate::net::round_trip::ShortestRoundTrip;
 use crate::net::{Link, LinkClosed, RequestFailed, RoundTrips};
@@ -266,11 +266,14 @@ impl Link for MeshLink {
     fn round_trips(&self) -> Option<RoundTrips> {
         let (seen, now) = (self.0.observation(), Instant::now());
         let (measured, (shortest, load)) = (seen.round_trip?, &mut *self.2.lock());
-        Some(RoundTrips {
-            median: measured.p50,
-            shortest: shortest.update(now, measured.last, measured.min),
-            is_full: load.is_full(now, [seen.bytes_sent, seen.bytes_received], seen.packet_round_trip),
-        })
+        let shortest = shortest.update(now, measured.last, measured.min);
+        let totals = Totals {
+            bytes: [seen.bytes_sent, seen.bytes_received],
+            packets_sent: seen.packets_sent,
+            packets_lost: seen.packets_lost,
+        };
+        let is_full = load.is_full(now, totals, seen.packet_round_trip, shortest);
+        Some(RoundTrips { median: measured.p50, shortest, is_full })
     }
 }
 
