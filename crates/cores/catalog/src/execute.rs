@@ -195,6 +195,10 @@ fn outcome(run: &mut Run<'_>, invalid: Option<&Refusal>) -> Result<Outcome, Read
     if let Some(refusal) = invalid {
         return Ok(refuse(run, fact, refusal.clone()));
     }
+    // This comes before every refusal after which the command is repeated, since a repetition assumes that the body is stored.
+    if command.in_flight.as_ref().is_some_and(|body| run.timestamp > body.deadline) {
+        return Ok(refuse(run, fact, Refusal::BodyLate));
+    }
     if !run.is_judged_well()? || !seen_tags::are_current(run)? {
         return Ok(refuse(run, fact, Refusal::AccessChanged));
     }

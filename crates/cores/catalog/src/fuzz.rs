@@ -72,6 +72,7 @@ fn small_state() -> MemoryState {
             judged: Vec::new(),
             logic: LOGIC_VERSION,
             forwarded: None,
+            in_flight: None,
         };
         let id = CommandId { counter, ..CommandId::default() };
         let done = execute(&state, Timestamp(counter), id, &command).expect("memory can be read");

@@ -39,7 +39,7 @@ impl Core {
             self.timers.arm(at, Timer::Held);
             return;
         }
-        if self.withholds(id, Withheld::Ack) {
+        if self.waits_for_body(id) || self.withholds(id, Withheld::Ack) {
             return;
         }
         self.ack(id, t0);
@@ -77,7 +77,13 @@ impl Core {
         let payload = known.payload.clone().expect("only a command whose slots are known is attached");
         let floor = self.floors.floor(&payload.slots);
         let above = if self.mutates(Mutant::AttachAtFloor) { floor } else { floor.next() };
-        let timestamp = at_least.max(above).max(self.clock.promised().next());
+        let ignores_body = match by {
+            By::Ack if id.replica == self.config.replica => self.mutates(Mutant::ProposesWithoutBody),
+            By::Ack => self.mutates(Mutant::AcksWithoutBody),
+            By::Report => self.mutates(Mutant::ReportsWithoutBody),
+        };
+        let for_body = if ignores_body { Timestamp::ZERO } else { self.floor_for_body(id) };
+        let timestamp = at_least.max(above).max(for_body).max(self.clock.promised().next());
         self.note_mark(timestamp);
         self.renew_ceiling(timestamp);
         assert!(timestamp > floor || self.mutates(Mutant::AttachAtFloor), "an attach is above the floors of its slots");

@@ -8,6 +8,7 @@ use types::limits::AHEAD_NS_MAX;
 use types::{CommandId, Incarnation, Now, ReplicaId, Timestamp};
 
 use crate::base::{BaseState, Marks};
+use crate::bodies::Bodies;
 use crate::clock::Clock;
 use crate::command::Commands;
 use crate::config::{Config, ConfigError, Member, Restore};
@@ -84,6 +85,7 @@ pub struct Core {
     pub(crate) ahead_ns: u64,
     /// Proposals too far ahead of the clock, by their `t0`.
     pub(crate) held: BTreeSet<Place>,
+    pub(crate) bodies: Bodies,
     /// The current incarnation, or the last one restored; 0 before the first.
     pub(crate) incarnation: Incarnation,
     /// Its `Open`.
@@ -204,6 +206,7 @@ impl Core {
             promise_lag_ns: 0,
             ahead_ns: 0,
             held: BTreeSet::new(),
+            bodies: Bodies::default(),
             incarnation: Incarnation(0),
             opened: Opened::default(),
             counter: 0,

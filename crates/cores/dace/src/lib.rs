@@ -28,6 +28,7 @@
 mod ack;
 mod audience;
 mod base;
+mod bodies;
 mod check;
 mod clock;
 mod command;

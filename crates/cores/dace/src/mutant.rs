@@ -177,6 +177,12 @@ mutants! {
     HaveNotDurable = "have_not_durable",
     /// Reconfiguration: no cut is forced at the Reconfig.
     CutNotForced = "cut_not_forced",
+    /// Bodies in flight: a coordinator proposes before its own copy is durable.
+    ProposesWithoutBody = "proposes_without_body",
+    /// Bodies in flight: a replica that lacks the body acks within the deadline.
+    AcksWithoutBody = "acks_without_body",
+    /// Bodies in flight: a replica that lacks the body attaches within the deadline in a recovery.
+    ReportsWithoutBody = "reports_without_body",
     /// A bucket command takes one slot only.
     StarInOneSlot = "star_in_one_slot",
 }

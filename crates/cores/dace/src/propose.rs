@@ -55,6 +55,9 @@ pub enum SubmitError {
     /// A Reconfig is under way: the next epoch takes it.
     #[error("the replica set of the group is changing: try again when it has changed")]
     Sealed,
+    /// The holders of the command's body in flight are no usable quorum, or its deadline does not fit the clock.
+    #[error("the command cannot be proposed before its body is stored")]
+    BodyInFlight,
     /// The body is over the limit.
     #[error("a proposal body of {0} bytes is over the limit of {BODY_LEN_MAX}")]
     TooLong(usize),
@@ -66,7 +69,7 @@ impl SubmitError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Full | Self::NotStarted | Self::Clock | Self::Sealed => true,
-            Self::TooLong(_) => false,
+            Self::BodyInFlight | Self::TooLong(_) => false,
         }
     }
 }
@@ -105,7 +108,10 @@ impl Core {
         let Submission { slots, salt, body, body_hash } = submission;
         let slots = self.ordered(slots);
         self.commands.entry(id).set_payload(Payload { slots: slots.into(), salt, body, body_hash });
-        let quorum = self.fast_quorum(id);
+        let Some(quorum) = self.fast_quorum(id) else {
+            self.commands.remove(id);
+            return Err(SubmitError::BodyInFlight);
+        };
         self.commands.entry(id).quorum = quorum;
         self.commands.enters_flight(id);
         self.propose(id, quorum);
@@ -114,11 +120,14 @@ impl Core {
     }
 
     /// The own replica, the holders of the command's zones, and the preferred others, those under suspicion last, up
-    /// to `F`. Or the preferred echo quorum, if it has the holders and no suspect.
-    fn fast_quorum(&self, id: CommandId) -> u64 {
+    /// to `F`. Or the preferred echo quorum, if it has the holders and no suspect. A body in flight prescribes the quorum.
+    fn fast_quorum(&self, id: CommandId) -> Option<u64> {
         let holders = self.commands.at(id).map_or(0, |known| self.quorum_holders(known));
+        if let Some(in_flight) = self.body_in_flight(id) {
+            return self.quorum_for_body(&in_flight, holders);
+        }
         if let Some(quorum) = self.echo_quorum.filter(|quorum| holders & !quorum == 0 && quorum & self.suspects == 0) {
-            return quorum;
+            return Some(quorum);
         }
         let size = self.config.fast_size() - usize::from(self.mutates(Mutant::SmallFastQuorum));
         let (good, suspected): (Vec<Member>, Vec<Member>) =
@@ -130,7 +139,7 @@ impl Core {
             }
             quorum |= bit(*member);
         }
-        quorum
+        Some(quorum)
     }
 
     /// Attaches and appends the `Propose`: this is the coordinator's own ack.
@@ -157,7 +166,7 @@ impl Core {
             // The fast quorum is this replica alone, and its Propose is its ack: the Commit shares its flush.
             self.decide(id, timestamp, 0);
         } else {
-            self.arm(self.timing.give_up_ns, Timer::GiveUp(id));
+            self.arm(self.time_for_body_ns(id) + self.timing.give_up_ns, Timer::GiveUp(id));
         }
     }
 

@@ -43,7 +43,7 @@ impl Core {
             // The time-out is over already: the first behind the coordinator begins at once, the next one soon.
             return unit / 8 * rank.saturating_sub(1) + again;
         }
-        unit + unit / 2 * rank + again
+        self.time_for_body_ns(id) + unit + unit / 2 * rank + again
     }
 
     /// A recovery is due in `ns`.

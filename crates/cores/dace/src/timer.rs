@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use types::CommandId;
+use types::object::PlacementId;
 
 use crate::core::Core;
 
@@ -46,6 +47,8 @@ pub(crate) enum Timer {
     Renew,
     /// A grant given has ended.
     GrantEnds,
+    /// The deadline of a body in flight has passed.
+    Body(PlacementId, CommandId),
 }
 
 /// Timers by time. One that has become pointless is passed over when it fires.
@@ -124,6 +127,7 @@ impl Core {
                 Timer::Read(read) => self.ask_again(read),
                 Timer::Renew => self.renewal_due(),
                 Timer::GrantEnds => self.grant_ends(),
+                Timer::Body(body, id) => self.end_wait_for_body(body, id),
             }
         }
     }

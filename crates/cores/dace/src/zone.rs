@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use types::command::BodyInFlight;
 use types::journal::{RANGE_SET, RENEWAL, body_hash};
 use types::{CommandId, SlotSet};
 
@@ -38,6 +39,11 @@ pub trait Zones: Send + Sync {
     /// Whether the `*` command with this payload changes nothing, so that no read has to wait for it.
     fn is_barrier(&self, _payload: &[u8]) -> bool {
         false
+    }
+
+    /// The body in flight that the command with this payload names.
+    fn body_in_flight(&self, payload: &[u8]) -> Option<BodyInFlight> {
+        BodyInFlight::of(payload)
     }
 }
 
@@ -89,7 +95,7 @@ impl Core {
 }
 
 /// Bytes of the slots at the head of a proposal body.
-fn slots_len(body: &[u8]) -> Option<usize> {
+pub(crate) fn slots_len(body: &[u8]) -> Option<usize> {
     let count = u16::from_be_bytes(*body.first_chunk::<2>()?);
     let len = if count >= u16::MAX - 1 { 2 } else { 2 + 2 * usize::from(count) };
     (len <= body.len()).then_some(len)

@@ -14,7 +14,7 @@ const COMMAND_LEN_MAX: usize = 16 * 1024;
 #[must_use]
 pub fn small_put(command: &Command, len: usize) -> Option<&PutObject> {
     match &command.op {
-        Op::PutObject(put) if len <= COMMAND_LEN_MAX => Some(put),
+        Op::PutObject(put) if len <= COMMAND_LEN_MAX && command.in_flight.is_none() => Some(put),
         _ => None,
     }
 }
@@ -73,6 +73,7 @@ mod tests {
                 logic: 5,
                 judged: vec![],
                 forwarded: None,
+                in_flight: None,
             };
             ((*key).to_owned(), command)
         };

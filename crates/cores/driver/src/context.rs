@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use dace::Membership;
 use types::versions::LOGIC_WITH_FLOW_CONTROL;
-use types::{Epoch, Now, ReplicaId};
+use types::{CommandId, Epoch, Now, ReplicaId};
 
 use crate::clock_watch::ClockOffset;
 use crate::config::Timers;
@@ -67,7 +67,7 @@ impl<W, R> Context<W, R> {
     /// Whether a request that the core refused will probably be accepted soon: the next epoch is opening and includes
     /// this replica, or the clock readings of the peers have been missing only briefly since `since_ns`.
     pub(crate) fn is_transient(&self, error: dace::SubmitError, since_ns: u64) -> bool {
-        use dace::SubmitError::{Clock, Full, NotStarted, Sealed, TooLong};
+        use dace::SubmitError::{BodyInFlight, Clock, Full, NotStarted, Sealed, TooLong};
         let is_transient = match error {
             Sealed => true,
             // The previous epoch may already be over while this replica opens the next one.
@@ -75,9 +75,14 @@ impl<W, R> Context<W, R> {
                 let is_recent = self.now.mono_ns < since_ns + self.timers.grace_ns;
                 (is_recent && self.is_started) || self.consensus.is_changing()
             }
-            Full | TooLong(_) => false,
+            BodyInFlight | Full | TooLong(_) => false,
         };
         is_transient && self.is_member()
+    }
+
+    /// Whether a command waits for a body, so that its latency says nothing about the load or the distances.
+    pub(crate) fn has_body_in_flight(&self, epoch: Epoch, id: CommandId) -> bool {
+        self.consensus.core(epoch).is_some_and(|core| core.body_in_flight(id).is_some())
     }
 }
 

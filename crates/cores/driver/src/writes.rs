@@ -35,8 +35,16 @@ pub fn submission_with(
 /// Proposes a command of the driver itself.
 pub(crate) fn propose_own<W, R>(context: &mut Context<W, R>, op: Op) -> Result<(Epoch, CommandId), SubmitError> {
     let salt = context.entropy.salt();
-    let command =
-        Command { salt, principal: String::new(), request: None, op, judged: Vec::new(), logic: 0, forwarded: None };
+    let command = Command {
+        salt,
+        principal: String::new(),
+        request: None,
+        op,
+        judged: Vec::new(),
+        logic: 0,
+        forwarded: None,
+        in_flight: None,
+    };
     let submission = submission(&command, context.entropy.salt()).expect("a barrier and a genesis are short");
     let body = submission.body.clone();
     let (epoch, id) = context.consensus.handle_submit(context.now, submission)?;

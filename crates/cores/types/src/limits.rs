@@ -169,6 +169,10 @@ pub const RESERVE_LEN: u64 = 256 * 1024 * 1024;
 
 /// Timestamps further ahead of the own clock than this (ns) are held (`docs/consensus.md`, "Attaching"): 500 ms.
 pub const CLOCK_AHEAD_NS_MAX: u64 = 500_000_000;
+/// How long members wait for a body in flight (ns): 400 ms, which leaves room below [`CLOCK_AHEAD_NS_MAX`] for clocks that differ.
+pub const BODY_WAIT_NS: u64 = 400_000_000;
+/// The recently stored bodies that a consensus core remembers.
+pub const STORED_BODIES_MAX: usize = 4096;
 /// A proposal begins at most this far ahead of its coordinator's clock (ns): 250 ms, the longest way between two regions,
 /// and with room for clocks that differ below [`CLOCK_AHEAD_NS_MAX`].
 pub const AHEAD_NS_MAX: u64 = 250_000_000;

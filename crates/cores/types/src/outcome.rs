@@ -269,6 +269,10 @@ pub enum Refusal {
     /// This copy of a forwarded command has no effect: another copy came first, or it was ordered too late to tell.
     #[n(32)]
     Superseded,
+    /// The command was ordered after the deadline of its [body in flight](crate::command::BodyInFlight). Its coordinator writes it
+    /// again once the body is stored.
+    #[n(33)]
+    BodyLate,
     /// A key still reads from the base of a fork or a rollback: settle it, then send the command again.
     #[n(77)]
     Unsettled,

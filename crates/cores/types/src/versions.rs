@@ -166,3 +166,5 @@ pub const LOGIC_WITH_DELAYS: u32 = 8;
 pub const LOGIC_WITH_MEASURES: u32 = 8;
 /// The cluster version that knows arbiters, and whose members spread copies over regions.
 pub const LOGIC_WITH_SITES: u32 = 8;
+/// The cluster version in which a command can be proposed while its body is being copied ([`crate::command::BodyInFlight`]).
+pub const LOGIC_WITH_BODIES_IN_FLIGHT: u32 = 8;

@@ -132,7 +132,15 @@ pub fn resolve(
     let made = Membership::after(epoch, Entry { reconfig: id, at: timestamp }, next);
     let op = Op::BeginEpoch(BeginEpoch { membership: made.to_bytes(), members: made.members.clone() });
     let salt = apply::reconfig_salt(id, body);
-    let command =
-        Command { salt, principal: String::new(), request: None, op, judged: Vec::new(), logic: 0, forwarded: None };
+    let command = Command {
+        salt,
+        principal: String::new(),
+        request: None,
+        op,
+        judged: Vec::new(),
+        logic: 0,
+        forwarded: None,
+        in_flight: None,
+    };
     Ok((SlotSet::All, command, Some(made)))
 }

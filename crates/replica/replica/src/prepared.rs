@@ -110,7 +110,16 @@ mod tests {
 
     fn command(op: Op) -> Command {
         let principal = "tester".to_owned();
-        Command { salt: [1; 32], principal, request: None, op, judged: Vec::new(), logic: 0, forwarded: None }
+        Command {
+            salt: [1; 32],
+            principal,
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+            in_flight: None,
+        }
     }
 
     fn put(key: &str, len: usize, has_right_digest: bool) -> Command {

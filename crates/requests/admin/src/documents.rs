@@ -213,6 +213,8 @@ fn counters(counters: MetricsSnapshot) -> status::Counters {
         fetched_state_bytes, ordered_reads, leased_reads, quorum_reads, forwarded_writes, suspicions, false_suspicions,
         expired_versions, expired_uploads, expiries_refused, contradictions,
         taken_over_writes: Some(taken_over_writes),
+        overlapped_writes: Some(overlapped_writes),
+        late_bodies: Some(late_bodies),
         shed_writes: Some(shed_writes),
         queued_writes: Some(queued_writes),
         writes: convert!(writes, WriteSteps => status::WriteSteps {

@@ -47,6 +47,7 @@ impl World {
             logic: catalog::LOGIC_VERSION,
             judged: Vec::new(),
             forwarded: None,
+            in_flight: None,
             last: None,
         }
     }
@@ -82,6 +83,7 @@ impl World {
             judged: self.judged.clone(),
             logic: self.logic,
             forwarded: self.forwarded,
+            in_flight: None,
         };
         let done = execute(&self.state, self.now, command_id(self.counter), &command).unwrap();
         assert!(!done.facts.is_empty(), "{command:?} told no fact");

@@ -94,7 +94,16 @@ impl Cluster {
         for op in all {
             (world.now, world.counter) = (world.now.next(), world.counter + 1);
             let (principal, judged, logic) = (String::new(), Vec::new(), LOGIC_VERSION);
-            let command = Command { salt: [0; 32], principal, request: None, op, judged, logic, forwarded: None };
+            let command = Command {
+                salt: [0; 32],
+                principal,
+                request: None,
+                op,
+                judged,
+                logic,
+                forwarded: None,
+                in_flight: None,
+            };
             let done = execute(&world.state, world.now, command_id(world.counter), &command).unwrap();
             assert!(!matches!(done.outcome, Outcome::Refused(_)), "{:?}", done.outcome);
             world.state.apply(&done.writes);

@@ -153,6 +153,7 @@ fn a_window_of_large_outcomes_keeps_fewer() {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            in_flight: None,
         };
         let id = crate::common::command_id(world.counter);
         let done = catalog::execute(&world.state, world.now, id, &command).unwrap();

@@ -87,7 +87,16 @@ pub(super) fn cost(world: &mut World, op: Op) -> (usize, usize, usize) {
     }
     (world.now, world.counter) = (world.now.next(), world.counter + 1);
     let (principal, logic) = (world.principal.clone(), world.logic);
-    let command = Command { salt: [0; 32], principal, request: None, op, logic, judged: Vec::new(), forwarded: None };
+    let command = Command {
+        salt: [0; 32],
+        principal,
+        request: None,
+        op,
+        logic,
+        judged: Vec::new(),
+        forwarded: None,
+        in_flight: None,
+    };
     let state = Counting(&world.state, Cell::new(0), Cell::new(0));
     let done = execute(&state, world.now, command_id(world.counter), &command).unwrap();
     assert!(!matches!(done.outcome, Outcome::Refused(_)), "{:?}", done.outcome);

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use types::journal::body_hash;
+use types::object::PlacementId;
 pub use types::versions::LOGIC_WITH_WIDE_SLOTS;
 use types::{CommandId, Epoch, Now, ReplicaId, SlotSet, Timestamp};
 
@@ -130,6 +131,11 @@ impl Replica {
         let submission = if narrows { submission.narrowed() } else { submission };
         let (epoch, result) = self.at_present(now, |core| core.handle_submit(now, submission)).ok_or(self.absent())?;
         Ok((epoch, result?))
+    }
+
+    /// Tells the newest epoch that a body is durable here ([`Core::handle_body`]).
+    pub fn handle_body(&mut self, now: Now, body: PlacementId) {
+        self.at_present(now, |core| core.handle_body(now, body));
     }
 
     /// Proposes that the newest epoch ends and `next` begins. `connected`: the replicas that are, without this one;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use dace::{LeaseTiming, Reconfig, ReconfigError, Stored, Submission, Timing};
 use types::command::PutZone;
+use types::object::PlacementId;
 use types::{CommandId, Epoch, Now, ReplicaId, Slot, SlotSet, Timestamp};
 
 use crate::activity::Activity;
@@ -318,6 +319,12 @@ impl<W, R> Driver<W, R> {
         }
     }
 
+    /// A copy of a body is durable on this member's disks.
+    pub fn handle_body(&mut self, now: Now, body: PlacementId) {
+        self.context.now = now;
+        self.context.consensus.handle_body(now, body);
+    }
+
     /// The state at `cut` is durable.
     pub fn handle_stored(&mut self, now: Now, cut: Timestamp) {
         self.context.now = now;
@@ -432,7 +439,9 @@ impl<W, R> Driver<W, R> {
     pub fn handle_encoded(&mut self, submission: Submission, write: W, count: usize) {
         let (now_ns, before) = (self.context.now.mono_ns, self.context.effects.len());
         self.writes.propose(&mut self.context, submission, write, now_ns);
-        if let Some(Effect::Proposed { epoch, id, .. }) = self.context.effects.get(before) {
+        if let Some(Effect::Proposed { epoch, id, .. }) = self.context.effects.get(before)
+            && !self.context.has_body_in_flight(*epoch, *id)
+        {
             self.intake.handle_proposed(now_ns, (*epoch, *id), count);
         }
     }

@@ -117,6 +117,7 @@ impl<W, R> Driver<W, R> {
             // Promises that waited for a slow coordinator would delay the cuts of all members.
             RecordKind::Ack
                 if self.peers.is_slow(header.id.replica) && !self.meter.mutates(SlowMutant::PromisesWaitForSlow) => {}
+            RecordKind::Ack if context.has_body_in_flight(epoch, header.id) => {}
             RecordKind::Ack => self.proposal_age.handle_ack(context, epoch, header.timestamp),
             _ => {}
         }

@@ -36,6 +36,7 @@ impl Batch {
             logic: 0,
             judged: Vec::new(),
             forwarded: None,
+            in_flight: None,
         }
     }
 

@@ -5,6 +5,7 @@ mod batch;
 mod buckets;
 mod cluster;
 mod erasure;
+mod in_flight;
 mod objects;
 mod operate;
 mod seen_tags;
@@ -19,6 +20,7 @@ pub use batch::Batch;
 pub use buckets::{CreateBucket, DeleteBucket, SetVersioning, Versioning};
 pub use cluster::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Holders, Member, PutAccessKey, PutNode, PutZone};
 pub use erasure::{Erase, Told};
+pub use in_flight::BodyInFlight;
 pub use objects::{
     Condition, CopyObject, DeleteItem, DeleteObjects, EtagMatch, PutObject, Source, SourceRead, VersionSelector,
 };
@@ -60,6 +62,9 @@ pub struct Command {
     /// Present if a member forwarded the command to its home, and may propose it a second time. From cluster version 6 on.
     #[n(6)]
     pub forwarded: Option<ForwardId>,
+    /// Present if the command was proposed before its body had all its copies. From cluster version 8 on.
+    #[n(7)]
+    pub in_flight: Option<Box<BodyInFlight>>,
 }
 
 /// Identifies the copies of a forwarded command. Only the first one that is executed takes effect.

@@ -69,6 +69,7 @@ impl Site {
             logic: LOGIC_VERSION,
             judged: Vec::new(),
             forwarded: None,
+            in_flight: None,
         };
         let done = read(catalog::execute(&self.state, order.timestamp, order.id, &command));
         done.writes.into_iter().for_each(|write| self.write(write));

@@ -187,7 +187,16 @@ impl Group {
 
     fn try_submit(&mut self, by: u32, salt: [u8; 32], principal: &str, op: Op) -> Result<CommandId, dace::SubmitError> {
         let principal = principal.to_owned();
-        let command = Command { salt, principal, request: None, op, judged: Vec::new(), logic: 0, forwarded: None };
+        let command = Command {
+            salt,
+            principal,
+            request: None,
+            op,
+            judged: Vec::new(),
+            logic: 0,
+            forwarded: None,
+            in_flight: None,
+        };
         let slots = command.slots();
         let body = Bytes::from(encode_proposal(&slots, &command.to_bytes().unwrap()));
         let submission = Submission { slots, salt, body_hash: body_hash(&salt, &body), body };

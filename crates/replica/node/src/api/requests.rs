@@ -11,6 +11,7 @@ use crate::error::ChangeError;
 use crate::export::{ExportError, Exports};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
+use crate::group::inbox::Event;
 use crate::group::reconfig::bodies::{HoldError, hold_all};
 use crate::group::reconfig::{MemberRole, drain, secure, succession};
 use crate::group::repair::peers;
@@ -59,7 +60,13 @@ pub(super) async fn serve(
             group.blobs.keep_chunk(link.as_ref(), chunk).await?;
             Bytes::new()
         }
-        Request::Push(chunk, bytes, _) => group.blobs.take_chunk(chunk, bytes).await.map(|()| Bytes::new())?,
+        Request::Push(chunk, bytes, _) => {
+            group.blobs.take_chunk(chunk, bytes).await?;
+            if chunk.index == 0 {
+                group.inbox.tell(Event::Body(chunk.placement));
+            }
+            Bytes::new()
+        }
         Request::Shards(request) => Box::pin(group.blobs.serve_shards(request)).await?,
         Request::GiveRange(chunk, start, end, reply) => {
             respond(reply, Raw(group.blobs.give_range(chunk, start, end).await?))

@@ -1,5 +1,5 @@
 //! Large bodies. A body is split into chunks, and each chunk is stored on several members, as copies or shards, or in
-//! the external vaults of its bucket, before a command refers to it.
+//! the external vaults of its bucket, before a command that refers to it takes effect.
 
 mod admission;
 pub(crate) mod backup;
@@ -12,6 +12,7 @@ pub(crate) mod health;
 mod hedging;
 mod hit_rates;
 pub(crate) mod holders;
+mod in_flight;
 pub(crate) mod metadata;
 mod moved;
 pub(crate) mod observed;

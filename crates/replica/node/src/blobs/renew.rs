@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
+use futures::FutureExt as _;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
-use types::limits::PLACEMENT_AGE_NS_MAX;
+use types::command::BodyInFlight;
+use types::limits::{BODY_WAIT_NS, PLACEMENT_AGE_NS_MAX};
 use types::object::{Body, Placement, PlacementId};
 use types::storage::{ConfigureStorage, Rule, VaultState};
 use types::transaction::Operation;
@@ -19,6 +21,7 @@ use types::{Epoch, Op};
 
 use super::Blobs;
 use super::fetch::Whereabouts;
+use super::in_flight::InFlight;
 use super::topology::Stripe;
 use super::vaults::Vaults;
 use crate::error::WriteError;
@@ -50,9 +53,24 @@ struct At {
     is_degraded: bool,
     /// Whether it will replace copies that exist already: those of a moved object, or the ledger's entries.
     replaces_copies: bool,
+    /// Present until the write that names the body has seen that it has its copies.
+    in_flight: Option<InFlight>,
 }
 
 impl At {
+    fn new(epoch: Epoch, stripe: Option<Arc<Stripe>>) -> Self {
+        Self {
+            epoch,
+            stripe,
+            generation: 0,
+            since: Instant::now(),
+            is_named: false,
+            is_degraded: false,
+            replaces_copies: false,
+            in_flight: None,
+        }
+    }
+
     fn is_current(&self, epoch: Epoch, vaults: &Vaults) -> bool {
         let Some(stripe) = &self.stripe else { return self.epoch >= epoch };
         let is_active = |name: &str| vaults.named(name).is_some_and(|now| now.row.state == VaultState::Active);
@@ -68,18 +86,11 @@ impl Placed {
         if bodies.len().is_power_of_two() {
             bodies.retain(|_, at| at.is_named || at.since.elapsed() < NAMED_WITHIN);
         }
-        bodies.insert(
-            id,
-            At {
-                epoch,
-                stripe,
-                generation: 0,
-                since: Instant::now(),
-                is_named: false,
-                is_degraded: false,
-                replaces_copies: false,
-            },
-        );
+        bodies.insert(id, At::new(epoch, stripe));
+    }
+
+    pub(super) fn note_in_flight(&self, id: PlacementId, in_flight: InFlight) {
+        self.0.lock().entry(id).and_modify(|at| at.in_flight = Some(in_flight));
     }
 
     pub(super) fn note_replacement(&self, id: PlacementId) {
@@ -218,22 +229,30 @@ impl<'a> Named<'a> {
             let mut known = blobs.placed.0.lock();
             for (_, body) in &bodies {
                 // What is not known was named before: by whom it was placed is not known any more.
-                let at = At {
-                    epoch: Epoch(0),
-                    stripe: None,
-                    generation: 0,
-                    since: Instant::now(),
-                    is_named: true,
-                    is_degraded: false,
-                    replaces_copies: false,
-                };
-                known.entry(body.id).or_insert(at).is_named = true;
+                known.entry(body.id).or_insert_with(|| At::new(Epoch(0), None)).is_named = true;
             }
         }
         Self { blobs, bodies }
     }
 
-    /// Stores again each body that is only with former members, or in a vault that is no longer active.
+    /// The only body, if it is still on its way to the present members.
+    pub(crate) fn in_flight(&self) -> Option<BodyInFlight> {
+        let [(_, body)] = &self.bodies[..] else { return None };
+        let at = self.blobs.placed.0.lock().get(&body.id).cloned()?;
+        let InFlight { holders, stored } = at.in_flight.filter(|_| at.epoch == self.blobs.membership().epoch)?;
+        let deadline = self.blobs.host.cluster_clock.now().plus_ns(BODY_WAIT_NS);
+        stored.now_or_never().is_none().then_some(BodyInFlight { body: body.id, deadline, holders })
+    }
+
+    /// The command of the body in flight was decided in time, so the body has its copies, even if a holder's response is lost.
+    pub(crate) fn note_stored(&self) {
+        for (_, body) in &self.bodies {
+            self.blobs.placed.0.lock().entry(body.id).and_modify(|at| at.in_flight = None);
+        }
+    }
+
+    /// Waits for the copies of bodies in flight. Stores again each body that is only with former members, or in a vault that is no
+    /// longer active.
     pub(crate) async fn renew(&self) -> Result<(), WriteError> {
         for (bucket, body) in &self.bodies {
             Box::pin(self.renew_body(bucket, body)).await?;
@@ -243,6 +262,10 @@ impl<'a> Named<'a> {
 
     async fn renew_body(&self, bucket: &str, body: &Placement) -> Result<(), WriteError> {
         let (blobs, failed) = (self.blobs, |error: types::state::ReadError| WriteError::Body(error.to_string()));
+        let in_flight = blobs.placed.0.lock().get(&body.id).and_then(|at| at.in_flight.clone());
+        if let Some(in_flight) = in_flight {
+            in_flight.stored.await?;
+        }
         loop {
             let (epoch, vaults) = (blobs.membership().epoch, blobs.vaults().map_err(failed)?);
             let (old, is_current) = match blobs.placed.0.lock().get_mut(&body.id) {

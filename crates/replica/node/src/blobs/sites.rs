@@ -2,6 +2,7 @@
 //!
 //! Writes, repair, the removal of surplus copies, health and `cluster plan` all decide with [`Sites`].
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -115,6 +116,15 @@ impl Sites {
         Spread { copies: held().count(), regions: regions.len() }
     }
 
+    /// Whether this many copies are a majority of the members, and are spread well enough on whichever full members they are.
+    pub(crate) fn any_majority_suffices(&self, copies: usize) -> bool {
+        let size = |id: &ReplicaId| self.full().filter(|member| self.domain(member.id) == self.domain(*id)).count();
+        let mut crowded_first = self.holders();
+        crowded_first.sort_by_key(|id| (Reverse(size(id)), self.domain(*id)));
+        crowded_first.truncate(copies);
+        copies == self.members.len() / 2 + 1 && self.spread(&crowded_first).covers(self.wanted(copies))
+    }
+
     /// The losses of regions that a write waits to survive, even if that takes a slow member: one, or as many as the quorum survives.
     pub(crate) fn regions_to_survive(&self) -> usize {
         domains_within(self.members.iter().map(|member| &member.region), self.f as usize).max(1)
@@ -221,6 +231,23 @@ mod tests {
         }
         assert_eq!((counts[1], counts[2], counts[5]), (200, 200, 0));
         assert!(counts[3] > 70 && counts[4] > 70, "{counts:?}");
+    }
+
+    #[test]
+    fn a_majority_of_votes_shows_the_placement_only_if_every_majority_spans_the_regions() {
+        for (regions, f, copies, expected) in [
+            ("abc", 1, 2, true),
+            ("aaa", 1, 2, true),
+            ("abC", 1, 2, true),
+            ("abcde", 2, 3, true),
+            ("aabbC", 2, 3, true),
+            ("aba", 1, 2, false),
+            ("abcab", 2, 3, false),
+            ("abc", 1, 3, false),
+            ("abcde", 1, 2, false),
+        ] {
+            assert_eq!(Sites::of_letters(regions, f).any_majority_suffices(copies), expected, "{regions} {copies}");
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use types::{ReplicaId, Timestamp};
 
 use super::Blobs;
 use super::holders::{Candidate, MemberPlan};
+use super::in_flight::Offer;
 use super::shards::layout::Layout;
 use super::topology::{Piece, Stripe, tolerance};
 use super::vaults::{Handle, VaultFailure};
@@ -35,9 +36,20 @@ impl Blobs {
     /// the members store copies or shards.
     pub(super) async fn store(
         self: &Arc<Self>,
+        rule: (Option<&Stripe>, &str),
+        name: (PlacementId, Timestamp, u32),
+        bytes: Bytes,
+    ) -> Result<Chunk, WriteError> {
+        self.store_and_offer(rule, name, bytes, None).await
+    }
+
+    /// The same for the first chunk of a new body, which `offer` may get before it is stored.
+    pub(super) async fn store_and_offer(
+        self: &Arc<Self>,
         (stripe, bucket): (Option<&Stripe>, &str),
         (id, placed_at, index): (PlacementId, Timestamp, u32),
         bytes: Bytes,
+        offer: Option<Offer>,
     ) -> Result<Chunk, WriteError> {
         let layout = if stripe.is_some() { Ok(None) } else { self.layout(bucket) };
         let layout = layout.map_err(|error| WriteError::Body(error.to_string()))?;
@@ -55,7 +67,7 @@ impl Blobs {
                 Box::pin(self.store_on_disks(&layout, chunk, bytes, hashes)).await?;
             }
             (None, None) if self.is_single_node() => self.store_here(chunk, bytes).await?,
-            (None, code) => Box::pin(self.store_on_members(bucket, chunk, bytes, code)).await?,
+            (None, code) => Box::pin(self.store_on_members(bucket, chunk, bytes, code, offer)).await?,
         }
         Ok(chunk.chunk)
     }
@@ -76,6 +88,7 @@ impl Blobs {
         chunk: WireChunk,
         bytes: Bytes,
         code: Option<(Layout, BlockHashes)>,
+        offer: Option<Offer>,
     ) -> Result<(), WriteError> {
         let is_fetched = self.membership().logic < catalog::LOGIC_WITH_VAULTS;
         if is_fetched {
@@ -83,7 +96,11 @@ impl Blobs {
         }
         let ((layout, hashes), len) = (code.unzip(), bytes.len());
         let plan = self.member_plan((bucket, chunk.placement), len, layout.as_ref())?;
+        let offer = offer.filter(|_| layout.is_none()).and_then(|offer| Some((offer, self.holders_in_flight(&plan)?)));
+        // The write may be acknowledged, and the object erased, while a hedge is still on its way.
+        let _pin = offer.as_ref().map(|_| self.hedging.writing.pin(chunk.placement));
         let upload = Arc::new(MemberUpload {
+            offer,
             blobs: self.clone(),
             chunk,
             bytes,
@@ -159,6 +176,8 @@ struct MemberUpload {
     bytes: Bytes,
     /// An older build cannot take a push, and fetches the chunk from this node's disk.
     is_fetched: bool,
+    /// Who is told of the local copy, and the planned holders.
+    offer: Option<(Offer, Vec<ReplicaId>)>,
     hashes: Mutex<Option<BlockHashes>>,
     shards: OnceCell<Vec<Contents>>,
     failures: Mutex<Vec<(ReplicaId, WriteError)>>,
@@ -183,7 +202,13 @@ impl MemberUpload {
     async fn put_copy(&self, member: ReplicaId) -> Result<(), WriteError> {
         let (chunk, bytes) = (self.chunk, self.bytes.clone());
         if member == self.blobs.replica {
-            return if self.is_fetched { Ok(()) } else { self.blobs.store_here(chunk, bytes).await };
+            if !self.is_fetched {
+                self.blobs.store_here(chunk, bytes).await?;
+            }
+            if let Some((offer, holders)) = &self.offer {
+                offer.send_replace(Some((chunk.chunk, holders.clone())));
+            }
+            return Ok(());
         }
         let link =
             self.blobs.links.link_to(member).ok_or_else(|| WriteError::Copies("it is unreachable".to_owned()))?;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use driver::admission::Flow;
 use futures::future::{BoxFuture, FutureExt as _};
 use store::vault::ChunkName;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinHandle;
 use types::Timestamp;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN, INLINE_BODY_LEN_MAX};
@@ -23,6 +23,7 @@ use types::object::{Body, Chunk, Placement, PlacementId};
 use super::Blobs;
 use super::admission::{Admitted, LinkLimit};
 use super::filling::Filling;
+use super::in_flight::{InFlight, Offer};
 use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
@@ -50,6 +51,8 @@ pub struct BodyWriter {
     chunks: Vec<Chunk>,
     /// Those that follow, on their way to the disk, with their indexes.
     flying: VecDeque<(u32, Flying)>,
+    /// Tells when a command may name the first chunk before it has all its copies.
+    offer: Option<Offer>,
     /// Chunks sent on their way so far.
     launched: u32,
     /// Whether `finish` came; else what was placed is swept.
@@ -88,6 +91,7 @@ impl BodyWriter {
             filling: Filling::default(),
             chunks: Vec::new(),
             flying: VecDeque::new(),
+            offer: None,
             launched: 0,
             finished: false,
             successor: None,
@@ -141,7 +145,8 @@ impl BodyWriter {
         Ok(())
     }
 
-    /// All bytes were given: returns once all chunks are durable.
+    /// Ends the body, and returns once all chunks are durable. A body of one chunk may be durable only here yet; the write that
+    /// names it then waits for the other copies.
     #[boxed]
     pub async fn finish(mut self) -> Result<PlacedBody, WriteError> {
         let is_short = self.launched == 0 && !self.is_internal && self.filling.len() <= INLINE_BODY_LEN_MAX;
@@ -155,6 +160,7 @@ impl BodyWriter {
         if !self.filling.is_empty() {
             self.launch().await?;
         }
+        self.leave_in_flight().await?;
         while !self.flying.is_empty() {
             self.land().await?;
         }
@@ -316,6 +322,8 @@ impl BodyWriter {
         let (blobs, id, placed_at) = (self.blobs.clone(), self.id, self.placed_at);
         let (key, stripe) = (self.key.clone().filter(|_| !self.is_delegated), self.stripe.clone());
         let bucket = self.bucket.clone();
+        self.offer = (index == 0 && !self.is_internal).then(|| watch::Sender::new(None));
+        let offer = self.offer.clone();
         let task = tokio::spawn(async move {
             let bytes = match key {
                 None => bytes,
@@ -323,9 +331,12 @@ impl BodyWriter {
             };
             let bytes = bytes.freeze(blobs.vault.buffers());
             blobs.host.metrics.placed(bytes.len());
-            let put = blobs.store((stripe.as_deref(), &bucket), (id, placed_at, index), bytes.clone()).await;
-            if stripe.is_none() && matches!(put, Err(WriteError::Copies(_))) {
-                Box::pin(remove_refused(&blobs, (id, placed_at, index), bytes)).await;
+            let (rule, name) = ((stripe.as_deref(), &*bucket), (id, placed_at, index));
+            let put = blobs.store_and_offer(rule, name, bytes.clone(), offer.clone()).await;
+            // A command that was proposed may still take effect, and counts on the local copy.
+            let is_offered = offer.is_some_and(|offer| offer.borrow().is_some());
+            if stripe.is_none() && !is_offered && matches!(put, Err(WriteError::Copies(_))) {
+                Box::pin(remove_refused(&blobs, name, bytes)).await;
             }
             slot.into_iter().for_each(|slot| slot.finish(put.is_ok()));
             admitted.into_iter().for_each(|admitted| admitted.finish(put.is_ok()));
@@ -370,6 +381,24 @@ impl BodyWriter {
             Ok(Some(layout)) => allocated_len(self.filling.len(), layout.code) as u64,
             Ok(None) | Err(_) => 0,
         }
+    }
+
+    /// Waits until the only chunk is stored, or is offered before that. The write path then takes over the rest of the wait.
+    async fn leave_in_flight(&mut self) -> Result<(), WriteError> {
+        let Some(offer) = self.offer.take().filter(|_| self.launched == 1 && !self.is_aging()) else { return Ok(()) };
+        let mut offers = offer.subscribe();
+        let offered = async { offers.wait_for(Option::is_some).await.ok()?.clone() };
+        let (chunk, holders) = tokio::select! {
+            biased;
+            landed = self.land() => return landed,
+            Some(offered) = offered => offered,
+        };
+        if let Some((_, flying)) = self.flying.pop_front() {
+            let stored = flying.map(|stored| stored.map(drop)).boxed().shared();
+            self.blobs.placed.note_in_flight(self.id, InFlight { holders, stored });
+            self.chunks.push(chunk);
+        }
+        Ok(())
     }
 
     /// Waits for the first chunk on its way.

@@ -170,6 +170,7 @@ impl From<SealError> for StartError {
 pub(crate) fn not_submitted(error: SubmitError) -> WriteError {
     match error {
         SubmitError::Full => WriteError::SlowDown("too many commands are in flight"),
+        SubmitError::BodyInFlight => WriteError::SlowDown("its body is still being stored"),
         SubmitError::NotStarted | SubmitError::Clock | SubmitError::Sealed => WriteError::NotReady(error.to_string()),
         SubmitError::TooLong(_) => WriteError::Failed(error.to_string()),
     }

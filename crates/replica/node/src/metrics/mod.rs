@@ -33,6 +33,8 @@ pub struct Metrics {
     quorum_reads: AtomicU64,
     forwarded_writes: AtomicU64,
     taken_over_writes: AtomicU64,
+    overlapped_writes: AtomicU64,
+    late_bodies: AtomicU64,
     suspicions: AtomicU64,
     false_suspicions: AtomicU64,
     hedged_votes: AtomicU64,
@@ -80,6 +82,10 @@ pub struct MetricsSnapshot {
     pub forwarded_writes: u64,
     /// Forwarded writes that this node coordinated itself, because their home failed or was slow.
     pub taken_over_writes: u64,
+    /// Writes that were decided while their body was being copied, which saved a round trip.
+    pub overlapped_writes: u64,
+    /// Writes that were proposed a second time, because their body was copied too late for that.
+    pub late_bodies: u64,
     /// How often a peer came under suspicion.
     pub suspicions: u64,
     /// How often one was suspected for its silence alone and heard again on the same link.
@@ -135,6 +141,10 @@ impl Metrics {
 
     pub(crate) fn forwarded(&self) {
         self.forwarded_writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn overlapped(&self, is_late: bool) {
+        (if is_late { &self.late_bodies } else { &self.overlapped_writes }).fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn taken_over(&self) {
@@ -211,6 +221,8 @@ impl Metrics {
             quorum_reads: read(&self.quorum_reads),
             forwarded_writes: read(&self.forwarded_writes),
             taken_over_writes: read(&self.taken_over_writes),
+            overlapped_writes: read(&self.overlapped_writes),
+            late_bodies: read(&self.late_bodies),
             suspicions: read(&self.suspicions),
             false_suspicions: read(&self.false_suspicions),
             expired_versions: read(&self.expired_versions),

@@ -67,7 +67,8 @@ pub(super) fn take_over(
     for op in ops {
         let (principal, judged) = (String::new(), Vec::new());
         let logic = successor::logic_of(&op);
-        let command = Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None };
+        let command =
+            Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None, in_flight: None };
         let body = submission(&command).map_err(unverified)?.body;
         match &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
             Outcome::Refused(Refusal::Invalid(reason)) => return Err(RepositoryError::Node(reason.to_string())),

@@ -478,7 +478,8 @@ impl Left {
     fn execute(&mut self, op: Op) -> Result<(), Stuck> {
         let (principal, judged) = (String::new(), Vec::new());
         let logic = successor::logic_of(&op);
-        let command = Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None };
+        let command =
+            Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None, in_flight: None };
         let submission = node::stopped::submission(&command)?;
         self.recovered.replica.handle_submit(clock::now(), command, submission)?;
         self.drain()

@@ -17,7 +17,16 @@ pub(super) const BUCKET: &str = "photos";
 
 pub(super) fn command(salt: u8, op: Op) -> Command {
     let principal = String::new();
-    Command { salt: [salt; 32], principal, request: None, op, judged: Vec::new(), logic: 0, forwarded: None }
+    Command {
+        salt: [salt; 32],
+        principal,
+        request: None,
+        op,
+        judged: Vec::new(),
+        logic: 0,
+        forwarded: None,
+        in_flight: None,
+    }
 }
 
 /// Writes an empty object into [`BUCKET`].

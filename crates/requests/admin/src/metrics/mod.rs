@@ -114,6 +114,8 @@ impl Collector for NodeCollector {
         counter("reads_quorum", "Reads that needed a quorum", None, counters.quorum_reads)?;
         counter("writes_forwarded", "Writes coordinated by their key range's home", None, counters.forwarded_writes)?;
         counter("writes_taken_over", "Forwarded writes applied without their home", None, counters.taken_over_writes)?;
+        counter("writes_overlapped", "Writes decided while their body was copied", None, counters.overlapped_writes)?;
+        counter("bodies_late", "Writes proposed again because their body was late", None, counters.late_bodies)?;
         let writes = &counters.writes;
         counter("writes_coordinated", "Writes from this member's clients that it decided", None, writes.count)?;
         counter("writes_slow_path", "Decided writes that took a second round trip", None, writes.slow)?;

@@ -10,6 +10,7 @@ use std::sync::mpsc::SyncSender;
 use dace::{Reconfig, Zone};
 use store::journal::{Flushed, Kept};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use types::object::PlacementId;
 use types::{CommandId, Epoch, ReplicaId, SlotSet, Timestamp};
 
 use crate::error::{ChangeError, WriteError};
@@ -108,6 +109,8 @@ pub(crate) enum Event {
     Signed,
     /// Somebody has begun to wait for the ledger.
     LedgerAwaited,
+    /// The first chunk of a body is durable here.
+    Body(PlacementId),
     /// The autopilot's plan has changed.
     Zones,
     /// Something came of another node.

@@ -197,7 +197,16 @@ mod tests {
 
     fn command(op: Op, judged: Vec<AccessVersion>) -> Command {
         let logic = catalog::LOGIC_VERSION;
-        Command { salt: [1; 32], principal: "tester".to_owned(), request: None, op, judged, logic, forwarded: None }
+        Command {
+            salt: [1; 32],
+            principal: "tester".to_owned(),
+            request: None,
+            op,
+            judged,
+            logic,
+            forwarded: None,
+            in_flight: None,
+        }
     }
 
     /// An empty object, authorised against the version `access` of the rules of `photos`.

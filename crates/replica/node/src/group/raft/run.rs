@@ -134,7 +134,7 @@ impl Loop {
                     }
                     Event::Trim(cut) => self.stored(cut),
                     Event::Signed => self.due.notice = 0,
-                    Event::Zones | Event::LedgerAwaited | Event::TrimFailed(_) => {}
+                    Event::Zones | Event::Body(_) | Event::LedgerAwaited | Event::TrimFailed(_) => {}
                     Event::Peer(from, heard) => self.hear(from, heard),
                     // The sealer ends only after the loop, or by a failure that it has reported itself.
                     Event::Store => drop(self.sealing.send(SealingMessage::Checkpoint)),

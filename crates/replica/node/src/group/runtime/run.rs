@@ -148,6 +148,10 @@ impl Loop {
                 self.driver.handle_stored(clock::now(), cut);
                 return self.drain(None);
             }
+            Event::Body(body) => {
+                self.driver.handle_body(clock::now(), body);
+                return self.drain(None);
+            }
             Event::TrimFailed(epoch) => self.driver.handle_trim_failed(epoch),
             Event::Keep(head) => self.batcher.keep_head(head, clock::now().mono_ns),
             Event::Signed => self.driver.handle_heads_signed(),

@@ -120,8 +120,16 @@ impl Writes {
         let (mut salt, mut journal_salt, drawn) = ([0; 32], [0; 32], random::<64>());
         salt.copy_from_slice(&drawn[..32]);
         journal_salt.copy_from_slice(&drawn[32..]);
-        let command =
-            Command { salt, principal, request, op, judged, logic: catalog::logic_told(has), forwarded: None };
+        let command = Command {
+            salt,
+            principal,
+            request,
+            op,
+            judged,
+            logic: catalog::logic_told(has),
+            forwarded: None,
+            in_flight: None,
+        };
         self.prepare(command, journal_salt, counted)
     }
 

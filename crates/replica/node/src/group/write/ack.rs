@@ -40,7 +40,7 @@ impl Written {
 impl Writes {
     pub(super) async fn ack(&self, answer: Answer, wait: Wait) -> Result<Written, WriteError> {
         let order = answer.order();
-        if matches!(answer.outcome(), Outcome::Refused(Refusal::Unsettled)) {
+        if matches!(answer.outcome(), Outcome::Refused(Refusal::Unsettled | Refusal::BodyLate)) {
             return Ok(Written::new(answer.outcome().clone(), order, None, answer.refused()));
         }
         let first_attempt = answer.first_attempt();

@@ -9,7 +9,8 @@
 //! settle    if the keys are still inherited from a base: settle them, and begin again
 //! ```
 //!
-//! Large bodies are stored before the first step (`blobs`). The loop executes the command (`replica/apply.rs`), and
+//! Large bodies are stored before the first step (`blobs`), or a body of one chunk beside the steps (`in_flight`).
+//! The loop executes the command (`replica/apply.rs`), and
 //! the sealer adds it to the ledger after the response (`replica/seal.rs`).
 
 pub(crate) mod accept;
@@ -17,6 +18,7 @@ pub(crate) mod ack;
 mod commit;
 mod forward;
 mod groups;
+mod in_flight;
 mod propose;
 mod settle;
 
@@ -97,8 +99,17 @@ impl Writes {
         let accepted = self.accept(*request)?;
         count_write(&self.observer, &accepted.write.command().op);
         let bodies = Named::of(&self.blobs, &accepted.write.command().op);
-        bodies.renew().await?;
-        let mut written = self.write_accepted(accepted, wait, began).await?;
+        let early = match bodies.in_flight() {
+            Some(body) => Box::pin(self.write_in_flight((accepted.write.command(), body), wait, began)).await?,
+            None => None,
+        };
+        let mut written = if let Some(written) = early {
+            bodies.note_stored();
+            written
+        } else {
+            bodies.renew().await?;
+            self.write_accepted(accepted, wait, began).await?
+        };
         if let Some(command) = written.unsettled.take() {
             written = Box::pin(self.settle_and_retry(command, wait)).await?;
         }
@@ -117,7 +128,10 @@ impl Writes {
     }
 
     async fn write_accepted(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
-        let proposed_ns = is_timed(&accepted.write.command().op).then(|| clock::now().mono_ns);
+        let proposed_ns = {
+            let command = accepted.write.command();
+            (is_timed(&command.op) && command.in_flight.is_none()).then(|| clock::now().mono_ns)
+        };
         let time = |bucket: &str, key: &str| {
             if let Some(proposed_ns) = proposed_ns {
                 self.observer.time(Access::Write, bucket, key, clock::now().mono_ns.saturating_sub(proposed_ns));
