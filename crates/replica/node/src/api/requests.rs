@@ -11,7 +11,6 @@ use crate::error::ChangeError;
 use crate::export::{ExportError, Exports};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
-use crate::group::inbox::Event;
 use crate::group::reconfig::bodies::{HoldError, hold_all};
 use crate::group::reconfig::{MemberRole, drain, secure, succession};
 use crate::group::repair::peers;
