@@ -27,6 +27,7 @@ mod health_truth;
 mod hedging;
 mod history;
 mod homes;
+mod in_flight;
 mod leases;
 mod lifecycle;
 mod listings;
