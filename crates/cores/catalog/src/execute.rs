@@ -79,12 +79,12 @@ impl StateMachine {
         checked: &CheckedCommand,
     ) -> Result<Execution, ReadError> {
         let command = checked.command();
-        let has_only_puts = matches!(command.op, Op::PutObject(_) | Op::Batch(_));
-        if !has_only_puts {
+        let keeps_shared_rows = matches!(command.op, Op::PutObject(_) | Op::Batch(_));
+        if !keeps_shared_rows {
             self.shared = SharedRows::default();
         }
         let draft = Draft::reusing(state, core::mem::take(&mut self.buffers));
-        let mut run = Run::new(draft, first, command, has_only_puts.then_some(&mut self.shared));
+        let mut run = Run::new(draft, first, command, keeps_shared_rows.then_some(&mut self.shared));
         let outcome = match command.op {
             Op::Batch(_) => execute_batch(&mut run, checked)?,
             _ => execute_one(&mut run, checked.refusal(0))?,

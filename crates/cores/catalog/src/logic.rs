@@ -57,6 +57,9 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
         Op::Operate(Operate::SetStrict(_)) => return LOGIC_WITH_STRICT_MODE,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
+        Op::Batch(batch) if batch.puts().count() < batch.commands().len() => {
+            return types::versions::LOGIC_WITH_BATCHED_DELETES;
+        }
         Op::Batch(_) => return LOGIC_WITH_BATCHES,
         Op::Notify(_)
         | Op::ConfigureBucket(ConfigureBucket {

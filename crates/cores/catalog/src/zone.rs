@@ -127,7 +127,7 @@ pub fn summary(command: &Command) -> Vec<u8> {
         },
         Op::Erase(erase) if erase.spans_forks => return EVERY_ZONE.to_vec(),
         Op::Erase(erase) => add(&erase.bucket, &erase.key),
-        Op::Batch(batch) => batch.puts().for_each(|put| add(&put.bucket, &put.key)),
+        Op::Batch(batch) => batch.keys().for_each(|(bucket, key)| add(bucket, key)),
         Op::Transact(transact) => transact.keys().for_each(|(bucket, key)| add(bucket, key)),
     }
     names

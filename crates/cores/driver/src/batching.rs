@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use types::command::{Batch, PutObject};
+use types::command::Batch;
+use types::versions::LOGIC_WITH_BATCHED_DELETES;
 use types::{Command, Op};
 
 use crate::leases::Leases;
@@ -10,22 +11,21 @@ use crate::leases::Leases;
 /// The largest encoded command that joins a batch, in bytes. For larger ones the body costs more than the records.
 const COMMAND_LEN_MAX: usize = 16 * 1024;
 
-/// The put of a command that may join a batch. `len` is the command's encoded length.
+/// The bucket and the key of a command that may join a batch. `len` is the command's encoded length.
 #[must_use]
-pub fn small_put(command: &Command, len: usize) -> Option<&PutObject> {
-    match &command.op {
-        Op::PutObject(put) if len <= COMMAND_LEN_MAX && command.in_flight.is_none() => Some(put),
-        _ => None,
-    }
+pub fn small_write(command: &Command, len: usize) -> Option<(&str, &str)> {
+    let is_known = matches!(command.op, Op::PutObject(_)) || command.logic >= LOGIC_WITH_BATCHED_DELETES;
+    let may_join = is_known && Batch::takes(&command.op) && len <= COMMAND_LEN_MAX && command.in_flight.is_none();
+    command.op.first_key().filter(|_| may_join)
 }
 
-/// The puts that may share a proposal: those of one key range, so that none waits for the lease holders of another.
+/// The writes that may share a proposal: those of one key range, so that none waits for the lease holders of another.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct BatchGroup(Option<usize>);
 
 /// The group of a command with this encoded length, if it may join a batch.
 pub(crate) fn group(command: &Command, len: usize, leases: &Leases) -> Option<BatchGroup> {
-    small_put(command, len).map(|put| BatchGroup(leases.innermost_zone(&put.bucket, &put.key)))
+    small_write(command, len).map(|(bucket, key)| BatchGroup(leases.innermost_zone(bucket, key)))
 }
 
 /// Splits queued writes into proposals.
@@ -53,7 +53,7 @@ pub(crate) fn proposals<W>(writes: Vec<W>, group_of: impl Fn(&W) -> Option<Batch
 #[cfg(test)]
 mod tests {
     use types::ReplicaId;
-    use types::command::{Holders, PutZone};
+    use types::command::{DeleteItem, DeleteObjects, Holders, PutObject, PutZone};
 
     use super::*;
 
@@ -96,6 +96,27 @@ mod tests {
     fn only_small_puts_of_one_key_range_share_a_proposal() {
         let keys = ["a", "leased/a", "-", "big", "b", "leased/b"];
         assert_eq!(split(&keys), ["a b", "leased/a leased/b", "-", "big"]);
+    }
+
+    #[test]
+    fn a_delete_joins_a_batch_if_it_has_one_key_and_every_member_knows_that() {
+        let joins = |keys: usize, logic: u32| {
+            let items = vec![DeleteItem { key: "a".to_owned(), ..DeleteItem::default() }; keys];
+            let op = Op::DeleteObjects(DeleteObjects { bucket: "bucket".to_owned(), items });
+            let (principal, judged) = (String::new(), Vec::new());
+            let command = Command {
+                salt: [0; 32],
+                principal,
+                request: None,
+                op,
+                logic,
+                judged,
+                forwarded: None,
+                in_flight: None,
+            };
+            small_write(&command, 100).is_some()
+        };
+        assert_eq!([joins(1, 8), joins(1, 7), joins(2, 8), joins(0, 8)], [true, false, false, false]);
     }
 
     #[test]

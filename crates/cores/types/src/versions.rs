@@ -168,3 +168,5 @@ pub const LOGIC_WITH_MEASURES: u32 = 8;
 pub const LOGIC_WITH_SITES: u32 = 8;
 /// The cluster version in which a command can be proposed while its body is being copied ([`crate::command::BodyInFlight`]).
 pub const LOGIC_WITH_BODIES_IN_FLIGHT: u32 = 8;
+/// The cluster version in which a batch can contain deletes.
+pub const LOGIC_WITH_BATCHED_DELETES: u32 = 8;

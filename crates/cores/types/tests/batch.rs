@@ -1,7 +1,7 @@
 //! The encoding of batches.
 
 use bytes::Bytes;
-use types::command::{Batch, Command, Op, PutObject};
+use types::command::{Batch, Command, DeleteItem, DeleteObjects, Op, PutObject};
 use types::object::Body;
 
 fn with(op: Op) -> Command {
@@ -46,13 +46,19 @@ fn bodies_are_slices_of_a_shared_input_and_copies_otherwise() {
 }
 
 #[test]
-fn only_a_bounded_list_of_puts_decodes() {
+fn only_a_bounded_list_of_puts_and_single_deletes_decodes() {
     let put = with(Op::PutObject(PutObject::default()));
     let full = Batch::command(vec![put.clone(); Batch::LEN_MAX]);
     assert_eq!(full.encoded_len(), full.to_bytes().unwrap().len());
     assert_eq!(Command::from_bytes(&full.to_bytes().unwrap()).unwrap(), full);
     assert_eq!(encode_unchecked(&vec![put.clone(); Batch::LEN_MAX]), full.to_bytes().unwrap());
-    for commands in [vec![], vec![put.clone(); Batch::LEN_MAX + 1], vec![put, with(Op::Barrier)], vec![full]] {
+    let delete = |keys| {
+        with(Op::DeleteObjects(DeleteObjects { bucket: "b".to_owned(), items: vec![DeleteItem::default(); keys] }))
+    };
+    let mixed = Batch::command(vec![put.clone(), delete(1)]);
+    assert_eq!(Command::from_bytes(&mixed.to_bytes().unwrap()).unwrap(), mixed);
+    let too_long = vec![put.clone(); Batch::LEN_MAX + 1];
+    for commands in [vec![], too_long, vec![put, with(Op::Barrier)], vec![full], vec![delete(0)], vec![delete(2)]] {
         assert!(Command::from_bytes(&encode_unchecked(&commands)).is_err());
     }
 }

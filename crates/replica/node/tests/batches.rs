@@ -1,4 +1,4 @@
-//! Puts that share a proposal: each keeps its own outcome, order key, ledger entry and receipt.
+//! Writes that share a proposal: each keeps its own outcome, order key, ledger entry and receipt.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use ledger::policy::Policy;
 use ledger::receipt::Receipt;
 use node::{Change, Node, Wait, WriteRequest, Written};
 use testkit::cluster::Group;
-use testkit::requests::{create_bucket, if_absent, put_op, read, write};
+use testkit::requests::{create_bucket, delete, if_absent, put_op, read, write};
 use testkit::wait::within;
 use types::command::{Condition, RequestToken};
 use types::{Outcome, Refusal};
@@ -65,6 +65,32 @@ async fn each_put_of_a_batch_has_its_own_outcome_and_receipt() {
         assert_eq!(stored.unwrap(), (2 * key + first).to_string().as_bytes());
     }
     group.have_one_ledger().await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletes_share_a_batch_and_each_has_its_own_receipt() {
+    let group = upgraded().await;
+    let node = group.node(1);
+    let (keys, all) = within(Duration::from_secs(60), async || {
+        let round = fresh();
+        race(node, round).await;
+        let keys: Vec<String> = (0..PUTS / 2).map(|key| format!("{round}/{key}")).collect();
+        let all = join_all(keys.iter().skip(1).map(|key| delete(node, "photos", key))).await;
+        all.iter().any(|deleted| deleted.order.item > 1).then_some((keys, all))
+    })
+    .await;
+    let policy = Policy::from_bytes(node.policy().as_bytes()).unwrap();
+    for deleted in &all {
+        let Outcome::Deleted(results) = &deleted.outcome else { panic!("{deleted:?}") };
+        assert!(matches!(&results[..], [result] if result.refused.is_none() && result.order == deleted.order));
+        let verified = Receipt::from_bytes(deleted.receipt.as_ref().unwrap()).unwrap().verify(&policy).unwrap();
+        assert_eq!(verified.entry.order, deleted.order);
+    }
+    group.have_one_ledger().await;
+    for (index, key) in keys.iter().enumerate() {
+        assert_eq!(read(group.node(2), "photos", key).await.is_some(), index == 0, "{key}");
+    }
     group.stop().await;
 }
 

@@ -87,7 +87,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// What consecutive puts have read of buckets and identities. No put changes those rows, so each is decoded once.
+/// What consecutive puts and batches have read of buckets and identities. Neither changes those rows, so each is decoded once.
 #[derive(Default)]
 pub(crate) struct SharedRows {
     /// The access versions that were found to be current, by name.

@@ -51,7 +51,7 @@ fn keys_read(op: &Op) -> Vec<(&str, &str)> {
         Op::DeleteObjects(delete) => delete.items.iter().map(|item| (&*delete.bucket, &*item.key)).collect(),
         Op::CopyObject(copy) => vec![(&*copy.bucket, &*copy.key), (&*copy.source.bucket, &*copy.source.key)],
         Op::Transact(transact) => transact.keys().collect(),
-        Op::Batch(batch) => batch.puts().map(|put| (&*put.bucket, &*put.key)).collect(),
+        Op::Batch(batch) => batch.keys().collect(),
         Op::CreateUpload(_) | Op::UploadPart(_) | Op::AbortUpload(_) | Op::Erase(_) | Op::History(_) => Vec::new(),
         _ => op.first_key().into_iter().collect(),
     }

@@ -5,10 +5,11 @@ use minicbor::{Decode, Decoder, Encode};
 
 use super::{Command, Op, PutObject};
 
-/// The number of [`Op::PutObject`] in the encoding.
-const PUT_OBJECT: u32 = 4;
+/// The numbers of [`Op::PutObject`] and [`Op::DeleteObjects`] in the encoding.
+const OPERATIONS: [u32; 2] = [4, 5];
+const OTHER_OPERATION: &str = "a batch has only puts, and deletes of one key";
 
-/// From 1 to [`Batch::LEN_MAX`] `PutObject` commands. They are executed in order, and each succeeds or fails by itself.
+/// From 1 to [`Batch::LEN_MAX`] commands that it [takes](Batch::takes). They are executed in order, and each succeeds or fails by itself.
 /// The command at index `i` has the order key item `i`.
 #[derive(Clone, PartialEq, Eq, Debug, Encode)]
 #[cbor(transparent)]
@@ -18,15 +19,25 @@ impl Batch {
     /// The most commands in a batch.
     pub const LEN_MAX: usize = 64;
 
+    /// Whether a batch may contain this operation: a put, or from cluster version 8 on a delete of one key. Each of those has
+    /// exactly one ledger entry.
+    #[must_use]
+    pub fn takes(op: &Op) -> bool {
+        match op {
+            Op::DeleteObjects(delete) => delete.items.len() == 1,
+            op => matches!(op, Op::PutObject(_)),
+        }
+    }
+
     /// The command that proposes `commands` together.
     ///
     /// # Panics
     ///
-    /// If there are none or too many, or one is not a `PutObject`.
+    /// If there are none or too many, or a batch does not take one of them.
     #[must_use]
     pub fn command(commands: Vec<Command>) -> Command {
         assert!((1..=Self::LEN_MAX).contains(&commands.len()), "a batch has 1 to 64 commands");
-        assert!(commands.iter().all(|command| matches!(command.op, Op::PutObject(_))), "a batch has only puts");
+        assert!(commands.iter().all(|command| Self::takes(&command.op)), "{OTHER_OPERATION}");
         let op = Op::Batch(Self(commands));
         Command {
             salt: [0; 32],
@@ -52,7 +63,12 @@ impl Batch {
         self.0
     }
 
-    /// The operations of the commands.
+    /// The bucket and the key of each command.
+    pub fn keys(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().filter_map(|command| command.op.first_key())
+    }
+
+    /// The puts among the commands.
     pub fn puts(&self) -> impl Iterator<Item = &PutObject> {
         self.0.iter().filter_map(|command| match &command.op {
             Op::PutObject(put) => Some(put),
@@ -69,10 +85,14 @@ impl<'b, C> Decode<'b, C> for Batch {
         let mut commands = Vec::with_capacity(len);
         for _ in 0..len {
             // Checked before decoding, because nested batches would recurse until the stack overflows.
-            if operation(decoder.clone())? != PUT_OBJECT {
-                return Err(Error::message("a batch has only puts"));
+            if !OPERATIONS.contains(&operation(decoder.clone())?) {
+                return Err(Error::message(OTHER_OPERATION));
             }
-            commands.push(Command::decode(decoder, context)?);
+            let command = Command::decode(decoder, context)?;
+            if !Self::takes(&command.op) || command.in_flight.is_some() {
+                return Err(Error::message(OTHER_OPERATION));
+            }
+            commands.push(command);
         }
         Ok(Self(commands))
     }

@@ -231,7 +231,7 @@ pub enum Op {
     /// Changes or uses the history of a bucket; most changes are `*`. From cluster version 6 on.
     #[n(77)]
     History(#[n(0)] Box<HistoryOp>),
-    /// Puts that share a proposal. From cluster version 5 on.
+    /// Small writes that share a proposal. From cluster version 5 on.
     #[n(23)]
     Batch(#[n(0)] Batch),
     /// Changes a notification target (`*`), or records its progress. From cluster version 6 on.
@@ -395,7 +395,7 @@ impl Command {
             Op::Erase(erase) if erase.spans_forks => SlotSet::All,
             Op::Erase(erase) => one(&erase.bucket, &erase.key),
             Op::History(history) => history.slots(),
-            Op::Batch(batch) => SlotSet::of(batch.puts().map(|put| Slot::of(&put.bucket, &put.key)).collect()),
+            Op::Batch(batch) => SlotSet::of(batch.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect()),
             Op::Transact(transact) if transact.operations.is_empty() && transact.compares.is_empty() => one("", ""),
             Op::Transact(transact) => SlotSet::of(transact.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect()),
         }

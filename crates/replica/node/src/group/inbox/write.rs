@@ -51,7 +51,7 @@ impl Write {
     }
 }
 
-/// A put that is small enough for a batch.
+/// A put that is small enough for a batch, or a delete of one key.
 pub(crate) struct Put {
     pub(crate) command: Command,
     /// The length of the encoded command.

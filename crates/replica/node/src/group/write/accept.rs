@@ -143,7 +143,7 @@ impl Writes {
         let (answer, answered) = oneshot::channel();
         let answer = Asker::new(answer, counted);
         let len = command.encoded_len();
-        let write = if driver::batching::small_put(&command, len).is_some() && self.forms_batches() {
+        let write = if driver::batching::small_write(&command, len).is_some() && self.forms_batches() {
             Write::Put(Box::new(Put { command, len, answer }))
         } else {
             let submission = encode(&command, len, journal_salt)?;
