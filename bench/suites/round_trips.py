@@ -22,7 +22,7 @@ from support import networks, suite
 from support.regional import call, connect, timed_ms
 
 # Round trips, without the local work.
-TARGETS = {"CopyObject": 1, "UploadPart, 1 kB": 1, "UploadPart, 200 kB": 2}
+TARGETS = {"CopyObject": 1, "UploadPart, 1 kB": 1, "UploadPart, 200 kB": 1.15}
 # The size, and the limit in round trips with the local work.
 PUTS = {"PutObject, 200 KiB": (200 << 10, 1.4), "PutObject, 1 MiB": (1 << 20, 1.8), "PutObject, 4 MiB": (4 << 20, None)}
 WARMING_PUTS = 4

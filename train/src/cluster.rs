@@ -255,7 +255,8 @@ impl World<'_> {
             op,
             judged: Vec::new(),
             logic: 0,
-            forwarded: None, in_flight: None,
+            forwarded: None,
+            in_flight: None,
         };
         let submission = driver::submission(&command, [0; 32]).expect("a short command");
         self.members[at].driver.handle_write(clocks(self.now_ns), submission, waiter);

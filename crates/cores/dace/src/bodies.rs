@@ -53,8 +53,20 @@ impl Core {
         self.zones.body_in_flight(&proposal[slots_len(proposal)?..])
     }
 
+    /// Once the command is decided, no attach can change its timestamp, and the body no longer matters.
     fn missing_body(&self, id: CommandId) -> Option<BodyInFlight> {
-        self.body_in_flight(id).filter(|in_flight| !self.bodies.stored.contains(&in_flight.body))
+        let is_undecided = || self.commands.at(id).is_some_and(|known| known.decision.is_none());
+        self.body_in_flight(id).filter(|in_flight| !self.bodies.stored.contains(&in_flight.body) && is_undecided())
+    }
+
+    /// Acks a command that was decided while this replica waited for its body. Only that puts the command into this replica's
+    /// journal, from which a rescue takes it.
+    pub(crate) fn ack_decided_without_body(&mut self, id: CommandId) {
+        if !self.bodies.awaited.is_empty()
+            && let Some(in_flight) = self.body_in_flight(id)
+        {
+            self.end_wait_for_body(in_flight.body, id);
+        }
     }
 
     /// The lowest timestamp at which the state of its body lets this replica attach a command.
@@ -89,7 +101,7 @@ impl Core {
     }
 
     /// The holders of the body as the quorum of an own command, unless the command would then probably be late. `lease_holders`
-    /// must be in the quorum too.
+    /// must be in the quorum too. Commands on all slots may wait for a body, so none is proposed while such commands are about.
     pub(crate) fn quorum_for_body(&self, in_flight: &BodyInFlight, lease_holders: u64) -> Option<u64> {
         let quorum = in_flight.holders.iter().try_fold(0, |mask, id| Some(mask | bit(self.config.member(*id)?)))?;
         let is_quorum = quorum.count_ones() as usize >= self.config.majority() && !self.is_alone();
@@ -97,6 +109,6 @@ impl Core {
         let is_timely =
             (self.clock.next()..=self.clock.reading().plus_ns(CLOCK_AHEAD_NS_MAX)).contains(&in_flight.deadline);
         let is_stored = self.bodies.stored.contains(&in_flight.body) || self.mutates(Mutant::ProposesWithoutBody);
-        (is_quorum && is_usable && is_timely && is_stored).then_some(quorum)
+        (is_quorum && is_usable && is_timely && is_stored && !self.has_global_command()).then_some(quorum)
     }
 }

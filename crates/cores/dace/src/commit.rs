@@ -166,6 +166,8 @@ impl Core {
             return;
         }
         known.decision = known.decision.or(Some(Decision { timestamp, position: 0 }));
+        self.ack_decided_without_body(id);
+        let known = self.commands.at_mut(id).expect("it was just entered");
         known.stage = Stage::Committed;
         known.lead = Lead::None;
         self.held.remove(&(known.t0, id));

@@ -141,6 +141,43 @@ async fn what_stands_in_the_journal_alone_is_taken_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_has_the_writes_whose_bodies_were_in_flight_to_other_members() {
+    let mut group = Group::found(3, 1, Duration::from_millis(20));
+    group.first_checkpoint_after = Some(Duration::from_secs(3_600));
+    (1..=3).for_each(|replica| group.start_node(replica));
+    group.is_ready(1).await;
+    create_bucket(group.node(1), "photos").await;
+    group.node(1).change(node::Change::Upgrade).await.unwrap();
+    group.have_one_ledger().await;
+    let (node, mut count) = (group.node(1), 0);
+    testkit::wait::until(async || {
+        put(node, "photos", &format!("key {count}"), &bytes(count, 200 << 10)).await;
+        count += 1;
+        node.status().counters.overlapped_writes >= 8
+    })
+    .await;
+    group.have_one_ledger().await;
+    for replica in 1..=3 {
+        group.stop_node(replica).await;
+    }
+    // Each body is on only one of these two.
+    for (survivor, other) in [(2, 3), (3, 2)] {
+        let wanted = Rescue { also: vec![group.folder().join(other.to_string())], ..of(&group, survivor) };
+        lose(&wanted.from, "state");
+        let made = rescue(&wanted, &mut |_| {}).unwrap();
+        assert!(made.is_continuous && made.missing.is_empty(), "{made:?}");
+        let node = start(group.folder(), 3, 4);
+        for key in 0..count {
+            assert_eq!(requests::read(&node, "photos", &format!("key {key}")).await, Some(bytes(key, 200 << 10)));
+        }
+        node.shutdown().await;
+        drop(node);
+        fs::remove_dir_all(&wanted.data).unwrap();
+        fs::remove_dir_all(&wanted.keys).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_are_enough_for_all_bodies_or_say_which_are_missing() {
     let (group, _) = filled_and_lost(5, 1).await;
     let large = bytes(7, 5 << 20);

@@ -1,6 +1,6 @@
 //! Executes committed commands on the overlay, and collects them into blocks.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,6 +32,8 @@ pub struct Executor<S: ?Sized> {
     state: Arc<S>,
     /// Commands proposed by this replica, which need not be decoded again.
     proposed: HashMap<CommandId, (SlotSet, Command)>,
+    /// See [`Executor::waive_deadline`].
+    in_time: HashSet<CommandId>,
     prepared: PreparedCommands,
     applier: Applier,
     /// Executed and in no block yet, in `(timestamp, id)` order.
@@ -45,7 +47,16 @@ impl<S: StateRead + ?Sized> Executor<S> {
     pub fn new(state: Arc<S>, cut: Timestamp, overlay: Arc<Overlay>) -> Self {
         assert!(overlay.is_empty(), "a replica starts with nothing executed above its state");
         let (prepared, applier) = (PreparedCommands::default(), Applier::default());
-        Self { overlay, state, proposed: HashMap::new(), prepared, applier, unsealed: VecDeque::new(), cut }
+        Self {
+            overlay,
+            state,
+            proposed: HashMap::new(),
+            in_time: HashSet::new(),
+            prepared,
+            applier,
+            unsealed: VecDeque::new(),
+            cut,
+        }
     }
 
     /// Keeps a command that another thread has decoded and checked, so that [`Executor::execute`] need not. This never
@@ -75,7 +86,8 @@ impl<S: StateRead + ?Sized> Executor<S> {
             (Some((slots, checked)), _) => (slots, checked, None),
             (None, Some((slots, command))) => (slots, CheckedCommand::new(command), None),
             (None, None) => {
-                let (slots, command, next) = resolve(epoch, place, body)?;
+                let (slots, mut command, next) = resolve(epoch, place, body)?;
+                command.in_flight.take_if(|_| self.in_time.remove(&place.1));
                 (slots, CheckedCommand::new(command), next)
             }
         };
@@ -84,6 +96,11 @@ impl<S: StateRead + ?Sized> Executor<S> {
         let at = self.unsealed.partition_point(|earlier| (earlier.timestamp, earlier.id) < place);
         self.unsealed.insert(at, executed.clone());
         Ok((executed, next))
+    }
+
+    /// Executes this command from the journal without the deadline of its body in flight.
+    pub fn waive_deadline(&mut self, id: CommandId) {
+        self.in_time.insert(id);
     }
 
     /// The block of the commands at or below a cut, if there are any.

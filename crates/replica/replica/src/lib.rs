@@ -150,6 +150,15 @@ impl<S: StateRead + ?Sized> Replica<S> {
         self.consensus.handle_durable(now, epoch, position);
     }
 
+    /// A rescue may execute a command at another timestamp than the lost members did, which must not make its body late.
+    /// The deadline therefore counts only if `decided`, the timestamp that the survivor has recorded, is above it.
+    pub fn judge_body_by(&mut self, epoch: Epoch, id: CommandId, decided: Option<Timestamp>) {
+        let in_flight = self.consensus.core(epoch).and_then(|core| core.body_in_flight(id));
+        if in_flight.is_some_and(|body| decided <= Some(body.deadline)) {
+            self.executor.waive_deadline(id);
+        }
+    }
+
     /// Time has passed, and a cut may be due.
     pub fn handle_tick(&mut self, now: Now) {
         self.consensus.handle_tick(now);

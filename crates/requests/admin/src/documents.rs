@@ -7,8 +7,11 @@ use node::metrics::{MetricsSnapshot, WriteSteps};
 
 /// Moves each listed field from one struct into another, through an expression where one is given.
 macro_rules! convert {
-    ($value:expr, $($from:ident)::+ => $($to:ident)::+ { $($field:ident $(: $expression:expr)?),+ $(,)? }) => {{
-        let $($from)::+ { $($field),+ } = $value;
+    (
+        $value:expr, $($from:ident)::+ => $($to:ident)::+ { $($field:ident $(: $expression:expr)?),+ $(,)? }
+        $(without $($unused:ident),+)?
+    ) => {{
+        let $($from)::+ { $($field),+ $($(, $unused: _)+)? } = $value;
         $($to)::+ { $($field $(: $expression)?),+ }
     }};
 }
@@ -213,14 +216,12 @@ fn counters(counters: MetricsSnapshot) -> status::Counters {
         fetched_state_bytes, ordered_reads, leased_reads, quorum_reads, forwarded_writes, suspicions, false_suspicions,
         expired_versions, expired_uploads, expiries_refused, contradictions,
         taken_over_writes: Some(taken_over_writes),
-        overlapped_writes: Some(overlapped_writes),
-        late_bodies: Some(late_bodies),
         shed_writes: Some(shed_writes),
         queued_writes: Some(queued_writes),
         writes: convert!(writes, WriteSteps => status::WriteSteps {
             count, slow, unstable, propose_us, quorum_us, commit_us, stability_us, ack_us,
         }),
-    })
+    } without overlapped_writes, late_bodies)
 }
 
 fn repair_report(report: node::RepairReport) -> storage::RepairReport {

@@ -237,10 +237,6 @@ pub struct Counters {
     pub forwarded_writes: u64,
     /// Forwarded writes that the node coordinated itself, because their home failed or was slow. Since 0.3.0.
     pub taken_over_writes: Option<u64>,
-    /// Writes that were decided while their body was being copied. Since 0.5.0.
-    pub overlapped_writes: Option<u64>,
-    /// Writes that were proposed a second time, because their body was copied too late. Since 0.5.0.
-    pub late_bodies: Option<u64>,
     /// How often a peer was suspected.
     pub suspicions: u64,
     /// How often a suspected peer responded on the same link.

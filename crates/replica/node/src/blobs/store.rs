@@ -190,8 +190,8 @@ impl MemberUpload {
             let stored = if is_copy { self.put_copy(member).await } else { self.put_shards(member, shapes).await };
             let Err(error) = stored else { return true };
             tracing::debug!(%member, %error, "a member did not store its part of a chunk");
-            // Otherwise every upload would write shards, and withdraw them again.
-            if !is_copy && self.blobs.links.is_up(member) {
+            // Otherwise every upload would write shards and withdraw them again, or propose a command that waits for this member.
+            if (!is_copy || self.offer.is_some()) && self.blobs.links.is_up(member) {
                 self.blobs.hedging.of(member).writes.note_failure();
             }
             self.failures.lock().push((member, error));

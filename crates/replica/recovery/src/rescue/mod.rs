@@ -561,6 +561,7 @@ impl Left {
                 // Not in the stored state: it was decided above that.
                 at = executed.unwrap_or(cut.next());
             }
+            self.recovered.replica.judge_body_by(epoch, id, decisions.get(&id).copied());
             self.stand_ins.decide(self.recovered.replica.consensus(), epoch, (id, at))?;
             self.drain()?;
         }

@@ -137,7 +137,8 @@ impl Writes {
                 self.observer.time(Access::Write, bucket, key, clock::now().mono_ns.saturating_sub(proposed_ns));
             }
         };
-        if let Some(home) = self.home(accepted.write.command())
+        if accepted.write.command().in_flight.is_none()
+            && let Some(home) = self.home(accepted.write.command())
             && let Some(written) = Box::pin(self.forward(home, accepted.write.command())).await?
         {
             accepted.write.command().op.first_key().into_iter().for_each(|(bucket, key)| time(bucket, key));
