@@ -35,6 +35,9 @@ struct Arguments {
     /// Let the nodes run their background jobs this many times as often; needs release 0.5.0
     #[arg(long, value_name = "FACTOR", value_parser = clap::value_parser!(u32).range(1..))]
     job_speed: Option<u32>,
+    /// Delay each packet between nodes by this many milliseconds; from 5 on, bodies travel beside their commands
+    #[arg(long, default_value_t = 0)]
+    way_ms: u64,
     /// Override choices of the seeds, such as `members=3,snapshots,no-import`
     #[arg(long, value_delimiter = ',', value_name = "CHOICES")]
     with: Vec<String>,
@@ -80,6 +83,7 @@ fn main() -> anyhow::Result<ExitCode> {
             &binary,
             Duration::from_secs(arguments.timeout),
             arguments.job_speed,
+            Duration::from_millis(arguments.way_ms),
             arguments.shrink.as_deref(),
         )?;
         return Ok(ExitCode::SUCCESS);

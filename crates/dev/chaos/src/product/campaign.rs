@@ -66,6 +66,7 @@ pub fn work(
     binary: &Path,
     timeout: Duration,
     job_speed: Option<u32>,
+    way: Duration,
     until: Option<&str>,
 ) -> anyhow::Result<()> {
     let plan: Plan = fs::read_to_string(directory.join("steps"))?.parse()?;
@@ -73,6 +74,7 @@ pub fn work(
     let trace = File::create(directory.join("trace"))?;
     let mut live = Deployment::new(binary, &directory.join("live"), runtime.handle().clone(), timeout, trace)?;
     live.make.environment.extend(job_speed.map(|factor| ("ENTANGLE_TEST_JOB_SPEED", factor.to_string())));
+    live.set_distance(way);
     let mut run = Run::new(plan, live, directory)?;
     steps::run_all(&mut run, until);
     run.coverage.add_to(&directory.join("pairs"))?;

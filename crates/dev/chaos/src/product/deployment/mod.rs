@@ -98,6 +98,11 @@ impl Deployment {
         Ok(other)
     }
 
+    /// Sets the one-way delay between all nodes. Call it before the first node starts.
+    pub(super) fn set_distance(&mut self, way: Duration) {
+        self.network = Network::new(0, way, None);
+    }
+
     /// Starts the first node.
     pub(super) fn bootstrap(&mut self, site: Site) -> Result<()> {
         let mut node = self.new_node(site)?;
