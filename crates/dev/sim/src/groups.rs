@@ -57,9 +57,9 @@ impl From<Drift> for group::Drift {
     }
 }
 
-/// In which runs the members of the group change.
+/// In which runs something happens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub(crate) enum Reconfigs {
+pub(crate) enum Runs {
     /// In those whose seed says so.
     Some,
     /// In all.
@@ -68,12 +68,12 @@ pub(crate) enum Reconfigs {
     Never,
 }
 
-impl From<Reconfigs> for Option<bool> {
-    fn from(reconfigs: Reconfigs) -> Self {
-        match reconfigs {
-            Reconfigs::Some => None,
-            Reconfigs::Always => Some(true),
-            Reconfigs::Never => Some(false),
+impl From<Runs> for Option<bool> {
+    fn from(runs: Runs) -> Self {
+        match runs {
+            Runs::Some => None,
+            Runs::Always => Some(true),
+            Runs::Never => Some(false),
         }
     }
 }
@@ -111,7 +111,7 @@ fn run_groups(arguments: &Arguments) -> Result<bool, String> {
     let share = arguments.seconds.map(|seconds| Duration::from_secs(seconds) / u32::try_from(sizes.len()).unwrap_or(1));
     let (mut total, mut held) = (Coverage::default(), true);
     for Size { nodes, faults } in &sizes {
-        let options = |seed| Options {
+        let options = |seed: u64| Options {
             mutant,
             defect,
             drift: arguments.drift.into(),
@@ -120,6 +120,7 @@ fn run_groups(arguments: &Arguments) -> Result<bool, String> {
             is_calm: arguments.calm,
             is_skewed: arguments.skew,
             has_batches: arguments.batches,
+            has_bodies: Option::from(arguments.bodies).unwrap_or(seed % 2 == 1 && arguments.plot.is_none()),
             is_narrow: arguments.narrow,
             plot: arguments.plot,
             autopilot: arguments.autopilot,
@@ -213,11 +214,7 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
     let skew = if arguments.skew { " --skew" } else { "" };
     let batches = if arguments.batches { " --batches" } else { "" };
     let narrow = if arguments.narrow { " --narrow" } else { "" };
-    let reconfigs = match arguments.reconfigs {
-        Reconfigs::Some => "",
-        Reconfigs::Always => " --reconfigs always",
-        Reconfigs::Never => " --reconfigs never",
-    };
+    let (reconfigs, bodies) = (runs_flag("reconfigs", arguments.reconfigs), runs_flag("bodies", arguments.bodies));
     let drift = if arguments.drift == Drift::Beyond { " --drift beyond" } else { "" };
     let autopilot = match arguments.autopilot {
         Some(group::Piloting::Real) => " --autopilot real",
@@ -226,9 +223,18 @@ fn explain(failure: &Failure, arguments: &Arguments, (nodes, faults): (usize, us
     };
     let plot = plot_flag(arguments.plot);
     eprintln!(
-        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{batches}{narrow}{reconfigs}{drift}{autopilot}{plot}",
+        "see it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} --seed {} --trace{mutant}{calm}{leases}{skew}{batches}{narrow}{reconfigs}{bodies}{drift}{autopilot}{plot}",
         failure.seed
     );
+}
+
+/// The argument that repeats a choice of runs.
+fn runs_flag(name: &str, runs: Runs) -> String {
+    match runs {
+        Runs::Some => String::new(),
+        Runs::Always => format!(" --{name} always"),
+        Runs::Never => format!(" --{name} never"),
+    }
 }
 
 /// The argument that repeats a directed run.
@@ -263,8 +269,9 @@ fn hunt(name: &str, arguments: &Arguments, catch: impl FnOnce() -> Option<(Optio
             let reason: String = violation.reason.replace('\n', " ").chars().take(100).collect();
             let (nodes, faults, seed) = (options.nodes, options.faults, options.seed);
             let (check, plot) = (violation.check, plot_flag(options.plot));
+            let bodies = runs_flag("bodies", if options.has_bodies { Runs::Always } else { Runs::Never });
             println!(
-                "{name:28} caught by {check:16} n = {nodes} f = {faults} seed {seed}{plot} ({seconds:.1} s): {reason}"
+                "{name:28} caught by {check:16} n = {nodes} f = {faults} seed {seed}{plot}{bodies} ({seconds:.1} s): {reason}"
             );
             true
         }

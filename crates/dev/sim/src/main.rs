@@ -63,6 +63,9 @@ struct Arguments {
     /// Of a group: some puts share a proposal.
     #[arg(long)]
     batches: bool,
+    /// Of a group: whether some puts have a body in flight: with odd seeds unless `--plot` is given, always, or never.
+    #[arg(long, value_enum, default_value = "some", default_missing_value = "always", num_args = 0..=1)]
+    bodies: groups::Runs,
     /// Of a group: links have a bandwidth, members a limited CPU, and many clients write large objects.
     #[arg(long)]
     narrow: bool,
@@ -74,7 +77,7 @@ struct Arguments {
     autopilot: Option<sim::group::Piloting>,
     /// Of a group: whether its members change: in a third of the runs, in every one, or in none.
     #[arg(long, value_enum, default_value = "some", default_missing_value = "always", num_args = 0..=1)]
-    reconfigs: groups::Reconfigs,
+    reconfigs: groups::Runs,
     /// Of a group: how far clocks go astray where there are leases. Beyond the bound a check has to notice.
     #[arg(long, value_enum, default_value = "within")]
     drift: groups::Drift,

@@ -25,7 +25,7 @@ fn groups_hold() {
                 Ok(report) => met.add(&report.coverage),
                 Err(failure) => panic!(
                     "seed {seed}: {}: {}\nsee it again: cargo run --release -p sim -- --nodes {nodes} --faults {faults} \
-                     --seed {seed} --trace",
+                     --seed {seed} --bodies never --trace",
                     failure.violation.check, failure.violation.reason
                 ),
             }

@@ -3,6 +3,7 @@
 
 mod attacks;
 mod autopilot;
+mod bodies;
 mod clocks;
 mod clones;
 mod exchange;

@@ -9,7 +9,7 @@ pub mod ops;
 use bytes::Bytes;
 use catalog::testing::MemoryState;
 use catalog::{Execution, execute, query};
-use types::command::{AccessVersion, Command, ForwardId, Op, RequestToken, VersionSelector};
+use types::command::{AccessVersion, BodyInFlight, Command, ForwardId, Op, RequestToken, VersionSelector};
 use types::outcome::{DeleteResult, Written};
 use types::{CommandId, Incarnation, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
@@ -28,6 +28,8 @@ pub struct World {
     pub judged: Vec<AccessVersion>,
     /// The ID of the next commands, if they are copies of a forwarded command.
     pub forwarded: Option<ForwardId>,
+    /// The body in flight of the next commands.
+    pub in_flight: Option<BodyInFlight>,
     /// The last execution.
     pub last: Option<Execution>,
 }
@@ -83,7 +85,7 @@ impl World {
             judged: self.judged.clone(),
             logic: self.logic,
             forwarded: self.forwarded,
-            in_flight: None,
+            in_flight: self.in_flight.clone().map(Box::new),
         };
         let done = execute(&self.state, self.now, command_id(self.counter), &command).unwrap();
         assert!(!done.facts.is_empty(), "{command:?} told no fact");

@@ -1,7 +1,9 @@
 //! The retry window: a retry after a lost answer gets the first answer.
 
+use types::command::BodyInFlight;
 use types::fact::FactOutcome;
 use types::limits::{RETRY_WINDOW_ITEMS, RETRY_WINDOW_NS};
+use types::object::PlacementId;
 use types::state::Table;
 use types::{Op, Outcome, Refusal};
 
@@ -124,6 +126,37 @@ fn what_is_to_be_tried_again_is_not_replayed() {
     let fresh = put_placed("key", 2, 300_000, world.now);
     assert!(matches!(world.call(fresh, token("call", 1)), Outcome::Written(_)));
     assert_eq!(world.last.as_ref().unwrap().original(), None);
+}
+
+/// Executes a put whose timestamp is `late_ns` above the deadline of its body.
+fn put_in_flight(world: &mut World, late_ns: u64) -> Outcome {
+    let deadline = world.now.plus_ns(1_000_000_000 - late_ns);
+    world.in_flight = Some(BodyInFlight { body: PlacementId([1; 16]), deadline, holders: Vec::new() });
+    let outcome = world.call(put_placed("key", 1, 300_000, world.now), token("call", 1));
+    assert_eq!(world.now, deadline.plus_ns(late_ns));
+    world.in_flight = None;
+    outcome
+}
+
+#[test]
+fn a_late_body_changes_nothing_and_is_not_replayed() {
+    let mut world = World::new();
+    assert_eq!(put_in_flight(&mut world, 1), Outcome::Refused(Refusal::BodyLate));
+    let done = world.last.as_ref().unwrap();
+    assert_eq!(done.writes, [], "neither the catalog nor the retry window changes");
+    assert_eq!(done.facts[0].outcome, FactOutcome::Refused);
+    let again = world.call(put_placed("key", 1, 300_000, world.now), token("call", 1));
+    assert!(matches!(again, Outcome::Written(_)), "{again:?}");
+    assert_eq!(world.last.as_ref().unwrap().original(), None);
+}
+
+#[test]
+fn a_put_at_the_deadline_of_its_body_is_in_time_and_survives_a_late_retry() {
+    let mut world = World::new();
+    let first = put_in_flight(&mut world, 0);
+    assert!(matches!(first, Outcome::Written(_)), "{first:?}");
+    assert_eq!(put_in_flight(&mut world, 1), Outcome::Refused(Refusal::BodyLate));
+    assert_eq!(world.call(put_placed("key", 1, 300_000, world.now), token("call", 1)), first);
 }
 
 #[test]

@@ -50,6 +50,7 @@ impl World {
             .say(self.queue.now(), || format!("r{at} rejects {operation} of client {client}: {why:?}", at = at + 1));
         let why = if matches!(why, Rejection::Unavailable(_)) { "Unavailable".to_owned() } else { format!("{why:?}") };
         *self.coverage.submits_refused.entry(why).or_default() += 1;
+        self.repeat_without_body((client, operation), 0);
         if self.clients[client].waiting.take_if(|waiting| waiting.operation == operation).is_some() {
             self.turn_client(client, 5 * MS);
         }

@@ -2,7 +2,7 @@
 
 use dace::Zone;
 use driver::{Read, Readiness};
-use types::{Command, Outcome, Timestamp};
+use types::{Command, Outcome, Refusal, Timestamp};
 
 use super::check::{Ask, Checked};
 use super::client::{self, Client, Waiting};
@@ -41,8 +41,9 @@ impl World {
             return self.ask(client, machine, operation);
         }
         let wall = Timestamp(self.clock(machine).wall_ns);
-        let ask = self.mix.next(client, home, wall);
+        let mut ask = self.mix.next(client, home, wall);
         let (machine, slots) = (self.route(machine, &ask), client::slots(&ask));
+        self.send_body(machine, &mut ask);
         let operation = self.judge.history.begin(self.queue.now(), ask, slots);
         self.asked += 1;
         self.ask(client, machine, operation)
@@ -121,6 +122,9 @@ impl World {
     pub(crate) fn answered(&mut self, (client, operation): (usize, usize), outcome: Option<&Outcome>) {
         self.take_batch(operation).into_iter().for_each(|part| self.answered(part, None));
         self.coverage.answers += 1;
+        if outcome == Some(&Outcome::Refused(Refusal::BodyLate)) {
+            self.repeat_without_body((client, operation), 1);
+        }
         if let (Some(outcome), Ask::Write(command)) = (outcome, &self.judge.history.operations[operation].ask) {
             self.mix.learn(command, outcome);
         }

@@ -18,7 +18,7 @@ use crate::workload::Workload;
 /// The bucket that is made first and never changed itself.
 pub(crate) const STABLE_BUCKET: &str = "stable";
 /// The bucket that comes, goes, and changes its versioning.
-const WILD_BUCKET: &str = "wilderness";
+pub(crate) const WILD_BUCKET: &str = "wilderness";
 
 /// How the keys of a run are chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -215,6 +215,16 @@ coverage! {
     leases_cut_off,
     /// Processes that ended in the midst of a change.
     trapped,
+    /// Runs in which some puts have a body in flight.
+    with_bodies,
+    /// Such puts that were executed within their deadline.
+    bodies_in_time,
+    /// Those of them that a recovery decided.
+    bodies_in_time_by_recovery,
+    /// Such puts that were refused as late.
+    bodies_late,
+    /// Late or rejected puts that were repeated as ordinary commands.
+    bodies_repeated,
 }
 
 /// What has to happen somewhere in a set of runs.
@@ -313,6 +323,10 @@ const MUST_MEET_OF_RECONFIGS: &[&str] = &[
     "trapped",
 ];
 
+/// The same, where bodies are in flight.
+const MUST_MEET_OF_BODIES: &[&str] =
+    &["bodies_in_time", "bodies_in_time_by_recovery", "bodies_late", "bodies_repeated"];
+
 /// Faults that have to hit a replica while it holds a lease.
 const MUST_HIT_HOLDERS: &[Fault] = &[Fault::Crash, Fault::Pause, Fault::HalfDeaf, Fault::Drift, Fault::Gone];
 
@@ -333,7 +347,8 @@ impl Coverage {
     /// that one of the groups survives: with one, every fast quorum proposes alike.
     #[must_use]
     pub fn unmet(&self, faults: usize) -> Vec<String> {
-        let plain = self.plain().into_iter().filter(|(name, _)| MUST_MEET.contains(name));
+        let is_of_bodies = |name: &str| self.with_bodies > 0 && MUST_MEET_OF_BODIES.contains(&name);
+        let plain = self.plain().into_iter().filter(|(name, _)| MUST_MEET.contains(name) || is_of_bodies(name));
         let is_wanted = |name: &str| self.reconfigured > 0 && (name != "reconfigs_f" || faults > 1);
         let changes =
             self.plain().into_iter().filter(|(name, _)| MUST_MEET_OF_RECONFIGS.contains(name) && is_wanted(name));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use driver::Frame;
+use types::object::PlacementId;
 use types::{ReplicaId, Timestamp};
 
 use super::state::Image;
@@ -48,6 +49,8 @@ pub(crate) enum Event {
     Arrival { from: usize, to: usize, arrival: Arrival },
     /// A process has a turn.
     Turn { at: usize, life: u64, turn: Turn },
+    /// A copy of a body in flight reaches a machine.
+    Body { at: usize, body: PlacementId },
     /// A processor is free for the events that wait for it.
     Work { at: usize },
     /// A client has a turn.
@@ -75,7 +78,7 @@ impl Event {
     pub(crate) fn machine(&self) -> Option<usize> {
         match self {
             Self::Arrival { to, .. } => Some(*to),
-            Self::Turn { at, .. } => Some(*at),
+            Self::Turn { at, .. } | Self::Body { at, .. } => Some(*at),
             Self::Client { .. }
             | Self::Work { .. }
             | Self::Resume { .. }

@@ -71,6 +71,9 @@ impl World {
                 format!("r{} releases a lease in epoch {epoch}, which may have older builds", at + 1)
             })?;
         }
+        if kind == RecordKind::Commit {
+            self.note_commit(epoch, header.id, header.ballot);
+        }
         *self.coverage.records.entry(kind).or_default() += 1;
         self.tail(at, epoch).push(record.clone());
         self.machines[at].disk.append(epoch, Item::Said(record));
@@ -92,6 +95,9 @@ impl World {
             Err(error) => return violation("integrity", format!("the command of {id} at r{at}: {error}", at = at + 1)),
         };
         let slots = self.check_slots(epoch, &slots, &command)?;
+        if !self.machines[at].is_rolled_back {
+            self.check_body(epoch, (timestamp, id), &command)?;
+        }
         let defect = self.options.defect.filter(|defect| defect.is_met_at(at));
         let machine = &mut self.machines[at];
         let Some(life) = machine.life.as_mut() else { return Ok(()) };

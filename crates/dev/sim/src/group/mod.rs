@@ -6,6 +6,7 @@
 mod answers;
 mod asks;
 mod autopilot;
+mod bodies;
 mod capacity;
 pub(crate) mod check;
 mod client;
@@ -100,6 +101,8 @@ pub struct Options {
     pub is_skewed: bool,
     /// Some puts share a proposal.
     pub has_batches: bool,
+    /// Some puts have a body in flight. The group then begins at the newest cluster version.
+    pub has_bodies: bool,
     /// Links have a bandwidth and members a limited CPU. Many clients write large objects, through admission.
     pub is_narrow: bool,
     /// Nothing breaks.
@@ -125,6 +128,7 @@ impl Options {
             is_reconfigured: None,
             is_skewed: false,
             has_batches: false,
+            has_bodies: false,
             is_narrow: false,
             is_calm: false,
             trace: false,
@@ -177,9 +181,13 @@ pub fn catch(
     };
     let is_leased = dace::Mutant::OF_LEASES.contains(&mutant);
     let is_reconfigured = dace::Mutant::OF_RECONFIG.contains(&mutant);
+    let has_bodies = matches!(
+        mutant,
+        dace::Mutant::ProposesWithoutBody | dace::Mutant::AcksWithoutBody | dace::Mutant::ReportsWithoutBody
+    );
     first_caught(
         (is_leased, is_reconfigured, plot),
-        |options| Options { mutant: Some(mutant), ..options },
+        |options| Options { mutant: Some(mutant), has_bodies, ..options },
         groups,
         seeds,
     )
@@ -220,6 +228,6 @@ fn first_caught(
         let right = Options { is_leased, plot, is_reconfigured, ..Options::new(seed, *nodes, *faults) };
         let spoilt = spoil(right);
         let failure = run(spoilt).err()?;
-        run(right).is_ok().then_some((spoilt, failure.violation))
+        run(Options { has_bodies: spoilt.has_bodies, ..right }).is_ok().then_some((spoilt, failure.violation))
     })
 }

@@ -4,6 +4,7 @@ use driver::Timers;
 use types::{Epoch, GroupId, Now, ReplicaId};
 
 use super::autopilot::Flight;
+use super::bodies::Bodies;
 use super::capacity::Capacity;
 use super::check::{Checked, Judge, violation};
 use super::client::{Client, Mix};
@@ -52,6 +53,7 @@ pub(crate) struct World {
     pub(crate) capacity: Capacity,
     pub(crate) clients: Vec<Client>,
     pub(crate) mix: Mix,
+    pub(crate) bodies: Bodies,
     pub(crate) judge: Judge,
     pub(crate) trace: Trace,
     pub(crate) coverage: Coverage,
@@ -75,6 +77,8 @@ impl World {
         if options.is_narrow {
             (mix.has_large_bodies, capacity) = (true, Capacity::narrow(options.seed, nodes));
             (plan.clients, plan.storm, plan.patience) = (4 * plan.clients, 2 * plan.storm, 2 * plan.patience);
+        }
+        if options.is_narrow || options.has_bodies {
             reconf.epochs.entry(EPOCH).and_modify(|first| first.logic = catalog::LOGIC_VERSION);
         }
         reconf.plan(&plan);
@@ -87,6 +91,7 @@ impl World {
         let mut world = Self {
             mix,
             capacity,
+            bodies: Bodies::new(&options),
             judge: Judge::new(nodes, options.faults),
             trace: Trace::new(options.trace),
             coverage: Coverage::default(),
@@ -189,6 +194,7 @@ impl World {
         self.coverage.seeds = 1;
         self.coverage.leased = u64::from(self.leases.is_on);
         self.coverage.reconfigured = u64::from(self.reconf.is_on);
+        self.coverage.with_bodies = u64::from(self.options.has_bodies);
         self.coverage.earthly = u64::from(self.plan.is_earthly);
         self.coverage.commands = self.judge.executed_len() as u64;
         self.coverage.simulated_ns = self.queue.now();
@@ -250,6 +256,7 @@ impl World {
                 }
                 Ok(())
             }
+            Event::Body { at, body } => self.store_body(at, body),
             Event::Work { at } => self.work(at),
             Event::Fault => self.fault(),
             Event::Leases => self.change_mind(),

@@ -112,6 +112,9 @@ impl Model {
     fn execute_at(&mut self, place: Place<'_>) -> Outcome {
         let Place { command, timestamp, .. } = place;
         self.facts += 1;
+        if command.in_flight.as_ref().is_some_and(|body| timestamp > body.deadline) {
+            return Outcome::Refused(Refusal::BodyLate);
+        }
         let Some(token) = &command.request else { return self.apply(place) };
         let (operation, window) = window(&command.op);
         let kept = self.windows.entry(window.clone()).or_default();

@@ -7,6 +7,7 @@
 //! [`Witness`] is a schedule that shows what a rule is for: it ends in a violation with the rule taken out, and in
 //! none with it in place.
 
+mod bodies;
 mod check;
 mod clone;
 mod draw;
@@ -73,6 +74,10 @@ pub struct Done {
     pub reads: usize,
     /// Decisions by fast path, slow path, without a member; recoveries by rule 1 to 4; decisions by echo.
     pub decided: [u64; 8],
+    /// Puts that were executed within the deadline of their body.
+    pub bodies_in_time: usize,
+    /// Puts that were executed above it.
+    pub bodies_late: usize,
 }
 
 impl Done {
@@ -82,6 +87,8 @@ impl Done {
         self.executed += other.executed;
         self.cuts += other.cuts;
         self.reads += other.reads;
+        self.bodies_in_time += other.bodies_in_time;
+        self.bodies_late += other.bodies_late;
         self.decided.iter_mut().zip(other.decided).for_each(|(sum, more)| *sum += more);
     }
 }

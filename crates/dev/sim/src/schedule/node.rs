@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dace::{Core, Kept, Record};
 use types::journal::RecordKind;
+use types::object::PlacementId;
 use types::{CommandId, Now, SlotSet, Timestamp};
 
 /// What a journal holds.
@@ -35,6 +36,8 @@ pub(super) struct Node {
     /// The last said position among those.
     pub(super) durable: u64,
     pub(super) base: Option<Vec<u8>>,
+    /// The bodies on its disk. A new process is not told about them.
+    pub(super) bodies: BTreeSet<PlacementId>,
     /// The cut of the durable state.
     pub(super) stored: Timestamp,
     /// What the present life, or the last one if it is down, has said: all of it may have been sent before a crash.
@@ -63,6 +66,7 @@ impl Node {
             durable_items: 0,
             durable: 0,
             base: None,
+            bodies: BTreeSet::new(),
             stored: Timestamp::ZERO,
             said: Vec::new(),
             promises: Vec::new(),

@@ -71,14 +71,15 @@ impl World {
 
     fn execute(&mut self, at: usize, timestamp: Timestamp, id: CommandId, body: &[u8]) -> Checked {
         self.say(at, || format!("executes {id} at {}", timestamp.0 % (60_000 * MS)));
-        let slots = match decode_proposal(body) {
-            Ok((slots, _)) => slots,
+        let (slots, start) = match decode_proposal(body) {
+            Ok(decoded) => decoded,
             Err(error) => return violation("integrity", format!("the body of {id} at replica {}: {error}", at + 1)),
         };
         if self.nodes[at].rolled_back.is_some() {
             return Ok(());
         }
         self.judge.executed(at, (timestamp, id), &slots)?;
+        self.check_body((timestamp, id), &body[start..])?;
         self.answer(at, id, timestamp)
     }
 }

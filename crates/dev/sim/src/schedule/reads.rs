@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use dace::{Zone, Zones};
 use types::SlotSet;
+use types::command::BodyInFlight;
 
 use super::world::{Applied, World};
 
@@ -14,12 +15,16 @@ pub(super) fn zone() -> Zone {
     Zone(Bytes::new())
 }
 
-/// Each slot holds one key. A payload is the mask of the keys that it writes, and a zone that is not empty is such a mask.
+/// Each slot holds one key. A payload begins with the mask of the keys that it writes, and a zone that is not empty is such a mask.
 pub(super) struct OneKeyPerSlot;
 
 impl Zones for OneKeyPerSlot {
     fn touches(&self, payload: &[u8], zone: &Zone) -> bool {
         payload.first().zip(zone.0.first()).is_none_or(|(written, keys)| written & keys != 0)
+    }
+
+    fn body_in_flight(&self, payload: &[u8]) -> Option<BodyInFlight> {
+        super::bodies::in_flight(payload)
     }
 }
 

@@ -12,6 +12,11 @@ use super::SLOTS;
 pub enum Step {
     /// `submit 1 0,5` or `submit 1 *`: a client of replica 1 submits a command on these slots.
     Submit(usize, SlotSet),
+    /// `put 1 0 with 2,3`: a client of replica 1 submits a command on slot 0, whose body is in flight. Its holders are
+    /// replica 1 and these.
+    Put(usize, Slot, Vec<usize>),
+    /// `body 2 0`: replica 2 stores the body of the puts on slot 0.
+    Body(usize, Slot),
     /// `flush 1`: what replica 1 has appended is durable; `flush 1 but 2`: without its last two records.
     Flush(usize, u64),
     /// `read 1>2`: replica 2 reads all that replica 1 has said, and a new beat behind it.
@@ -102,6 +107,8 @@ impl FromStr for Step {
         let words: Vec<&str> = line.split_whitespace().collect();
         let step = match words[..] {
             ["submit", at, on] => Self::Submit(replica(at)?, slots(on)?),
+            ["put", at, on, "with", others] => Self::Put(replica(at)?, slot(on)?, replicas(others)?),
+            ["body", at, on] => Self::Body(replica(at)?, slot(on)?),
             ["flush", at] => Self::Flush(replica(at)?, 0),
             ["flush", at, "but", count] => Self::Flush(replica(at)?, number(count)?),
             ["read", link] => pair(link).map(|(from, to)| Self::ReadAll(from, to))?,
@@ -142,6 +149,8 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Submit(at, on) => write!(f, "submit {} {}", at + 1, On(on)),
+            Self::Put(at, on, others) => write!(f, "put {} {} with {}", at + 1, on.0, List(others)),
+            Self::Body(at, on) => write!(f, "body {} {}", at + 1, on.0),
             Self::Flush(at, 0) => write!(f, "flush {}", at + 1),
             Self::Flush(at, but) => write!(f, "flush {} but {but}", at + 1),
             Self::ReadAll(from, to) => write!(f, "read {}>{}", from + 1, to + 1),
@@ -243,9 +252,11 @@ fn slots(text: &str) -> Result<SlotSet, ()> {
     if text == "*" {
         return Ok(SlotSet::All);
     }
-    let slots: Result<Vec<Slot>, ()> = text.split(',').map(|slot| number(slot).map(Slot)).collect();
-    let slots = slots?;
-    if slots.iter().all(|slot| slot.0 < SLOTS) { Ok(SlotSet::of(slots)) } else { Err(()) }
+    text.split(',').map(slot).collect::<Result<Vec<_>, _>>().map(SlotSet::of)
+}
+
+fn slot(text: &str) -> Result<Slot, ()> {
+    number(text).ok().filter(|slot| *slot < SLOTS).map(Slot).ok_or(())
 }
 
 #[cfg(test)]
@@ -255,7 +266,7 @@ mod tests {
 
     #[test]
     fn steps_are_read_back_as_they_are_written() {
-        let text = "submit 1 0,5\nsubmit 2 *\nflush 1\nflush 1 but 2\nread 1>2\nread 1>2 3\nbeat 3\ntick 2\nadvance 100ms\n\
+        let text = "submit 1 0,5\nsubmit 2 *\nput 1 0 with 2,3\nbody 2 0\nflush 1\nflush 1 but 2\nread 1>2\nread 1>2 3\nbeat 3\ntick 2\nadvance 100ms\n\
                     advance 2 1500us\ncrash 1\ncrash 1 keep 2\nstart 1\ngive 1>2\ndrop 3>1\nget 2 5\nget 2 *\nlist 2 0,1\nwant 3\nunwant 3\nleased 3 0\nstore 1\ntrim 1\n\
                     snapshot 2>3\nsuspect 1 2\ntrust 1 2\nprefer 1 3,2\necho 1 2,3\nrollback 1 5\nclone 1 5\nsettle\nsettle without 1,2\nsettle deaf 3\n";
         let steps = parse(text).unwrap();

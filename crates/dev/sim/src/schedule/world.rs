@@ -1,6 +1,6 @@
 //! The world of a schedule: applies steps to cores, and shows the judge what they put out.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -57,6 +57,8 @@ pub(super) struct World {
     pub(super) judge: Judge,
     applied: usize,
     decided: [u64; 8],
+    /// For each executed put, whether it is within the deadline of its body.
+    pub(super) is_in_time: BTreeMap<CommandId, bool>,
     /// Whether anybody ever wanted a lease.
     pub(super) has_leases: bool,
     /// Whether clocks run at different rates.
@@ -91,6 +93,7 @@ impl World {
             judge: Judge::new(setting.replicas, setting.faults),
             applied: 0,
             decided: [0; 8],
+            is_in_time: BTreeMap::new(),
             has_leases: false,
             drifts: false,
             is_traced: false,
@@ -105,7 +108,9 @@ impl World {
     /// Applies a step, if it applies.
     pub(super) fn apply(&mut self, step: &Step) -> Applied {
         let applied = match step {
-            Step::Submit(at, slots) => self.is_up(*at) && self.submit(*at, slots)?,
+            Step::Submit(at, slots) => self.is_up(*at) && self.submit(*at, slots, &[keys_of(slots)])?,
+            Step::Put(at, slot, others) => self.is_up(*at) && self.put(*at, *slot, others)?,
+            Step::Body(at, slot) => self.is_up(*at) && self.store_body(*at, *slot)?,
             Step::Flush(at, but) => self.is_up(*at) && self.flush(*at, *but)?,
             Step::ReadAll(from, to) => self.is_up(*to) && self.is_member(*from) && self.read_all(*from, *to)?,
             Step::Read(from, to, count) => self.is_up(*to) && self.is_member(*from) && self.read(*from, *to, *count)?,
@@ -150,6 +155,8 @@ impl World {
             cuts: self.judge.cuts(),
             reads: self.judge.reads_finished(),
             decided: self.decided,
+            bodies_in_time: self.is_in_time.values().filter(|is_in_time| **is_in_time).count(),
+            bodies_late: self.is_in_time.values().filter(|is_in_time| !**is_in_time).count(),
         })
     }
 
@@ -175,12 +182,12 @@ impl World {
         }
     }
 
-    fn submit(&mut self, at: usize, slots: &SlotSet) -> Applied {
+    pub(super) fn submit(&mut self, at: usize, slots: &SlotSet, payload: &[u8]) -> Applied {
         if self.nodes[at].rolled_back.is_some() {
             return Ok(false);
         }
         let salt = [7; 32];
-        let body = Bytes::from(encode_proposal(slots, &[keys_of(slots)]));
+        let body = Bytes::from(encode_proposal(slots, payload));
         let body_hash = body_hash(&salt, &body);
         let submission = Submission { slots: slots.clone(), salt, body, body_hash };
         let node = &mut self.nodes[at];

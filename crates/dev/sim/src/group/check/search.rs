@@ -105,8 +105,14 @@ fn events(operation: &Operation) -> Vec<(&str, Option<Event<'_>>)> {
         }
         Ask::Get { .. } | Ask::List { .. } => Vec::new(),
         Ask::Write(command) => {
-            let answered = operation.outcome.as_ref().map_or(Instant::MAX, |(at, _)| *at);
-            let outcome = operation.outcome.as_ref().map(|(_, outcome)| outcome);
+            // A late body says only that one proposal of the put had no effect. A rejected put has no proposal.
+            let is_late = matches!(operation.outcome, Some((_, Outcome::Refused(Refusal::BodyLate))));
+            if command.in_flight.is_some() && operation.ids.len() == usize::from(is_late) {
+                return Vec::new();
+            }
+            let response = operation.outcome.as_ref().filter(|_| !is_late);
+            let answered = response.map_or(Instant::MAX, |(at, _)| *at);
+            let outcome = response.map(|(_, outcome)| outcome);
             if let Op::Transact(transact) = &command.op {
                 let effects = transaction::effects(operation, transact, outcome);
                 let event = |effect: Option<_>| effect.map(|effect| span(answered, effect));
