@@ -58,7 +58,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::Operate(Operate::SetStrict(_)) => return LOGIC_WITH_STRICT_MODE,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
         Op::Batch(batch) if batch.puts().count() < batch.commands().len() => {
-            return types::versions::LOGIC_WITH_BATCHED_DELETES;
+            return LOGIC_WITH_BATCHED_DELETES;
         }
         Op::Batch(_) => return LOGIC_WITH_BATCHES,
         Op::Notify(_)

@@ -8,4 +8,5 @@ mod documented;
 mod arena;
 mod batch;
 mod formats;
+mod in_flight;
 mod storage;
