@@ -39,8 +39,9 @@ MATRIX: networks.Matrix = {
 }
 BUCKET, THIS_BUILD = "bulk", "this build"
 SHARE_MIN, SLOWDOWN_MAX = 0.75, 1.5
-# The clients together hold as many bytes as the path carries in this time, which is more than four round trips.
-IN_FLIGHT_SECONDS, CLIENTS_MIN = 0.67, 6
+# The clients together hold as many bytes as the path carries in this time. That is four round trips for each of the two links,
+# because members move transfers from a full link to an idle one.
+IN_FLIGHT_SECONDS, CLIENTS_MIN = 1.3, 12
 WARM_UP_SECONDS, IDLE_SECONDS, SMALL_RATE = 3, 3, 20
 
 
