@@ -57,7 +57,7 @@ fn a_body_that_never_arrives_holds_back_no_other_key_no_cut_and_no_barrier() {
 fn with_bodies(mut steps: Vec<Step>, replicas: usize, random: &mut Random) -> Vec<Step> {
     for index in (0..steps.len()).rev() {
         let Step::Submit(at, SlotSet::Some(slots)) = steps[index].clone() else { continue };
-        let Some(&slot) = slots.iter().next() else { continue };
+        let Some(&slot) = slots.first() else { continue };
         let mut others: Vec<usize> = (0..replicas).filter(|other| *other != at).collect();
         let holders: Vec<usize> = (0..replicas / 2).map(|_| others.swap_remove(random.index(others.len()))).collect();
         others.retain(|_| random.one_in(6));
