@@ -140,8 +140,7 @@ async fn what_stands_in_the_journal_alone_is_taken_up() {
     node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_has_the_writes_whose_bodies_were_in_flight_to_other_members() {
+async fn distant_group() -> Group {
     let mut group = Group::found(3, 1, Duration::from_millis(20));
     group.first_checkpoint_after = Some(Duration::from_secs(3_600));
     (1..=3).for_each(|replica| group.start_node(replica));
@@ -149,6 +148,40 @@ async fn a_survivor_has_the_writes_whose_bodies_were_in_flight_to_other_members(
     create_bucket(group.node(1), "photos").await;
     group.node(1).change(node::Change::Upgrade).await.unwrap();
     group.have_one_ledger().await;
+    group
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undecided_write_replaces_an_object_only_if_a_survivor_has_its_body() {
+    let mut group = distant_group().await;
+    put(group.node(1), "photos", "key", b"acknowledged").await;
+    group.have_one_ledger().await;
+    [2, 3].into_iter().for_each(|to| group.net.hold_bodies(1, to, true));
+    let node = group.node(1).clone();
+    let task = tokio::spawn(async move { put(&node, "photos", "key", &bytes(1, 200 << 10)).await });
+    // The proposal has usually arrived by now, and is undecided. The object must survive in every other case too.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {
+        group.net.cut(from, to);
+    }
+    task.abort();
+    assert!(task.await.is_err(), "it was acknowledged with one copy");
+    // After the deadline, members attach the command without its body.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    for replica in 1..=3 {
+        group.stop_node(replica).await;
+    }
+    let wanted = Rescue { also: vec![group.folder().join("3")], ..of(&group, 2) };
+    let made = rescue(&wanted, &mut |_| {}).unwrap();
+    assert_eq!(made.doubtful_objects.contains("s3://photos/key"), made.doubtful > 0, "{made:?}");
+    let node = start(group.folder(), 3, 4);
+    assert_eq!(requests::read(&node, "photos", "key").await, Some(b"acknowledged".to_vec()));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_has_the_writes_whose_bodies_were_in_flight_to_other_members() {
+    let mut group = distant_group().await;
     let (node, mut count) = (group.node(1), 0);
     testkit::wait::until(async || {
         put(node, "photos", &format!("key {count}"), &bytes(count, 200 << 10)).await;

@@ -1,6 +1,6 @@
 //! Executes committed commands on the overlay, and collects them into blocks.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,8 +32,8 @@ pub struct Executor<S: ?Sized> {
     state: Arc<S>,
     /// Commands proposed by this replica, which need not be decoded again.
     proposed: HashMap<CommandId, (SlotSet, Command)>,
-    /// See [`Executor::waive_deadline`].
-    in_time: HashSet<CommandId>,
+    /// The deadlines that a rescue has set in place of those of bodies in flight.
+    pub(super) deadlines: HashMap<CommandId, Timestamp>,
     prepared: PreparedCommands,
     applier: Applier,
     /// Executed and in no block yet, in `(timestamp, id)` order.
@@ -51,7 +51,7 @@ impl<S: StateRead + ?Sized> Executor<S> {
             overlay,
             state,
             proposed: HashMap::new(),
-            in_time: HashSet::new(),
+            deadlines: HashMap::new(),
             prepared,
             applier,
             unsealed: VecDeque::new(),
@@ -87,7 +87,9 @@ impl<S: StateRead + ?Sized> Executor<S> {
             (None, Some((slots, command))) => (slots, CheckedCommand::new(command), None),
             (None, None) => {
                 let (slots, mut command, next) = resolve(epoch, place, body)?;
-                command.in_flight.take_if(|_| self.in_time.remove(&place.1));
+                if let Some(body) = &mut command.in_flight {
+                    body.deadline = self.deadlines.remove(&place.1).unwrap_or(body.deadline);
+                }
                 (slots, CheckedCommand::new(command), next)
             }
         };
@@ -96,11 +98,6 @@ impl<S: StateRead + ?Sized> Executor<S> {
         let at = self.unsealed.partition_point(|earlier| (earlier.timestamp, earlier.id) < place);
         self.unsealed.insert(at, executed.clone());
         Ok((executed, next))
-    }
-
-    /// Executes this command from the journal without the deadline of its body in flight.
-    pub fn waive_deadline(&mut self, id: CommandId) {
-        self.in_time.insert(id);
     }
 
     /// The block of the commands at or below a cut, if there are any.

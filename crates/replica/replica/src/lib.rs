@@ -150,13 +150,9 @@ impl<S: StateRead + ?Sized> Replica<S> {
         self.consensus.handle_durable(now, epoch, position);
     }
 
-    /// A rescue may execute a command at another timestamp than the lost members did, which must not make its body late.
-    /// The deadline therefore counts only if `decided`, the timestamp that the survivor has recorded, is above it.
-    pub fn judge_body_by(&mut self, epoch: Epoch, id: CommandId, decided: Option<Timestamp>) {
-        let in_flight = self.consensus.core(epoch).and_then(|core| core.body_in_flight(id));
-        if in_flight.is_some_and(|body| decided <= Some(body.deadline)) {
-            self.executor.waive_deadline(id);
-        }
+    /// For a rescue: says whether the body in flight of a command from the journal is in time, at whatever timestamp it is executed.
+    pub fn overrule_deadline(&mut self, id: CommandId, is_in_time: bool) {
+        self.executor.deadlines.insert(id, Timestamp(if is_in_time { u64::MAX } else { 0 }));
     }
 
     /// Time has passed, and a cut may be due.

@@ -10,6 +10,7 @@
 //! this member signed.
 
 mod bodies;
+mod in_flight;
 mod sealed;
 mod stand_in;
 pub(crate) mod successor;
@@ -41,6 +42,7 @@ use types::{ClusterId, Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
 
 use super::progress::Report;
 use super::verify::{CACHE_LEN, VerifyError, hex, places_of, verify_but_bodies};
+use in_flight::Copies;
 use sealed::{Sealed, objects_of, sealed_from};
 use stand_in::{Decisions, StandIns};
 
@@ -92,6 +94,7 @@ pub struct Rescued {
     /// Commands that stood in its journals above its stored state, and are in the new one.
     pub taken_up: u64,
     /// Delayed commands that were not executed, because only missing or damaged ledger entries could say whether the state has them.
+    /// Also undecided writes whose body is on none of the disks.
     pub doubtful: u64,
     /// The objects that those commands write, as `s3://BUCKET/KEY`.
     pub doubtful_objects: BTreeSet<String>,
@@ -343,12 +346,8 @@ pub(super) fn replay(
     if recovered.has_started {
         return Err(RescueError::Alone(from.to_owned()));
     }
-    let vaults = also.iter().map(|data| data.join("vault"));
-    crate::verify::archive::connect_vaults(
-        &recovered.log,
-        &recovered.state,
-        [source.vault()].into_iter().chain(vaults),
-    );
+    let vaults: Vec<PathBuf> = [source.vault()].into_iter().chain(also.iter().map(|data| data.join("vault"))).collect();
+    crate::verify::archive::connect_vaults(&recovered.log, &recovered.state, vaults.iter().cloned());
     let own = recovered.group.replica;
     if !recovered.membership.has(own) {
         return Err(RescueError::NoMember(from.to_owned()));
@@ -358,8 +357,8 @@ pub(super) fn replay(
     // What was sealed and not made durable in the state says best where commands were ordered.
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
-    let mut left =
-        Left { recovered, stand_ins: StandIns::new(own), changed: None, executed: 0, doubtful: BTreeSet::new() };
+    let (stand_ins, copies) = (StandIns::new(own), Copies::new(vaults));
+    let mut left = Left { recovered, stand_ins, copies, changed: None, executed: 0, doubtful: BTreeSet::new() };
     let begun = left.go_on(sealed.decisions, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),
@@ -417,6 +416,7 @@ enum Stuck {
 struct Left {
     recovered: Recovered,
     stand_ins: StandIns,
+    copies: Copies,
     /// The epoch that began last.
     changed: Option<Membership>,
     /// Commands that were executed above the stored state.
@@ -561,7 +561,13 @@ impl Left {
                 // Not in the stored state: it was decided above that.
                 at = executed.unwrap_or(cut.next());
             }
-            self.recovered.replica.judge_body_by(epoch, id, decisions.get(&id).copied());
+            if let Some(body) = self.recovered.replica.consensus().core(epoch).and_then(|core| core.body_in_flight(id))
+            {
+                let decided = decisions.get(&id).copied();
+                let is_in_time = self.copies.is_in_time(&body, decided);
+                self.doubtful.extend((!is_in_time && decided.is_none()).then_some(id));
+                self.recovered.replica.overrule_deadline(id, is_in_time);
+            }
             self.stand_ins.decide(self.recovered.replica.consensus(), epoch, (id, at))?;
             self.drain()?;
         }

@@ -7,6 +7,7 @@ use node::error::StartError;
 use node::stopped::{Recovered, kept_command};
 use store::journal::{KeptKind, Replayed, StoredBody, StoredRecord};
 use store::log::{LogError, LogFiles};
+use types::journal::decode_proposal;
 use types::transaction::Operation;
 use types::{Command, CommandId, Op, Timestamp};
 
@@ -82,8 +83,8 @@ pub(super) fn objects_of(recovered: &Recovered, ids: &BTreeSet<CommandId>) -> Re
                 }
                 _ => None,
             };
-            let command =
-                record.filter(|(id, _)| ids.contains(id)).and_then(|(_, body)| Command::from_bytes(&body).ok());
+            let decode = |body: &[u8]| Command::from_bytes(&body[decode_proposal(body).ok()?.1..]).ok();
+            let command = record.filter(|(id, _)| ids.contains(id)).and_then(|(_, body)| decode(&body));
             let keys = command.iter().flat_map(Command::parts).flat_map(|part| keys_of(&part.op));
             objects.extend(keys.map(|(bucket, key)| format!("s3://{bucket}/{key}")));
         }
