@@ -10,7 +10,7 @@ use node::keys::Keys;
 use node::{GroupConfig, Node, NodeConfig};
 use recovery::rescue::{Rescue, RescueError, rescue};
 use testkit::cluster::{self, Group};
-use testkit::disk::files;
+use testkit::disk::{copy_folder, files};
 use testkit::requests::{self, bytes, create_bucket, delete, put};
 use types::command::{Condition, CopyObject, Member, Source};
 use types::sign::Signer as _;
@@ -182,6 +182,14 @@ async fn an_undecided_write_replaces_an_object_only_if_a_survivor_has_its_body()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_has_the_writes_whose_bodies_were_in_flight_to_other_members() {
     let mut group = distant_group().await;
+    // With these earlier states, the rescue must take the writes from the journals.
+    for replica in [2, 3] {
+        group.stop_node(replica).await;
+        let folder = group.folder();
+        copy_folder(&folder.join(format!("{replica}/state")), &folder.join(format!("{replica}-state")));
+        group.start_node(replica);
+        group.is_ready(replica).await;
+    }
     let (node, mut count) = (group.node(1), 0);
     testkit::wait::until(async || {
         put(node, "photos", &format!("key {count}"), &bytes(count, 200 << 10)).await;
@@ -196,9 +204,10 @@ async fn a_survivor_has_the_writes_whose_bodies_were_in_flight_to_other_members(
     // Each body is on only one of these two.
     for (survivor, other) in [(2, 3), (3, 2)] {
         let wanted = Rescue { also: vec![group.folder().join(other.to_string())], ..of(&group, survivor) };
-        lose(&wanted.from, "state");
+        fs::remove_dir_all(wanted.from.join("state")).unwrap();
+        fs::rename(group.folder().join(format!("{survivor}-state")), wanted.from.join("state")).unwrap();
         let made = rescue(&wanted, &mut |_| {}).unwrap();
-        assert!(made.is_continuous && made.missing.is_empty(), "{made:?}");
+        assert!(made.taken_up >= count && made.is_continuous && made.missing.is_empty(), "{made:?}");
         let node = start(group.folder(), 3, 4);
         for key in 0..count {
             assert_eq!(requests::read(&node, "photos", &format!("key {key}")).await, Some(bytes(key, 200 << 10)));
