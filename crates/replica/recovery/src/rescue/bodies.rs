@@ -15,7 +15,7 @@ use store::vault::Vault;
 use types::object::{Placement, PlacementId};
 use types::state::ReadError;
 
-use super::RescueError;
+use super::error::RescueError;
 use crate::progress::{Phase, Report, Unit};
 use crate::verify::Chunks;
 use crate::walk::{Described, Owner, each_row};

@@ -10,43 +10,37 @@
 //! this member signed.
 
 mod bodies;
+mod error;
 mod in_flight;
+mod replay;
 mod sealed;
 mod stand_in;
 pub(crate) mod successor;
+mod survivor;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::fs;
+use std::path::PathBuf;
 
-use ::bodies::keys::random;
-use catalog::query;
-use dace::{Membership, Reconfig, ReconfigError, StreamError, Vouch};
-use node::clock;
 use node::config::GroupConfig;
-use node::error::StartError;
 use node::keys::Keys;
-use node::replica::Step;
-use node::stopped::{
-    DataFolder, MAP, Recovered, SUSPECT, check_ledger, cluster_id, kept_command, recover, write_durably,
-};
+use node::stopped::{DataFolder, MAP, Recovered, SUSPECT, check_ledger, write_durably};
 use serde::Serialize;
-use store::journal::{KeptKind, Replayed};
-use store::log::{LogError, LogFiles};
+use store::log::LogError;
 use types::command::{Member, PutNode};
-use types::groups::GroupOp;
-use types::journal::RecordKind;
 use types::sign::Signer as _;
-use types::state::ReadError;
-use types::{ClusterId, Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
+use types::{ClusterId, Epoch, ReplicaId};
 
 use super::progress::Report;
-use super::verify::{CACHE_LEN, VerifyError, hex, places_of, verify_but_bodies};
-use in_flight::Copies;
-use sealed::{Sealed, objects_of, sealed_from};
-use stand_in::{Decisions, StandIns};
+use super::verify::{hex, verify_but_bodies};
+use error::io_at;
+use replay::Replay;
+use sealed::objects_of;
+use survivor::Begun;
 
 pub use bodies::Missing;
+pub use error::RescueError;
+pub(crate) use replay::replay;
 
 /// What to make a cluster of, and where.
 #[derive(Clone, Debug)]
@@ -123,77 +117,6 @@ pub struct Rescued {
 
 fn as_text<S: serde::Serializer>(cluster: &ClusterId, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(cluster)
-}
-
-/// Why no cluster was made. Each message says what to do next.
-#[derive(Debug, thiserror::Error)]
-pub enum RescueError {
-    /// A folder or keys could not be opened.
-    #[error(transparent)]
-    Start(#[from] StartError),
-    /// A file could not be read or written.
-    #[error("{path}: {source}; check that the disk has free space and that this user may read and write there")]
-    Io {
-        /// What was touched.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// There is something where the new folder is to be.
-    #[error("{0} is not empty; name a new directory with --data")]
-    NotEmpty(PathBuf),
-    /// The node needs no others.
-    #[error("{0} is the data directory of the only member of its cluster, and needs no rescue: serve it")]
-    Alone(PathBuf),
-    /// It is that of no member.
-    #[error("{0} is the data directory of a node that is not a member of its cluster; use that of another member")]
-    NoMember(PathBuf),
-    /// What it holds cannot be gone on from.
-    #[error("cannot rescue from {0}: {1}; use the data directory of another surviving member")]
-    Unusable(PathBuf, String),
-    /// Another node was called that.
-    #[error("node {0} of the cluster was called {1}: choose another name with --name")]
-    Name(ReplicaId, String),
-    /// The new node is outside the regions of its group.
-    #[error("the group is held to {0}; name one of these regions with --region")]
-    Region(String),
-    /// Bodies of large objects are missing.
-    #[error(
-        "the bytes of {count} objects or ledger segments are on none of these disks, the first is {first}: name the \
-         data directories of more old members with --also, even incomplete ones; or continue with --without-bodies, \
-         and then take the bytes from a backup with `entangle scrub --from`"
-    )]
-    Bodies {
-        /// How many.
-        count: usize,
-        /// The first.
-        first: String,
-    },
-    /// Entries in the member's ledger files are damaged.
-    #[error(
-        "entries of this member's ledger are damaged; use the data directory of another surviving member, or continue \
-         with --without-bodies, and then run `entangle scrub`"
-    )]
-    DamagedEntries,
-    /// What came out does not verify.
-    #[error(
-        "the new data directory does not verify ({0}) and was removed; use the data directory of another surviving \
-         member"
-    )]
-    Unverified(String),
-}
-
-impl From<VerifyError> for RescueError {
-    fn from(error: VerifyError) -> Self {
-        match error {
-            VerifyError::Start(error) => Self::Start(error),
-            VerifyError::Io { path, source } => Self::Io { path, source },
-        }
-    }
-}
-
-fn io_at(path: &Path) -> impl Fn(io::Error) -> RescueError + '_ {
-    move |source| RescueError::Io { path: path.to_owned(), source }
 }
 
 /// Makes a new data folder. Blocks for as long as it takes to copy and to verify everything.
@@ -297,328 +220,6 @@ fn fill(
     })
 }
 
-/// A copy of a member's state and ledger, with every command of its journals executed.
-pub(super) struct Replay {
-    pub(super) recovered: Recovered,
-    begun: Begun,
-    members_before: Vec<u32>,
-    /// The size and the root of the last ledger head that the member signed.
-    signed: Option<(u64, [u8; 32])>,
-}
-
-/// Copies the state and the ledger into `target`, executes the journals there, and ends with an epoch of `node` alone,
-/// whose number is above `floor`.
-pub(super) fn replay(
-    (source, keys, also): (&DataFolder, &Keys, &[PathBuf]),
-    group: &GroupConfig,
-    target: &DataFolder,
-    floor: ReplicaId,
-    node: impl FnOnce(ReplicaId) -> PutNode,
-) -> Result<Replay, RescueError> {
-    let from = source.root();
-    if source.group() != group.group() {
-        return Err(
-            StartError::OtherGroup { path: from.to_owned(), found: source.group(), expected: group.group() }.into()
-        );
-    }
-    let cluster = cluster_id(source, false, Some(group.cluster))?;
-    let path = target.root().join("cluster");
-    write_durably(&path, format!("{cluster}\n").as_bytes()).map_err(io_at(&path))?;
-    copy(&source.state(), &target.state())?;
-    copy(&source.ledger(), &target.ledger())?;
-    let unusable = |reason: &dyn core::fmt::Display| RescueError::Unusable(from.to_owned(), reason.to_string());
-    let old_log = LogFiles::open(places_of(source)?.ledger).map_err(|error| unusable(&error))?;
-    let recover_copy = || {
-        let mut places = places_of(source)?;
-        (places.state, places.ledger) = (target.state(), node::stopped::open_disk(target.ledger())?);
-        Ok::<_, RescueError>(recover(places, CACHE_LEN, true, keys, group.clone())?)
-    };
-    let recovered = match recover_copy() {
-        // The state has copies of the newest entries, and recovery refuses files that differ from those.
-        Err(RescueError::Start(StartError::Ledger(_)))
-            if check_ledger(&old_log, old_log.len(), &mut |_| true).is_err()
-                && node::stopped::rebuild_ledger_in(target).is_ok() =>
-        {
-            recover_copy()?
-        }
-        recovered => recovered?,
-    };
-    if recovered.has_started {
-        return Err(RescueError::Alone(from.to_owned()));
-    }
-    let vaults: Vec<PathBuf> = [source.vault()].into_iter().chain(also.iter().map(|data| data.join("vault"))).collect();
-    crate::verify::archive::connect_vaults(&recovered.log, &recovered.state, vaults.iter().cloned());
-    let own = recovered.group.replica;
-    if !recovered.membership.has(own) {
-        return Err(RescueError::NoMember(from.to_owned()));
-    }
-    let members_before = recovered.membership.members.iter().map(|member| member.0).collect();
-    let signed = recovered.kept_head().map(|head| (head.size, head.root));
-    // What was sealed and not made durable in the state says best where commands were ordered.
-    let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
-        .map_err(|error| unusable(&error))?;
-    let (stand_ins, copies) = (StandIns::new(own), Copies::new(vaults));
-    let mut left = Left { recovered, stand_ins, copies, changed: None, executed: 0, doubtful: BTreeSet::new() };
-    let begun = left.go_on(sealed.decisions, floor, node).map_err(|error| match error {
-        Stuck::Name(taken, name) => RescueError::Name(taken, name),
-        error => unusable(&error),
-    })?;
-    Ok(Replay { recovered: left.recovered, begun, members_before, signed })
-}
-
 fn root_at(recovered: &Recovered, size: u64) -> Option<[u8; 32]> {
     ledger::tree::root_at(&node::stopped::Files(&recovered.log), size).ok()
-}
-
-/// Copies a folder that has files and folders.
-fn copy(from: &Path, to: &Path) -> Result<(), RescueError> {
-    fs::create_dir_all(to).map_err(io_at(to))?;
-    for entry in fs::read_dir(from).map_err(io_at(from))? {
-        let entry = entry.map_err(io_at(from))?;
-        let (path, target) = (entry.path(), to.join(entry.file_name()));
-        if entry.file_type().map_err(io_at(&path))?.is_dir() {
-            copy(&path, &target)?;
-        } else {
-            fs::copy(&path, &target).map_err(io_at(&target))?;
-        }
-    }
-    Ok(())
-}
-
-/// Why what is left cannot be gone on from.
-#[derive(Debug, thiserror::Error)]
-enum Stuck {
-    #[error(transparent)]
-    Start(#[from] StartError),
-    #[error(transparent)]
-    Apply(#[from] node::replica::ApplyError),
-    #[error(transparent)]
-    Seal(#[from] node::replica::SealError),
-    #[error(transparent)]
-    Core(#[from] dace::StartError),
-    #[error(transparent)]
-    Stream(#[from] StreamError),
-    #[error(transparent)]
-    Submit(#[from] dace::SubmitError),
-    #[error(transparent)]
-    Reconfig(#[from] ReconfigError),
-    #[error(transparent)]
-    Write(#[from] node::error::WriteError),
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error("node {0} had the name {1}")]
-    Name(ReplicaId, String),
-    #[error("{0}")]
-    Other(&'static str),
-}
-
-/// The one that is left, among stand-ins.
-struct Left {
-    recovered: Recovered,
-    stand_ins: StandIns,
-    copies: Copies,
-    /// The epoch that began last.
-    changed: Option<Membership>,
-    /// Commands that were executed above the stored state.
-    executed: u64,
-    /// See [`Rescued::doubtful`].
-    doubtful: BTreeSet<CommandId>,
-}
-
-/// The new node is the only member.
-struct Begun {
-    replica: ReplicaId,
-    epoch: Epoch,
-    taken_up: u64,
-    doubtful: BTreeSet<CommandId>,
-}
-
-impl Left {
-    /// Executes what is known, and hands over to a new node.
-    fn go_on(
-        &mut self,
-        sealed: Decisions,
-        floor: ReplicaId,
-        node: impl FnOnce(ReplicaId) -> PutNode,
-    ) -> Result<Begun, Stuck> {
-        let (mut decisions, unknown) = self.decisions()?;
-        decisions.extend(sealed);
-        self.start()?;
-        self.take_up(&decisions, &unknown)?;
-        let own = self.recovered.group.replica;
-        let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
-        let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
-        if query::genesis(&self.recovered.layered())?.is_none() {
-            return Err(Stuck::Other("it holds no data of its cluster yet"));
-        }
-        let replica = successor::next_replica(&self.recovered.layered(), &self.recovered.genesis, floor)?;
-        let (replica, taken_up) = (replica.ok_or(Stuck::Other("no node numbers are left"))?, self.executed);
-        let mut node = node(replica);
-        // The node of a salvage has no region, and a group that is held to regions would refuse it.
-        if node.region.is_empty() {
-            node.region = successor::regions(&self.recovered.layered())?.pop().unwrap_or_default();
-        }
-        let known = query::nodes(&self.recovered.layered())?;
-        if let Some(taken) = known.into_iter().find(|row| row.node.label == node.label) {
-            return Err(Stuck::Name(taken.node.member.replica, node.label));
-        }
-        self.execute(Op::PutNode(node))?;
-        if successor::has_groups(&self.recovered.layered())? {
-            self.execute(GroupOp::Restored { founder: replica }.into())?;
-        }
-        let next = Reconfig { members: vec![replica], f: 0, logic: present.logic, arbiters: Vec::new() };
-        self.recovered.replica.consensus().handle_reconfig(clock::now(), &next, &[replica], random())?;
-        self.drain()?;
-        let began = self.changed.take().filter(|changed| changed.members == [replica]);
-        let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
-        self.recovered.sealer.checkpoint()?;
-        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful: self.doubtful.clone() })
-    }
-
-    fn execute(&mut self, op: Op) -> Result<(), Stuck> {
-        let (principal, judged) = (String::new(), Vec::new());
-        let logic = successor::logic_of(&op);
-        let command =
-            Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None, in_flight: None };
-        let submission = node::stopped::submission(&command)?;
-        self.recovered.replica.handle_submit(clock::now(), command, submission)?;
-        self.drain()
-    }
-
-    /// Where the commands of the journals were ordered, as far as the journals or the ledger tell. A member does not write
-    /// down each decision that it hears of, and one that attached a command late attached it above its place. Taking that
-    /// attach for the decision would execute a command of the stored state again, over later writes.
-    ///
-    /// Also returns the proposals that only unreadable entries could decide.
-    fn decisions(&self) -> Result<(Decisions, Decisions), Stuck> {
-        let (mut decisions, mut proposed) = (Decisions::new(), Decisions::new());
-        for (_, journal) in self.recovered.journals.values() {
-            for replayed in journal.reader().replay(self.recovered.group.group()) {
-                let header = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
-                    Replayed::Said(record) => Some(record.header),
-                    Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
-                        kept_command(&kept.bytes).map(|command| command.header)
-                    }
-                    Replayed::Kept(_) => None,
-                };
-                match header.map(|header| (header.kind, header.id, header.timestamp)) {
-                    Some((RecordKind::Commit | RecordKind::Raise, id, at)) => _ = decisions.insert(id, at),
-                    Some((RecordKind::Propose, id, at)) => _ = proposed.insert(id, at),
-                    _ => {}
-                }
-            }
-        }
-        // No command is ordered below its proposal.
-        let (log, oldest) = (&self.recovered.log, proposed.values().min().copied().unwrap_or(Timestamp(u64::MAX)));
-        let sealed = sealed_from(log, 0, oldest, |id| proposed.contains_key(id))?;
-        proposed.retain(|_, at| *at <= self.recovered.sealer.cut() && sealed.may_hide(*at));
-        decisions.extend(sealed.decisions);
-        Ok((decisions, proposed))
-    }
-
-    /// Opens a last incarnation, which the stand-ins vouch for.
-    fn start(&mut self) -> Result<(), Stuck> {
-        let consensus = self.recovered.replica.consensus();
-        let epochs: Vec<Membership> = consensus.epochs().cloned().collect();
-        let vouch = Vouch { epochs: epochs.iter().map(|epoch| epoch.epoch).collect(), over: Epoch(0) };
-        for member in epochs.iter().flat_map(|epoch| &epoch.members) {
-            consensus.handle_vouch(*member, &vouch);
-        }
-        self.recovered.replica.handle_start(clock::now())?;
-        for epoch in &epochs {
-            self.stand_ins.enter(self.recovered.replica.consensus(), epoch)?;
-        }
-        self.stand_ins.beat(self.recovered.replica.consensus())?;
-        self.drain()
-    }
-
-    /// Has everything decided that this member has attached, the smallest first, so that it is executed.
-    fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions) -> Result<(), Stuck> {
-        let own = self.recovered.group.replica;
-        // The commands of the ledger from this timestamp on.
-        let mut sealed: Option<(Timestamp, Sealed)> = None;
-        let cut = self.recovered.sealer.cut();
-        loop {
-            let consensus = self.recovered.replica.consensus();
-            let epochs: Vec<Epoch> = consensus.epochs().map(|epoch| epoch.epoch).collect();
-            let first = epochs.into_iter().find_map(|epoch| {
-                let (_, _, first) = consensus.core(epoch)?.blocking().find(|(of, ..)| *of == own)?;
-                first.map(|(at, id)| (epoch, id, at))
-            });
-            let Some((epoch, id, attached)) = first else { return Ok(()) };
-            let mut at = decisions.get(&id).or_else(|| unknown.get(&id)).copied().unwrap_or(attached);
-            if at <= cut {
-                if sealed.as_ref().is_none_or(|(from, _)| at < *from) {
-                    sealed = Some((at, sealed_from(&self.recovered.log, 0, at, |_| true)?));
-                }
-                // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
-                // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
-                let is_doubtful = sealed.as_ref().is_some_and(|(_, sealed)| sealed.leaves_in_doubt(id, at, attached));
-                self.doubtful.extend((is_doubtful && !decisions.contains_key(&id)).then_some(id));
-                let executed = sealed
-                    .as_ref()
-                    .and_then(|(_, sealed)| sealed.decisions.get(&id).copied().or(sealed.may_hide(at).then_some(at)));
-                // Not in the stored state: it was decided above that.
-                at = executed.unwrap_or(cut.next());
-            }
-            if let Some(body) = self.recovered.replica.consensus().core(epoch).and_then(|core| core.body_in_flight(id))
-            {
-                let decided = decisions.get(&id).copied();
-                let is_in_time = self.copies.is_in_time(&body, decided);
-                self.doubtful.extend((!is_in_time && decided.is_none()).then_some(id));
-                self.recovered.replica.overrule_deadline(id, is_in_time);
-            }
-            self.stand_ins.decide(self.recovered.replica.consensus(), epoch, (id, at))?;
-            self.drain()?;
-        }
-    }
-
-    /// Does what the replica wants. Its journals end here: what it says now is for the stand-ins alone.
-    fn drain(&mut self) -> Result<(), Stuck> {
-        loop {
-            let (mut said, mut proposed) = (Vec::new(), Vec::new());
-            let (mut entered, mut is_sealed) = (Vec::new(), false);
-            while let Some(step) = self.recovered.replica.poll_step()? {
-                match step {
-                    Step::Append(epoch, record) => {
-                        let header = record.header;
-                        if header.kind == RecordKind::Propose {
-                            proposed.push((epoch, (header.id, header.timestamp)));
-                        }
-                        said.push((epoch, header.position));
-                    }
-                    Step::Block(block) => {
-                        self.recovered.sealer.seal(&block)?;
-                        is_sealed = true;
-                    }
-                    Step::Executed(..) => self.executed += 1,
-                    Step::Changed(changed) => self.changed = Some(changed),
-                    Step::Begin(membership) => entered.push(membership),
-                    Step::WantSnapshot(_) => {
-                        return Err(Stuck::Other("it had not caught up with its cluster, and lacks its state"));
-                    }
-                    _ => {}
-                }
-            }
-            if said.is_empty() && entered.is_empty() {
-                return Ok(());
-            }
-            let now = clock::now();
-            for (epoch, position) in said {
-                self.recovered.replica.handle_durable(now, epoch, position);
-            }
-            let consensus = self.recovered.replica.consensus();
-            for membership in &entered {
-                self.stand_ins.enter(consensus, membership)?;
-            }
-            for (epoch, proposal) in proposed {
-                self.stand_ins.agree(consensus, epoch, proposal)?;
-            }
-            if is_sealed && !entered.is_empty() {
-                // An epoch is over once its successor's members have the state, this one among them.
-                let cut = self.recovered.sealer.checkpoint()?;
-                self.recovered.replica.consensus().handle_stored(clock::now(), cut);
-            }
-        }
-    }
 }

@@ -1,0 +1,268 @@
+//! Runs the surviving member's consensus one last time: decides and executes the commands of its journals, and then hands
+//! over to a new node.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use ::bodies::keys::random;
+use catalog::query;
+use dace::{Membership, Reconfig, ReconfigError, StreamError, Vouch};
+use node::clock;
+use node::error::StartError;
+use node::replica::Step;
+use node::stopped::{Recovered, kept_command};
+use store::journal::{KeptKind, Replayed};
+use types::command::PutNode;
+use types::groups::GroupOp;
+use types::journal::RecordKind;
+use types::state::ReadError;
+use types::{Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
+
+use super::in_flight::Copies;
+use super::sealed::{Sealed, sealed_from};
+use super::stand_in::{Decisions, StandIns};
+use super::successor;
+
+/// Why the survivor cannot hand over.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Stuck {
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error(transparent)]
+    Apply(#[from] node::replica::ApplyError),
+    #[error(transparent)]
+    Seal(#[from] node::replica::SealError),
+    #[error(transparent)]
+    Core(#[from] dace::StartError),
+    #[error(transparent)]
+    Stream(#[from] StreamError),
+    #[error(transparent)]
+    Submit(#[from] dace::SubmitError),
+    #[error(transparent)]
+    Reconfig(#[from] ReconfigError),
+    #[error(transparent)]
+    Write(#[from] node::error::WriteError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("node {0} had the name {1}")]
+    Name(ReplicaId, String),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+/// The surviving member, among stand-ins for the lost ones.
+pub(super) struct Survivor {
+    pub(super) recovered: Recovered,
+    stand_ins: StandIns,
+    copies: Copies,
+    /// The epoch that began last.
+    changed: Option<Membership>,
+    /// Commands that were executed above the stored state.
+    executed: u64,
+    /// See [`super::Rescued::doubtful`].
+    doubtful: BTreeSet<CommandId>,
+}
+
+/// The new node is the only member.
+pub(super) struct Begun {
+    pub(super) replica: ReplicaId,
+    pub(super) epoch: Epoch,
+    pub(super) taken_up: u64,
+    pub(super) doubtful: BTreeSet<CommandId>,
+}
+
+impl Survivor {
+    /// `vaults` are searched for the bodies of undecided writes.
+    pub(super) fn new(recovered: Recovered, vaults: Vec<PathBuf>) -> Self {
+        let (stand_ins, copies) = (StandIns::new(recovered.group.replica), Copies::new(vaults));
+        Self { recovered, stand_ins, copies, changed: None, executed: 0, doubtful: BTreeSet::new() }
+    }
+
+    /// Executes what is known, and hands over to a new node.
+    pub(super) fn hand_over(
+        &mut self,
+        sealed: Decisions,
+        floor: ReplicaId,
+        node: impl FnOnce(ReplicaId) -> PutNode,
+    ) -> Result<Begun, Stuck> {
+        let (mut decisions, unknown) = self.decisions()?;
+        decisions.extend(sealed);
+        self.start()?;
+        self.take_up(&decisions, &unknown)?;
+        let own = self.recovered.group.replica;
+        let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
+        let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
+        if query::genesis(&self.recovered.layered())?.is_none() {
+            return Err(Stuck::Other("it holds no data of its cluster yet"));
+        }
+        let replica = successor::next_replica(&self.recovered.layered(), &self.recovered.genesis, floor)?;
+        let (replica, taken_up) = (replica.ok_or(Stuck::Other("no node numbers are left"))?, self.executed);
+        let mut node = node(replica);
+        // The node of a salvage has no region, and a group that is held to regions would refuse it.
+        if node.region.is_empty() {
+            node.region = successor::regions(&self.recovered.layered())?.pop().unwrap_or_default();
+        }
+        let known = query::nodes(&self.recovered.layered())?;
+        if let Some(taken) = known.into_iter().find(|row| row.node.label == node.label) {
+            return Err(Stuck::Name(taken.node.member.replica, node.label));
+        }
+        self.execute(Op::PutNode(node))?;
+        if successor::has_groups(&self.recovered.layered())? {
+            self.execute(GroupOp::Restored { founder: replica }.into())?;
+        }
+        let next = Reconfig { members: vec![replica], f: 0, logic: present.logic, arbiters: Vec::new() };
+        self.recovered.replica.consensus().handle_reconfig(clock::now(), &next, &[replica], random())?;
+        self.drain()?;
+        let began = self.changed.take().filter(|changed| changed.members == [replica]);
+        let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
+        self.recovered.sealer.checkpoint()?;
+        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful: self.doubtful.clone() })
+    }
+
+    fn execute(&mut self, op: Op) -> Result<(), Stuck> {
+        let (principal, judged) = (String::new(), Vec::new());
+        let logic = successor::logic_of(&op);
+        let command =
+            Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None, in_flight: None };
+        let submission = node::stopped::submission(&command)?;
+        self.recovered.replica.handle_submit(clock::now(), command, submission)?;
+        self.drain()
+    }
+
+    /// Where the commands of the journals were ordered, as far as the journals or the ledger tell. A member does not write
+    /// down each decision that it hears of, and one that attached a command late attached it above its place. Taking that
+    /// attach for the decision would execute a command of the stored state again, over later writes.
+    ///
+    /// Also returns the proposals that only unreadable entries could decide.
+    fn decisions(&self) -> Result<(Decisions, Decisions), Stuck> {
+        let (mut decisions, mut proposed) = (Decisions::new(), Decisions::new());
+        for (_, journal) in self.recovered.journals.values() {
+            for replayed in journal.reader().replay(self.recovered.group.group()) {
+                let header = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
+                    Replayed::Said(record) => Some(record.header),
+                    Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
+                        kept_command(&kept.bytes).map(|command| command.header)
+                    }
+                    Replayed::Kept(_) => None,
+                };
+                match header.map(|header| (header.kind, header.id, header.timestamp)) {
+                    Some((RecordKind::Commit | RecordKind::Raise, id, at)) => _ = decisions.insert(id, at),
+                    Some((RecordKind::Propose, id, at)) => _ = proposed.insert(id, at),
+                    _ => {}
+                }
+            }
+        }
+        // No command is ordered below its proposal.
+        let (log, oldest) = (&self.recovered.log, proposed.values().min().copied().unwrap_or(Timestamp(u64::MAX)));
+        let sealed = sealed_from(log, 0, oldest, |id| proposed.contains_key(id))?;
+        proposed.retain(|_, at| *at <= self.recovered.sealer.cut() && sealed.may_hide(*at));
+        decisions.extend(sealed.decisions);
+        Ok((decisions, proposed))
+    }
+
+    /// Opens a last incarnation, which the stand-ins vouch for.
+    fn start(&mut self) -> Result<(), Stuck> {
+        let consensus = self.recovered.replica.consensus();
+        let epochs: Vec<Membership> = consensus.epochs().cloned().collect();
+        let vouch = Vouch { epochs: epochs.iter().map(|epoch| epoch.epoch).collect(), over: Epoch(0) };
+        for member in epochs.iter().flat_map(|epoch| &epoch.members) {
+            consensus.handle_vouch(*member, &vouch);
+        }
+        self.recovered.replica.handle_start(clock::now())?;
+        for epoch in &epochs {
+            self.stand_ins.enter(self.recovered.replica.consensus(), epoch)?;
+        }
+        self.stand_ins.beat(self.recovered.replica.consensus())?;
+        self.drain()
+    }
+
+    /// Has everything decided that this member has attached, the smallest first, so that it is executed.
+    fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions) -> Result<(), Stuck> {
+        let own = self.recovered.group.replica;
+        // The commands of the ledger from this timestamp on.
+        let mut sealed: Option<(Timestamp, Sealed)> = None;
+        let cut = self.recovered.sealer.cut();
+        loop {
+            let consensus = self.recovered.replica.consensus();
+            let epochs: Vec<Epoch> = consensus.epochs().map(|epoch| epoch.epoch).collect();
+            let first = epochs.into_iter().find_map(|epoch| {
+                let (_, _, first) = consensus.core(epoch)?.blocking().find(|(of, ..)| *of == own)?;
+                first.map(|(at, id)| (epoch, id, at))
+            });
+            let Some((epoch, id, attached)) = first else { return Ok(()) };
+            let mut at = decisions.get(&id).or_else(|| unknown.get(&id)).copied().unwrap_or(attached);
+            if at <= cut {
+                if sealed.as_ref().is_none_or(|(from, _)| at < *from) {
+                    sealed = Some((at, sealed_from(&self.recovered.log, 0, at, |_| true)?));
+                }
+                // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
+                // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
+                let is_doubtful = sealed.as_ref().is_some_and(|(_, sealed)| sealed.leaves_in_doubt(id, at, attached));
+                self.doubtful.extend((is_doubtful && !decisions.contains_key(&id)).then_some(id));
+                let executed = sealed
+                    .as_ref()
+                    .and_then(|(_, sealed)| sealed.decisions.get(&id).copied().or(sealed.may_hide(at).then_some(at)));
+                // Not in the stored state: it was decided above that.
+                at = executed.unwrap_or(cut.next());
+            }
+            if let Some(body) = self.recovered.replica.consensus().core(epoch).and_then(|core| core.body_in_flight(id))
+            {
+                let decided = decisions.get(&id).copied();
+                let is_in_time = self.copies.is_in_time(&body, decided);
+                self.doubtful.extend((!is_in_time && decided.is_none()).then_some(id));
+                self.recovered.replica.overrule_deadline(id, is_in_time);
+            }
+            self.stand_ins.decide(self.recovered.replica.consensus(), epoch, (id, at))?;
+            self.drain()?;
+        }
+    }
+
+    /// Does what the replica wants. Its journals end here: what it says now is for the stand-ins alone.
+    fn drain(&mut self) -> Result<(), Stuck> {
+        loop {
+            let (mut said, mut proposed) = (Vec::new(), Vec::new());
+            let (mut entered, mut is_sealed) = (Vec::new(), false);
+            while let Some(step) = self.recovered.replica.poll_step()? {
+                match step {
+                    Step::Append(epoch, record) => {
+                        let header = record.header;
+                        if header.kind == RecordKind::Propose {
+                            proposed.push((epoch, (header.id, header.timestamp)));
+                        }
+                        said.push((epoch, header.position));
+                    }
+                    Step::Block(block) => {
+                        self.recovered.sealer.seal(&block)?;
+                        is_sealed = true;
+                    }
+                    Step::Executed(..) => self.executed += 1,
+                    Step::Changed(changed) => self.changed = Some(changed),
+                    Step::Begin(membership) => entered.push(membership),
+                    Step::WantSnapshot(_) => {
+                        return Err(Stuck::Other("it had not caught up with its cluster, and lacks its state"));
+                    }
+                    _ => {}
+                }
+            }
+            if said.is_empty() && entered.is_empty() {
+                return Ok(());
+            }
+            let now = clock::now();
+            for (epoch, position) in said {
+                self.recovered.replica.handle_durable(now, epoch, position);
+            }
+            let consensus = self.recovered.replica.consensus();
+            for membership in &entered {
+                self.stand_ins.enter(consensus, membership)?;
+            }
+            for (epoch, proposal) in proposed {
+                self.stand_ins.agree(consensus, epoch, proposal)?;
+            }
+            if is_sealed && !entered.is_empty() {
+                // An epoch is over once its successor's members have the state, this one among them.
+                let cut = self.recovered.sealer.checkpoint()?;
+                self.recovered.replica.consensus().handle_stored(clock::now(), cut);
+            }
+        }
+    }
+}
