@@ -263,3 +263,15 @@ fn bulk_data_does_not_keep_votes_waiting_in_a_deep_queue() {
     network.run(6);
     assert_healthy(&network.run(12), 0.6, 200 * MS);
 }
+
+#[test]
+fn after_a_burst_the_window_of_a_long_path_holds_a_burst_of_that_size() {
+    const MIB: u64 = 1 << 20;
+    let mut network = Network::new(wire(1000, 300, 50));
+    network.upload([12 * 1024, 0]);
+    network.ends[0].write(network.now, false);
+    network.upload([0, 0]);
+    network.run(4);
+    let window = network.ends[0].connection.as_ref().unwrap().1.stats().path.cwnd;
+    assert!((11 * MIB..16 * MIB).contains(&window), "{window}");
+}

@@ -40,6 +40,7 @@ impl ControllerFactory for Factory {
             path: Path::new(now, mtu),
             floor: WINDOW_LEN_FLOOR,
             in_flight: 0,
+            slow_start_peak: Some(0),
             sent_at: now,
             clock: self.clock,
         })
@@ -53,6 +54,8 @@ struct CorrectedCubic {
     floor: u64,
     /// Slightly too high between two acknowledgements, since it counts packets that need none.
     in_flight: u64,
+    /// The most that has been in flight; `None` after the first reduction of the window.
+    slow_start_peak: Option<u64>,
     sent_at: Instant,
     clock: fn() -> Instant,
 }
@@ -68,7 +71,7 @@ impl CorrectedCubic {
         config.initial_window(len * 10 / 7);
         self.cubic = Arc::new(config).build(now, self.path.mtu);
         self.cubic.on_congestion_event(now, now, false, 0);
-        self.floor = len.min(WINDOW_LEN_FLOOR);
+        (self.floor, self.slow_start_peak) = (len.min(WINDOW_LEN_FLOOR), None);
     }
 }
 
@@ -82,10 +85,14 @@ impl Controller for CorrectedCubic {
     fn on_sent(&mut self, now: Instant, bytes: u64, last_packet_number: u64) {
         self.cubic.on_sent(now, bytes, last_packet_number);
         (self.in_flight, self.sent_at) = (self.in_flight + bytes, now);
+        self.slow_start_peak = self.slow_start_peak.map(|peak| peak.max(self.in_flight));
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
-        self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
+        // The last flight of a burst is acknowledged while the sender is idle. If it did not count, the next burst of the same
+        // size would wait for the window again. So slow start continues up to twice what has been in flight, as in Linux's TCP.
+        let may_grow = self.slow_start_peak.is_some_and(|peak| self.cubic.window() < 2 * peak);
+        self.cubic.on_ack(now, sent, bytes, app_limited && !may_grow, rtt);
         self.path.acknowledged(now, sent, bytes, rtt.get());
     }
 
@@ -99,6 +106,7 @@ impl Controller for CorrectedCubic {
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
         self.in_flight = self.in_flight.saturating_sub(lost_bytes);
+        self.slow_start_peak = None;
         if is_persistent || self.path.is_local() {
             self.cubic.on_congestion_event(now, sent, is_persistent, lost_bytes);
         } else if let Some(len) = self.path.lost(now, sent, lost_bytes, self.len()) {
