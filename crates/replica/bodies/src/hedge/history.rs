@@ -46,6 +46,8 @@ struct Average {
     time: Duration,
     samples: u32,
     updated: Instant,
+    /// The newest sample ran beside other transfers, and may have waited for them.
+    is_queued: bool,
 }
 
 struct Running {
@@ -53,6 +55,7 @@ struct Running {
     waits_since: Instant,
     late_after: Duration,
     has_lost: bool,
+    began_alone: bool,
 }
 
 /// A running transfer.
@@ -101,14 +104,15 @@ impl History {
             time: usual,
             samples: SAMPLES_MIN,
             updated: Instant::now(),
+            is_queued: false,
         });
     }
 
     pub(super) fn begin(&self, len: usize, late_after: Duration) -> Transfer {
         let (mut state, began) = (self.0.lock(), Instant::now());
         state.last_number += 1;
-        let number = state.last_number;
-        state.running.insert(number, Running { waits_since: began, late_after, has_lost: false });
+        let (number, began_alone) = (state.last_number, state.running.is_empty());
+        state.running.insert(number, Running { waits_since: began, late_after, has_lost: false, began_alone });
         Transfer { history: self.clone(), began, len, was_refused: AtomicBool::new(false), number }
     }
 
@@ -172,11 +176,16 @@ impl Transfer {
             // A lasting change becomes the norm, but only over several probes.
             took = ended.late_after;
         }
-        let average = state.averages[class(self.len)].get_or_insert(Average { time: took, samples: 0, updated: now });
+        let is_queued = !ended.began_alone || state.last_number > self.number;
+        let first = Average { time: took, samples: 0, updated: now, is_queued };
+        let average = state.averages[class(self.len)].get_or_insert(first);
         let samples = average.samples.saturating_add(1);
         // Probes are rare, so one that shows a recovery replaces the average.
-        let weight = if is_probe && took < average.time / 2 { 1 } else { samples.min(8) };
-        *average = Average { time: (average.time * (weight - 1) + took) / weight, samples, updated: now };
+        let has_recovered = is_probe && took < average.time / 2;
+        // So does the first transfer on its own after a burst, whose queue is gone.
+        let is_after_burst = average.is_queued && !is_queued && took < average.time;
+        let weight = if has_recovered || is_after_burst { 1 } else { samples.min(8) };
+        *average = Average { time: (average.time * (weight - 1) + took) / weight, samples, updated: now, is_queued };
     }
 }
 

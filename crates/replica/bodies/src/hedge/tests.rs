@@ -179,3 +179,16 @@ async fn a_gateway_gives_up_only_on_a_late_vault_that_the_member_can_replace() {
         assert_eq!(timeout(wait, all_unless_late(&budget, puts, LEN, &[true, is_replaceable])).await.ok(), expected);
     }
 }
+
+#[test]
+fn a_transfer_on_its_own_replaces_the_average_of_a_burst() {
+    let (history, waited) = (History::default(), Duration::from_secs(20));
+    let mut burst: Vec<_> = (0..8).map(|_| history.begin(LEN, NEVER)).collect();
+    for transfer in &mut burst {
+        transfer.began = transfer.began.checked_sub(waited).unwrap();
+        transfer.finish(false);
+    }
+    assert!(history.established(LEN).unwrap() >= waited);
+    history.begin(LEN, NEVER).finish(false);
+    assert!(history.established(LEN).unwrap() < waited / 2);
+}
