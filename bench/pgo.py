@@ -14,6 +14,7 @@ SECONDS = 3
 SMALL = ["--size", "1KiB", "--clients", "256", "--objects", "500"]
 LOADS = [
     ["--op", "put", *SMALL],
+    ["--op", "put", *SMALL, "--random-keys", "--request-ids"],
     ["--op", "get", *SMALL],
     ["--op", "put", "--size", "1KiB", "--clients", "1"],
     ["--op", "put", "--size", "64KiB", "--clients", "16"],
