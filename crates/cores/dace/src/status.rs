@@ -144,6 +144,11 @@ impl Core {
         journals.map(|(replica, journal)| (*replica, journal.promise, journal.blocks.first()))
     }
 
+    /// The commands that this replica has attached and does not know to be decided, by rising attach.
+    pub fn undecided(&self) -> impl Iterator<Item = (Timestamp, CommandId)> + '_ {
+        self.blocks().iter()
+    }
+
     /// What the hybrid clock shows at `now`, apart from its slewing since a handler last ran.
     #[must_use]
     pub fn reading_at(&self, now: Now) -> Timestamp {

@@ -6,6 +6,8 @@ pub mod cluster;
 pub mod disk;
 #[cfg(target_os = "linux")]
 pub mod flushes;
+#[cfg(feature = "nodes")]
+pub mod in_flight;
 #[cfg(feature = "issuer")]
 pub mod issuer;
 pub mod kms;

@@ -100,7 +100,7 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         let commands = counted(made.doubtful, "delayed command", "delayed commands");
         text.push_str(&format!(
             "\nPossibly lost: {commands} of the journal. Either only missing or damaged ledger entries could say whether \
-             the state includes them, or they were undecided and their bodies are on none of these disks. If another \
+             the state includes them, or they were undecided while their bodies were being copied. If another \
              member's directory survives, rescue again with --also before you serve.\n"
         ));
         for object in made.doubtful_objects.iter().take(NAMED_MAX) {

@@ -5,7 +5,9 @@ use std::path::Path;
 use anyhow::Context as _;
 use ledger::SignedCheckpoint;
 use ledger::tile::TilePath;
-use recovery::salvage::{Body, ClusterLedger, FetchError, LostWrite, Operation, Salvage, SalvageError, salvage};
+use recovery::salvage::{
+    Body, ClusterLedger, FetchError, LostWrite, Operation, Salvage, SalvageError, Salvaged, salvage,
+};
 use serde_json::json;
 use tokio::runtime::Handle;
 
@@ -43,10 +45,12 @@ pub(super) async fn run(
         };
         salvage(&wanted, &group, &ClusterLedger { size, tile: &tile }, &runtime)
     });
-    let writes =
+    let salvaged =
         work.await.context("a thread panicked, which is a bug in Entangle; please report it")?.map_err(failure)?;
-    let text = describe(&writes, &from, to.as_deref(), console.style);
-    Ok(Report::done(json!({ "from": from.display().to_string(), "writes": writes }), text))
+    let text = describe(&salvaged, &from, to.as_deref(), console.style);
+    let Salvaged { writes, doubtful_objects } = salvaged;
+    let from = from.display().to_string();
+    Ok(Report::done(json!({ "from": from, "writes": writes, "doubtful_objects": doubtful_objects }), text))
 }
 
 fn failure(error: SalvageError) -> Failure {
@@ -59,10 +63,28 @@ fn failure(error: SalvageError) -> Failure {
     }
 }
 
-fn describe(writes: &[LostWrite], from: &Path, to: Option<&Path>, style: Style) -> String {
-    if writes.is_empty() {
+fn describe(Salvaged { writes, doubtful_objects }: &Salvaged, from: &Path, to: Option<&Path>, style: Style) -> String {
+    let mut parts = Vec::new();
+    if !writes.is_empty() {
+        parts.push(describe_writes(writes, from, to, style));
+    }
+    if !doubtful_objects.is_empty() {
+        let mut text = format!(
+            "{} the journal of {} has writes whose outcome it does not show, so the cluster may lack them. If another member's \
+             directory exists, name it with --also.\n",
+            style.bad("Possibly lost:"),
+            from.display()
+        );
+        text.extend(doubtful_objects.iter().map(|object| format!("  check {}\n", object.escape_debug())));
+        parts.push(text);
+    }
+    if parts.is_empty() {
         return format!("{} {}.", style.good("The cluster has every object write of"), from.display());
     }
+    parts.join("\n")
+}
+
+fn describe_writes(writes: &[LostWrite], from: &Path, to: Option<&Path>, style: Style) -> String {
     let number = counted(writes.len() as u64, "object write", "object writes");
     let mut text = format!("{}\n\n", style.bad(&format!("The cluster lacks {number} of {}:", from.display())));
     text.extend(writes.iter().map(line));

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use node::{Change, Node};
 use testkit::cluster::Group;
-use testkit::requests::{bytes, create_bucket, if_absent, put, put_if, put_op, read, write};
+use testkit::in_flight::{VOTES, undecided_put};
+use testkit::requests::{bytes, create_bucket, if_absent, put, put_if, read, write};
 use testkit::wait::within;
-use types::command::Condition;
 use types::{Op, Outcome};
 
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -93,21 +93,12 @@ async fn a_late_body_delays_only_its_own_write_which_then_takes_effect_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_whose_body_never_left_its_coordinator_is_not_recovered() {
-    let mut group = distant_group().await;
-    hold_bodies(&group, true);
-    let node = group.node(1).clone();
-    let task = tokio::spawn(async move {
-        let op = put_op(&node, "photos", "key", &bytes(1, LEN), Condition::default()).await;
-        write(&node, op).await
-    });
-    // This is usually after the proposal has arrived, and before its deadline. The result must be the same at any other time.
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    let mut group = undecided_put(distant_group, None).await;
     for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1)] {
         group.net.cut(from, to);
     }
-    task.abort();
-    assert!(task.await.is_err(), "it was acknowledged with one copy");
     group.stop_node(1).await;
+    VOTES.into_iter().for_each(|(from, to)| group.net.hold(from, to, false));
     for other in [2, 3] {
         assert_eq!(current(group.node(other), "key").await, None);
     }

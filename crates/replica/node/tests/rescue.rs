@@ -6,12 +6,17 @@ use std::time::Duration;
 
 use ledger::policy::Policy;
 use ledger::receipt::Receipt;
+use ledger::tile::TilePath;
 use node::keys::Keys;
 use node::{GroupConfig, Node, NodeConfig};
 use recovery::rescue::{Rescue, RescueError, rescue};
+use recovery::salvage::{ClusterLedger, FetchError, Salvage, salvage};
 use testkit::cluster::{self, Group};
 use testkit::disk::{copy_folder, files};
+use testkit::in_flight;
 use testkit::requests::{self, bytes, create_bucket, delete, put};
+use testkit::wait::{LIMIT, within};
+use tokio::runtime::Handle;
 use types::command::{Condition, CopyObject, Member, Source};
 use types::sign::Signer as _;
 use types::{Op, Outcome, ReplicaId};
@@ -151,31 +156,66 @@ async fn distant_group() -> Group {
     group
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_undecided_write_replaces_an_object_only_if_a_survivor_has_its_body() {
-    let mut group = distant_group().await;
-    put(group.node(1), "photos", "key", b"acknowledged").await;
-    group.have_one_ledger().await;
-    [2, 3].into_iter().for_each(|to| group.net.hold_bodies(1, to, true));
-    let node = group.node(1).clone();
-    let task = tokio::spawn(async move { put(&node, "photos", "key", &bytes(1, 200 << 10)).await });
-    // The proposal has usually arrived by now, and is undecided. The object must survive in every other case too.
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {
-        group.net.cut(from, to);
-    }
-    task.abort();
-    assert!(task.await.is_err(), "it was acknowledged with one copy");
-    // After the deadline, members attach the command without its body.
-    tokio::time::sleep(Duration::from_millis(500)).await;
+/// A stopped group with an acknowledged `photos/key`, and an undecided write over it.
+async fn stopped_with_undecided_put(overwrite: Option<&[u8]>) -> Group {
+    let start = async || {
+        let group = distant_group().await;
+        put(group.node(1), "photos", "key", b"acknowledged").await;
+        group.have_one_ledger().await;
+        group
+    };
+    let mut group = in_flight::undecided_put(start, overwrite).await;
     for replica in 1..=3 {
         group.stop_node(replica).await;
     }
-    let wanted = Rescue { also: vec![group.folder().join("3")], ..of(&group, 2) };
+    group
+}
+
+/// Rescues a member of such a group, checks that the object is named, and returns its contents.
+async fn rescued_object(group: &Group, survivor: u32, also: u32) -> Vec<u8> {
+    let wanted = Rescue { also: vec![group.folder().join(also.to_string())], ..of(group, survivor) };
     let made = rescue(&wanted, &mut |_| {}).unwrap();
-    assert_eq!(made.doubtful_objects.contains("s3://photos/key"), made.doubtful > 0, "{made:?}");
+    assert!(made.doubtful == 1 && made.doubtful_objects.iter().eq(["s3://photos/key"]), "{made:?}");
     let node = start(group.folder(), 3, 4);
-    assert_eq!(requests::read(&node, "photos", "key").await, Some(b"acknowledged".to_vec()));
+    let found = requests::read(&node, "photos", "key").await.unwrap();
+    node.shutdown().await;
+    drop(node);
+    [&wanted.data, &wanted.keys].into_iter().for_each(|folder| fs::remove_dir_all(folder).unwrap());
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undecided_write_takes_effect_only_if_its_body_survives_and_no_holder_was_late() {
+    let group = stopped_with_undecided_put(None).await;
+    assert_eq!(rescued_object(&group, 2, 3).await, b"acknowledged");
+    assert_eq!(rescued_object(&group, 3, 2).await, b"acknowledged");
+    // One of the two was to hold the body, and knows that it was late.
+    let mut found = [rescued_object(&group, 2, 1).await, rescued_object(&group, 3, 1).await];
+    found.sort_by_key(Vec::len);
+    assert!(found[0] == b"acknowledged" && found[1] == in_flight::body());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_waited_for_its_body_does_not_replace_a_later_one() {
+    let group = stopped_with_undecided_put(Some(b"later")).await;
+    for survivor in [2, 3] {
+        assert!(rescued_object(&group, survivor, 1).await == b"later", "from member {survivor}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvage_names_an_undecided_write_whose_body_is_missing() {
+    let group = stopped_with_undecided_put(None).await;
+    rescue(&of(&group, 2), &mut |_| {}).unwrap();
+    let node = start(group.folder(), 3, 4);
+    put(&node, "photos", "after", b"rescued").await;
+    let size = within(LIMIT, async || Some(node.status().ledger.size).filter(|size| *size > 0)).await;
+    let Rescue { from, from_keys, group: config, .. } = of(&group, 3);
+    let wanted = Salvage { from, from_keys, also: Vec::new(), scratch: group.folder().to_owned(), to: None };
+    let tile = |path: &TilePath| node.tile(&path.to_string()).map_err(FetchError::from);
+    let ledger = ClusterLedger { size, tile: &tile };
+    let found = tokio::task::block_in_place(|| salvage(&wanted, &config, &ledger, &Handle::current())).unwrap();
+    assert!(found.doubtful_objects.iter().eq(["s3://photos/key"]), "{found:?}");
     node.shutdown().await;
 }
 

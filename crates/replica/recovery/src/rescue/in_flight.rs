@@ -2,36 +2,57 @@
 //!
 //! A rescue may execute a command at another timestamp than the lost members did, so the deadline alone cannot say that.
 
-use std::collections::HashSet;
 use std::path::PathBuf;
 
+use ::bodies::chunk::WireChunk;
 use store::vault::Vault;
-use types::Timestamp;
 use types::command::BodyInFlight;
-use types::object::PlacementId;
+use types::{ReplicaId, Timestamp};
 
+use super::proposals::{Proposal, Proposals};
 use crate::verify::Chunks;
 
-/// The copies in the vaults of the survivors, which are listed at the first need.
-pub(super) struct Copies {
-    vaults: Vec<PathBuf>,
-    listed: Option<HashSet<PlacementId>>,
+/// What becomes of a command whose body was in flight.
+#[derive(Clone, Copy)]
+pub(super) struct Verdict {
+    pub(super) is_in_time: bool,
+    /// The survivor's records show what the group did with it.
+    pub(super) is_certain: bool,
 }
 
-impl Copies {
-    pub(super) fn new(vaults: Vec<PathBuf>) -> Self {
-        Self { vaults, listed: None }
+/// What the survivor has: its own number, and the vaults of all surviving members.
+pub(super) struct Evidence {
+    own: ReplicaId,
+    vaults: Vec<Vault>,
+}
+
+impl Evidence {
+    /// A vault that cannot be opened has no bodies here, and ends the rescue later, when the bodies are gathered.
+    pub(super) fn new(own: ReplicaId, vaults: &[PathBuf]) -> Self {
+        Self { own, vaults: vaults.iter().filter_map(|path| Vault::existing(path).ok()).collect() }
     }
 
-    /// A recorded decision holds. Without one the write may have been acknowledged, so it takes effect if a survivor has its body.
-    /// Otherwise it would replace an intact object with one that nobody can read.
-    pub(super) fn is_in_time(&mut self, in_flight: &BodyInFlight, decided: Option<Timestamp>) -> bool {
-        if let Some(decided) = decided {
-            return decided <= in_flight.deadline;
+    /// The verdict on a command that the survivor has attached at `attached`, without a recorded decision.
+    pub(super) fn weigh(
+        &self,
+        proposals: &Proposals,
+        (proposal, in_flight): (&Proposal, &BodyInFlight),
+        attached: Timestamp,
+    ) -> Verdict {
+        if proposals.is_repeated(proposal) {
+            return Verdict { is_in_time: false, is_certain: true };
         }
-        // A vault that cannot be listed ends the rescue later, when the bodies are gathered.
-        let list = |path: &PathBuf| Chunks::new(Vault::existing(path).ok()?).ok()?.list().ok();
-        let all = || self.vaults.iter().filter_map(list).flatten().map(|name| name.placement).collect();
-        self.listed.get_or_insert_with(all).contains(&in_flight.body)
+        // The holders are the command's quorum. A late ack of one of them makes it late, unless others have decided it.
+        let is_holder = in_flight.holders.contains(&self.own);
+        let is_late = is_holder && attached > in_flight.deadline;
+        // Without its body, the write would replace an intact object with one that nobody can read.
+        let is_in_time = !is_late && self.has_body(proposal);
+        // The ack of any other member says nothing about the outcome.
+        Verdict { is_in_time, is_certain: is_in_time && is_holder }
+    }
+
+    fn has_body(&self, proposal: &Proposal) -> bool {
+        let Some(Ok(reader)) = self.vaults.first().cloned().map(Chunks::new) else { return false };
+        proposal.bodies.iter().flat_map(WireChunk::all_of).all(|chunk| reader.read_from(&self.vaults, chunk).is_some())
     }
 }

@@ -12,6 +12,7 @@
 mod bodies;
 mod error;
 mod in_flight;
+mod proposals;
 mod replay;
 mod sealed;
 mod stand_in;
@@ -35,7 +36,6 @@ use super::progress::Report;
 use super::verify::{hex, verify_but_bodies};
 use error::io_at;
 use replay::Replay;
-use sealed::objects_of;
 use survivor::Begun;
 
 pub use bodies::Missing;
@@ -88,9 +88,9 @@ pub struct Rescued {
     /// Commands that stood in its journals above its stored state, and are in the new one.
     pub taken_up: u64,
     /// Delayed commands that were not executed, because only missing or damaged ledger entries could say whether the state has them.
-    /// Also undecided writes whose body is on none of the disks.
+    /// Also undecided writes with a body in flight, whose outcome the rescue had to guess.
     pub doubtful: u64,
-    /// The objects that those commands write, as `s3://BUCKET/KEY`.
+    /// The objects that those commands write, and later copies of them, as `s3://BUCKET/KEY`.
     pub doubtful_objects: BTreeSet<String>,
     /// Entries of the ledger.
     pub tree_size: u64,
@@ -152,8 +152,7 @@ fn fill(
     };
     let Replay { recovered, begun, members_before, signed } =
         replay((source, keys, &rescue.also), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
-    let Begun { replica, epoch, taken_up, doubtful } = begun;
-    let doubtful_objects = objects_of(&recovered, &doubtful)?;
+    let Begun { replica, epoch, taken_up, doubtful, doubtful_objects } = begun;
     let regions = successor::regions(recovered.state.as_ref()).unwrap_or_default();
     // The catalog has then refused the node, and the new epoch has a member without a key.
     if !regions.is_empty() && !regions.contains(&rescue.region) {
@@ -205,7 +204,7 @@ fn fill(
         epoch: epoch.0,
         members_before,
         taken_up,
-        doubtful: doubtful.len() as u64,
+        doubtful,
         doubtful_objects,
         tree_size: head.size,
         root: hex(&head.root),

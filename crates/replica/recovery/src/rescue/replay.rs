@@ -19,7 +19,7 @@ use crate::verify::{CACHE_LEN, places_of};
 /// A copy of a member's state and ledger, with every command of its journals executed.
 pub(crate) struct Replay {
     pub(crate) recovered: Recovered,
-    pub(super) begun: Begun,
+    pub(crate) begun: Begun,
     pub(super) members_before: Vec<u32>,
     /// The size and the root of the last ledger head that the member signed.
     pub(super) signed: Option<(u64, [u8; 32])>,
@@ -76,7 +76,7 @@ pub(crate) fn replay(
     // What was sealed and not made durable in the state says best where commands were ordered.
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
-    let mut survivor = Survivor::new(recovered, vaults);
+    let mut survivor = Survivor::new(recovered, &vaults)?;
     let begun = survivor.hand_over(sealed.decisions, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),

@@ -1,15 +1,9 @@
-//! Reads from a survivor's ledger where its commands were ordered, and names those whose order it cannot show.
-
-use std::collections::BTreeSet;
+//! Reads from a survivor's ledger where its commands were ordered.
 
 use ledger::Entry;
 use node::error::StartError;
-use node::stopped::{Recovered, kept_command};
-use store::journal::{KeptKind, Replayed, StoredBody, StoredRecord};
 use store::log::{LogError, LogFiles};
-use types::journal::decode_proposal;
-use types::transaction::Operation;
-use types::{Command, CommandId, Op, Timestamp};
+use types::{CommandId, Timestamp};
 
 use super::stand_in::Decisions;
 
@@ -67,35 +61,4 @@ pub(super) fn sealed_from(
         }
     }
     Ok(sealed)
-}
-
-/// The objects that these commands of the journals write.
-pub(super) fn objects_of(recovered: &Recovered, ids: &BTreeSet<CommandId>) -> Result<BTreeSet<String>, StartError> {
-    let mut objects = BTreeSet::new();
-    for (_, journal) in recovered.journals.values().filter(|_| !ids.is_empty()) {
-        for replayed in journal.reader().replay(recovered.group.group()) {
-            let record = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
-                Replayed::Said(StoredRecord { header, body: StoredBody::Present { bytes, .. }, .. }) => {
-                    Some((header.id, bytes))
-                }
-                Replayed::Kept(kept) if kept.kind == KeptKind::COMMAND => {
-                    kept_command(&kept.bytes).map(|command| (command.header.id, command.body))
-                }
-                _ => None,
-            };
-            let decode = |body: &[u8]| Command::from_bytes(&body[decode_proposal(body).ok()?.1..]).ok();
-            let command = record.filter(|(id, _)| ids.contains(id)).and_then(|(_, body)| decode(&body));
-            let keys = command.iter().flat_map(Command::parts).flat_map(|part| keys_of(&part.op));
-            objects.extend(keys.map(|(bucket, key)| format!("s3://{bucket}/{key}")));
-        }
-    }
-    Ok(objects)
-}
-
-fn keys_of(op: &Op) -> Vec<(&str, &str)> {
-    match op {
-        Op::DeleteObjects(delete) => delete.items.iter().map(|item| (&*delete.bucket, &*item.key)).collect(),
-        Op::Transact(transact) => transact.operations.iter().map(Operation::key).collect(),
-        _ => op.first_key().into_iter().collect(),
-    }
 }

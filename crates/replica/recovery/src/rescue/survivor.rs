@@ -1,7 +1,7 @@
 //! Runs the surviving member's consensus one last time: decides and executes the commands of its journals, and then hands
 //! over to a new node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 
 use ::bodies::keys::random;
@@ -18,7 +18,8 @@ use types::journal::RecordKind;
 use types::state::ReadError;
 use types::{Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
 
-use super::in_flight::Copies;
+use super::in_flight::{Evidence, Verdict};
+use super::proposals::Proposals;
 use super::sealed::{Sealed, sealed_from};
 use super::stand_in::{Decisions, StandIns};
 use super::successor;
@@ -54,7 +55,8 @@ pub(super) enum Stuck {
 pub(super) struct Survivor {
     pub(super) recovered: Recovered,
     stand_ins: StandIns,
-    copies: Copies,
+    proposals: Proposals,
+    evidence: Evidence,
     /// The epoch that began last.
     changed: Option<Membership>,
     /// Commands that were executed above the stored state.
@@ -64,18 +66,30 @@ pub(super) struct Survivor {
 }
 
 /// The new node is the only member.
-pub(super) struct Begun {
+pub(crate) struct Begun {
     pub(super) replica: ReplicaId,
     pub(super) epoch: Epoch,
     pub(super) taken_up: u64,
-    pub(super) doubtful: BTreeSet<CommandId>,
+    pub(super) doubtful: u64,
+    pub(crate) doubtful_objects: BTreeSet<String>,
+}
+
+/// A command that the survivor has attached, and whose decision it does not know.
+#[derive(Clone, Copy)]
+struct Pending {
+    /// Where it was ordered, as far as is known.
+    at: Timestamp,
+    id: CommandId,
+    epoch: Epoch,
+    attached: Timestamp,
 }
 
 impl Survivor {
     /// `vaults` are searched for the bodies of undecided writes.
-    pub(super) fn new(recovered: Recovered, vaults: Vec<PathBuf>) -> Self {
-        let (stand_ins, copies) = (StandIns::new(recovered.group.replica), Copies::new(vaults));
-        Self { recovered, stand_ins, copies, changed: None, executed: 0, doubtful: BTreeSet::new() }
+    pub(super) fn new(recovered: Recovered, vaults: &[PathBuf]) -> Result<Self, StartError> {
+        let (own, proposals) = (recovered.group.replica, Proposals::read(&recovered)?);
+        let (stand_ins, evidence) = (StandIns::new(own), Evidence::new(own, vaults));
+        Ok(Self { recovered, stand_ins, proposals, evidence, changed: None, executed: 0, doubtful: BTreeSet::new() })
     }
 
     /// Executes what is known, and hands over to a new node.
@@ -116,7 +130,8 @@ impl Survivor {
         let began = self.changed.take().filter(|changed| changed.members == [replica]);
         let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
         self.recovered.sealer.checkpoint()?;
-        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful: self.doubtful.clone() })
+        let (doubtful, doubtful_objects) = (self.doubtful.len() as u64, self.proposals.objects_of(&self.doubtful));
+        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful, doubtful_objects })
     }
 
     fn execute(&mut self, op: Op) -> Result<(), Stuck> {
@@ -176,21 +191,51 @@ impl Survivor {
         self.drain()
     }
 
-    /// Has everything decided that this member has attached, the smallest first, so that it is executed.
+    /// The pending commands of the oldest epoch that has any, in the order of their execution.
+    fn pending(&mut self, decisions: &Decisions, unknown: &Decisions) -> Vec<Pending> {
+        let (own, cut) = (self.recovered.group.replica, self.recovered.sealer.cut());
+        let consensus = &*self.recovered.replica.consensus();
+        let of_epoch = |epoch: Epoch| {
+            let place = |(attached, id): (Timestamp, CommandId)| {
+                let at = decisions.get(&id).or_else(|| unknown.get(&id)).copied().unwrap_or(attached);
+                Pending { at, id, epoch, attached }
+            };
+            consensus.core(epoch).map(|core| core.undecided().map(place).collect::<Vec<_>>())
+        };
+        let mut epochs = consensus.epochs().filter_map(|epoch| of_epoch(epoch.epoch));
+        let mut pending = epochs.find(|pending| !pending.is_empty()).unwrap_or_default();
+        // A member that gets no copy of a body in flight postpones its ack, and may attach later commands on the same objects first.
+        for index in 0..pending.len() {
+            let id = pending[index].id;
+            let Some(proposal) = self.proposals.get(id).filter(|_| !decisions.contains_key(&id)) else { continue };
+            if proposal.in_flight.as_ref().is_some_and(|in_flight| !in_flight.holders.contains(&own)) {
+                let follows =
+                    |other: &&Pending| self.proposals.get(other.id).is_some_and(|other| other.follows(proposal));
+                let before =
+                    pending.iter().filter(|other| other.at > cut).filter(follows).map(|other| other.at.minus_ns(1));
+                pending[index].at = before.fold(pending[index].at, Timestamp::min);
+            }
+        }
+        pending.sort_by_key(|one| (one.at, one.id));
+        pending
+    }
+
+    /// Has everything decided that this member has attached, so that it is executed.
     fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions) -> Result<(), Stuck> {
-        let own = self.recovered.group.replica;
         // The commands of the ledger from this timestamp on.
         let mut sealed: Option<(Timestamp, Sealed)> = None;
         let cut = self.recovered.sealer.cut();
+        let mut queue = VecDeque::new();
         loop {
-            let consensus = self.recovered.replica.consensus();
-            let epochs: Vec<Epoch> = consensus.epochs().map(|epoch| epoch.epoch).collect();
-            let first = epochs.into_iter().find_map(|epoch| {
-                let (_, _, first) = consensus.core(epoch)?.blocking().find(|(of, ..)| *of == own)?;
-                first.map(|(at, id)| (epoch, id, at))
-            });
-            let Some((epoch, id, attached)) = first else { return Ok(()) };
-            let mut at = decisions.get(&id).or_else(|| unknown.get(&id)).copied().unwrap_or(attached);
+            if queue.is_empty() {
+                queue = self.pending(decisions, unknown).into();
+            }
+            let Some(Pending { mut at, id, epoch, attached }) = queue.pop_front() else { return Ok(()) };
+            // A membership change before it has made it void.
+            let core = self.recovered.replica.consensus().core(epoch);
+            if !core.is_some_and(|core| core.undecided().any(|(_, other)| other == id)) {
+                continue;
+            }
             if at <= cut {
                 if sealed.as_ref().is_none_or(|(from, _)| at < *from) {
                     sealed = Some((at, sealed_from(&self.recovered.log, 0, at, |_| true)?));
@@ -205,12 +250,15 @@ impl Survivor {
                 // Not in the stored state: it was decided above that.
                 at = executed.unwrap_or(cut.next());
             }
-            if let Some(body) = self.recovered.replica.consensus().core(epoch).and_then(|core| core.body_in_flight(id))
+            if let Some(proposal) = self.proposals.get(id)
+                && let Some(in_flight) = &proposal.in_flight
             {
-                let decided = decisions.get(&id).copied();
-                let is_in_time = self.copies.is_in_time(&body, decided);
-                self.doubtful.extend((!is_in_time && decided.is_none()).then_some(id));
-                self.recovered.replica.overrule_deadline(id, is_in_time);
+                let verdict = match decisions.get(&id) {
+                    Some(decided) => Verdict { is_in_time: *decided <= in_flight.deadline, is_certain: true },
+                    None => self.evidence.weigh(&self.proposals, (proposal, in_flight), attached),
+                };
+                self.doubtful.extend((!verdict.is_certain).then_some(id));
+                self.recovered.replica.overrule_deadline(id, verdict.is_in_time);
             }
             self.stand_ins.decide(self.recovered.replica.consensus(), epoch, (id, at))?;
             self.drain()?;

@@ -8,7 +8,7 @@
 mod compare;
 mod save;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,6 +63,15 @@ pub struct ClusterLedger<'a> {
     pub size: u64,
     /// Fetches one of its tiles.
     pub tile: &'a dyn Fn(&TilePath) -> Result<Bytes, FetchError>,
+}
+
+/// What a member has that the cluster lacks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Salvaged {
+    /// Oldest first.
+    pub writes: Vec<LostWrite>,
+    /// Objects with writes in the member's journals whose outcome is unknown, as `s3://BUCKET/KEY`. The cluster may lack those too.
+    pub doubtful_objects: BTreeSet<String>,
 }
 
 /// An object write that the cluster lacks.
@@ -166,7 +175,7 @@ pub fn salvage(
     group: &GroupConfig,
     cluster: &ClusterLedger<'_>,
     runtime: &Handle,
-) -> Result<Vec<LostWrite>, SalvageError> {
+) -> Result<Salvaged, SalvageError> {
     let (source, _) = DataFolder::open(&wanted.from, false)?;
     let keys = Keys::open(&wanted.from_keys, false)?;
     wanted.to.as_deref().map_or(Ok(()), save::check_empty)?;
@@ -180,7 +189,8 @@ pub fn salvage(
         mesh: String::new(),
         label: name,
     };
-    let member = replay((&source, &keys, &wanted.also), group, &target, ReplicaId(0), successor)?.recovered;
+    let replayed = replay((&source, &keys, &wanted.also), group, &target, ReplicaId(0), successor)?;
+    let (member, doubtful_objects) = (replayed.recovered, replayed.begun.doubtful_objects);
     let sources =
         ChunkReader::new((&wanted.from, &wanted.from_keys, &wanted.also), &member, keys, target, runtime.clone())?;
     sources.skip_marker_checks().map_err(damaged)?;
@@ -205,7 +215,7 @@ pub fn salvage(
         writes.push(write);
     }
     saver.map_or(Ok(()), |saver| saver.finish(&writes))?;
-    Ok(writes)
+    Ok(Salvaged { writes, doubtful_objects })
 }
 
 impl Operation {
