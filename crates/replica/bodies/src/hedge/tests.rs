@@ -185,10 +185,10 @@ fn a_transfer_on_its_own_replaces_the_average_of_a_burst() {
     let (history, waited) = (History::default(), Duration::from_secs(20));
     let mut burst: Vec<_> = (0..8).map(|_| history.begin(LEN, NEVER)).collect();
     for transfer in &mut burst {
-        transfer.began = transfer.began.checked_sub(waited).unwrap();
+        transfer.began = transfer.began.checked_sub(waited).expect("the machine has run that long");
         transfer.finish(false);
     }
-    assert!(history.established(LEN).unwrap() >= waited);
+    assert!(history.established(LEN) >= Some(waited));
     history.begin(LEN, NEVER).finish(false);
-    assert!(history.established(LEN).unwrap() < waited / 2);
+    assert!(history.established(LEN).is_some_and(|time| time < waited / 2));
 }
