@@ -24,12 +24,15 @@ pub(super) struct Verdict {
 pub(super) struct Evidence {
     own: ReplicaId,
     vaults: Vec<Vault>,
+    reader: Option<Chunks>,
 }
 
 impl Evidence {
     /// A vault that cannot be opened has no bodies here, and ends the rescue later, when the bodies are gathered.
     pub(super) fn new(own: ReplicaId, vaults: &[PathBuf]) -> Self {
-        Self { own, vaults: vaults.iter().filter_map(|path| Vault::existing(path).ok()).collect() }
+        let vaults: Vec<Vault> = vaults.iter().filter_map(|path| Vault::existing(path).ok()).collect();
+        let reader = vaults.first().and_then(|vault| Chunks::new(vault.clone()).ok());
+        Self { own, vaults, reader }
     }
 
     /// The verdict on a command that the survivor has attached at `attached`, without a recorded decision.
@@ -52,7 +55,7 @@ impl Evidence {
     }
 
     fn has_body(&self, proposal: &Proposal) -> bool {
-        let Some(Ok(reader)) = self.vaults.first().cloned().map(Chunks::new) else { return false };
+        let Some(reader) = &self.reader else { return false };
         proposal.bodies.iter().flat_map(WireChunk::all_of).all(|chunk| reader.read_from(&self.vaults, chunk).is_some())
     }
 }

@@ -12,6 +12,7 @@
 mod bodies;
 mod error;
 mod in_flight;
+mod order;
 mod proposals;
 mod replay;
 mod sealed;

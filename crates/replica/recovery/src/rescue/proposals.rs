@@ -7,7 +7,7 @@ use node::stopped::{Recovered, kept_command};
 use store::journal::{KeptKind, Replayed, StoredBody, StoredRecord};
 use types::command::{BodyInFlight, CopyObject};
 use types::journal::decode_proposal;
-use types::object::{Body, Placement};
+use types::object::{Body, Placement, PlacementId};
 use types::transaction::Operation;
 use types::{Command, CommandId, Op, Timestamp};
 
@@ -35,21 +35,22 @@ impl Proposal {
         }
     }
 
-    fn objects(&self) -> impl Iterator<Item = &String> {
+    /// The objects that it writes or reads.
+    pub(super) fn objects(&self) -> impl Iterator<Item = &String> {
         self.written.iter().chain(&self.read)
-    }
-
-    /// Whether it was proposed after `other`, and names one of the same objects.
-    pub(super) fn follows(&self, other: &Self) -> bool {
-        self.at > other.at && self.objects().any(|object| other.objects().any(|named| named == object))
     }
 }
 
-pub(super) struct Proposals(HashMap<CommandId, Proposal>);
+#[derive(Default)]
+pub(super) struct Proposals {
+    commands: HashMap<CommandId, Proposal>,
+    /// The last proposal that names each body.
+    last_named: HashMap<PlacementId, Timestamp>,
+}
 
 impl Proposals {
     pub(super) fn read(recovered: &Recovered) -> Result<Self, StartError> {
-        let mut proposals = HashMap::new();
+        let mut proposals = Self::default();
         for (_, journal) in recovered.journals.values() {
             for replayed in journal.reader().replay(recovered.group.group()) {
                 let record = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
@@ -69,22 +70,28 @@ impl Proposals {
                 }
             }
         }
-        Ok(Self(proposals))
+        Ok(proposals)
+    }
+
+    fn insert(&mut self, id: CommandId, proposal: Proposal) {
+        for body in &proposal.bodies {
+            self.last_named.entry(body.id).and_modify(|at| *at = proposal.at.max(*at)).or_insert(proposal.at);
+        }
+        self.commands.insert(id, proposal);
     }
 
     pub(super) fn get(&self, id: CommandId) -> Option<&Proposal> {
-        self.0.get(&id)
+        self.commands.get(&id)
     }
 
     /// Whether a later command names one of the same bodies. A coordinator repeats a write only if it has had no effect.
     pub(super) fn is_repeated(&self, proposal: &Proposal) -> bool {
-        let is_shared = |body: &Placement| proposal.bodies.iter().any(|own| own.id == body.id);
-        self.0.values().any(|other| other.at > proposal.at && other.bodies.iter().any(is_shared))
+        proposal.bodies.iter().any(|body| self.last_named.get(&body.id).is_some_and(|at| *at > proposal.at))
     }
 
     /// The objects that these commands write, and those that later copies and transactions derive from them.
     pub(super) fn objects_of(&self, ids: &BTreeSet<CommandId>) -> BTreeSet<String> {
-        let mut in_order: Vec<_> = self.0.iter().collect();
+        let mut in_order: Vec<_> = self.commands.iter().collect();
         in_order.sort_by_key(|(id, proposal)| (proposal.at, **id));
         let mut objects = HashSet::new();
         for (id, proposal) in in_order {
@@ -140,7 +147,6 @@ fn placements(op: &Op) -> Vec<&Placement> {
 #[cfg(test)]
 mod tests {
     use types::command::{PutObject, Source};
-    use types::object::PlacementId;
 
     use super::*;
 
@@ -159,7 +165,8 @@ mod tests {
 
     /// The commands are numbered and timed from 0.
     fn proposals(ops: impl IntoIterator<Item = Op>) -> Proposals {
-        let proposal = |(at, op)| {
+        let mut proposals = Proposals::default();
+        for (at, op) in (0..).zip(ops) {
             let (principal, judged) = (String::new(), Vec::new());
             let command = Command {
                 salt: [0; 32],
@@ -171,9 +178,9 @@ mod tests {
                 forwarded: None,
                 in_flight: None,
             };
-            (id(at), Proposal::new(Timestamp(at), &command))
-        };
-        Proposals((0..).zip(ops).map(proposal).collect())
+            proposals.insert(id(at), Proposal::new(Timestamp(at), &command));
+        }
+        proposals
     }
 
     #[test]
@@ -196,6 +203,6 @@ mod tests {
             Op::PutObject(PutObject { body: Body::Placed(placement), ..PutObject::default() })
         };
         let all = proposals([large(1), large(2), large(1)]);
-        assert_eq!([0, 1, 2].map(|counter| all.is_repeated(&all.0[&id(counter)])), [true, false, false]);
+        assert_eq!([0, 1, 2].map(|counter| all.is_repeated(&all.commands[&id(counter)])), [true, false, false]);
     }
 }

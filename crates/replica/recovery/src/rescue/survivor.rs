@@ -19,6 +19,7 @@ use types::state::ReadError;
 use types::{Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
 
 use super::in_flight::{Evidence, Verdict};
+use super::order::{Pending, Stored, arrange};
 use super::proposals::Proposals;
 use super::sealed::{Sealed, sealed_from};
 use super::stand_in::{Decisions, StandIns};
@@ -74,16 +75,6 @@ pub(crate) struct Begun {
     pub(crate) doubtful_objects: BTreeSet<String>,
 }
 
-/// A command that the survivor has attached, and whose decision it does not know.
-#[derive(Clone, Copy)]
-struct Pending {
-    /// Where it was ordered, as far as is known.
-    at: Timestamp,
-    id: CommandId,
-    epoch: Epoch,
-    attached: Timestamp,
-}
-
 impl Survivor {
     /// `vaults` are searched for the bodies of undecided writes.
     pub(super) fn new(recovered: Recovered, vaults: &[PathBuf]) -> Result<Self, StartError> {
@@ -100,9 +91,11 @@ impl Survivor {
         node: impl FnOnce(ReplicaId) -> PutNode,
     ) -> Result<Begun, Stuck> {
         let (mut decisions, unknown) = self.decisions()?;
+        let cut = self.recovered.sealer.cut();
+        let stored = Stored { cut, end: sealed.values().copied().fold(cut, Timestamp::max) };
         decisions.extend(sealed);
         self.start()?;
-        self.take_up(&decisions, &unknown)?;
+        self.take_up(&decisions, &unknown, stored)?;
         let own = self.recovered.group.replica;
         let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
         let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
@@ -192,45 +185,32 @@ impl Survivor {
     }
 
     /// The pending commands of the oldest epoch that has any, in the order of their execution.
-    fn pending(&mut self, decisions: &Decisions, unknown: &Decisions) -> Vec<Pending> {
-        let (own, cut) = (self.recovered.group.replica, self.recovered.sealer.cut());
+    fn pending(&mut self, decisions: &Decisions, unknown: &Decisions, stored: Stored) -> Vec<Pending> {
+        let own = self.recovered.group.replica;
         let consensus = &*self.recovered.replica.consensus();
         let of_epoch = |epoch: Epoch| {
             let place = |(attached, id): (Timestamp, CommandId)| {
                 let at = decisions.get(&id).or_else(|| unknown.get(&id)).copied().unwrap_or(attached);
-                Pending { at, id, epoch, attached }
+                Pending { id, epoch, attached, at, is_recorded: decisions.contains_key(&id) }
             };
             consensus.core(epoch).map(|core| core.undecided().map(place).collect::<Vec<_>>())
         };
         let mut epochs = consensus.epochs().filter_map(|epoch| of_epoch(epoch.epoch));
         let mut pending = epochs.find(|pending| !pending.is_empty()).unwrap_or_default();
-        // A member that gets no copy of a body in flight postpones its ack, and may attach later commands on the same objects first.
-        for index in 0..pending.len() {
-            let id = pending[index].id;
-            let Some(proposal) = self.proposals.get(id).filter(|_| !decisions.contains_key(&id)) else { continue };
-            if proposal.in_flight.as_ref().is_some_and(|in_flight| !in_flight.holders.contains(&own)) {
-                let follows =
-                    |other: &&Pending| self.proposals.get(other.id).is_some_and(|other| other.follows(proposal));
-                let before =
-                    pending.iter().filter(|other| other.at > cut).filter(follows).map(|other| other.at.minus_ns(1));
-                pending[index].at = before.fold(pending[index].at, Timestamp::min);
-            }
-        }
-        pending.sort_by_key(|one| (one.at, one.id));
+        arrange(&mut pending, &self.proposals, own, stored);
         pending
     }
 
     /// Has everything decided that this member has attached, so that it is executed.
-    fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions) -> Result<(), Stuck> {
+    fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions, stored: Stored) -> Result<(), Stuck> {
         // The commands of the ledger from this timestamp on.
         let mut sealed: Option<(Timestamp, Sealed)> = None;
-        let cut = self.recovered.sealer.cut();
-        let mut queue = VecDeque::new();
+        let (cut, mut queue) = (stored.cut, VecDeque::new());
         loop {
             if queue.is_empty() {
-                queue = self.pending(decisions, unknown).into();
+                queue = self.pending(decisions, unknown, stored).into();
             }
-            let Some(Pending { mut at, id, epoch, attached }) = queue.pop_front() else { return Ok(()) };
+            let Some(Pending { mut at, id, epoch, attached, .. }) = queue.pop_front() else { return Ok(()) };
             // A membership change before it has made it void.
             let core = self.recovered.replica.consensus().core(epoch);
             if !core.is_some_and(|core| core.undecided().any(|(_, other)| other == id)) {
@@ -255,6 +235,7 @@ impl Survivor {
             {
                 let verdict = match decisions.get(&id) {
                     Some(decided) => Verdict { is_in_time: *decided <= in_flight.deadline, is_certain: true },
+                    None if stored.end > in_flight.deadline => Verdict { is_in_time: false, is_certain: true },
                     None => self.evidence.weigh(&self.proposals, (proposal, in_flight), attached),
                 };
                 self.doubtful.extend((!verdict.is_certain).then_some(id));
