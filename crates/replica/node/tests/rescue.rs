@@ -12,7 +12,7 @@ use node::{GroupConfig, Node, NodeConfig};
 use recovery::rescue::{Rescue, RescueError, rescue};
 use recovery::salvage::{ClusterLedger, FetchError, Salvage, salvage};
 use testkit::cluster::{self, Group};
-use testkit::disk::{copy_folder, files};
+use testkit::disk::{self, copy_folder, files};
 use testkit::in_flight;
 use testkit::requests::{self, bytes, create_bucket, delete, put};
 use testkit::wait::{LIMIT, within};
@@ -145,12 +145,82 @@ async fn what_stands_in_the_journal_alone_is_taken_up() {
     node.shutdown().await;
 }
 
-async fn distant_group() -> Group {
-    let mut group = Group::found(3, 1, Duration::from_millis(20));
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undecided_write_follows_a_ledger_that_is_ahead_of_the_state() {
+    let mut group = without_checkpoints(Duration::ZERO).await;
+    group.have_one_ledger().await;
+    let (unheard, mark) = (group.node(3), "only member 3 has this");
+    [1, 2].into_iter().for_each(|to| group.net.hold(3, to, true));
+    let overtake = async {
+        testkit::wait::until(async || !disk::find(&group.folder().join("3"), &[mark]).is_empty()).await;
+        let later = put(group.node(1), "photos", "later", b"sealed").await;
+        tokio::time::timeout(LIMIT, unheard.included(later.order)).await.unwrap();
+    };
+    tokio::select! {
+        _ = put(unheard, "photos", "unheard", mark.as_bytes()) => panic!("the write has ended without votes"),
+        () = overtake => {}
+    }
+    for replica in 1..=3 {
+        group.stop_node(replica).await;
+    }
+    let wanted = of(&group, 3);
+    lose(&wanted.from, "state");
+    assert!(rescue(&wanted, &mut |_| {}).unwrap().is_continuous);
+    let node = start(group.folder(), 3, 4);
+    assert_eq!(requests::read(&node, "photos", "later").await.unwrap(), b"sealed");
+    assert_eq!(requests::read(&node, "photos", "unheard").await.unwrap(), mark.as_bytes());
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_journals_of_two_epochs_are_executed_in_order() {
+    let mut group = without_checkpoints(Duration::ZERO).await;
+    let write_everywhere = async |key: &str| {
+        for member in [1, 3, 2, 3, 1] {
+            put(group.node(member), "photos", key, &bytes(member.into(), 700)).await;
+        }
+    };
+    write_everywhere("before").await;
+    // The links keep the first epoch's journal, as a crash before the next checkpoint would.
+    let (journal, kept) = (group.folder().join("3/journal"), group.folder().join("kept"));
+    fs::create_dir(&kept).unwrap();
+    files(&journal).iter().for_each(|file| fs::hard_link(file, kept.join(file.file_name().unwrap())).unwrap());
+    group.node(3).change(node::Change::Upgrade).await.unwrap();
+    write_everywhere("after").await;
+    group.have_one_ledger().await;
+    for replica in 1..=3 {
+        group.stop_node(replica).await;
+    }
+    let wanted = of(&group, 3);
+    lose(&wanted.from, "state");
+    fs::remove_dir_all(&journal).unwrap();
+    copy_folder(&kept, &journal);
+    let over = wanted.from.join("epochs/over");
+    if over.exists() {
+        fs::remove_file(over).unwrap();
+    }
+    assert!(rescue(&wanted, &mut |_| {}).unwrap().is_continuous);
+    let node = start(group.folder(), 3, 4);
+    for key in ["before", "after"] {
+        assert_eq!(requests::read(&node, "photos", key).await, Some(bytes(1, 700)), "{key}");
+    }
+    node.shutdown().await;
+}
+
+/// A group of three with a bucket. A checkpoint would trim its journals.
+async fn without_checkpoints(delay: Duration) -> Group {
+    let mut group = Group::found(3, 1, delay);
     group.first_checkpoint_after = Some(Duration::from_secs(3_600));
     (1..=3).for_each(|replica| group.start_node(replica));
-    group.is_ready(1).await;
+    for replica in 1..=3 {
+        group.is_ready(replica).await;
+    }
     create_bucket(group.node(1), "photos").await;
+    group
+}
+
+async fn distant_group() -> Group {
+    let group = without_checkpoints(Duration::from_millis(20)).await;
     group.node(1).change(node::Change::Upgrade).await.unwrap();
     group.have_one_ledger().await;
     group

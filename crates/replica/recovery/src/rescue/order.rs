@@ -13,29 +13,21 @@ pub(super) struct Pending {
     pub(super) id: CommandId,
     pub(super) epoch: Epoch,
     pub(super) attached: Timestamp,
-    /// Where it was ordered. That is a guess unless `is_recorded`.
+    /// Where it was ordered. That is a guess unless `is_known`.
     pub(super) at: Timestamp,
-    pub(super) is_recorded: bool,
-}
-
-/// How far the survivor's stored data goes.
-#[derive(Clone, Copy)]
-pub(super) struct Stored {
-    /// The cut of its state.
-    pub(super) cut: Timestamp,
-    /// The last command of its ledger, or that cut if it is later. A command that is not in the ledger was ordered after this.
-    pub(super) end: Timestamp,
+    pub(super) is_known: bool,
 }
 
 /// Sorts the commands for their execution, and corrects the guessed timestamps.
-pub(super) fn arrange(pending: &mut [Pending], proposals: &Proposals, own: ReplicaId, Stored { cut, end }: Stored) {
-    let is_after_ledger = |one: &Pending| one.at > if one.is_recorded { end } else { cut };
+///
+/// The survivor's state and ledger go up to `end`. A command that is not in them was ordered after that.
+pub(super) fn arrange(pending: &mut [Pending], proposals: &Proposals, own: ReplicaId, end: Timestamp) {
     // A member that gets no copy of a body in flight postpones its ack, and may attach later commands on the same objects first.
     pending.sort_by_key(|one| Reverse(proposals.get(one.id).map(|proposal| proposal.at)));
     let mut first_later: HashMap<&String, Timestamp> = HashMap::new();
-    for one in pending.iter_mut().filter(|one| is_after_ledger(one)) {
+    for one in pending.iter_mut().filter(|one| !one.is_known || one.at > end) {
         let Some(proposal) = proposals.get(one.id) else { continue };
-        if !one.is_recorded && proposal.in_flight.as_ref().is_some_and(|in_flight| !in_flight.holders.contains(&own)) {
+        if !one.is_known && proposal.in_flight.as_ref().is_some_and(|in_flight| !in_flight.holders.contains(&own)) {
             let before = proposal.objects().filter_map(|object| first_later.get(object)).map(|at| at.minus_ns(1));
             one.at = before.fold(one.at, Timestamp::min);
         }
@@ -43,11 +35,14 @@ pub(super) fn arrange(pending: &mut [Pending], proposals: &Proposals, own: Repli
             first_later.entry(object).and_modify(|at| *at = one.at.min(*at)).or_insert(one.at);
         }
     }
-    let place = |one: &Pending| if is_after_ledger(one) { one.at.max(end.next()) } else { one.at };
-    pending.sort_by_key(|one| (place(one), one.at, one.id));
-    for one in pending {
-        one.at = place(one);
+    // Consensus orders equal timestamps by ID, so each guess gets its own.
+    pending.sort_by_key(|one| (one.at, one.id));
+    let mut last = end;
+    for one in pending.iter_mut().filter(|one| !one.is_known) {
+        last = one.at.max(last.next());
+        one.at = last;
     }
+    pending.sort_by_key(|one| (one.at, one.id));
 }
 
 #[cfg(test)]
@@ -56,16 +51,16 @@ mod tests {
 
     #[test]
     fn the_ledger_keeps_its_order_and_other_commands_follow_it() {
-        let attached_and_recorded = [(3, None), (10, Some(30)), (20, None), (22, Some(25)), (24, None), (35, None)];
-        let mut pending = attached_and_recorded.map(|(attached, recorded)| Pending {
+        let attached_and_known = [(3, None), (10, Some(30)), (20, None), (22, Some(25)), (24, None), (35, None)];
+        let mut pending = attached_and_known.map(|(attached, known)| Pending {
             id: CommandId { counter: 100 - attached, ..CommandId::default() },
             epoch: Epoch(1),
             attached: Timestamp(attached),
-            at: Timestamp(recorded.unwrap_or(attached)),
-            is_recorded: recorded.is_some(),
+            at: Timestamp(known.unwrap_or(attached)),
+            is_known: known.is_some(),
         });
-        arrange(&mut pending, &Proposals::default(), ReplicaId(1), Stored { cut: Timestamp(5), end: Timestamp(30) });
+        arrange(&mut pending, &Proposals::default(), ReplicaId(1), Timestamp(30));
         let found = pending.map(|one| (one.attached.0, one.at.0));
-        assert_eq!(found, [(3, 3), (22, 25), (10, 30), (20, 31), (24, 31), (35, 35)]);
+        assert_eq!(found, [(22, 25), (10, 30), (3, 31), (20, 32), (24, 33), (35, 35)]);
     }
 }

@@ -77,7 +77,7 @@ pub(crate) fn replay(
     let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
         .map_err(|error| unusable(&error))?;
     let mut survivor = Survivor::new(recovered, &vaults)?;
-    let begun = survivor.hand_over(sealed.decisions, floor, node).map_err(|error| match error {
+    let begun = survivor.hand_over(sealed, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
         error => unusable(&error),
     })?;

@@ -11,6 +11,8 @@ use super::stand_in::Decisions;
 #[derive(Default)]
 pub(super) struct Sealed {
     pub(super) decisions: Decisions,
+    /// The time of the newest entry. A block's entry has the time of its cut, which is later than its commands.
+    pub(super) end: Timestamp,
     /// Entries up to this time are in a part of the archive that the survivor does not hold.
     unread_until: Option<Timestamp>,
     /// No damaged entry is later than this.
@@ -54,7 +56,7 @@ pub(super) fn sealed_from(
             if entry.order.timestamp < from {
                 return Ok(sealed);
             }
-            oldest = Some(entry.order.timestamp);
+            (oldest, sealed.end) = (Some(entry.order.timestamp), sealed.end.max(entry.order.timestamp));
             if !entry.is_block() && is_wanted(&entry.order.id) {
                 sealed.decisions.insert(entry.order.id, entry.order.timestamp);
             }

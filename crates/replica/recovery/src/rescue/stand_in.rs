@@ -9,19 +9,25 @@ use node::clock;
 use types::journal::{RecordHeader, RecordKind};
 use types::{CommandId, Epoch, Incarnation, ReplicaId, Timestamp};
 
+use super::order::Pending;
+
 /// See the file's documentation.
 pub(super) struct StandIns {
     /// Who is left.
     own: ReplicaId,
     /// How far each journal has come.
     journals: BTreeMap<(Epoch, ReplicaId), u64>,
-    /// The highest timestamp that any of them named: they have promised as much.
-    highest: Timestamp,
+    /// Their promise in each epoch. Decided commands execute up to it, so it must not pass a pending command.
+    promises: BTreeMap<Epoch, Timestamp>,
 }
 
 impl StandIns {
     pub(super) fn new(own: ReplicaId) -> Self {
-        Self { own, journals: BTreeMap::new(), highest: Timestamp::ZERO }
+        Self { own, journals: BTreeMap::new(), promises: BTreeMap::new() }
+    }
+
+    fn promise(&self, epoch: Epoch) -> Timestamp {
+        self.promises.get(&epoch).copied().unwrap_or_default()
     }
 
     fn of(&self, epoch: Epoch) -> Vec<ReplicaId> {
@@ -50,20 +56,19 @@ impl StandIns {
         Ok(())
     }
 
-    /// One of them has decided a command, as far as anybody can tell.
+    /// Commits a command at its timestamp, or as soon after it as the executed commands allow.
     pub(super) fn decide(
         &mut self,
         replica: &mut dace::Replica,
-        epoch: Epoch,
-        (id, at): (CommandId, Timestamp),
+        Pending { id, epoch, attached, at, .. }: Pending,
     ) -> Result<(), StreamError> {
         let Some(member) = self.of(epoch).first().copied() else { return Ok(()) };
-        // Where something that is executed stands in the way, it was ordered behind that.
         let decided = match self.say(replica, (epoch, member), (RecordKind::Commit, id, at)) {
             Err(StreamError::Nonsense { .. }) => {
-                let status = replica.core(epoch).map(dace::Core::status);
-                let known = status.map_or(at, |status| status.clock.max(status.cut).max(status.promise));
-                let later = known.max(self.highest).next();
+                // Above the survivor's attach, only the stand-ins' promise lets a conflicting command execute. A higher
+                // timestamp would raise that promise, and commands that are already decided would overtake the pending ones.
+                let cut = replica.core(epoch).map_or(at, |core| core.status().cut);
+                let later = at.max(cut).max(attached).max(self.promise(epoch)).next();
                 self.say(replica, (epoch, member), (RecordKind::Commit, id, later))
             }
             said => said,
@@ -78,7 +83,7 @@ impl StandIns {
         epoch: Epoch,
         (id, at): (CommandId, Timestamp),
     ) -> Result<(), StreamError> {
-        let at = if at > self.highest { at } else { self.highest.next() };
+        let at = at.max(self.promise(epoch).next());
         for member in self.of(epoch) {
             self.say(replica, (epoch, member), (RecordKind::Ack, id, at))?;
         }
@@ -98,16 +103,24 @@ impl StandIns {
             RecordHeader { kind, flags, epoch, position, id, timestamp, ballot, aux, body_len: 0, body_hash: [0; 32] };
         replica.handle_record(clock::now(), member, epoch, Record { header, salt: [0; 32], body: Bytes::new() })?;
         *last = position;
-        self.highest = self.highest.max(timestamp);
+        self.promises.insert(epoch, self.promise(epoch).max(timestamp));
         Ok(())
     }
 
     /// Everything that they said is durable, and their clocks show the time.
     pub(super) fn beat(&mut self, replica: &mut dace::Replica) -> Result<(), StreamError> {
-        let reading = Timestamp(clock::now().wall_ns).max(self.highest);
+        let highest = self.promises.values().copied().max().unwrap_or_default();
+        for (epoch, promise) in &mut self.promises {
+            // An epoch without pending commands may run to its end.
+            if replica.core(*epoch).is_some_and(|core| core.undecided().next().is_none()) {
+                *promise = highest;
+            }
+        }
+        let reading = Timestamp(clock::now().wall_ns).max(highest);
         let journals: Vec<_> = self.journals.iter().map(|(of, last)| (*of, *last)).collect();
         for ((epoch, member), last) in journals {
-            let beat = Beat { appended: last, durable: last, promise: self.highest, reading, stored: Timestamp::ZERO };
+            let promise = self.promise(epoch);
+            let beat = Beat { appended: last, durable: last, promise, reading, stored: Timestamp::ZERO };
             match replica.handle_beat(clock::now(), member, epoch, beat) {
                 // An epoch that is over is served no more.
                 Err(StreamError::Closed(_)) => drop(self.journals.remove(&(epoch, member))),

@@ -1,7 +1,7 @@
 //! Runs the surviving member's consensus one last time: decides and executes the commands of its journals, and then hands
 //! over to a new node.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use ::bodies::keys::random;
@@ -19,7 +19,7 @@ use types::state::ReadError;
 use types::{Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
 
 use super::in_flight::{Evidence, Verdict};
-use super::order::{Pending, Stored, arrange};
+use super::order::{Pending, arrange};
 use super::proposals::Proposals;
 use super::sealed::{Sealed, sealed_from};
 use super::stand_in::{Decisions, StandIns};
@@ -86,16 +86,15 @@ impl Survivor {
     /// Executes what is known, and hands over to a new node.
     pub(super) fn hand_over(
         &mut self,
-        sealed: Decisions,
+        sealed: Sealed,
         floor: ReplicaId,
         node: impl FnOnce(ReplicaId) -> PutNode,
     ) -> Result<Begun, Stuck> {
         let (mut decisions, unknown) = self.decisions()?;
         let cut = self.recovered.sealer.cut();
-        let stored = Stored { cut, end: sealed.values().copied().fold(cut, Timestamp::max) };
-        decisions.extend(sealed);
+        decisions.extend(sealed.decisions);
         self.start()?;
-        self.take_up(&decisions, &unknown, stored)?;
+        self.take_up((&decisions, &unknown), (cut, cut.max(sealed.end)))?;
         let own = self.recovered.group.replica;
         let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
         let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
@@ -184,66 +183,76 @@ impl Survivor {
         self.drain()
     }
 
-    /// The pending commands of the oldest epoch that has any, in the order of their execution.
-    fn pending(&mut self, decisions: &Decisions, unknown: &Decisions, stored: Stored) -> Vec<Pending> {
-        let own = self.recovered.group.replica;
+    /// The pending commands of the oldest epoch that has any.
+    fn pending(&mut self, decisions: &Decisions, unknown: &Decisions) -> Vec<Pending> {
         let consensus = &*self.recovered.replica.consensus();
         let of_epoch = |epoch: Epoch| {
             let place = |(attached, id): (Timestamp, CommandId)| {
                 let at = decisions.get(&id).or_else(|| unknown.get(&id)).copied().unwrap_or(attached);
-                Pending { id, epoch, attached, at, is_recorded: decisions.contains_key(&id) }
+                Pending { id, epoch, attached, at, is_known: decisions.contains_key(&id) }
             };
             consensus.core(epoch).map(|core| core.undecided().map(place).collect::<Vec<_>>())
         };
         let mut epochs = consensus.epochs().filter_map(|epoch| of_epoch(epoch.epoch));
-        let mut pending = epochs.find(|pending| !pending.is_empty()).unwrap_or_default();
-        arrange(&mut pending, &self.proposals, own, stored);
-        pending
+        epochs.find(|pending| !pending.is_empty()).unwrap_or_default()
     }
 
-    /// Has everything decided that this member has attached, so that it is executed.
-    fn take_up(&mut self, decisions: &Decisions, unknown: &Decisions, stored: Stored) -> Result<(), Stuck> {
-        // The commands of the ledger from this timestamp on.
-        let mut sealed: Option<(Timestamp, Sealed)> = None;
-        let (cut, mut queue) = (stored.cut, VecDeque::new());
-        loop {
-            if queue.is_empty() {
-                queue = self.pending(decisions, unknown, stored).into();
+    /// Asks the ledger which of the commands up to the stored state's `cut` were executed.
+    fn find_executed(&mut self, pending: &mut [Pending], cut: Timestamp) -> Result<(), Stuck> {
+        let Some(oldest) = pending.iter().map(|one| one.at).min().filter(|at| *at <= cut) else { return Ok(()) };
+        let sealed = sealed_from(&self.recovered.log, 0, oldest, |_| true)?;
+        for one in pending.iter_mut().filter(|one| one.at <= cut) {
+            // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
+            // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
+            if !one.is_known && sealed.leaves_in_doubt(one.id, one.at, one.attached) {
+                self.doubtful.insert(one.id);
             }
-            let Some(Pending { mut at, id, epoch, attached, .. }) = queue.pop_front() else { return Ok(()) };
-            // A membership change before it has made it void.
-            let core = self.recovered.replica.consensus().core(epoch);
-            if !core.is_some_and(|core| core.undecided().any(|(_, other)| other == id)) {
-                continue;
-            }
-            if at <= cut {
-                if sealed.as_ref().is_none_or(|(from, _)| at < *from) {
-                    sealed = Some((at, sealed_from(&self.recovered.log, 0, at, |_| true)?));
-                }
-                // A command that is as old as entries which cannot be read counts as executed. Executing it a second time would
-                // undo later writes. If it reached this member after those entries, it may instead have been ordered above the cut.
-                let is_doubtful = sealed.as_ref().is_some_and(|(_, sealed)| sealed.leaves_in_doubt(id, at, attached));
-                self.doubtful.extend((is_doubtful && !decisions.contains_key(&id)).then_some(id));
-                let executed = sealed
-                    .as_ref()
-                    .and_then(|(_, sealed)| sealed.decisions.get(&id).copied().or(sealed.may_hide(at).then_some(at)));
-                // Not in the stored state: it was decided above that.
-                at = executed.unwrap_or(cut.next());
-            }
-            if let Some(proposal) = self.proposals.get(id)
-                && let Some(in_flight) = &proposal.in_flight
-            {
-                let verdict = match decisions.get(&id) {
-                    Some(decided) => Verdict { is_in_time: *decided <= in_flight.deadline, is_certain: true },
-                    None if stored.end > in_flight.deadline => Verdict { is_in_time: false, is_certain: true },
-                    None => self.evidence.weigh(&self.proposals, (proposal, in_flight), attached),
-                };
-                self.doubtful.extend((!verdict.is_certain).then_some(id));
-                self.recovered.replica.overrule_deadline(id, verdict.is_in_time);
-            }
-            self.stand_ins.decide(self.recovered.replica.consensus(), epoch, (id, at))?;
-            self.drain()?;
+            let executed = sealed.decisions.get(&one.id).copied().or(sealed.may_hide(one.at).then_some(one.at));
+            (one.at, one.is_known) = (executed.unwrap_or(one.at), executed.is_some());
         }
+        Ok(())
+    }
+
+    /// Has everything decided that this member has attached, so that it is executed. Its state goes up to `cut`, and its
+    /// ledger up to `end`.
+    fn take_up(
+        &mut self,
+        (decisions, unknown): (&Decisions, &Decisions),
+        (cut, end): (Timestamp, Timestamp),
+    ) -> Result<(), Stuck> {
+        loop {
+            let mut pending = self.pending(decisions, unknown);
+            if pending.is_empty() {
+                return Ok(());
+            }
+            self.find_executed(&mut pending, cut)?;
+            arrange(&mut pending, &self.proposals, self.recovered.group.replica, end);
+            for one in pending {
+                self.decide(one, decisions.get(&one.id).copied(), end)?;
+            }
+        }
+    }
+
+    /// Decides and executes one command. `recorded` is its decision in the survivor's journals or ledger.
+    fn decide(&mut self, one: Pending, recorded: Option<Timestamp>, end: Timestamp) -> Result<(), Stuck> {
+        // A membership change before it has made it void.
+        let core = self.recovered.replica.consensus().core(one.epoch);
+        if !core.is_some_and(|core| core.undecided().any(|(_, other)| other == one.id)) {
+            return Ok(());
+        }
+        if let Some(proposal) = self.proposals.get(one.id)
+            && let Some(in_flight) = &proposal.in_flight
+        {
+            let verdict = match recorded {
+                Some(decided) => Verdict { is_in_time: decided <= in_flight.deadline, is_certain: true },
+                None if end > in_flight.deadline => Verdict { is_in_time: false, is_certain: true },
+                None => self.evidence.weigh(&self.proposals, (proposal, in_flight), one.attached),
+            };
+            self.doubtful.extend((!verdict.is_certain).then_some(one.id));
+            self.recovered.replica.overrule_deadline(one.id, verdict.is_in_time);
+        }
+        self.stand_ins.decide(self.recovered.replica.consensus(), one)?;
+        self.drain()
     }
 
     /// Does what the replica wants. Its journals end here: what it says now is for the stand-ins alone.
