@@ -1,6 +1,7 @@
 //! More members are lost for good than may fail: what one of them has left becomes the first node of the group that goes on.
 
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use node::keys::Keys;
 use node::{GroupConfig, Node, NodeConfig};
 use recovery::rescue::{Rescue, RescueError, rescue};
 use recovery::salvage::{ClusterLedger, FetchError, Salvage, salvage};
+use store::journal::{Journal, JournalOptions};
 use testkit::cluster::{self, Group};
 use testkit::disk::{self, copy_folder, files};
 use testkit::in_flight;
@@ -172,38 +174,52 @@ async fn an_undecided_write_follows_a_ledger_that_is_ahead_of_the_state() {
     node.shutdown().await;
 }
 
+/// Cuts a journal of one small segment back to before its first trim.
+fn undo_trims(journal: &Path, wanted: &Rescue) {
+    let (group, signer) = (&wanted.group, Keys::open(&wanted.from_keys, false).unwrap().node);
+    let is_trimmed = || {
+        let disk = node::stopped::open_disk(journal.to_owned()).unwrap();
+        let (opened, _) =
+            Journal::open(disk, JournalOptions::new(group.cluster, group.replica), signer.clone()).unwrap();
+        opened.base(group.group()).is_some()
+    };
+    let segment = fs::File::options().read(true).write(true).open(&files(journal)[0]).unwrap();
+    let mut start = vec![0; 1 << 20];
+    segment.read_exact_at(&mut start, 0).unwrap();
+    let mut sector = start.iter().rposition(|byte| *byte != 0).unwrap() as u64 / 512;
+    while is_trimmed() {
+        segment.write_all_at(&[0; 512], sector * 512).unwrap();
+        sector -= 1;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_journals_of_two_epochs_are_executed_in_order() {
     let mut group = without_checkpoints(Duration::ZERO).await;
-    let write_everywhere = async |key: &str| {
-        for member in [1, 3, 2, 3, 1] {
-            put(group.node(member), "photos", key, &bytes(member.into(), 700)).await;
-        }
-    };
-    write_everywhere("before").await;
-    // The links keep the first epoch's journal, as a crash before the next checkpoint would.
+    for (round, member) in (0..).zip([1, 3, 2, 1, 3]) {
+        put(group.node(member), "photos", "key", &bytes(round, 700)).await;
+    }
+    // The directory is to look as after a crash just before the upgrade's checkpoint, which deletes the first journal.
     let (journal, kept) = (group.folder().join("3/journal"), group.folder().join("kept"));
-    fs::create_dir(&kept).unwrap();
-    files(&journal).iter().for_each(|file| fs::hard_link(file, kept.join(file.file_name().unwrap())).unwrap());
+    let segment = files(&journal).remove(0);
+    fs::hard_link(&segment, &kept).unwrap();
     group.node(3).change(node::Change::Upgrade).await.unwrap();
-    write_everywhere("after").await;
     group.have_one_ledger().await;
     for replica in 1..=3 {
         group.stop_node(replica).await;
     }
     let wanted = of(&group, 3);
-    lose(&wanted.from, "state");
-    fs::remove_dir_all(&journal).unwrap();
-    copy_folder(&kept, &journal);
+    ["state", "ledger", "journal"].into_iter().for_each(|part| lose(&wanted.from, part));
+    fs::rename(kept, segment).unwrap();
     let over = wanted.from.join("epochs/over");
     if over.exists() {
         fs::remove_file(over).unwrap();
     }
-    assert!(rescue(&wanted, &mut |_| {}).unwrap().is_continuous);
+    undo_trims(&journal, &wanted);
+    undo_trims(&wanted.from.join("epochs/2/journal"), &wanted);
+    assert_eq!(rescue(&wanted, &mut |_| {}).unwrap().epoch, 3);
     let node = start(group.folder(), 3, 4);
-    for key in ["before", "after"] {
-        assert_eq!(requests::read(&node, "photos", key).await, Some(bytes(1, 700)), "{key}");
-    }
+    assert_eq!(requests::read(&node, "photos", "key").await, Some(bytes(4, 700)));
     node.shutdown().await;
 }
 

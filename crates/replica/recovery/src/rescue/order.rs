@@ -35,11 +35,14 @@ pub(super) fn arrange(pending: &mut [Pending], proposals: &Proposals, own: Repli
             first_later.entry(object).and_modify(|at| *at = one.at.min(*at)).or_insert(one.at);
         }
     }
-    // Consensus orders equal timestamps by ID, so each guess gets its own.
+    // Consensus orders equal timestamps by ID, so each command that moves behind the ledger gets its own.
     pending.sort_by_key(|one| (one.at, one.id));
     let mut last = end;
     for one in pending.iter_mut().filter(|one| !one.is_known) {
-        last = one.at.max(last.next());
+        if one.at > last {
+            break;
+        }
+        last = last.next();
         one.at = last;
     }
     pending.sort_by_key(|one| (one.at, one.id));

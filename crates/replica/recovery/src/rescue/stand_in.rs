@@ -76,6 +76,12 @@ impl StandIns {
         decided.and_then(|()| self.beat(replica))
     }
 
+    /// Lets the decided commands of every epoch execute up to a timestamp.
+    pub(super) fn promise_up_to(&mut self, replica: &mut dace::Replica, at: Timestamp) -> Result<(), StreamError> {
+        self.promises.values_mut().for_each(|promise| *promise = at.max(*promise));
+        self.beat(replica)
+    }
+
     /// All of them agree to what is proposed at a timestamp.
     pub(super) fn agree(
         &mut self,

@@ -48,6 +48,8 @@ pub(super) enum Stuck {
     Read(#[from] ReadError),
     #[error("node {0} had the name {1}")]
     Name(ReplicaId, String),
+    #[error("it had not caught up with its cluster, and lacks its state")]
+    Behind,
     #[error("{0}")]
     Other(&'static str),
 }
@@ -64,6 +66,8 @@ pub(super) struct Survivor {
     executed: u64,
     /// See [`super::Rescued::doubtful`].
     doubtful: BTreeSet<CommandId>,
+    /// One of several epochs has asked for a snapshot.
+    has_wanted_state: bool,
 }
 
 /// The new node is the only member.
@@ -80,7 +84,8 @@ impl Survivor {
     pub(super) fn new(recovered: Recovered, vaults: &[PathBuf]) -> Result<Self, StartError> {
         let (own, proposals) = (recovered.group.replica, Proposals::read(&recovered)?);
         let (stand_ins, evidence) = (StandIns::new(own), Evidence::new(own, vaults));
-        Ok(Self { recovered, stand_ins, proposals, evidence, changed: None, executed: 0, doubtful: BTreeSet::new() })
+        let (changed, doubtful) = (None, BTreeSet::new());
+        Ok(Self { recovered, stand_ins, proposals, evidence, changed, executed: 0, doubtful, has_wanted_state: false })
     }
 
     /// Executes what is known, and hands over to a new node.
@@ -93,11 +98,16 @@ impl Survivor {
         let (mut decisions, unknown) = self.decisions()?;
         let cut = self.recovered.sealer.cut();
         decisions.extend(sealed.decisions);
+        let entries = self.recovered.replica.consensus().epochs().filter_map(|epoch| epoch.entry);
+        decisions.extend(entries.map(|entry| (entry.reconfig, entry.at)));
         self.start()?;
         self.take_up((&decisions, &unknown), (cut, cut.max(sealed.end)))?;
         let own = self.recovered.group.replica;
         let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
         let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
+        if self.has_wanted_state && !self.recovered.replica.consensus().is_current() {
+            return Err(Stuck::Behind);
+        }
         if query::genesis(&self.recovered.layered())?.is_none() {
             return Err(Stuck::Other("it holds no data of its cluster yet"));
         }
@@ -223,7 +233,10 @@ impl Survivor {
         loop {
             let mut pending = self.pending(decisions, unknown);
             if pending.is_empty() {
-                return Ok(());
+                // Decided commands may still follow the last pending one.
+                let last = decisions.values().copied().max().unwrap_or_default();
+                self.stand_ins.promise_up_to(self.recovered.replica.consensus(), last)?;
+                return self.drain();
             }
             self.find_executed(&mut pending, cut)?;
             arrange(&mut pending, &self.proposals, self.recovered.group.replica, end);
@@ -276,9 +289,9 @@ impl Survivor {
                     Step::Executed(..) => self.executed += 1,
                     Step::Changed(changed) => self.changed = Some(changed),
                     Step::Begin(membership) => entered.push(membership),
-                    Step::WantSnapshot(_) => {
-                        return Err(Stuck::Other("it had not caught up with its cluster, and lacks its state"));
-                    }
+                    // A later epoch asks for a snapshot after a few seconds, while the earlier one may still lead to its state.
+                    Step::WantSnapshot(_) if self.recovered.journals.len() > 1 => self.has_wanted_state = true,
+                    Step::WantSnapshot(_) => return Err(Stuck::Behind),
                     _ => {}
                 }
             }
