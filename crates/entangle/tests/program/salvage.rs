@@ -36,6 +36,9 @@ async fn writes_that_only_one_member_has_are_admitted_listed_and_saved() {
     second.signal(rustix::process::Signal::CONT);
 
     let (escape, large) = ("../../escape\u{1b}[2J", (0..5_000_000_u32).map(|at| (at % 251) as u8).collect::<Vec<_>>());
+    // When the first member returns, the others may read its journal up to the first decision that contradicts theirs, and then
+    // recover that command. So it is not an object write.
+    first.client().create_bucket("maybe-recovered").await.unwrap();
     write_at(&place, &first, "twice", b"old").await;
     write_at(&place, &first, "twice", b"new").await;
     write_at(&place, &first, escape, b"inside").await;
