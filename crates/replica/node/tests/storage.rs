@@ -234,9 +234,11 @@ async fn a_range_moves_little_and_a_repeated_read_nothing() {
     let reader = group.node((2..=3).find(|node| chunks(&group, *node).is_empty()).unwrap());
     assert_eq!(range(reader, "photos", "large", 2_000_000..2_000_001).await.unwrap(), [large[2_000_000]]);
     assert_eq!(reader.health().counters.fetched_bytes, 64 << 10);
+    assert!(range(reader, "photos", "large", 1 << 20..3 << 20).await.unwrap() == large[1 << 20..]);
+    assert_eq!(reader.health().counters.fetched_bytes, (64 << 10) + (2 << 20));
     for _ in 0..3 {
         assert!(range(reader, "photos", "large", 0..3 << 20).await.unwrap() == large);
-        assert_eq!(reader.health().counters.fetches, 2);
+        assert_eq!(reader.health().counters.fetches, 3);
     }
     code_over_clouds(group.node(1), group.folder()).await;
     put(group.node(1), "photos", "coded", &large).await;

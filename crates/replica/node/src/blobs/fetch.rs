@@ -54,6 +54,11 @@ impl Whereabouts {
         Self { pieces: Mutex::new(pieces), shards: Mutex::default(), writer: None }
     }
 
+    /// Whether full copies on the members are expected, and neither shards nor pieces in vaults.
+    fn expects_copy(&self) -> bool {
+        self.shards.lock().is_empty() && self.pieces.lock().is_empty()
+    }
+
     pub(crate) fn with_writer(self, writer: Option<ReplicaId>) -> Self {
         Self { writer, ..self }
     }
@@ -119,7 +124,9 @@ impl Blobs {
             self.health.count(|counters| counters.cache_hits += 1);
             return Ok(bytes);
         }
-        let blocks = Some(whole_blocks(&wanted, len)).filter(|blocks| is_missing && blocks.len() <= len / 2);
+        // Most of a coded chunk is better read whole, from the nearest shards. A copy serves any range.
+        let range_len_max = if whereabouts.expects_copy() { len.saturating_sub(1) } else { len / 2 };
+        let blocks = Some(whole_blocks(&wanted, len)).filter(|blocks| is_missing && blocks.len() <= range_len_max);
         let fetched = self.fetch(chunk, blocks.clone(), whereabouts).await.map_err(|error| {
             self.health.suspect(chunk);
             self.health.count(|counters| counters.read_failures += 1);
@@ -142,7 +149,7 @@ impl Blobs {
     /// The local copy. Finding that there is none takes a response from every disk, so where shards or pieces are expected,
     /// those are read too if a disk is slow.
     async fn read_local(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, VaultError> {
-        let expects_copy = whereabouts.shards.lock().is_empty() && whereabouts.pieces.lock().is_empty();
+        let expects_copy = whereabouts.expects_copy();
         if expects_copy && !self.is_single_node() {
             return self.read_own_copy(chunk, whereabouts).await;
         }

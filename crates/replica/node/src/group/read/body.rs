@@ -36,7 +36,7 @@ const READ_AHEAD: usize = 2;
 /// A download from another region keeps as much in flight as a path with this rate holds: 1 Gbit/s.
 const PATH_BYTES_PER_MS: u128 = 125_000;
 /// The first chunk from another region comes in pieces that end this far from its start, so that the response can begin after
-/// one round trip. Each is at most half a chunk, because more is fetched as a whole one.
+/// one round trip.
 const FIRST_PIECE_ENDS: [usize; 3] = [64 << 10, 512 << 10, 2 << 20];
 /// A shorter rest is not worth a request of its own.
 const REST_LEN_MIN: usize = 192 << 10;
