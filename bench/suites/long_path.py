@@ -42,6 +42,8 @@ SHARE_MIN, SLOWDOWN_MAX = 0.75, 1.5
 # The clients together hold as many bytes as the path carries in this time. That is four round trips for each of the two links,
 # because members move transfers from a full link to an idle one.
 IN_FLIGHT_SECONDS, CLIENTS_MIN = 1.3, 12
+# The objects of the GETs are written with this much in flight. Behind a longer queue to `other`, `near` would send copies to `far`.
+PREPARATION_BYTES = 4 << 20
 WARM_UP_SECONDS, IDLE_SECONDS, SMALL_RATE = 3, 3, 20
 
 
@@ -93,7 +95,7 @@ def fill(system: Any, method: str, size: int, options: argparse.Namespace) -> ro
     warming, measured = objects_in(WARM_UP_SECONDS), objects_in(options.seconds)
     targets = [f"/{BUCKET}/{method}-{size}-{number}" for number in range(warming + measured)]
     if method == "GET":
-        transfer(system, NEAR, "PUT", targets, size, clients)
+        transfer(system, NEAR, "PUT", targets, size, max(1, PREPARATION_BYTES // size))
         os.sync()
     transfer(system, FAR, method, targets[:warming], size, clients)
 
