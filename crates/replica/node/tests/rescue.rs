@@ -199,7 +199,7 @@ async fn the_journals_of_two_epochs_are_executed_in_order() {
     for (round, member) in (0..).zip([1, 3, 2, 1, 3]) {
         put(group.node(member), "photos", "key", &bytes(round, 700)).await;
     }
-    // The directory is to look as after a crash just before the upgrade's checkpoint, which deletes the first journal.
+    // The directory is to look as after a crash around the upgrade's checkpoint, before the first journal is deleted.
     let (journal, kept) = (group.folder().join("3/journal"), group.folder().join("kept"));
     let segment = files(&journal).remove(0);
     fs::hard_link(&segment, &kept).unwrap();
@@ -209,8 +209,11 @@ async fn the_journals_of_two_epochs_are_executed_in_order() {
         group.stop_node(replica).await;
     }
     let wanted = of(&group, 3);
-    ["state", "ledger", "journal"].into_iter().for_each(|part| lose(&wanted.from, part));
+    lose(&wanted.from, "journal");
     fs::rename(kept, segment).unwrap();
+    assert!(rescue(&wanted, &mut |_| {}).unwrap().is_continuous, "after the checkpoint");
+    fs::remove_dir_all(&wanted.data).unwrap();
+    ["state", "ledger"].into_iter().for_each(|part| lose(&wanted.from, part));
     let over = wanted.from.join("epochs/over");
     if over.exists() {
         fs::remove_file(over).unwrap();

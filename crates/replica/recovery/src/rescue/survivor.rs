@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use ::bodies::keys::random;
 use catalog::query;
-use dace::{Membership, Reconfig, ReconfigError, StreamError, Vouch};
+use dace::{Membership, Phase, Reconfig, ReconfigError, StreamError, Vouch};
 use node::clock;
 use node::error::StartError;
 use node::replica::Step;
@@ -186,15 +186,24 @@ impl Survivor {
             consensus.handle_vouch(*member, &vouch);
         }
         self.recovered.replica.handle_start(clock::now())?;
-        for epoch in &epochs {
+        for epoch in &self.running_epochs() {
             self.stand_ins.enter(self.recovered.replica.consensus(), epoch)?;
         }
         self.stand_ins.beat(self.recovered.replica.consensus())?;
         self.drain()
     }
 
+    /// A crash can leave the journal of an epoch that is over. The core of such an epoch is never started.
+    fn running_epochs(&mut self) -> Vec<Membership> {
+        let consensus = &*self.recovered.replica.consensus();
+        let has_started =
+            |epoch: Epoch| consensus.core(epoch).is_some_and(|core| core.status().phase != Phase::Restoring);
+        consensus.epochs().filter(|membership| has_started(membership.epoch)).cloned().collect()
+    }
+
     /// The pending commands of the oldest epoch that has any.
     fn pending(&mut self, decisions: &Decisions, unknown: &Decisions) -> Vec<Pending> {
+        let running = self.running_epochs();
         let consensus = &*self.recovered.replica.consensus();
         let of_epoch = |epoch: Epoch| {
             let place = |(attached, id): (Timestamp, CommandId)| {
@@ -203,7 +212,7 @@ impl Survivor {
             };
             consensus.core(epoch).map(|core| core.undecided().map(place).collect::<Vec<_>>())
         };
-        let mut epochs = consensus.epochs().filter_map(|epoch| of_epoch(epoch.epoch));
+        let mut epochs = running.iter().filter_map(|epoch| of_epoch(epoch.epoch));
         epochs.find(|pending| !pending.is_empty()).unwrap_or_default()
     }
 
