@@ -94,7 +94,7 @@ class Machines(Cluster):
     def start(self, name: str, *flags: object) -> None:
         """Stands in for the systemd unit. Returns once the node listens or has exited."""
         secrets = self.path(name, "/etc/entangle/environment")
-        variables = dict(line.split("=", 1) for line in secrets.read_text().splitlines()) if secrets.exists() else {}
+        variables = dict(line.split("=", 1) for line in secrets.read_text().splitlines() if line) if secrets.exists() else {}
         command = serve_command(self.builds[name], self.path(name) / "data", "--config", self.path(name, "/etc/entangle/entangle.toml"), *flags)
         process = processes.spawn(self.directory / f"{name}.log", command, self.node_variables | variables)
         until(f"{name} listens", lambda: process.poll() is not None or is_listening(self.ports[name]))

@@ -21,6 +21,9 @@ HEALTHY = "Cluster healthy; can lose 1 member"
 
 
 def slow_disk(reader: Reader, machines: Machines) -> None:
+    keys = machines.path("node-2") / "data-keys"
+    mount(keys)
+    keys.chmod(0o700)
     machines.form()
     store_photos(machines)
     mount(Path("/mnt/fast"))
@@ -28,6 +31,7 @@ def slow_disk(reader: Reader, machines: Machines) -> None:
     reader.run("maintenance end", wait=True)
     reader.run("status --check", shows=HEALTHY, wait=True)
     assert Path("/mnt/fast/data").is_dir()
+    assert keys.stat().st_dev != Path("/mnt/fast").stat().st_dev, "the keys are on the data volume"
     machines.kill("node-1")
     check_photos(machines)
 
@@ -76,7 +80,10 @@ def lost_host(reader: Reader, machines: Machines) -> None:
     machines.destroy("node-2")
     reader.run("status", shows="node-2 is unreachable", wait=True)
     machines.prepare("node-2")
+    secrets = machines.path("node-2", "/etc/entangle/environment")
+    secrets.write_text("A_SECRET=kept")
     join(reader)
+    assert "A_SECRET=kept" in secrets.read_text().splitlines()
     reader.run("status --check", shows=HEALTHY, wait=True)
     reader.finish()
     machines.kill("node-1")
@@ -250,6 +257,8 @@ def lost_key_service(reader: Reader, machines: Machines) -> None:
     secret.unlink()
     reader.run("seal status", code=1, shows="blocked")
     reader.run("seal on", wait=True)
+    reader.run("maintenance begin", wait=True)
+    reader.run("maintenance end", wait=True)
     reader.run("status --check", shows=HEALTHY, wait=True)
     machines.kill("node-1")
     check_photos(machines)
