@@ -1,7 +1,8 @@
 //! Scheduled backups: a CronJob that runs `entangle backup` against the cluster's Service.
 
-use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::batch::v1::{CronJob, CronJobStatus};
 use k8s_openapi::api::core::v1::Affinity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
@@ -30,24 +31,37 @@ pub async fn apply(site: &Site<'_>) -> Result<(), Error> {
 }
 
 /// Whether the last finished backup succeeded, with a reason and a message. `None` before the first one has finished.
-pub async fn health(site: &Site<'_>) -> Result<Option<(bool, &'static str, String)>, Error> {
+pub async fn health(
+    site: &Site<'_>,
+    previous: Option<&Condition>,
+) -> Result<Option<(bool, &'static str, String)>, Error> {
     if site.cluster.spec.backup.is_none() {
         return Ok(None);
     }
     let Some(status) = site.namespace.get::<CronJob>(&name(site)).await?.and_then(|job| job.status) else {
         return Ok(None);
     };
+    Ok(verdict(status, previous, &site.cluster.name_any()))
+}
+
+fn verdict(status: CronJobStatus, previous: Option<&Condition>, cluster: &str) -> Option<(bool, &'static str, String)> {
     let is_running = status.active.is_some_and(|jobs| !jobs.is_empty());
-    Ok(match (status.last_schedule_time, status.last_successful_time) {
+    // A new Job overwrites the schedule time, which is the CronJob's only trace of a failure.
+    if let Some(failed) = previous.filter(|previous| is_running && previous.status == "False")
+        && status.last_successful_time.as_ref().is_none_or(|done| done.0 <= failed.last_transition_time.0)
+    {
+        return Some((false, "Failed", failed.message.clone()));
+    }
+    match (status.last_schedule_time, status.last_successful_time) {
         (scheduled, Some(done)) if is_running || scheduled.as_ref().is_none_or(|scheduled| scheduled.0 <= done.0) => {
             Some((true, "Completed", format!("The last backup was completed at {}", done.0)))
         }
         (Some(scheduled), _) if !is_running => {
-            let pods = pods::selector("backup", &site.cluster.name_any());
+            let pods = pods::selector("backup", cluster);
             Some((false, "Failed", format!("The backup of {} failed; run kubectl logs -l {pods}", scheduled.0)))
         }
         _ => None,
-    })
+    }
 }
 
 fn name(site: &Site<'_>) -> String {
@@ -105,4 +119,33 @@ fn cron_job(site: &Site<'_>, backup: &Backup, ca_secret: Option<&str>) -> Value 
         "metadata": metadata,
         "spec": { "schedule": backup.schedule, "timeZone": "Etc/UTC", "concurrencyPolicy": "Forbid", "jobTemplate": { "spec": job } },
     })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::from_value;
+
+    use super::*;
+
+    #[test]
+    fn a_failure_stands_until_a_later_backup_has_succeeded() {
+        let day = |day: u8| format!("2027-01-0{day}T03:00:00Z");
+        let failed = json!({
+            "type": "BackupSucceeded", "status": "False", "reason": "Failed", "message": "", "lastTransitionTime": day(2),
+        });
+        let failed: Condition = from_value(failed).unwrap();
+        for (previous, succeeded, expected) in [
+            (Some(&failed), Some(1), Some(false)),
+            (Some(&failed), None, Some(false)),
+            (Some(&failed), Some(3), Some(true)),
+            (None, Some(1), Some(true)),
+            (None, None, None),
+        ] {
+            let running =
+                json!({ "active": [{}], "lastScheduleTime": day(4), "lastSuccessfulTime": succeeded.map(day) });
+            let found = verdict(from_value(running).unwrap(), previous, "store");
+            assert_eq!(found.map(|(holds, ..)| holds), expected, "{succeeded:?}");
+        }
+    }
 }

@@ -19,6 +19,7 @@ use crate::kubernetes::{condition, secret_text};
 use crate::plan::{self, FLOOR, FULL_FLOOR, Step};
 use crate::pods;
 
+const BACKUP: &str = "BackupSucceeded";
 const SPREAD: &str = "SpreadAcrossNodes";
 const CERTIFICATE: &str = "CertificateCoversNames";
 
@@ -47,8 +48,9 @@ pub async fn update(site: &Site<'_>, found: &Observation, step: Step, status: &m
         }
         _ => ("ScalingLimited", false, "WithinLimits", String::new()),
     });
-    if let Some((is_healthy, reason, message)) = backup::health(site).await? {
-        verdicts.push(("BackupSucceeded", is_healthy, reason, message));
+    let previous = status.conditions.iter().find(|old| old.type_ == BACKUP);
+    if let Some((is_healthy, reason, message)) = backup::health(site, previous).await? {
+        verdicts.push((BACKUP, is_healthy, reason, message));
     }
     // A failure is returned only at the end, so that the other conditions are current.
     let mut outcome = Ok(());
