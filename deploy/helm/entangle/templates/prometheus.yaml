@@ -12,6 +12,8 @@ spec:
     - port: admin
       relabelings:
         - { sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance], targetLabel: pool }
+        # The alert rules need one job for all groups of a store, with `entangle` in its name. The default is each Service's name.
+        - { sourceLabels: [__meta_kubernetes_namespace], targetLabel: job, replacement: entangle-$1 }
 {{- end }}
 {{- if eq .Values.externalMetrics "prometheus-adapter" }}
 ---
