@@ -130,7 +130,7 @@ def interruptions(cluster):
     """Kills a node at each file of a rotation of the cluster's keys, and another during its join."""
     cluster.variables["SYSTEMD_CREDENTIAL_SECRET"] = str(cluster.directory / "credential.secret")
     seal(cluster, "seal", service="command", command=f"{SCRIPT},host")
-    for name in ("rotated.keys", "authority-previous.crt", "authority.key", "authority.crt", "mesh.crt"):
+    for name in ("rotated.keys", "authority-previous.crt", "authority.key", "authority.crt", "mesh-next.crt", "mesh.key", "mesh.crt"):
         # A directory in the place of the temporary file stops the rotation there.
         obstacle = cluster.directory / f"node-keys/{name}.partial"
         obstacle.mkdir()

@@ -234,7 +234,8 @@ pub(super) async fn run_rotate_cluster(
     let members: Vec<String> = rotation.members.iter().map(u32::to_string).collect();
     let mut report = format!(
         "Rotated the cluster key and the CA key at members {}.\nOlder node certificates, join and gateway tokens, and temporary credentials no \
-         longer work.\nBack up a keys directory again: new data cannot be read without its file rotated.keys.\n",
+         longer work.\nMembers keep their signing keys: if a member's keys directory has leaked, replace that member and rotate again.\n\
+         Back up a keys directory again: new data cannot be read without its file rotated.keys.\n",
         members.join(", ")
     );
     let mut exposed: Vec<String> = rotation.exposed_access_keys.iter().map(|id| escaped(id)).collect();

@@ -30,11 +30,16 @@ async fn the_keys_of_a_removed_node_admit_nobody_after_a_rotation() {
     assert_eq!(third.ended(), 0);
     let (older, removed) = (token_of(&place, "data"), token_of(&place, "third"));
 
+    let mesh_keys =
+        || ["data-keys", "second-keys"].map(|keys| std::fs::read(place.path(keys).join("mesh.key")).unwrap());
+    let old_mesh_keys = mesh_keys();
+
     let load = Load::begin(vec![first.client(), second.client_with(&place, "data-keys")]);
     let rotated = place.run(&["cluster", "rotate-keys", "--endpoint", second.endpoint(), "--keys", "data-keys"]);
     assert_eq!(rotated.code, 0, "{rotated:?}\n{}\n{}", first.log(), second.log());
     put_encrypted(&first.client(), "after", vec![2; 100]).await;
     assert!(load.end().await > 0);
+    assert!(mesh_keys().iter().all(|key| !old_mesh_keys.contains(key)));
 
     for (folder, token) in [("with-older", older), ("with-removed", removed)] {
         let ended = refused(&place, folder, &token);

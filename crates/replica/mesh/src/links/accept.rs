@@ -230,7 +230,9 @@ async fn meet(shared: &Arc<Shared>, connection: &quinn::Connection, address: Soc
         }
     }
     let keys = Session::new(peer, &terms, theirs);
-    let (state, queue) = LinkState::new(connection.clone(), member, (hello.link, version), keys, &shared.config);
+    let own_key = shared.credentials.identity().member().key;
+    let (state, queue) =
+        LinkState::new(connection.clone(), member, own_key, (hello.link, version), keys, &shared.config);
     let link = Link::new(state);
     let greeting = Greeting { instance: hello.instance, link: hello.link, ended: hello.ended };
     let before = shared.peers.greeted(&link, greeting).map_err(|no_link| match no_link {

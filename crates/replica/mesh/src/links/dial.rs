@@ -159,8 +159,9 @@ async fn open(shared: &Arc<Shared>, peer: ReplicaId, connection: quinn::Connecti
         return Err(ConnectError::Refused(refusal).into());
     }
     let keys = Session::new(peer, &terms, theirs);
+    let own_key = shared.credentials.identity().member().key;
     let (state, queue) =
-        LinkState::new(connection.clone(), member, (hello.link, welcome.version), keys, &shared.config);
+        LinkState::new(connection.clone(), member, own_key, (hello.link, welcome.version), keys, &shared.config);
     let link = Link::new(state);
     match shared.peers.greeting_accepted(&link, welcome.instance) {
         Ok(before) => {

@@ -211,12 +211,16 @@ impl Endpoint {
     pub fn rotate_authority(&self, folder: &Path, trust: Trust<'_>) -> Result<(), IdentityError> {
         let shared = self.shared();
         let _changing = shared.credentials.changing.lock();
-        let identity = identity::rotate(folder, trust, &shared.config.clock)?;
+        let mut identity = identity::rotate(folder, trust, &shared.config.clock)?;
         let authority = if trust.current.is_some() {
             Some(Arc::new(Authority::open(folder)?))
         } else {
             shared.credentials.authority()
         };
+        if let Some(authority) = authority.as_ref().filter(|_| trust.accepts_previous) {
+            let (before, now_s) = (shared.credentials.identity(), shared.config.clock.now_s());
+            identity = identity.dialling_groups_as(&before, |member| authority.renew(member, now_s))?;
+        }
         shared.replace_identity(identity, authority).map_err(|error| IdentityError::Unusable(error.to_string()))?;
         shared.credentials.trust_version.fetch_add(1, Ordering::SeqCst);
         Ok(())

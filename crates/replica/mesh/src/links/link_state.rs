@@ -17,7 +17,7 @@ use types::limits::{MESH_BRIEF_REQUESTS_MAX, MESH_JOURNAL_QUEUE_LEN_MAX, MESH_JO
 use super::clock::Clock;
 use super::config::Config;
 use super::connect::transport_of;
-use super::identity::Member;
+use super::identity::{Member, PublicKey};
 use super::keying::Session;
 use super::probe::Record;
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
@@ -92,6 +92,8 @@ pub(super) struct LinkState {
     pub(super) keys: Session,
     pub(super) record: Mutex<Record>,
     pub(super) certificate_expires_s: AtomicU64,
+    /// The key that this node has proved in the handshake. A link outlives the rotation that replaces the key.
+    pub(super) own_key: PublicKey,
     /// The last certificate that the peer has presented since the handshake.
     pub(super) newest_certificate: Mutex<Option<CertificateDer<'static>>>,
     /// The endpoint's trust version under which the peer was last checked.
@@ -113,6 +115,7 @@ impl LinkState {
     pub(super) fn new(
         connection: quinn::Connection,
         member: Member,
+        own_key: PublicKey,
         (id, version): (u64, u16),
         keys: Session,
         config: &Config,
@@ -136,6 +139,7 @@ impl LinkState {
             keys,
             record: Mutex::new(Record::new(config.probe_interval, config.idle_timeout, Duration::ZERO)),
             certificate_expires_s: AtomicU64::new(member.expires_s),
+            own_key,
             newest_certificate: Mutex::default(),
             trust_version: AtomicU64::new(0),
             down: CancellationToken::new(),

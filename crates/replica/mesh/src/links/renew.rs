@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use super::credentials::Credentials;
 use super::event::Event;
 use super::frame::Kind;
-use super::identity::{Identity, validity};
+use super::identity::{Identity, Member, validity};
 use super::link::Link;
 use super::link_state::{DownReason, LinkState};
 use super::refusal::{Refusal, RefusalKind, truncate_reason};
@@ -62,9 +62,8 @@ async fn renew(shared: &Arc<Shared>, own: &Identity) -> bool {
     match used {
         Ok(identity) => {
             tracing::info!(expires_s = identity.expires_s(), "this node's certificate was renewed");
-            let certificate = Bytes::copy_from_slice(&identity.chain()[0]);
             for link in shared.peers.links() {
-                link.inner.urgent.push(Kind::Certificate, None, certificate.clone());
+                show_certificate(&shared.credentials, &link.inner);
             }
             shared.emit(Event::Renewed { expires_s: identity.expires_s() }).await;
             true
@@ -120,10 +119,26 @@ pub(super) fn check_trust(credentials: &Credentials, inner: &LinkState) {
     let first = || transport::peer_certificate(&inner.connection().ok()?);
     let shown = inner.newest_certificate.lock().clone().or_else(first);
     if shown.is_some_and(|shown| super::identity::member_of_link(&own, &shown).is_ok()) {
-        inner.urgent.push(Kind::Certificate, None, Bytes::copy_from_slice(&own.chain()[0]));
+        show_certificate(credentials, inner);
     } else {
         let reason = "the peer's certificate is of a CA that was replaced".to_owned();
         inner.close(DownReason::Refused(Refusal::ours(RefusalKind::Certificate, reason)));
+    }
+}
+
+/// Sends the peer a current certificate for the key of the link's handshake; the peer accepts no other key. If a rotation has
+/// replaced that key, its certificate is made for this link alone, so that a copy of the key stays useless.
+fn show_certificate(credentials: &Credentials, inner: &LinkState) {
+    let own = credentials.identity();
+    let certificate = if inner.own_key == own.member().key {
+        own.chain().into_iter().next()
+    } else {
+        let member = Member { key: inner.own_key, ..own.member().clone() };
+        credentials.authority().and_then(|authority| authority.renew(&member, credentials.clock.now_s()).ok())
+    };
+    // Without one, the peer closes the link once it no longer accepts the last, and the nodes connect again.
+    if let Some(certificate) = certificate {
+        inner.urgent.push(Kind::Certificate, None, Bytes::copy_from_slice(&certificate));
     }
 }
 

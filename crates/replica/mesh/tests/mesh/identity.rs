@@ -5,11 +5,14 @@ use std::sync::{Arc, Mutex};
 
 use crate::support::{Cluster, DAY_S, Node, START_S, pair, within};
 use bytes::Bytes;
-use mesh::links::identity::{Authority, Grant, Identity, IdentityError, JoinError, Token, TokenError, join};
+use mesh::links::identity::{
+    Authority, Grant, Identity, IdentityError, JoinError, Token, TokenError, Trust, join, rotate,
+};
 use mesh::links::{Admitted, Config, DownReason, Event, Porter, RefusalKind};
 use sha2::{Digest as _, Sha256};
 use testkit::wait::until;
 use types::{ClusterId, ReplicaId};
+use zeroize::Zeroizing;
 
 /// A node that keeps the authority, and a token that names it.
 fn keeper(cluster: &Cluster) -> (Node, Token) {
@@ -294,6 +297,73 @@ async fn certificates_renew_themselves_over_the_link_that_is_there() {
     let kept = Identity::open(keys.path()).unwrap();
     assert!(kept.expires_s() >= renewed_s);
     assert_eq!((kept.replica(), kept.name()), (ReplicaId(2), "node-2"));
+}
+
+#[tokio::test]
+async fn a_link_outlives_the_rotations_that_replace_its_keys() {
+    let cluster = Cluster::new(1);
+    let keys = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [mut one, mut two] = [1, 2].map(|replica| {
+        let mut identity = cluster.identity(replica);
+        identity.save(keys[replica as usize - 1].path()).unwrap();
+        Node::bind(cluster.config(), identity)
+    });
+    two.expect(&[1]);
+    one.dial(&[(2, two.address())]);
+    let links = [one.up(2).await, two.up(1).await];
+    let are_certified_at = async |day: u64| {
+        let expires_s = START_S + (day + 90) * DAY_S;
+        until(async || links.iter().all(|link| link.observation().certificate_expires_s == expires_s)).await;
+    };
+    let seeds = [1, 2].map(|byte| Zeroizing::new([byte; 32]));
+    for (day, current, next) in [(1, None, &seeds[0]), (2, Some(&seeds[0]), &seeds[1])] {
+        let old_key = std::fs::read(keys[0].path().join("mesh.key")).unwrap();
+        let apply = |trust: Trust<'_>| {
+            for (node, keys) in [&one, &two].into_iter().zip(&keys) {
+                node.endpoint.rotate_authority(keys.path(), trust).unwrap();
+            }
+        };
+        apply(Trust { current, next: Some(next), accepts_previous: false });
+        cluster.hands.forward(DAY_S);
+        apply(Trust { current: Some(next), next: None, accepts_previous: true });
+        are_certified_at(day).await;
+        apply(Trust { current: Some(next), next: None, accepts_previous: false });
+
+        let copy = tempfile::tempdir().unwrap();
+        for name in ["mesh.key", "mesh.crt"] {
+            std::fs::copy(keys[0].path().join(name), copy.path().join(name)).unwrap();
+        }
+        Identity::open(copy.path()).unwrap();
+        std::fs::write(copy.path().join("mesh.key"), old_key).unwrap();
+        assert!(Identity::open(copy.path()).unwrap_err().to_string().contains("does not belong to the key"));
+    }
+    cluster.hands.forward(61 * DAY_S);
+    are_certified_at(63).await;
+    links[1].send_urgent(Bytes::from_static(b"still here")).unwrap();
+    assert_eq!(one.urgent().await, "still here");
+}
+
+#[test]
+fn a_rotation_that_stops_at_any_file_leaves_an_identity_and_is_completed() {
+    let (cluster, seed) = (Cluster::new(1), Zeroizing::new([1; 32]));
+    let (trust, clock) = (Trust { current: Some(&seed), next: None, accepts_previous: true }, cluster.hands.clock());
+    for name in ["authority-previous.crt", "mesh-next.crt", "mesh.key", "mesh.crt", "authority.key", "authority.crt"] {
+        let folder = tempfile::tempdir().unwrap();
+        let keys = folder.path();
+        cluster.identity(1).save(keys).unwrap();
+        let key = || std::fs::read(keys.join("mesh.key")).unwrap();
+        let (old_key, obstacle) = (key(), keys.join(format!("{name}.partial")));
+        std::fs::create_dir(&obstacle).unwrap();
+        assert!(rotate(keys, trust, &clock).is_err(), "{name}");
+        Identity::open(keys).unwrap();
+
+        std::fs::remove_dir(&obstacle).unwrap();
+        rotate(keys, trust, &clock).unwrap();
+        let new_key = key();
+        assert!(new_key != old_key && !keys.join("mesh-next.crt").exists(), "{name}");
+        rotate(keys, trust, &clock).unwrap();
+        assert_eq!(key(), new_key, "{name}");
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Access keys and the cluster's keys.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
@@ -11,7 +11,7 @@ use super::operate::{conclude, insist, operate};
 use crate::product::deployment::cli::texts;
 use crate::product::deployment::s3::get;
 use crate::product::model::access::GRANTS;
-use crate::product::model::verdict::Verdict;
+use crate::product::model::verdict::{Check, Verdict};
 use crate::product::plan::Step;
 use crate::product::run::Run;
 
@@ -50,7 +50,12 @@ pub(super) fn revoke(run: &mut Run, step: &Step) -> Result<()> {
 pub(super) fn rotate(run: &mut Run, step: &Step) -> Result<()> {
     // A rotation ends the gateway's token.
     let (had_gateway, member) = (run.live.gateway.take().is_some(), run.live.any_member());
+    let paths = run.live.members.iter().map(|member| member.node.keys().join("mesh.key"));
+    let mut kept: Vec<_> = paths.filter_map(|path| Some((fs::read(&path).ok()?, path))).collect();
     insist(run, step, member, "cluster rotate-keys", |_, ran| Ok(ran.is_ok()))?;
+    kept.retain(|(before, path)| fs::read(path).is_ok_and(|now| now == *before));
+    let kept: Vec<_> = kept.into_iter().map(|(_, path)| path).collect();
+    run.note("", Check::Access.that(kept.is_empty(), "a rotation keeps a mesh key", kept));
     if had_gateway { run.live.start_gateway() } else { Ok(()) }
 }
 

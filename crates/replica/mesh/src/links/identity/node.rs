@@ -17,6 +17,8 @@ const KEY_FILE: &str = "mesh.key";
 const KEY_HEADER: &str = "entangle-mesh-key-v1";
 /// File of the node's certificate, with its authority's behind it.
 const CERTIFICATE_FILE: &str = "mesh.crt";
+/// The certificate of a new key, from before that key is written until [`CERTIFICATE_FILE`] has it too.
+const NEXT_CERTIFICATE_FILE: &str = "mesh-next.crt";
 
 /// A node's key and certificate, and the certificate of its cluster's authority. Clones share nothing that changes.
 #[derive(Debug, Clone)]
@@ -26,6 +28,8 @@ pub struct Identity {
     authority: CertificateDer<'static>,
     /// A second CA whose certificates are accepted, during a rotation.
     other_authority: Option<CertificateDer<'static>>,
+    /// During a rotation, the replaced key with a certificate of the new CA. It is never stored.
+    replaced: Option<(Arc<Key>, CertificateDer<'static>)>,
     member: Member,
     folder: Option<PathBuf>,
 }
@@ -41,7 +45,15 @@ impl Identity {
         if member.key != key.public() {
             return Err(IdentityError::Unusable("the certificate does not belong to the key".to_owned()));
         }
-        Ok(Self { key: Arc::new(key), certificate, authority, other_authority: None, member, folder: None })
+        Ok(Self {
+            key: Arc::new(key),
+            certificate,
+            authority,
+            other_authority: None,
+            replaced: None,
+            member,
+            folder: None,
+        })
     }
 
     /// Reads the identity of a folder. An expired one opens too: it is the peers that refuse it.
@@ -49,13 +61,16 @@ impl Identity {
     /// # Errors
     /// When there is none, it does not fit together, or others may read the key.
     pub fn open(folder: &Path) -> Result<Self, IdentityError> {
-        let (key_path, certificate_path) = (folder.join(KEY_FILE), folder.join(CERTIFICATE_FILE));
+        let key_path = folder.join(KEY_FILE);
         let missing = |path: &Path| files::wrong(path, "is missing: this node has not joined a cluster");
         let seed = files::read_key(&key_path, KEY_HEADER)?.ok_or_else(|| missing(&key_path))?;
-        let [certificate, authority] =
-            files::read_pem::<2>(&certificate_path)?.ok_or_else(|| missing(&certificate_path))?;
-        let mut identity = Self::new(Key::from_seed(seed), certificate, authority)
-            .map_err(|error| files::wrong(&certificate_path, format!("cannot be used: {error}")))?;
+        let with_certificate = |name: &str| {
+            let path = folder.join(name);
+            let [certificate, authority] = files::read_pem::<2>(&path)?.ok_or_else(|| missing(&path))?;
+            Self::new(Key::from_seed(seed.clone()), certificate, authority)
+                .map_err(|error| files::wrong(&path, format!("cannot be used: {error}")))
+        };
+        let mut identity = with_certificate(NEXT_CERTIFICATE_FILE).or_else(|_| with_certificate(CERTIFICATE_FILE))?;
         identity.folder = Some(folder.to_owned());
         Ok(identity)
     }
@@ -73,13 +88,31 @@ impl Identity {
             Some(_) => {}
             None => files::write_key(&key_path, KEY_HEADER, self.key.seed())?,
         }
-        self.write_certificate(folder)?;
+        self.write_certificate(&folder.join(CERTIFICATE_FILE))?;
         self.folder = Some(folder.to_owned());
         Ok(())
     }
 
-    fn write_certificate(&self, folder: &Path) -> Result<(), IdentityError> {
-        files::write(&folder.join(CERTIFICATE_FILE), &files::pem(&[&self.certificate, &self.authority]))
+    /// Replaces the identity of a directory. After a crash, [`Identity::open`] returns either the old identity or this one.
+    /// [`Identity::finish_replacement`] must follow.
+    pub(super) fn begin_replacement(self, folder: &Path) -> Result<Self, IdentityError> {
+        self.write_certificate(&folder.join(NEXT_CERTIFICATE_FILE))?;
+        files::write_key(&folder.join(KEY_FILE), KEY_HEADER, self.key.seed())?;
+        Ok(Self { folder: Some(folder.to_owned()), ..self })
+    }
+
+    /// Moves the certificate of the directory's identity to its usual file, if a replacement has begun.
+    pub(super) fn finish_replacement(&self, folder: &Path) -> Result<(), IdentityError> {
+        let next = folder.join(NEXT_CERTIFICATE_FILE);
+        if next.exists() {
+            self.write_certificate(&folder.join(CERTIFICATE_FILE))?;
+            std::fs::remove_file(&next).map_err(|source| files::io(&next, source))?;
+        }
+        Ok(())
+    }
+
+    fn write_certificate(&self, path: &Path) -> Result<(), IdentityError> {
+        files::write(path, &files::pem(&[&self.certificate, &self.authority]))
     }
 
     /// The same identity with a renewed certificate, written down where it was saved.
@@ -90,16 +123,33 @@ impl Identity {
         if !same {
             return Err(IdentityError::Unusable("the renewed certificate belongs to another node".to_owned()));
         }
-        let renewed = Self { certificate, member, ..self.clone() };
-        if let Some(folder) = &renewed.folder {
-            renewed.write_certificate(folder)?;
+        let renewed = Self { certificate, member, replaced: None, ..self.clone() };
+        // A rotation that has failed halfway may have replaced the key already, which would then lose its certificate.
+        let has_other_key = |folder: &Path| matches!(files::read_key(&folder.join(KEY_FILE), KEY_HEADER), Ok(Some(seed)) if *seed != *self.key.seed());
+        if let Some(folder) = renewed.folder.as_deref().filter(|folder| !has_other_key(folder)) {
+            renewed.write_certificate(&folder.join(CERTIFICATE_FILE))?;
         }
         Ok(renewed)
     }
 
-    /// The same key under another CA. It needs [`Identity::renewed`] with a certificate of that CA.
-    pub(super) fn under(self, authority: CertificateDer<'static>) -> Self {
-        Self { authority, ..self }
+    /// The same identity, which still dials other groups with the key that `before` has used for that. A group keeps a
+    /// connection of the old CA, with its requests in flight, only if the same key reconnects under the new CA.
+    pub(in crate::links) fn dialling_groups_as(
+        self,
+        before: &Self,
+        certify: impl FnOnce(&Member) -> Result<CertificateDer<'static>, IdentityError>,
+    ) -> Result<Self, IdentityError> {
+        let key = before.replaced.as_ref().map_or(&before.key, |(key, _)| key).clone();
+        let certificate = certify(&Member { key: key.public(), ..self.member.clone() })?;
+        Ok(Self { replaced: Some((key, certificate)), ..self })
+    }
+
+    /// The certificate chain and the key with which other groups are dialled.
+    pub(super) fn for_other_groups(&self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+        match &self.replaced {
+            Some((key, certificate)) => (vec![certificate.clone(), self.authority.clone()], key.to_pkcs8()),
+            None => (self.chain(), self.key()),
+        }
     }
 
     /// The same identity, which accepts the certificates of a second CA or of none.

@@ -1,4 +1,4 @@
-//! Replaces the CA of a keys directory. Every node has the new CA key, so each issues its own new certificate.
+//! Replaces the CA and the mesh key of a keys directory. Every node has the new CA key, so each issues its own new certificate.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -34,9 +34,12 @@ pub fn rotate(folder: &Path, trust: Trust<'_>, clock: &Clock) -> Result<Identity
         if certificate::key_of(identity.authority()) != Some(key.public()) {
             files::write(&previous, &files::pem(&[identity.authority()]))?;
             let root = certificate::sign_authority(&key, identity.cluster(), now_s)?;
-            let own = Authority::new(identity.cluster(), key, root.clone()).renew(identity.member(), now_s)?;
-            identity = identity.under(root).renewed(own)?;
+            let authority = Authority::new(identity.cluster(), key, root);
+            // Certificates are public, so a new one for the old key would also admit whoever has a copy of that key.
+            let own = authority.issue_identity(identity.replica(), identity.name(), clock)?;
+            identity = own.begin_replacement(folder)?;
         }
+        identity.finish_replacement(folder)?;
         if !Authority::open(folder).is_ok_and(|stored| stored.seed() == *seed) {
             Authority::adopt(folder, seed, &identity)?;
         }

@@ -93,7 +93,7 @@ pub(in crate::links) fn group_client(
     clock: &Clock,
 ) -> Result<(QuicClientConfig, String), TlsError> {
     let verifier = Arc::new(MemberVerifier::new(identity, clock, false)?);
-    let config = client_with(verifier, (identity.chain(), identity.key()), GROUP_PROTOCOL)?;
+    let config = client_with(verifier, identity.for_other_groups(), GROUP_PROTOCOL)?;
     Ok((config, names::group_name(identity.cluster(), group)))
 }
 
