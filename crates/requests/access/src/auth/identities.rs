@@ -223,7 +223,7 @@ impl Identities {
     }
 
     /// The lifetime of the caller's key, if the key itself signed the request.
-    pub(crate) fn own_lifetime(&self, caller: &Caller) -> S3Result<Option<Lifetime>> {
+    pub fn own_lifetime(&self, caller: &Caller) -> S3Result<Option<Lifetime>> {
         Ok(self.valid_rows(caller)?.key.filter(|_| caller.session().is_none()).map(|key| key.lifetime))
     }
 

@@ -68,8 +68,8 @@ pub(crate) struct SourceKey {
 }
 
 /// Tells apart the periods in which a key of one name and secret was usable. A session belongs to one of them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Lifetime {
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lifetime {
     pub(crate) created: OrderKey,
     last_disabled: Option<OrderKey>,
 }

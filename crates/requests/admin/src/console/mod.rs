@@ -237,7 +237,8 @@ impl Console {
     ) -> S3Result<Response<Body>> {
         let mut description = self.describe(caller, person.as_ref())?;
         let name = person.as_ref().map(|person| person.name.clone());
-        let (id, token) = self.sessions.lock().open(caller.name(), login, person, Instant::now())?;
+        let lifetime = self.s3.identities.own_lifetime(caller)?;
+        let (id, token) = self.sessions.lock().open(caller.name(), login, lifetime, person, Instant::now())?;
         tracing::info!(source = %source(head), principal = caller.name(), person = name, "signed in to the console");
         description["csrf_token"] = token.into();
         with_cookie(json_response(&description), &guard::cookie(head, Some(&id)))
@@ -269,10 +270,16 @@ impl Console {
         found.map(|(id, session)| (id, session.login.clone())).ok_or_else(signed_out)
     }
 
-    /// Checks the credentials anew, so that a session ends when its key is removed, expires or gets a new secret.
+    /// Checks the credentials anew, so that a session ends when its key expires or gets a new secret. It also ends when the key is
+    /// disabled or removed, even if the same secret works again before the session's next request.
     async fn signed_in(&self, head: &Parts, proof: Proof<'_>) -> S3Result<SignedIn> {
         let (id, login) = self.session(head, proof)?;
-        self.s3.authenticator.verify_login(&login).await.map_err(|error| {
+        let lifetime = self.sessions.lock().get(id, Instant::now()).ok_or_else(signed_out)?.lifetime;
+        let verified = self.s3.authenticator.verify_login(&login).await.and_then(|signed_in| {
+            let is_same_period = self.s3.identities.own_lifetime(&signed_in.caller)? == lifetime;
+            if is_same_period { Ok(signed_in) } else { Err(signed_out()) }
+        });
+        verified.map_err(|error| {
             if is_server_error(&error) {
                 return error;
             }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
-use access::auth::Login;
+use access::auth::{Lifetime, Login};
 use access::sts::Person;
 use aws_lc_rs::digest;
 use s3s::{S3Result, s3_error};
@@ -12,6 +12,8 @@ use crate::limits::{CONSOLE_SESSION_LIFETIME, CONSOLE_SESSIONS_MAX};
 
 pub(super) struct Session {
     pub(super) login: Login,
+    /// That of the access key at the sign-in. Temporary credentials have none, because their token records it.
+    pub(super) lifetime: Option<Lifetime>,
     /// Who signed in through the identity provider. `login` then belongs to one of the person's roles.
     pub(super) person: Option<Person>,
     /// The CSRF token.
@@ -30,6 +32,7 @@ impl Sessions {
         &mut self,
         principal: &str,
         login: Login,
+        lifetime: Option<Lifetime>,
         person: Option<Person>,
         now: Instant,
     ) -> S3Result<(String, String)> {
@@ -40,7 +43,7 @@ impl Sessions {
         let (id, token) = (random()?, random()?);
         self.0.insert(
             hash(&id),
-            Session { login, person, token: token.clone(), principal: principal.to_owned(), opened: now },
+            Session { login, lifetime, person, token: token.clone(), principal: principal.to_owned(), opened: now },
         );
         Ok((id, token))
     }
@@ -92,7 +95,7 @@ mod tests {
         let login: Login = serde_json::from_str(r#"{"access_key":"a","secret_key":"b"}"#).unwrap();
         let (mut sessions, start) = (Sessions::default(), Instant::now());
         let mut open =
-            |name, ms| sessions.open(name, login.clone(), None, start + Duration::from_millis(ms)).unwrap().0;
+            |name, ms| sessions.open(name, login.clone(), None, None, start + Duration::from_millis(ms)).unwrap().0;
         let (quiet, first) = (open("quiet", 0), open("busy", 1));
         (0..CONSOLE_SESSIONS_MAX).for_each(|_| drop(open("busy", 2)));
         assert_eq!(sessions.0.len(), CONSOLE_SESSIONS_MAX);

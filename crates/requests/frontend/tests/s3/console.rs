@@ -98,6 +98,24 @@ async fn a_session_has_exactly_the_rights_of_its_key_while_the_key_lasts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_does_not_return_with_its_key() {
+    let (server, admin) = Server::with_bucket().await;
+    let key = add_key(&admin, "app", allow("write:s3://bkt")).await;
+    let browser = Browser::new(&server).sign_in(key.credentials()).await;
+    for disabled in [true, false] {
+        native(&admin, "PUT", "keys/app", &json!({ "disabled": disabled })).send().await.expect_status(200);
+    }
+    browser.send("PUT", "/api?/bkt/k", "x").await.expect_code(401, "SignedOut");
+
+    let browser = Browser::new(&server).sign_in(key.credentials()).await;
+    browser.send("PUT", "/api?/bkt/k", "x").await.expect_status(200);
+    native(&admin, "DELETE", "keys/app", &Value::Null).send().await.expect_status(204);
+    add_key(&admin, "app", allow("write:s3://bkt")).await;
+    browser.send("PUT", "/api?/bkt/k", "x").await.expect_code(401, "SignedOut");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_a_disk_reaches_the_node_of_the_console() {
     let (server, _admin) = Server::with_bucket().await;
     let browser = Browser::new(&server).sign_in(ADMIN).await;
