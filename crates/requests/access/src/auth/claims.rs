@@ -51,9 +51,9 @@ impl Claims {
     /// If a claim holds an address that the provider has not verified, the name of the flag that says so. Providers can repeat the
     /// address in other claims, such as `preferred_username`. Only `sub` is the provider's own choice.
     pub(crate) fn unverified_by(&self, name: &str) -> Option<String> {
-        let text = |claim: &str| self.get(claim).and_then(Value::as_str);
         let repeats = |address: &str| {
-            name != "sub" && text(name).zip(text(address)).is_some_and(|(own, other)| own.eq_ignore_ascii_case(other))
+            name != "sub"
+                && self.values(address).any(|other| self.values(name).any(|own| own.eq_ignore_ascii_case(&other)))
         };
         // Some providers send the flag as text.
         let is_true = |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
@@ -89,6 +89,11 @@ impl Claims {
             _ => None,
         })
     }
+}
+
+/// Whether a role accepts more tokens by naming this claim: those of another client, or those with an unverified address.
+pub(super) fn widens_trust(name: &str) -> bool {
+    CLIENT_CLAIMS.contains(&name) || name.strip_suffix("_verified").is_some_and(|name| ADDRESS_CLAIMS.contains(&name))
 }
 
 /// A provider's texts for a message: bounded, and without control characters.

@@ -3,7 +3,7 @@
 use types::identity::WebIdentity;
 use types::limits::TEXT_LEN_MAX;
 
-use super::claims::{Claims, quoted};
+use super::claims::{Claims, quoted, widens_trust};
 use super::session::{Session, provider_fingerprint};
 use crate::pattern::Pattern;
 
@@ -79,6 +79,10 @@ impl Trust {
         }
         if self.claims.is_empty() {
             return matches_any(&self.subjects, &session.subject);
+        }
+        // The token may have passed the checks of `admit` only because the role named such a claim.
+        if session.claims.iter().flatten().any(|(name, _)| widens_trust(name) && !self.names(name)) {
+            return false;
         }
         self.claims.iter().all(|(required, patterns)| {
             session.claims.iter().flatten().any(|(name, value)| name == required && matches_any(patterns, value))

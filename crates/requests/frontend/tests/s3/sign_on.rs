@@ -120,6 +120,8 @@ async fn an_address_stays_unverified_in_another_claim_or_document() {
     let (server, issuer) = start().await;
     let (admin, browser) = (server.client(), Browser::new(&server));
     let named = |name: &str, is_verified: bool| json!({ "token": { "upn": name, "email_verified": is_verified } });
+    let listed =
+        |is_verified: bool| json!({ "token": { "emails": ["Ada@example.org"], "email_verified": is_verified } });
     let phone = |is_verified: bool| {
         let userinfo = json!({ "phone_number": "+1", "phone_number_verified": is_verified });
         json!({ "token": { "phone_number_verified": true }, "userinfo": userinfo })
@@ -129,6 +131,8 @@ async fn an_address_stays_unverified_in_another_claim_or_document() {
         (json!({ "upn": ["*"] }), named("ada@example.org", true), 200),
         (json!({ "upn": ["*"] }), named("ada", false), 200),
         (json!({ "upn": ["*"], "email_verified": ["*"] }), named("ada@example.org", false), 200),
+        (json!({ "emails": ["*"] }), listed(false), 403),
+        (json!({ "emails": ["*"] }), listed(true), 200),
         (json!({ "phone_number": ["+1"] }), phone(false), 403),
         (json!({ "phone_number": ["+1"] }), phone(true), 200),
     ] {

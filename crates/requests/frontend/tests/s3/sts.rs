@@ -122,6 +122,17 @@ async fn a_role_can_trust_claims_and_its_sessions_follow_that_trust() {
         job.put("/bkt/k").send().await.expect_status(status);
     }
 
+    for (widening, value) in [("azp", json!("another-application")), ("email_verified", json!(false))] {
+        let (narrow, mut sent) = (json!({ "email": ["*"] }), json!({ "email": "ada@example.org" }));
+        let mut wide = narrow.clone();
+        (wide[widening], sent[widening]) = (json!(["*"]), value);
+        put_role(&admin, "wide", role_of_claims(&issuer, "write:s3://bkt", &wide)).await;
+        let job = session(&admin, exchange(&admin, "wide", &token(sent)).await);
+        job.put("/bkt/k").send().await.expect_status(200);
+        put_role(&admin, "wide", role_of_claims(&issuer, "write:s3://bkt", &narrow)).await;
+        job.put("/bkt/k").send().await.expect_error(400, "InvalidToken");
+    }
+
     // A client that does not know claims must not open the role by writing it back without them.
     let shown = parse(&native(&admin, "GET", "roles/ci", &Value::Null).send().await)["web_identity"].take();
     assert_eq!((&shown["claims"]["team"], &shown["subjects"]), (&json!(["*"]), &json!([])));
