@@ -203,12 +203,15 @@ async fn a_body_that_is_named_goes_however_young_it_is() {
 }
 
 #[tokio::test]
-async fn a_vault_whose_disk_goes_away_takes_no_chunk() {
+async fn a_vault_whose_disk_goes_away_takes_no_chunk_and_does_not_pass_for_empty() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("vault");
     let vault = Vault::local(&path).unwrap().with_reserve(0);
     std::fs::rename(&path, folder.path().join("disk")).and_then(|()| std::fs::create_dir(&path)).unwrap();
     let put = vault.put_chunk(PlacementId([1; 16]), Timestamp(1), 0, vec![1].into()).await;
     assert!(put.unwrap_err().to_string().contains("mounted"));
+    assert!(vault.list_prefix(1).await.unwrap_err().to_string().contains("mounted"));
+    assert!(vault.remove(Vec::new()).await.is_err() && vault.check_in_service().await.is_err());
+    assert!(vault.remove_bodies(&[PlacementId([1; 16])].into()).await.is_err());
     assert_eq!(std::fs::read_dir(&path).unwrap().count(), 0);
 }

@@ -216,7 +216,10 @@ impl Moved {
 }
 
 /// The first of these volumes that has a good copy. `None` if the file has been removed from all of them.
-async fn first_good(name: Name, volumes: &[Arc<Volume>]) -> Result<Option<(Arc<Volume>, Bytes)>, VaultError> {
+pub(super) async fn first_good(
+    name: Name,
+    volumes: &[Arc<Volume>],
+) -> Result<Option<(Arc<Volume>, Bytes)>, VaultError> {
     let mut failure = None;
     for volume in volumes {
         match volume.read(name, ReadOptions::default()).await {

@@ -1,8 +1,11 @@
 //! Two copies of a chunk on different disks, which a single node stores while too few of its disks work for an erasure code.
 
 use bytes::Bytes;
+use futures::future::join_all;
 use types::limits::CHUNK_LEN;
 
+use super::directory::ReadOptions;
+use super::moves::first_good;
 use super::name::Name;
 use super::{ChunkName, Vault, VaultError, write};
 
@@ -18,6 +21,42 @@ impl Vault {
         // Otherwise each refused write would leave one copy behind, and retries would fill the last disk.
         self.check_pair()?;
         write::copies(&self.volumes, Name::Chunk(name), bytes, (Vec::new(), PAIR), self.reserve_len).await.map(drop)
+    }
+
+    /// Reads every copy of a chunk that several disks hold, and writes a good copy over each bad one. Returns a result for each
+    /// bad copy, and none if no copy is good. Other reads stop at the first good copy.
+    pub async fn repair_pair(&self, name: ChunkName) -> Vec<Result<(), VaultError>> {
+        let (name, disks) = (Name::Chunk(name), self.volumes.writable());
+        if disks.len() < PAIR {
+            return Vec::new();
+        }
+        let lookups: Vec<_> = disks.iter().map(|disk| disk.holds(vec![name])).collect();
+        let mut holders = Vec::new();
+        for (disk, held) in disks.iter().zip(join_all(lookups).await) {
+            holders.extend(held.is_ok_and(|names| !names.is_empty()).then(|| disk.clone()));
+        }
+        if holders.len() < PAIR {
+            return Vec::new();
+        }
+        let mut bad = Vec::new();
+        for disk in &holders {
+            if let Err(VaultError::Damaged(_) | VaultError::Io { .. }) = disk.read(name, ReadOptions::default()).await {
+                bad.push(disk.clone());
+            }
+        }
+        if bad.is_empty() {
+            return Vec::new();
+        }
+        // The good copy is read again under the lock, so that the write cannot bring back a removed chunk.
+        let _moving = self.volumes.moving.write().await;
+        holders.retain(|disk| !write::contains(&bad, disk));
+        let Ok(Some((_, bytes))) = first_good(name, &holders).await else { return Vec::new() };
+        let mut results = Vec::new();
+        for disk in bad {
+            let key = self.volumes.tag_key.get().cloned();
+            results.push(disk.write(name, bytes.clone().into(), self.reserve_len, key).await);
+        }
+        results
     }
 
     /// Disks that take writes and are not full. Without disks, the data directory counts as one.

@@ -49,6 +49,17 @@ impl DataShard {
 }
 
 impl Vault {
+    /// Fails unless every volume is mounted and in service. Only then is a file gone that a read did not find.
+    pub async fn check_in_service(&self) -> Result<(), VaultError> {
+        if let Some(outage) = self.volumes.outage() {
+            return Err(VaultError::Offline(outage));
+        }
+        for volume in self.volumes.all() {
+            volume.check_mounted().await?;
+        }
+        Ok(())
+    }
+
     /// A data shard of `chunk` with `len` bytes, on a node that holds the whole stripe.
     pub async fn get_data_shard(&self, name: PieceName, chunk: Chunk, len: usize) -> Result<DataShard, VaultError> {
         let options = ReadOptions {
@@ -106,7 +117,7 @@ async fn search(volumes: &Volumes, name: Name, options: &ReadOptions) -> Result<
         (!is_absent).then_some(volume)
     };
     let mut holders = readable.map(holder).collect::<FuturesUnordered<_>>().filter_map(std::future::ready);
-    let mut damage = None;
+    let mut damage = None::<VaultError>;
     while let Some(volume) = next {
         let read = volume.read(name, options.clone()).await;
         match read {
@@ -116,7 +127,8 @@ async fn search(volumes: &Volumes, name: Name, options: &ReadOptions) -> Result<
             Err(VaultError::Io { .. }) if !volume.is_healthy() => {}
             Err(error) => {
                 volumes.note_damaged(name, &volume);
-                damage = Some(error);
+                // A copy that cannot be read may be intact, so the file is not known to be damaged.
+                damage = damage.filter(|earlier| matches!(earlier, VaultError::Io { .. })).or(Some(error));
             }
         }
         next = holders.next().await;

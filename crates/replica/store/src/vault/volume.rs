@@ -160,7 +160,7 @@ impl Volume {
         let listed = self.run(Kind::Bulk, move |folder, disk, call| {
             let listed = directory::list(folder, prefix, disk.is_some_and(|disk| disk.is_served), call);
             // An empty mount point must not pass for an empty disk.
-            disk.map_or(Ok(()), Disk::check_mounted).and(listed)
+            check_mounted(folder, disk).and(listed)
         });
         let listed = listed.await;
         match (&self.disk, &listed) {
@@ -175,14 +175,15 @@ impl Volume {
 
     pub(super) async fn remove(&self, names: Arc<[Name]>) -> Result<(), VaultError> {
         let removed = self.change(Kind::Bulk, move |folder, disk, call| {
-            disk.map_or(Ok(()), Disk::check_mounted)?;
+            check_mounted(folder, disk)?;
             for name in names.iter() {
                 call.progress();
                 if let Some((len, disk)) = directory::remove(folder, *name)?.zip(disk) {
                     disk.usage.lock().removed(name.prefix(), len);
                 }
             }
-            Ok(())
+            // The files are also missing from a mount point whose disk has gone since the first check.
+            check_mounted(folder, disk)
         });
         let removed = removed.await;
         if let (Some(disk), Err(error @ VaultError::Io { .. })) = (&self.disk, &removed) {

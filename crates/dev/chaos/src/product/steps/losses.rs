@@ -21,6 +21,8 @@ use crate::product::run::Run;
 
 /// Writes after a damaged journal record, so that the record is not taken for a torn end.
 const LATER_WRITES: usize = 8;
+/// The exit code of a scrub that has found data without a good copy.
+const EXIT_LOST: i32 = 3;
 
 /// What a group holds that no backup has.
 pub(super) struct Exposed {
@@ -37,6 +39,7 @@ pub(super) struct Exposed {
 pub(super) fn lose_bodies(run: &mut Run, step: &Step) -> Result<()> {
     let (member, group) = run.member(step);
     let exposed = Exposed::prepare(run, step, &group)?;
+    scrub_unmounted(run, member)?;
     // The restart empties the caches, and no repair runs between the loss of one copy and the next.
     run.live.reboot(|live| {
         let damage = |file: &PathBuf| match step.get("how") {
@@ -137,6 +140,21 @@ impl Exposed {
         run.operated.insert(step.kind.name);
         backups::back_up(run, &"backup keep=1".parse()?)
     }
+}
+
+/// Scrubs while the chunk stores of a member's group are empty mount points. Their bodies are intact, so none may be lost.
+fn scrub_unmounted(run: &mut Run, member: usize) -> Result<()> {
+    let members = run.live.members.iter().filter(|other| other.group == run.live.members[member].group);
+    let stores = members.map(|other| other.node.folder().join(other.node.name()).join("vault"));
+    let stores = Vec::from_iter(stores.filter(|store| store.is_dir()));
+    for store in &stores {
+        fs::rename(store, store.with_file_name("unmounted")).and_then(|()| fs::create_dir(store))?;
+    }
+    let scrub = run.live.complete(run.live.command(member, "scrub"));
+    stores.iter().try_for_each(|store| fs::rename(store.with_file_name("unmounted"), store))?;
+    let scrub = scrub?;
+    run.note("", Check::Durability.that(scrub.code != EXIT_LOST, "a scrub calls unmounted bodies lost", scrub));
+    Ok(())
 }
 
 /// Whether history or a lock may hold a large body. The model has no rule for giving those up, so they get a backup.
