@@ -214,6 +214,13 @@ async fn writes_without_enough_disks_survive_a_further_loss_in_twice_their_space
     }
     scrub(&node).await;
     assert_eq!(disks.iter().map(|disk| bodies(disk).len()).sum::<usize>(), 16);
+    // Each has a good second copy, which must not hide the damage.
+    let mut victims = bodies(&disks[2]);
+    victims.retain(|path| !is_shard(path));
+    let good: Vec<_> = victims.iter().map(|path| fs::read(path).unwrap()).collect();
+    victims.iter().for_each(|path| rot(path));
+    scrub(&node).await;
+    assert!(victims.iter().zip(good).all(|(path, good)| fs::read(path).unwrap() == good));
     fs::rename(&disks[1], folder.path().join("second")).unwrap();
     reads_all(&node, 8).await;
     fs::rename(folder.path().join("first"), &disks[0]).unwrap();

@@ -158,7 +158,9 @@ impl Scrub {
         if self.scope.is_none() {
             let (report, membership) = (self.findings.lock().report.clone(), group.members.current());
             let vaults = group.blobs.vaults().map_or(0, |vaults| vaults.handles.len());
-            if report.member_bytes.len() == membership.members.len() && report.vault_bytes.len() == vaults {
+            // A member or a vault may have been added during the pass.
+            let has_all = report.member_bytes.len() == membership.members.len() && report.vault_bytes.len() == vaults;
+            if has_all && !self.findings.lock().is_partial {
                 repair::tell(group, &membership, &Request::scrubbed(self.began_ms)).await;
             }
             repair::publish(group, report).await;

@@ -3,7 +3,7 @@
 use bodies::chunk::WireChunk;
 use bodies::range;
 use bytes::Bytes;
-use store::vault::VaultError;
+use store::vault::{ChunkName, VaultError};
 use tokio::sync::SemaphorePermit;
 use types::limits::CHUNK_LEN;
 use types::state::ReadError;
@@ -78,6 +78,36 @@ impl Blobs {
         self.host.can_store()?;
         let bytes = fetch(link, chunk).await?;
         self.put_chunk(chunk, bytes).await
+    }
+
+    /// What a read says of a file. A file that could not be read may be intact, so that is an error: `false` can make a scrub
+    /// report a loss, which the operator may then accept for good.
+    pub(super) async fn is_intact(&self, read: Result<Bytes, VaultError>) -> Result<bool, VaultError> {
+        match read {
+            Ok(_) => Ok(true),
+            Err(VaultError::Damaged(_)) => Ok(false),
+            Err(VaultError::Missing(_)) => Box::pin(self.vault.check_in_service()).await.map(|()| false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// On a single node, rewrites a bad copy of a pair from the good one. Returns a result for each bad copy.
+    pub(crate) async fn repair_pair(&self, name: ChunkName) -> Vec<Result<(), VaultError>> {
+        if !self.is_single_node() {
+            return Vec::new();
+        }
+        let results = Box::pin(self.vault.repair_pair(name)).await;
+        for result in &results {
+            self.health.count(|counters| counters.damaged_copies += 1);
+            match result {
+                Ok(()) => {
+                    self.health.count(|counters| counters.repaired_copies += 1);
+                    tracing::warn!("a damaged copy was replaced by the copy on another disk; check the disks");
+                }
+                Err(error) => tracing::error!(%error, "a damaged copy cannot be replaced by the copy on another disk"),
+            }
+        }
+        results
     }
 
     /// Makes sure that the local vault has a good copy. Returns `false` if no source has one, or the body was erased.

@@ -85,12 +85,12 @@ impl Blobs {
     }
 
     /// Whether the local copy is good. With an epoch: and whether it is durable, and others may rely on it to remove theirs.
-    pub(crate) async fn confirm(&self, chunk: WireChunk, epoch: Option<Epoch>) -> bool {
+    pub(crate) async fn confirm(&self, chunk: WireChunk, epoch: Option<Epoch>) -> Result<bool, ChunkError> {
         // The mark is checked first: a removal could otherwise end between the read and the check.
-        (epoch.is_none() || !self.releasing.has((chunk.placement, chunk.index)))
-            && self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok()
+        Ok((epoch.is_none() || !self.releasing.has((chunk.placement, chunk.index)))
+            && self.is_intact(self.vault.get_named(chunk.name(), chunk.chunk.len).await).await?
             && (epoch.is_none() || self.vault.flush_chunk(chunk.name()).await.is_ok())
-            && self.is_reliable(epoch).await
+            && self.is_reliable(epoch).await)
     }
 
     /// Whether others may rely on this member's copies and shards during an epoch.

@@ -110,7 +110,11 @@ async fn scrub(group: &Group, prefix: u8) -> Result<(), JobError> {
         limit.admit(len.into()).await;
         blobs.health.count(|counters| counters.scrubbed_bytes += u64::from(len));
         let error = match blobs.vault.get_named(name, len).await {
-            Ok(_) | Err(VaultError::Missing(_)) => continue,
+            Ok(_) => match blobs.repair_pair(name).await.into_iter().find_map(Result::err) {
+                Some(error) => error,
+                None => continue,
+            },
+            Err(VaultError::Missing(_)) => continue,
             Err(error) => error,
         };
         tracing::warn!(%error, "the scrub found a damaged copy; the next repair pass replaces it");

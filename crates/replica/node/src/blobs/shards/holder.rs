@@ -30,7 +30,7 @@ impl Blobs {
             ShardRequest::Locate(chunk, codes, reply) => respond(reply, self.locate_shards(chunk, codes).await),
             ShardRequest::Confirm(chunk, shape, epoch, reply) => {
                 let shape = checked(shape)?;
-                let is_good = self.own_shard(chunk, shape).await.is_ok()
+                let is_good = self.is_intact(self.own_shard(chunk, shape).await).await?
                     && (epoch.is_none() || self.vault.flush_shard(chunk.piece(shape)).await.is_ok());
                 respond(reply, is_good && self.is_reliable(epoch).await)
             }

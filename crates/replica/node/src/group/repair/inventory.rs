@@ -137,6 +137,13 @@ pub(super) struct Scan {
 }
 
 impl Inventory {
+    /// Whether every member, disk and vault was listed.
+    pub(super) fn is_complete(&self) -> bool {
+        self.membership.members.iter().all(|member| self.listed_members.contains(member))
+            && self.listed_vaults.len() == self.vaults.handles.len()
+            && !self.has_outage
+    }
+
     /// Covers the beginning of `range`. `scanned` is the scan of the pass, and is replaced if it does not reach that far.
     pub(super) async fn take(
         group: &Group,

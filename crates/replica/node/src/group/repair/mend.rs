@@ -196,14 +196,17 @@ impl<'a> Mender<'a> {
         std::mem::take(&mut self.unsettled.lock())
     }
 
-    /// Reads the copies that this pass has to read, and drops the bad ones. Returns whether all of them responded.
+    /// Reads the copies that this pass has to read, and drops the bad ones. Returns whether all of them could be read.
     async fn verify(&self, chunk: WireChunk, found: &mut Found, is_suspect: bool) -> bool {
         let reads_members = is_suspect || matches!(self.purpose, Purpose::Scrub(_));
         let (mut is_sure, mut damaged) = (true, 0);
         for member in found.members.clone().into_iter().filter(|_| reads_members) {
             self.pace(chunk).await;
             match peers::ask(self.group, member, &Request::confirm(chunk, None)).await {
-                Ok(true) => continue,
+                Ok(true) => {
+                    Box::pin(self.repair_pair(chunk)).await;
+                    continue;
+                }
                 Ok(false) => damaged += 1,
                 Err(error) => {
                     is_sure = false;
@@ -221,10 +224,10 @@ impl<'a> Mender<'a> {
                 Some(false) => {
                     damaged += 1;
                     tracing::warn!(member = %shard.0, shard = %chunk.piece(shard.1), "found a damaged shard");
-                    found.damaged_shards.push(shard);
                 }
                 None => is_sure = false,
             }
+            found.damaged_shards.push(shard);
             found.shards.retain(|other| *other != shard);
         }
         let reads_vaults = reads_members || matches!(self.purpose, Purpose::VerifyVaults(_));
@@ -254,7 +257,20 @@ impl<'a> Mender<'a> {
         }
         self.findings.lock().report.damaged += damaged;
         self.group.blobs.health.count(|counters| counters.damaged_copies += damaged);
+        self.findings.lock().is_partial |= !is_sure;
         is_sure
+    }
+
+    /// A member confirms a chunk if any of its disks has a good copy, which would hide a damaged second copy.
+    async fn repair_pair(&self, chunk: WireChunk) {
+        for rewritten in self.group.blobs.repair_pair(chunk.name()).await {
+            let mut findings = self.findings.lock();
+            findings.report.damaged += 1;
+            match rewritten {
+                Ok(()) => findings.report.repaired += 1,
+                Err(error) => findings.problem(&error),
+            }
+        }
     }
 
     async fn place(
@@ -311,7 +327,6 @@ impl<'a> Mender<'a> {
     }
 
     fn condition(&self, body: &Tracked, chunk: WireChunk, wanted: &[Piece], found: &Found, is_sure: bool) -> Condition {
-        let inventory = self.inventory;
         let has_copies = !self.needs_members(body, wanted, found)
             || self.sites.spread(&found.members).covers(self.needed(body, chunk));
         let has_pieces =
@@ -320,11 +335,7 @@ impl<'a> Mender<'a> {
             return Condition::Healthy;
         }
         if !found.is_readable() {
-            let is_complete =
-                inventory.membership.members.iter().all(|member| inventory.listed_members.contains(member))
-                    && inventory.listed_vaults.len() == inventory.vaults.handles.len()
-                    && !inventory.has_outage;
-            return if is_sure && is_complete { Condition::Lost } else { Condition::Unavailable };
+            return if is_sure && self.inventory.is_complete() { Condition::Lost } else { Condition::Unavailable };
         }
         let of_vaults = tolerance(found.pieces.iter().filter(|(vault, _)| vault.is_own()));
         let present = of_vaults.max(layout::tolerance(&self.members, &found.members, &found.shards));

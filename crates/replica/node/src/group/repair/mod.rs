@@ -133,6 +133,9 @@ pub struct Findings {
     /// What each member has reported of its own files.
     #[serde(skip)]
     pub(crate) member_reports: Vec<MetadataReport>,
+    /// A member, a disk or a vault could not be listed, or a copy could not be read.
+    #[serde(skip)]
+    pub(crate) is_partial: bool,
     /// Ends the pass between two batches. Dropping the pass instead could release a fence while a copy is being removed.
     #[serde(skip)]
     pub(crate) is_cancelled: bool,
@@ -282,6 +285,7 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
     loop {
         let is_first = scan.is_none();
         let inventory = Inventory::take(group, purpose, first..=last, &mut scan, findings).await?;
+        findings.lock().is_partial |= !inventory.is_complete();
         if is_first {
             findings.lock().accepted_before = group.state.read(|rows| query::accepted_losses(rows))?;
         }

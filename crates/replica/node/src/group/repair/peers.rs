@@ -78,7 +78,7 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
             });
             respond(reply, bodies)
         }
-        Request::Confirm(chunk, epoch, reply) => respond(reply, blobs.confirm(chunk, epoch).await),
+        Request::Confirm(chunk, epoch, reply) => respond(reply, blobs.confirm(chunk, epoch).await?),
         Request::Fetch(chunk, reply) => respond(reply, blobs.acquire(chunk).await?),
         Request::ReleaseChunk(chunk, reply) => respond(reply, blobs.release(chunk).await?),
         Request::ReleaseCopy(chunk, keepers, epoch, generation, reply) => {
