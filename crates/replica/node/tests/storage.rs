@@ -13,6 +13,7 @@ use testkit::disk::files;
 use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;
 use types::command::{CopyObject, Erase, Source};
+use types::limits::CHUNK_LEN;
 use types::object::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use types::storage::{Rule, VaultSpec};
 use types::{Op, ReplicaId};
@@ -186,6 +187,29 @@ async fn a_lost_object_is_named_by_scrub_and_by_the_change_that_it_blocks() {
     within(TIMEOUT, async || group.node(1).force_change(replace).await.ok()).await;
     assert!(group.node(1).membership().has(ReplicaId(4)));
     group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chunk_that_cannot_be_opened_is_not_lost_and_does_not_count_as_scrubbed() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(requests::config(&folder)).unwrap();
+    create_bucket(&node, "photos").await;
+    // Root ignores a file's mode. A link to this path cannot be opened, and is listed with the length of the last chunk.
+    let target = "../version/x";
+    put(&node, "photos", "o0", &bytes(0, CHUNK_LEN + target.len())).await;
+    let is_last = |path: &PathBuf| path.metadata().unwrap().len() == target.len() as u64;
+    let chunk = files(&folder.path().join("data/vault")).into_iter().find(is_last).unwrap();
+    let (link, intact) = (folder.path().join("link"), folder.path().join("intact"));
+    fs::hard_link(&chunk, &intact).unwrap();
+    std::os::unix::fs::symlink(target, &link).and_then(|()| fs::rename(&link, &chunk)).unwrap();
+    let found = scrub(&node).await.findings;
+    assert_eq!((found.report.unavailable, found.report.lost, found.report.damaged), (1, 0, 0), "{found:?}");
+    assert!(found.problems.iter().any(|problem| problem.contains("os error")), "{found:?}");
+    assert_eq!(node.health().scrubbed_ms, None);
+    fs::rename(&intact, &chunk).unwrap();
+    assert_eq!(scrub(&node).await.findings.report.unavailable, 0);
+    within(TIMEOUT, async || node.health().scrubbed_ms).await;
+    node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -364,6 +388,73 @@ pub(crate) async fn sweep(node: &Node) {
         members.iter().all(|member| member.done.as_ref().err().is_none_or(is_swept)).then_some(())
     })
     .await;
+}
+
+/// The member without a copy of the only object, and a download of that object which has not read anything yet.
+async fn begin_download(group: &Group) -> (&Node, node::BodyStream) {
+    let reader = group.node((2..=3).find(|node| chunks(group, *node).is_empty()).unwrap());
+    within(TIMEOUT, async || reader.catch_up("photos", "o0").await.ok()).await;
+    let object = reader.object("photos", "o0", None).unwrap().unwrap();
+    (reader, reader.body(&object, 0..LEN as u64))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_that_outlasts_an_erasure_caches_nothing() {
+    let group = start(3, StorageConfig::default(), 1).await;
+    let (reader, download) = begin_download(&group).await;
+    put(group.node(1), "photos", "o0", b"newer").await;
+    let erasure = requests::write(reader, erase("o0")).await.order;
+    let has_purged = |member: &node::Standing| member.done.as_ref().err().is_none_or(|why| why.contains("two hours"));
+    within(TIMEOUT, async || reader.erasure(erasure).await.unwrap().filter(|it| it.members.iter().all(has_purged)))
+        .await;
+    assert!(download.try_collect::<Vec<_>>().await.unwrap().concat() == bytes(0, LEN));
+    assert_eq!(reader.health().cache_bytes, 0);
+    group.stop().await;
+}
+
+/// A backup pins its bodies in the same way.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_keeps_a_body_that_another_member_reads() {
+    let group = start(3, StorageConfig::default(), 1).await;
+    let (reader, download) = begin_download(&group).await;
+    let erasure = requests::write(reader, erase("o0")).await.order;
+    let status = async || reader.erasure(erasure).await.unwrap();
+    let waits = |member: &node::Standing| member.done.as_ref().is_err_and(|why| why.contains("may still read"));
+    within(TIMEOUT, async || status().await.filter(|status| status.members.iter().all(waits))).await;
+    assert!(download.try_collect::<Vec<_>>().await.unwrap().concat() == bytes(0, LEN));
+    within(2 * TIMEOUT, async || status().await.filter(node::Erasure::is_final)).await;
+    assert!((1..=3).all(|node| chunks(&group, node).is_empty()));
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_still_waits_for_the_vaults_when_the_member_that_listed_them_has_left() {
+    let group = start(3, StorageConfig::default(), 0).await;
+    code_over_clouds(group.node(1), group.folder()).await;
+    // An upload whose command never comes.
+    let _abandoned = requests::put_op(group.node(1), "photos", "o0", &bytes(0, LEN), requests::if_absent()).await;
+    put(group.node(1), "photos", "o0", b"small").await;
+    let node = group.node(2);
+    let erasure = requests::write(node, erase("o0")).await.order;
+    let status = async || node.erasure(erasure).await.unwrap();
+    let has_purged = |member: &node::Standing| member.done.as_ref().err().is_none_or(|why| why.contains("two hours"));
+    within(TIMEOUT, async || status().await.filter(|status| status.members.iter().all(has_purged))).await;
+    within(TIMEOUT, async || {
+        let _ = node.change(Change::Remove(ReplicaId(1))).await;
+        (!node.membership().has(ReplicaId(1))).then_some(())
+    })
+    .await;
+    within(TIMEOUT, async || {
+        let status = status().await?;
+        assert!(!status.is_final(), "the vaults still hold the body");
+        status.members[0]
+            .done
+            .clone()
+            .err()
+            .filter(|why| why.contains("listed the vaults") || why.contains("two hours"))
+    })
+    .await;
+    group.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

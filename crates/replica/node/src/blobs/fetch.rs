@@ -11,6 +11,7 @@ use bodies::hedge::{History, LATE_MIN, Source, first_of, hedged, unless_late};
 use bodies::keys::pieces::whole_blocks;
 use bodies::range;
 use bytes::Bytes;
+use catalog::query;
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -141,7 +142,14 @@ impl Blobs {
         if !is_missing {
             self.replace_damaged(chunk, bytes, &local).await;
         } else if let Some(round) = round.filter(|_| !is_local && self.has_room_to_cache()) {
-            let _ = blocking(move || blobs.cache.insert(round, (chunk.placement, chunk.index, start), &bytes)).await;
+            let insert = move || {
+                // A download can outlast the erasure of its object, which has cleared the cache already. An erasure that
+                // removes the reference after this check also ends the round.
+                if blobs.with_rows(|rows| query::body_referenced(rows, chunk.placement)).unwrap_or(false) {
+                    blobs.cache.insert(round, (chunk.placement, chunk.index, start), &bytes);
+                }
+            };
+            let _ = blocking(insert).await;
         }
         Ok(fetched.slice(wanted.start - start..wanted.end - start))
     }

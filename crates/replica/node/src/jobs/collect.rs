@@ -63,28 +63,28 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: P
     let began = Instant::now();
     let swept = sweep_disks(group, pace).await;
     let vaults = sweep_vaults(&group.blobs.health.sweeping, erasure, |known| collect_vaults::sweep(group, known));
-    let external =
+    let (external, is_listed) =
         while_running(&group.host, Box::pin(vaults)).await?.map_err(|error| JobError::unless_outage(group, error))?;
     let swept = swept.map_err(|error| JobError::unless_outage(group, error))?;
     // A disk that is out of service may hold garbage of any age, and erasures must wait for it.
     let oldest = if swept.is_partial { Some(Timestamp::ZERO) } else { swept.oldest_waiting };
-    note_oldest(&mut erasure.lock(), began, oldest.into_iter().chain(external).min());
+    note_oldest(&mut erasure.lock(), began, oldest.into_iter().chain(external).min(), is_listed);
     Ok(())
 }
 
-/// Sweeps the external vaults, and returns their oldest unreferenced body. Only the first sweep after an erasure lists all
-/// inherited vaults, so `turn` also covers the record of what it found. A concurrent sweep would otherwise clear that record,
-/// and make the erasure final while such a vault still holds the object.
+/// Sweeps the external vaults, and returns their oldest unreferenced body and whether they were listed. Only the first sweep
+/// after an erasure lists all inherited vaults, so `turn` also covers the record of what it found. A concurrent sweep would
+/// otherwise clear that record, and make the erasure final while such a vault still holds the object.
 async fn sweep_vaults<F: Future<Output = Result<Left, SweepError>>>(
     turn: &tokio::sync::Mutex<()>,
     erasure: &Mutex<Progress>,
     sweep: impl FnOnce(Vec<String>) -> F,
-) -> Result<Option<Timestamp>, SweepError> {
+) -> Result<(Option<Timestamp>, bool), SweepError> {
     let _turn = collect_vaults::await_turn(turn).await;
     let known = erasure.lock().inherited.clone().unwrap_or_default();
-    let Left { oldest, inherited } = sweep(known).await?;
+    let Left { oldest, inherited, is_listed } = sweep(known).await?;
     erasure.lock().inherited = (!inherited.is_empty()).then_some(inherited);
-    Ok(oldest)
+    Ok((oldest, is_listed))
 }
 
 /// Removes the garbage on this node's disks.
@@ -200,9 +200,10 @@ async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept
 
 /// Records the oldest unreferenced body, unless a sweep that began later has already done so. A slow sweep may have passed
 /// a body before an erasure removed its last reference, and its result would make that erasure final too early.
-fn note_oldest(progress: &mut Progress, began: Instant, oldest: Option<Timestamp>) {
+fn note_oldest(progress: &mut Progress, began: Instant, oldest: Option<Timestamp>, is_listed: bool) {
     if progress.sweep_began.is_none_or(|newest| newest <= began) {
         (progress.sweep_began, progress.unused_since) = (Some(began), oldest.unwrap_or(Timestamp(u64::MAX)));
+        progress.has_listed = Some(is_listed);
     }
 }
 
@@ -237,10 +238,10 @@ mod tests {
         let (turn, erasure) = (tokio::sync::Mutex::new(()), Mutex::new(Progress::default()));
         let lists_all = sweep_vaults(&turn, &erasure, |_| async {
             tokio::task::yield_now().await;
-            Ok(Left { oldest: None, inherited: vec!["source".to_owned()] })
+            Ok(Left { inherited: vec!["source".to_owned()], ..Left::default() })
         });
         let lists_known =
-            sweep_vaults(&turn, &erasure, |inherited| async move { Ok(Left { oldest: None, inherited }) });
+            sweep_vaults(&turn, &erasure, |inherited| async move { Ok(Left { inherited, ..Left::default() }) });
         let (first, second) = futures::future::join(lists_all, lists_known).await;
         assert!(first.is_ok() && second.is_ok());
         assert_eq!(erasure.into_inner().inherited, Some(vec!["source".to_owned()]));
@@ -249,10 +250,10 @@ mod tests {
     #[test]
     fn a_slow_sweep_does_not_hide_what_a_later_one_found() {
         let (mut progress, start) = (Progress::default(), Instant::now());
-        note_oldest(&mut progress, start + Duration::from_secs(1), Some(Timestamp(5)));
-        note_oldest(&mut progress, start, None);
-        assert_eq!(progress.unused_since, Timestamp(5));
-        note_oldest(&mut progress, start + Duration::from_secs(2), None);
+        note_oldest(&mut progress, start + Duration::from_secs(1), Some(Timestamp(5)), false);
+        note_oldest(&mut progress, start, None, true);
+        assert_eq!((progress.unused_since, progress.has_listed), (Timestamp(5), Some(false)));
+        note_oldest(&mut progress, start + Duration::from_secs(2), None, true);
         assert_eq!(progress.unused_since, Timestamp(u64::MAX));
     }
 }

@@ -46,6 +46,8 @@ pub(super) struct Left {
     /// The inherited vaults that hold unreferenced bodies, or cannot be listed. This cluster never deletes in them, because
     /// its source may still use them, so an erasure has to wait for the operator.
     pub(super) inherited: Vec<String>,
+    /// This member has listed all vaults since its start and its last erasure. Otherwise more may be left.
+    pub(super) is_listed: bool,
 }
 
 /// Deletes garbage as it becomes due. A sweep with nothing due sends no request.
@@ -95,7 +97,7 @@ pub(super) async fn sweep(group: &Group, inherited: Vec<String>) -> Result<Left,
     }
     let mut garbage = health.garbage.lock();
     garbage.is_listed |= lists_all;
-    left.oldest = garbage.oldest();
+    (left.oldest, left.is_listed) = (garbage.oldest(), garbage.is_listed);
     Ok(left)
 }
 

@@ -128,6 +128,9 @@ pub(crate) struct Progress {
     /// Up to here, the journals were purged again after every member had reported `done`. Absent before release 0.5.0.
     #[n(5)]
     pub(crate) settled: Option<OrderKey>,
+    /// Whether `unused_since` and `inherited` rest on a full listing of the vaults. Absent before release 0.5.0.
+    #[n(6)]
+    pub(crate) has_listed: Option<bool>,
     /// When the sweep began that found `unused_since`. Not sent to other members.
     #[cbor(skip)]
     pub(crate) sweep_began: Option<std::time::Instant>,

@@ -33,6 +33,8 @@ pub(super) enum EraseError {
     External(String),
     #[error("the archived entries of the object are not rewritten yet")]
     Archived,
+    #[error("a backup or a download may still read the body of the object")]
+    BodyInUse,
     #[error("it does not exist")]
     EntryMissing,
     #[error("the node is stopping")]
@@ -70,6 +72,7 @@ impl EraseError {
             | Self::LedgerNotDurable
             | Self::JournalsNotTrimmed
             | Self::Archived
+            | Self::BodyInUse
             | Self::Rewrite(RewriteError::OldStateInUse) => JobError::waiting(self),
             _ => JobError::unless_outage(group, self),
         }
@@ -103,6 +106,8 @@ pub(super) enum Unfinished {
          remove {0}`, and delete its directory or erase the object in the source cluster"
     )]
     Inherited(String),
+    #[error("it has not listed the vaults yet; its next garbage collection does that")]
+    NotListed,
     #[error("it is unreachable; the erasure resumes when it returns")]
     Unreachable,
     #[error(transparent)]

@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bodies::upkeep::deletion::Rules;
 use catalog::query;
 use catalog::rows::ErasureRow;
 use futures::future::join_all;
@@ -27,6 +28,7 @@ use super::error::EraseError;
 use super::journals::{JournalPurge, soon};
 use crate::group::handle::Group;
 use crate::group::inbox::Event;
+use crate::group::repair::peers;
 use crate::host::folder::{ERASED, write_durably};
 use crate::host::lifetime::{blocking, blocking_here};
 use crate::host::pacing::Backoff;
@@ -54,6 +56,7 @@ pub(super) fn spawn(group: &Arc<Group>, erasure: Arc<Mutex<Progress>>) {
     let line = |number| OrderKey::from_hex(text.lines().nth(number).unwrap_or_default()).unwrap_or_default();
     erasure.lock().done = line(0);
     erasure.lock().settled = Some(line(1));
+    erasure.lock().has_listed.get_or_insert(false);
     let new = move || Purges { erasure: erasure.clone(), batch: Batch::default(), work: None, settling: None };
     runner::start(group, "erase-purge", Schedule::every(EVERY).retry(RETRY), new);
 }
@@ -303,6 +306,13 @@ async fn remove_bodies(
         if !is_referenced? {
             unused.insert(*placement);
         }
+    }
+    // A silent member is not waited for: the other members purge while one is down.
+    let (named, none) = (Vec::from_iter(unused.iter().copied()), Duration::ZERO);
+    let rules = Rules { watermark: Timestamp::ZERO, release_delay: none, orphan_delay: none, silence_max: none };
+    let readers = Box::pin(peers::readers(group, &named, &rules));
+    if crate::group::repair::while_running(&group.host, readers).await?.unused.len() < named.len() {
+        return Err(EraseError::BodyInUse);
     }
     crate::group::repair::while_running(&group.host, group.blobs.await_writes(&unused)).await??;
     group.blobs.vault.remove_bodies(&unused).await?;

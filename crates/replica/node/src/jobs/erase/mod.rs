@@ -60,8 +60,8 @@ impl Erasure {
 }
 
 impl Progress {
-    /// Whether everything that belongs to an erasure is forgotten.
-    fn has_forgotten(self, told: &All, vaults: &Vaults) -> Result<(), Unfinished> {
+    /// Whether everything that belongs to an erasure is forgotten. `must_list`: this member is the one that always lists the vaults.
+    fn has_forgotten(self, told: &All, vaults: &Vaults, must_list: bool) -> Result<(), Unfinished> {
         if self.done < told.last {
             return Err(self.waits_for.map_or(Unfinished::NotBegun, Unfinished::Waiting));
         }
@@ -70,6 +70,10 @@ impl Progress {
         }
         if told.bodies_until > Timestamp::ZERO && self.unused_since <= told.bodies_until {
             return Err(Unfinished::UnreferencedBody);
+        }
+        // What its predecessor found in the vaults has left the group with that member.
+        if must_list && self.has_listed == Some(false) && !vaults.handles.is_empty() {
+            return Err(Unfinished::NotListed);
         }
         Ok(())
     }
@@ -116,7 +120,8 @@ pub(crate) async fn status(
     own: &Mutex<Progress>,
     order: OrderKey,
 ) -> Result<Option<Erasure>, ReadError> {
-    let members = group.members.current().members.clone();
+    let membership = group.members.current();
+    let (members, lister) = (membership.members.clone(), membership.holders().first().copied());
     let all = match group.state.read(|rows| told(rows, order))? {
         Told::All(all) => all,
         Told::Nothing if group.ledger.head().cut >= order.timestamp => return Ok(None),
@@ -137,7 +142,7 @@ pub(crate) async fn status(
     let members = members.into_iter().zip(reports).map(|(replica, report)| {
         let done = report.and_then(|progress| {
             let is_settling = must_settle && progress.settled.is_some_and(|settled| settled < all.last);
-            progress.has_forgotten(&all, &vaults)?;
+            progress.has_forgotten(&all, &vaults, lister == Some(replica))?;
             if is_settling { Err(Unfinished::Settling) } else { Ok(()) }
         });
         Standing { replica, done: done.map_err(|error| error.to_string()) }
