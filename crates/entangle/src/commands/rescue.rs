@@ -2,12 +2,13 @@
 
 use anyhow::Context as _;
 use recovery::progress::{Progress as Step, Unit};
+use recovery::rescue::LeftBehind;
 use serde_json::json;
 use server::cluster::{RescueConfig, rescue};
 
 use super::serve::{absolute, quoted};
 use crate::cli::ClusterRescueArgs;
-use crate::console::{Console, Report, bytes, columns, count, counted, escaped};
+use crate::console::{Console, Report, Style, bytes, columns, count, counted, escaped};
 use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::settings::{Origin, Sourced, reached, region};
@@ -88,11 +89,13 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
             text.push_str("  … (--json names all)\n");
         }
     }
+    text.extend(made.left_behind.iter().map(|left| describe_left_behind(left, style)));
     let place =
         format!("--data {} --keys {}", quoted(&data.display().to_string()), quoted(&keys.display().to_string()));
     text.push_str(&format!(
-        "\nWhat only the lost members had is lost. Never start a node on an old member's directory again: remove \
-         those directories once this cluster has more members.\nGive the file `policy` in the new keys directory to \
+        "\nWhat only the lost members had is lost. Never start a node on an old member's directory again. Before you remove \
+         the directory of another survivor, check it with `entangle cluster salvage --from DIR`. Remove those directories \
+         once this cluster has more members.\nGive the file `policy` in the new keys directory to \
          everyone who verifies the ledger or receipts.\n\n  entangle serve {place}\n  entangle cluster token \
          --member {place}\n",
     ));
@@ -131,4 +134,31 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
         );
     }
     Ok(Report::done(json!({ "from": from, "data": data, "keys": keys, "name": name, "report": made }), text))
+}
+
+fn describe_left_behind(LeftBehind { directory, commands, objects, error }: &LeftBehind, style: Style) -> String {
+    let mut text = String::new();
+    if *commands > 0 {
+        let commands = counted(*commands, "command", "commands");
+        let head = style.bad("Not rescued:");
+        text.push_str(&format!(
+            "\n{head} {directory} has {commands} that the new node lacks, and that may have been acknowledged.\n"
+        ));
+        text.extend(objects.iter().take(NAMED_MAX).map(|object| format!("  {}\n", escaped(object))));
+        if objects.len() > NAMED_MAX {
+            text.push_str("  … (--json names all)\n");
+        }
+    }
+    if let Some(error) = error {
+        text.push_str(&format!(
+            "\n{} {directory} may have writes that the new node lacks: {error}.\n",
+            style.bad("Not compared:")
+        ));
+    }
+    text.push_str(&format!(
+        "Keep that directory and its keys. Either rescue again from it, or save its objects once the node serves, and repeat \
+         recent changes to buckets and access keys:\n\n  entangle cluster salvage --from {} --to DIR\n",
+        quoted(directory)
+    ));
+    text
 }

@@ -25,11 +25,18 @@ async fn what_one_of_three_has_left_becomes_a_cluster_that_grows_again() {
     let taken = place.run(&[&arguments[..8], &["second"]].concat());
     assert!(taken.code == 2 && taken.json()["error"]["message"].as_str().unwrap().contains("--name"), "{taken:?}");
     let also = ["--also", "data", "--also", "second", "--mesh", "127.0.0.1:9"];
+    // What an interrupted rescue leaves.
+    for file in ["new/restored", "new/cluster", "new/map", "new/suspect", "new-keys/rescuing", "new-keys/node.key"] {
+        std::fs::create_dir_all(place.path(file).parent().unwrap()).unwrap();
+        std::fs::write(place.path(file), "").unwrap();
+    }
     let made = place.run(&[&arguments[..], &also].concat());
     assert_eq!(made.code, 0, "{made:?}");
     let report = &made.json()["report"];
     assert_eq!((report["replica"].as_u64(), report["is_continuous"].as_bool()), (Some(4), Some(true)), "{made:?}");
     assert_eq!(report["missing"].as_array().map(Vec::len), Some(0), "{made:?}");
+    let is_harmless = |left: &serde_json::Value| left["error"].is_null() && left["objects"] == serde_json::json!([]);
+    assert!(report["left_behind"].as_array().unwrap().iter().all(is_harmless), "{made:?}");
 
     let new = place.serve(&["--data", "new", "--mesh", "127.0.0.1:0"]);
     assert_eq!(read_at(&place, &new, "cat").await, b"a cat");

@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use catalog::rows::body_key;
 use ledger::policy::Policy;
 use ledger::receipt::Receipt;
 use ledger::tile::TilePath;
@@ -13,6 +14,7 @@ use node::{GroupConfig, Node, NodeConfig};
 use recovery::rescue::{Rescue, RescueError, rescue};
 use recovery::salvage::{ClusterLedger, FetchError, Salvage, salvage};
 use store::journal::{Journal, JournalOptions};
+use store::state::{FjallOptions, FjallState, State as _, StateBatch};
 use testkit::cluster::{self, Group};
 use testkit::disk::{self, copy_folder, files};
 use testkit::in_flight;
@@ -21,6 +23,7 @@ use testkit::wait::{LIMIT, within};
 use tokio::runtime::Handle;
 use types::command::{Condition, CopyObject, Member, Source};
 use types::sign::Signer as _;
+use types::state::{Table, Write};
 use types::{Op, Outcome, ReplicaId};
 
 /// What to make of the folder of a member, in `new` beside it.
@@ -223,6 +226,97 @@ async fn the_journals_of_two_epochs_are_executed_in_order() {
     assert_eq!(rescue(&wanted, &mut |_| {}).unwrap().epoch, 3);
     let node = start(group.folder(), 3, 4);
     assert_eq!(requests::read(&node, "photos", "key").await, Some(bytes(4, 700)));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_being_removed_is_rescued() {
+    let mut group = without_checkpoints(Duration::ZERO).await;
+    put(group.node(3), "photos", "key", b"before").await;
+    // The directory is to look as before the other members had taken over, when it still had its journal.
+    let (journal, kept) = (group.folder().join("3/journal"), group.folder().join("kept"));
+    let segment = files(&journal).remove(0);
+    fs::hard_link(&segment, &kept).unwrap();
+    // A member that leaves may not learn how the change ended.
+    let _ = group.node(3).change(node::Change::Remove(ReplicaId(3))).await;
+    testkit::wait::until(async || !group.node(3).membership().has(ReplicaId(3))).await;
+    for replica in 1..=3 {
+        group.stop_node(replica).await;
+    }
+    let wanted = of(&group, 3);
+    let _ = fs::remove_dir_all(wanted.from.join("epochs"));
+    let _ = fs::remove_dir_all(&journal);
+    fs::create_dir(&journal).unwrap();
+    fs::rename(kept, segment).unwrap();
+    for is_stored in [true, false] {
+        if !is_stored {
+            ["state", "ledger"].into_iter().for_each(|part| lose(&wanted.from, part));
+            undo_trims(&journal, &wanted);
+        }
+        let made = rescue(&wanted, &mut |_| {}).unwrap();
+        assert_eq!((made.replica, made.epoch), (4, 3), "{made:?}");
+        let node = start(group.folder(), 3, 4);
+        assert_eq!(requests::read(&node, "photos", "key").await.unwrap(), b"before");
+        put(&node, "photos", "after", b"rescued").await;
+        node.shutdown().await;
+        drop(node);
+        fs::remove_dir_all(&wanted.data).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_that_only_another_survivor_has_are_named() {
+    let mut group = without_checkpoints(Duration::ZERO).await;
+    put(group.node(3), "photos", "early", b"everybody has this").await;
+    group.have_one_ledger().await;
+    group.stop_node(3).await;
+    put(group.node(1), "photos", "late", b"acknowledged").await;
+    group.have_one_ledger_of(&[1, 2]).await;
+    for replica in 1..=2 {
+        group.stop_node(replica).await;
+    }
+    let folder = |replica: u32| group.folder().join(replica.to_string());
+    let named = |survivor: u32, also: [u32; 2]| {
+        let wanted = Rescue { also: also.map(folder).into(), ..of(&group, survivor) };
+        let made = rescue(&wanted, &mut |_| {}).unwrap();
+        fs::remove_dir_all(&wanted.data).unwrap();
+        assert!(made.left_behind.iter().all(|left| left.error.is_none()), "{made:?}");
+        made.left_behind.into_iter().flat_map(|left| left.objects).collect::<Vec<_>>()
+    };
+    assert_eq!(named(1, [2, 3]), [""; 0]);
+    // One member has the write only in its journal, and the other only in its ledger.
+    lose(&folder(1), "ledger");
+    lose(&folder(2), "journal");
+    assert_eq!(named(3, [1, 2]), ["s3://photos/late"; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_bodies_are_named_and_all_intact_bytes_are_kept() {
+    let (group, _) = filled_and_lost(3, 1).await;
+    let mut wanted = of(&group, 3);
+    let state = FjallState::open(wanted.from.join("state"), FjallOptions::default()).unwrap();
+    let writes = [("key 10", None), ("key 11", Some(vec![0; 700].into()))].map(|(key, value)| {
+        let row = catalog::query::object(&state, "photos", key, None).unwrap().unwrap();
+        Write { table: Table::Bodies, key: body_key(row.order, 0).to_vec().into(), value }
+    });
+    state.apply(StateBatch { writes: writes.into(), applied: state.applied().unwrap().unwrap() }).unwrap();
+    state.sync().unwrap();
+    drop(state);
+    // The large object has a chunk of 4 MiB, and then one of 1 MiB.
+    let chunks = |data: &Path, len_min: u64| {
+        let is_long = |file: &std::path::PathBuf| fs::metadata(file).unwrap().len() >= len_min;
+        files(&data.join("vault")).into_iter().filter(is_long).collect::<Vec<_>>()
+    };
+    fs::remove_file(&chunks(&wanted.from, 4 << 20)[0]).unwrap();
+
+    let refused = rescue(&wanted, &mut |_| {}).unwrap_err();
+    assert!(matches!(refused, RescueError::InlineBodies { count: 2, .. }), "{refused}");
+    wanted.without_bodies = true;
+    let made = rescue(&wanted, &mut |_| {}).unwrap();
+    assert!(made.missing.iter().map(|lost| lost.key.as_str()).eq(["large", "key 10", "key 11"]), "{made:?}");
+    assert_eq!(chunks(&wanted.data, 1 << 20).len(), 1);
+    let node = start(group.folder(), 3, 4);
+    assert_eq!(requests::read(&node, "photos", "key 12").await, Some(bytes(12, 700)));
     node.shutdown().await;
 }
 

@@ -5,7 +5,7 @@ use core::ops::ControlFlow;
 
 use bodies::chunk::content_digest;
 use catalog::query::{self, ObjectPlace};
-use catalog::rows::{BodyAt, ObjectRow, PartRow, SegmentRow};
+use catalog::rows::{BodyAt, ObjectRow, PartRow, SegmentRow, body_key};
 use types::OrderKey;
 use types::state::{ReadError, StateRead};
 
@@ -18,6 +18,14 @@ pub(crate) struct Described<'a> {
     pub(crate) len: u64,
     pub(crate) digest: [u8; 32],
     pub(crate) at: &'a BodyAt,
+}
+
+impl Described<'_> {
+    /// Whether it is an inline body that is missing, cannot be read, or does not match its digest.
+    pub(crate) fn is_damaged_inline(&self, rows: &dyn StateRead) -> bool {
+        let read = || query::inline_body(rows, &body_key(self.order, self.number));
+        *self.at == BodyAt::Inline && !read().is_ok_and(|bytes| *blake3::hash(&bytes).as_bytes() == self.digest)
+    }
 }
 
 pub(crate) enum Owner<'a> {

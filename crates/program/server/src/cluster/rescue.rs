@@ -1,8 +1,10 @@
 //! Rescues a surviving member as a new single-node cluster: writes the keys directory for the result of `recovery::rescue`.
 
-use std::fs;
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use files::FileLock;
 use files::sealed::SEAL_FILE;
 use mesh::links::Clock;
 use mesh::links::identity::{Authority, Identity};
@@ -51,12 +53,14 @@ pub fn rescue(config: &RescueConfig, report: Report<'_>) -> Result<(Rescued, Str
     let name = config.name.clone().unwrap_or_else(|| name_in(&config.region));
     // Refuse an invalid name before anything is created.
     authority.issue_identity(ReplicaId(u32::MAX), &name, &Clock::system()).map_err(ClusterError::Name)?;
-    begin_keys(keys)?;
+    let _lock = begin_keys(keys)?;
     let made = fill(config, &record, &authority, &name, report);
     if made.is_err() {
         // It was made a moment ago, and there is nothing in it that is anywhere else.
         let _ = fs::remove_dir_all(keys);
     }
+    // Beside the cluster's record the marker means nothing.
+    let _ = fs::remove_file(keys.join(RESCUING));
     made.map(|made| (made, name))
 }
 
@@ -67,13 +71,25 @@ pub fn stored_group(keys: &Path) -> Result<node::GroupConfig, ClusterError> {
     Ok(record.group(identity.cluster(), identity.replica()))
 }
 
-/// The new keys folder is empty, or not there.
-pub(super) fn begin_keys(keys: &Path) -> Result<(), ClusterError> {
-    match files::is_empty(keys, &[]) {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(ClusterError::KeysNotEmpty(keys.to_owned())),
-        Err(error) => Err(ClusterError::Read(keys.to_owned(), error)),
+/// Marks a keys directory that a rescue is filling. The rescue holds a lock on it.
+const RESCUING: &str = "rescuing";
+
+/// Marks and locks the new keys directory. It must be missing or empty, or be that of an interrupted rescue.
+fn begin_keys(keys: &Path) -> Result<FileLock, ClusterError> {
+    let marker = keys.join(RESCUING);
+    let write_failed = |error| ClusterError::Write(marker.clone(), error);
+    if let Ok(file) = File::open(&marker)
+        && let Ok(_lock) = files::try_lock(file, &marker)
+        && matches!(Record::read(keys), Ok(None))
+    {
+        // This fails for a mount point, but empties it.
+        let _ = fs::remove_dir_all(keys);
     }
+    if !files::is_empty(keys, &[]).map_err(|error| ClusterError::Read(keys.to_owned(), error))? {
+        return Err(ClusterError::KeysNotEmpty(keys.to_owned()));
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(keys).map_err(write_failed)?;
+    File::create_new(&marker).and_then(|file| files::try_lock(file, &marker)).map_err(write_failed)
 }
 
 /// The directory of vault credentials in a keys directory.

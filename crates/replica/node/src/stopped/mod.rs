@@ -3,6 +3,7 @@
 //! These items bypass consensus, so their caller must hold the directory's lock, which [`DataFolder`] takes.
 
 mod chunks;
+mod unfinished;
 
 // The layout of the data directory.
 pub use crate::host::disks::prepare as prepare_disks;
@@ -12,6 +13,7 @@ pub use crate::host::folder::{
     ALLOW_ADMIN, DataFolder, EVIDENCE, HANDOVERS, MAP, RESTORED, RESTORING, RESTORING_NEW, SUSPECT, is_own_entry,
     write_durably,
 };
+pub use unfinished::clear_unfinished;
 
 // The identity and the members of its group.
 pub use crate::group::identity::{EPOCH, FIRST_LOGIC, GROUP, REPLICA, alone, cluster_id, faults_of, genesis};
@@ -27,6 +29,8 @@ pub use crate::replica::stagger::Stagger;
 // Executing the commands that admit a restored or rescued node.
 pub use crate::replica::command::submission;
 pub use crate::replica::executor::Executor;
+pub use crate::replica::overlay::Overlay;
+pub use crate::replica::seal::Sealer;
 
 // Reading what is stored.
 pub use crate::blobs::fetch::Whereabouts;

@@ -25,7 +25,7 @@ use crate::backup::BackupError;
 use crate::backup::unfinished::Unfinished;
 use crate::progress::Report;
 use crate::rescue::Missing;
-use crate::verify::{CACHE_LEN, verify_but_bodies};
+use crate::verify::{CACHE_LEN, KnownLoss, verify_but_bodies};
 
 /// Which backup to restore, and as which node.
 #[derive(Clone, Debug)]
@@ -268,8 +268,8 @@ fn assemble(
     };
     drop(stored);
 
-    let verified =
-        verify_but_bodies((folder, group), &keys, !restored.missing.is_empty(), report).map_err(BackupError::from)?;
+    let loss = if restored.missing.is_empty() { KnownLoss::None } else { KnownLoss::Missing };
+    let verified = verify_but_bodies((folder, group), &keys, loss, report).map_err(BackupError::from)?;
     if let Some(finding) = verified.findings.first() {
         return Err(unverified(format_args!("{}: {}", finding.place, finding.what)));
     }

@@ -3,8 +3,6 @@
 //! A backup has no journal, so there is no undecided command and no need for consensus. One block adds the node to the directory
 //! and begins an epoch. Nothing is signed in the name of an old member.
 
-use bodies::keys::random;
-use bytes::Bytes;
 use catalog::query;
 use dace::{Membership, Reconfig};
 use ledger::Handover;
@@ -12,17 +10,16 @@ use minicbor::bytes::ByteVec;
 use node::clock;
 use node::error::StartError;
 use node::stopped::{
-    DataFolder, EpochFolders, Executor, FIRST, FIRST_LOGIC, HANDOVERS, Stored, handover_holds, stored_membership,
-    submission, write_durably,
+    DataFolder, EpochFolders, FIRST, FIRST_LOGIC, HANDOVERS, Stored, handover_holds, stored_membership, write_durably,
 };
 use types::command::{Genesis, PutNode};
 use types::groups::GroupOp;
 use types::state::StateRead;
 use types::storage::{BackupSource, ConfigureStorage};
-use types::{Command, CommandId, Epoch, Incarnation, Op, Outcome, Refusal, ReplicaId, Timestamp};
+use types::{Epoch, Op, Refusal, ReplicaId, Timestamp};
 
 use super::{RepositoryError, unverified};
-use crate::rescue::successor;
+use crate::rescue::successor::{self, NotBegun};
 
 /// Seals the block, and returns the new epoch. The new node's number is above `highest`. The group reads its large bodies from
 /// `source`, which needs the newest cluster version.
@@ -45,8 +42,7 @@ pub(super) fn take_over(
     if let Some(taken) = query::nodes(rows)?.into_iter().find(|row| row.node.label == node.label) {
         return Err(RepositoryError::Name(taken.node.member.replica, node.label));
     }
-    let reconfig =
-        Bytes::from(Reconfig { members: vec![node.member.replica], f: 0, logic, arbiters: Vec::new() }.to_body());
+    let next = Reconfig { members: vec![node.member.replica], f: 0, logic, arbiters: Vec::new() };
     // A node that had joined and was no member belongs to the source. Without an address it is not dialed.
     let ever = query::epoch(rows)?.map(|row| row.ever).unwrap_or_default();
     let founders = genesis(rows)?.members;
@@ -54,34 +50,20 @@ pub(super) fn take_over(
     let known = query::nodes(rows)?.into_iter().map(|row| row.node);
     let waiting = known.filter(|node| !node.mesh.is_empty() && !was_member(node.member.replica));
     let puts = waiting.map(|node| PutNode { mesh: String::new(), ..node }).chain([node]);
-    let mut at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
+    let at = Timestamp(clock::now().wall_ns).max(stored.sealer.cut().next());
     // The backup may be of a cluster that was itself still restoring.
     let source = source.map(|source| Box::new(BackupSource { restored_at: at, ..source }));
     let is_changed = source.is_some() || query::storage(rows)?.backup.is_some();
     let source = is_changed.then_some(Op::ConfigureStorage(ConfigureStorage::SetBackupSource(source)));
     let ops: Vec<Op> = puts.map(Op::PutNode).chain(restored).chain(source).collect();
 
-    // No node is replica 0, and the epoch tells the commands of several restores apart.
-    let mut id = CommandId { replica: ReplicaId(0), incarnation: Incarnation(epoch.0), counter: 1 };
-    let mut executor = Executor::new(stored.state.clone(), stored.sealer.cut(), stored.overlay.clone());
-    for op in ops {
-        let (principal, judged) = (String::new(), Vec::new());
-        let logic = successor::logic_of(&op);
-        let command =
-            Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None, in_flight: None };
-        let body = submission(&command).map_err(unverified)?.body;
-        match &executor.execute(epoch, (at, id), &body).map_err(unverified)?.0.outcome {
-            Outcome::Refused(Refusal::Invalid(reason)) => return Err(RepositoryError::Node(reason.to_string())),
-            Outcome::Refused(refusal) => {
-                return Err(StartError::State(format!("a node was refused: {refusal:?}")).into());
-            }
-            _ => {}
-        }
-        (at, id.counter) = (at.next(), id.counter + 1);
-    }
-    let (_, begun) = executor.execute(epoch, (at, id), &reconfig).map_err(unverified)?;
-    let (begun, block) = begun.zip(executor.close(epoch, at)).ok_or_else(|| unverified("no epoch began"))?;
-    stored.sealer.seal(&block).and_then(|_| stored.sealer.checkpoint()).map_err(StartError::from)?;
+    let parts = (&stored.state, &stored.overlay, &mut stored.sealer);
+    let begun = successor::begin_epoch(parts, (epoch, at), ops, &next).map_err(|error| match error {
+        NotBegun::Refused(Refusal::Invalid(reason)) => RepositoryError::Node(reason),
+        NotBegun::Refused(_) => StartError::State(error.to_string()).into(),
+        NotBegun::Seal(error) => StartError::from(error).into(),
+        NotBegun::Failed(reason) => unverified(reason),
+    })?;
     EpochFolders::new(folder.root()).set_over(epoch)?;
     Ok(begun)
 }

@@ -1,4 +1,4 @@
-//! Collects the bodies of large objects from the vaults of the surviving members.
+//! Collects the bodies of large objects from the vaults of the surviving members, and names the objects whose bytes are lost.
 
 use core::fmt;
 use core::ops::ControlFlow;
@@ -20,8 +20,8 @@ use crate::progress::{Phase, Report, Unit};
 use crate::verify::Chunks;
 use crate::walk::{Described, Owner, each_row};
 
-/// An object, or a part of an upload, whose bytes are in none of the vaults.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+/// An object, or a part of an upload, whose bytes are in none of the vaults, or are damaged in the state.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
 pub struct Missing {
     /// Its bucket; empty for a part, and for a segment of the ledger's archive.
     pub bucket: String,
@@ -97,7 +97,7 @@ pub(super) fn gather(
         for chunk in WireChunk::all_of(&placement) {
             let Some(bytes) = new.read_from(&vaults, chunk) else {
                 is_whole = false;
-                break;
+                continue;
             };
             phase.add(bytes.len() as u64);
             let put = new.put(chunk.placement, chunk.placed_at, chunk.index, bytes);
@@ -110,7 +110,8 @@ pub(super) fn gather(
             lost.insert(placement.id);
         }
     }
-    let missing = owners(state, &lost).map_err(|error| node::error::StartError::State(error.to_string()))?;
+    let missing = owners(state, &|body| matches!(body.at, BodyAt::Placed(placement) if lost.contains(&placement.id)))
+        .map_err(|error| node::error::StartError::State(error.to_string()))?;
     Ok(Gathered { missing, missing_segments, in_vaults, outages })
 }
 
@@ -141,19 +142,26 @@ fn wanted(state: &FjallState) -> Result<Vec<Placement>, ReadError> {
     Ok(wanted)
 }
 
-/// Every version and ledger segment that needs one of these bodies. A part is named only if it belongs to no version.
-fn owners(state: &FjallState, lost: &HashSet<PlacementId>) -> Result<Vec<Missing>, ReadError> {
-    if lost.is_empty() {
+/// The objects whose inline bodies are missing or damaged.
+pub(super) fn damaged_inline(state: &FjallState) -> Result<Vec<Missing>, RescueError> {
+    let damaged = owners(state, &|body| body.is_damaged_inline(state));
+    Ok(damaged.map_err(|error| node::error::StartError::State(error.to_string()))?)
+}
+
+/// Every version and ledger segment that needs a lost body. A part is named only if it belongs to no version.
+fn owners(state: &FjallState, is_lost: &dyn Fn(&Described<'_>) -> bool) -> Result<Vec<Missing>, ReadError> {
+    let (mut is_any_lost, mut incomplete) = (false, HashSet::new());
+    each_row(state, &mut |body| {
+        if is_lost(body) {
+            is_any_lost = true;
+            if let Owner::Part(holder, _) = body.owner {
+                incomplete.insert(holder);
+            }
+        }
+    })?;
+    if !is_any_lost {
         return Ok(Vec::new());
     }
-    let is_lost = |at: &BodyAt| matches!(at, BodyAt::Placed(placement) if lost.contains(&placement.id));
-    let mut incomplete = HashSet::new();
-    query::each_part(state, |holder, _, row| {
-        if is_lost(&row.body) {
-            incomplete.insert(holder);
-        }
-        ControlFlow::Continue(())
-    })?;
     let (mut named, mut missing) = (HashSet::new(), Vec::new());
     each_row(state, &mut |body| match (&body.owner, body.at) {
         (_, BodyAt::Parts(holder)) if incomplete.contains(holder) => {
@@ -161,7 +169,7 @@ fn owners(state: &FjallState, lost: &HashSet<PlacementId>) -> Result<Vec<Missing
             missing.push(Missing::of(body));
         }
         (Owner::Part(holder, _), _) if named.contains(holder) => {}
-        (_, at) if is_lost(at) => missing.push(Missing::of(body)),
+        _ if is_lost(body) => missing.push(Missing::of(body)),
         _ => {}
     })?;
     Ok(missing)

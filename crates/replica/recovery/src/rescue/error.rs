@@ -52,6 +52,18 @@ pub enum RescueError {
         /// The first.
         first: String,
     },
+    /// Bodies of small objects are missing or damaged in the member's state.
+    #[error(
+        "the bytes of {count} small objects are missing or damaged in this member's state, the first is {first}: use the \
+         data directory of another surviving member; or continue with --without-bodies, and then take the bytes from a \
+         backup with `entangle scrub --from`"
+    )]
+    InlineBodies {
+        /// How many.
+        count: usize,
+        /// The first.
+        first: String,
+    },
     /// Entries in the member's ledger files are damaged.
     #[error(
         "entries of this member's ledger are damaged; use the data directory of another surviving member, or continue \

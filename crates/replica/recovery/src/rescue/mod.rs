@@ -6,13 +6,14 @@
 //! ordinary Reconfig, recorded in the ledger, then starts an epoch whose only member is new and has its own ID and
 //! key. Nothing is ever signed again in the name of an old member.
 //!
-//! Writes that only the lost members had are lost. The ledger proves that nothing is missing up to the last head that
-//! this member signed.
+//! Writes that only the lost members had are lost, and those that only another survivor has are named (`others.rs`). The
+//! ledger proves that nothing is missing up to the last head that this member signed.
 
 mod bodies;
 mod error;
 mod in_flight;
 mod order;
+mod others;
 mod proposals;
 mod replay;
 mod sealed;
@@ -20,27 +21,28 @@ mod stand_in;
 pub(crate) mod successor;
 mod survivor;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fs;
 use std::path::PathBuf;
 
 use node::config::GroupConfig;
 use node::keys::Keys;
-use node::stopped::{DataFolder, MAP, Recovered, SUSPECT, check_ledger, write_durably};
+use node::stopped::{DataFolder, MAP, Recovered, SUSPECT, check_ledger, clear_unfinished, write_durably};
 use serde::Serialize;
 use store::log::LogError;
 use types::command::{Member, PutNode};
 use types::sign::Signer as _;
-use types::{ClusterId, Epoch, ReplicaId};
+use types::{ClusterId, Epoch, GroupId, ReplicaId};
 
 use super::progress::Report;
-use super::verify::{hex, verify_but_bodies};
+use super::verify::{KnownLoss, VerifyReport, hex, verify_but_bodies};
 use error::io_at;
 use replay::Replay;
 use survivor::Begun;
 
 pub use bodies::Missing;
 pub use error::RescueError;
+pub use others::LeftBehind;
 pub(crate) use replay::replay;
 
 /// What to make a cluster of, and where.
@@ -52,7 +54,7 @@ pub struct Rescue {
     pub from_keys: PathBuf,
     /// The group as it was founded, and which replica that member is.
     pub group: GroupConfig,
-    /// Data folders of other members: their vaults may have bodies that the first has not.
+    /// Data folders of other members: their vaults may have bodies that the first has not, and their journals commands.
     pub also: Vec<PathBuf>,
     /// The new data folder. Its keys folder is there, with a new node key and the cluster's key.
     pub data: PathBuf,
@@ -66,7 +68,7 @@ pub struct Rescue {
     pub mesh: String,
     /// Its name.
     pub label: String,
-    /// Go on without bodies that are in none of the vaults.
+    /// Go on without bodies that are in none of the vaults, or are damaged in the state.
     pub without_bodies: bool,
     /// The new node's replica number is above this one, which an earlier rescue or restore of the group may have used.
     pub replica_above: u32,
@@ -93,6 +95,8 @@ pub struct Rescued {
     pub doubtful: u64,
     /// The objects that those commands write, and later copies of them, as `s3://BUCKET/KEY`.
     pub doubtful_objects: BTreeSet<String>,
+    /// The directories in [`Rescue::also`] that have, or may have, commands which the new node lacks.
+    pub left_behind: Vec<LeftBehind>,
     /// Entries of the ledger.
     pub tree_size: u64,
     /// The root over them, in hex.
@@ -106,7 +110,7 @@ pub struct Rescued {
     pub bodies: u64,
     /// See `bodies`.
     pub body_bytes: u64,
-    /// Objects whose bytes are in none of the vaults.
+    /// Objects whose bytes are in none of the vaults, or are damaged in the state.
     pub missing: Vec<Missing>,
     /// How many of those are segments of the ledger's archive.
     pub missing_segments: u64,
@@ -125,6 +129,7 @@ pub fn rescue(rescue: &Rescue, report: Report<'_>) -> Result<Rescued, RescueErro
     let (source, _) = DataFolder::open(&rescue.from, false)?;
     let keys = Keys::open(&rescue.from_keys, false)?;
     let new_keys = Keys::open(&rescue.keys, false)?;
+    clear_unfinished(&rescue.data)?;
     let existed = rescue.data.symlink_metadata().is_ok();
     let target = DataFolder::begin(&rescue.data)?.ok_or_else(|| RescueError::NotEmpty(rescue.data.clone()))?;
     let made = fill(rescue, (&source, &keys), (&target, &new_keys), report).and_then(|made| {
@@ -132,7 +137,12 @@ pub fn rescue(rescue: &Rescue, report: Report<'_>) -> Result<Rescued, RescueErro
         Ok(made)
     });
     if made.is_err() {
-        target.clear(existed);
+        drop(target);
+        // What cannot be removed has no `format`, so no node starts on it.
+        let _ = clear_unfinished(&rescue.data);
+        if !existed {
+            let _ = fs::remove_dir(&rescue.data);
+        }
     }
     made
 }
@@ -151,14 +161,9 @@ fn fill(
         mesh: rescue.mesh.clone(),
         label: rescue.label.clone(),
     };
-    let Replay { recovered, begun, members_before, signed } =
+    let Replay { recovered, begun, members_before, signed, stored_size } =
         replay((source, keys, &rescue.also), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
     let Begun { replica, epoch, taken_up, doubtful, doubtful_objects } = begun;
-    let regions = successor::regions(recovered.state.as_ref()).unwrap_or_default();
-    // The catalog has then refused the node, and the new epoch has a member without a key.
-    if !regions.is_empty() && !regions.contains(&rescue.region) {
-        return Err(RescueError::Region(regions.join(", ")));
-    }
     let head = recovered.sealer.head();
     let is_continuous = signed.is_none_or(|(size, signed_root)| {
         let root = (size <= head.size).then(|| root_at(&recovered, size)).flatten();
@@ -169,6 +174,11 @@ fn fill(
     if has_damaged_entries && !rescue.without_bodies {
         return Err(RescueError::DamagedEntries);
     }
+    let damaged = bodies::damaged_inline(&recovered.state)?;
+    if let Some(first) = damaged.first().filter(|_| !rescue.without_bodies) {
+        return Err(RescueError::InlineBodies { count: damaged.len(), first: first.to_string() });
+    }
+    let left_behind = others::left_behind(&rescue.also, (&recovered, stored_size), new_keys)?;
     let gathered = bodies::gather(&recovered.state, source, &rescue.also, target, report)?;
     let is_arbiter = recovered.membership.is_arbiter(recovered.group.replica);
     drop(recovered);
@@ -184,20 +194,18 @@ fn fill(
         write_durably(&path, &map).map_err(io_at(&path))?;
     }
     node::stopped::EpochFolders::new(target.root()).set_over(Epoch(epoch.0 - 1))?;
-    let may_lack_bodies = !gathered.missing.is_empty() || gathered.in_vaults > 0;
-    let verified = verify_but_bodies((target, rescue.group.group()), new_keys, may_lack_bodies, report)?;
-    // Recovery has compared the ledger's root with the state, and damaged entries end the rest of its verification.
-    // The state's copies of recent entries then differ from the files too.
-    let is_known = |place: &str| {
-        has_damaged_entries && (place.starts_with("ledger") || place.starts_with("state, table ledger, row"))
+    let loss = if !damaged.is_empty() {
+        KnownLoss::Damaged
+    } else if !gathered.missing.is_empty() || gathered.in_vaults > 0 {
+        KnownLoss::Missing
+    } else {
+        KnownLoss::None
     };
-    if let Some(finding) = verified.findings.iter().find(|finding| !is_known(&finding.place)) {
-        return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
-    }
-    if has_damaged_entries {
-        let path = target.root().join(SUSPECT);
-        write_durably(&path, b"").map_err(io_at(&path))?;
-    }
+    let verified = verify_new((target, rescue.group.group()), new_keys, (loss, has_damaged_entries), report)?;
+    // An object may have a damaged small part and a missing large one.
+    let mut missing = gathered.missing;
+    let named: HashSet<Missing> = missing.iter().cloned().collect();
+    missing.extend(damaged.into_iter().filter(|object| !named.contains(object)));
     Ok(Rescued {
         cluster,
         group: rescue.group.group().0,
@@ -207,17 +215,41 @@ fn fill(
         taken_up,
         doubtful,
         doubtful_objects,
+        left_behind,
         tree_size: head.size,
         root: hex(&head.root),
         signed_size: signed.map_or(0, |(size, _)| size),
         is_continuous,
         bodies: verified.bodies,
         body_bytes: verified.body_bytes,
-        missing: gathered.missing,
+        missing,
         missing_segments: gathered.missing_segments,
         has_damaged_entries,
         unchecked_in_vaults: gathered.in_vaults,
     })
+}
+
+/// Fails on any finding but the known damage. For that, it has the new node check its files when it starts.
+fn verify_new(
+    (target, group): (&DataFolder, GroupId),
+    keys: &Keys,
+    (loss, has_damaged_entries): (KnownLoss, bool),
+    report: Report<'_>,
+) -> Result<VerifyReport, RescueError> {
+    let verified = verify_but_bodies((target, group), keys, loss, report)?;
+    // Recovery has compared the ledger's root with the state, and damaged entries end the rest of its verification.
+    // The state's copies of recent entries then differ from the files too.
+    let is_known = |place: &str| {
+        has_damaged_entries && (place.starts_with("ledger") || place.starts_with("state, table ledger, row"))
+    };
+    if let Some(finding) = verified.findings.iter().find(|finding| !is_known(&finding.place)) {
+        return Err(RescueError::Unverified(format!("{}: {}", finding.place, finding.what)));
+    }
+    if has_damaged_entries || loss == KnownLoss::Damaged {
+        let path = target.root().join(SUSPECT);
+        write_durably(&path, b"").map_err(io_at(&path))?;
+    }
+    Ok(verified)
 }
 
 fn root_at(recovered: &Recovered, size: u64) -> Option<[u8; 32]> {

@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use node::error::StartError;
 use node::stopped::{Recovered, kept_command};
-use store::journal::{KeptKind, Replayed, StoredBody, StoredRecord};
+use store::journal::{Journal, KeptKind, Replayed, StoredBody, StoredRecord};
 use types::command::{BodyInFlight, CopyObject};
 use types::journal::decode_proposal;
 use types::object::{Body, Placement, PlacementId};
 use types::transaction::Operation;
-use types::{Command, CommandId, Op, Timestamp};
+use types::{Command, CommandId, GroupId, Op, Timestamp};
 
 /// What a rescue needs to know of one command.
 pub(super) struct Proposal {
@@ -18,7 +18,7 @@ pub(super) struct Proposal {
     pub(super) in_flight: Option<BodyInFlight>,
     pub(super) bodies: Vec<Placement>,
     /// Objects as `s3://BUCKET/KEY`.
-    written: Vec<String>,
+    pub(super) written: Vec<String>,
     read: Vec<String>,
 }
 
@@ -50,9 +50,13 @@ pub(super) struct Proposals {
 
 impl Proposals {
     pub(super) fn read(recovered: &Recovered) -> Result<Self, StartError> {
+        Self::of(recovered.journals.values().map(|(_, journal)| journal), recovered.group.group())
+    }
+
+    pub(super) fn of<'a>(journals: impl IntoIterator<Item = &'a Journal>, group: GroupId) -> Result<Self, StartError> {
         let mut proposals = Self::default();
-        for (_, journal) in recovered.journals.values() {
-            for replayed in journal.reader().replay(recovered.group.group()) {
+        for journal in journals {
+            for replayed in journal.reader().replay(group) {
                 let record = match replayed.map_err(|error| StartError::Journal(error.to_string()))? {
                     Replayed::Said(StoredRecord { header, body: StoredBody::Present { bytes, .. }, .. }) => {
                         Some((header, bytes))
@@ -82,6 +86,10 @@ impl Proposals {
 
     pub(super) fn get(&self, id: CommandId) -> Option<&Proposal> {
         self.commands.get(&id)
+    }
+
+    pub(super) fn into_commands(self) -> HashMap<CommandId, Proposal> {
+        self.commands
     }
 
     /// Whether a later command names one of the same bodies. A coordinator repeats a write only if it has had no effect.
@@ -176,6 +184,7 @@ mod tests {
                 judged,
                 logic: 0,
                 forwarded: None,
+                deadline: None,
                 in_flight: None,
             };
             proposals.insert(id(at), Proposal::new(Timestamp(at), &command));

@@ -23,6 +23,8 @@ pub(crate) struct Replay {
     pub(super) members_before: Vec<u32>,
     /// The size and the root of the last ledger head that the member signed.
     pub(super) signed: Option<(u64, [u8; 32])>,
+    /// The size of the ledger in the stored state, before the journals were executed.
+    pub(super) stored_size: u64,
 }
 
 /// Copies the state and the ledger into `target`, executes the journals there, and ends with an epoch of `node` alone,
@@ -67,21 +69,22 @@ pub(crate) fn replay(
     }
     let vaults: Vec<PathBuf> = [source.vault()].into_iter().chain(also.iter().map(|data| data.join("vault"))).collect();
     crate::verify::archive::connect_vaults(&recovered.log, &recovered.state, vaults.iter().cloned());
-    let own = recovered.group.replica;
-    if !recovered.membership.has(own) {
+    // A removed member keeps its journal until the remaining members have the state, so it may still be the only one that does.
+    if !recovered.membership.has(recovered.group.replica) && recovered.journals.is_empty() {
         return Err(RescueError::NoMember(from.to_owned()));
     }
     let members_before = recovered.membership.members.iter().map(|member| member.0).collect();
     let signed = recovered.kept_head().map(|head| (head.size, head.root));
+    let stored_size = recovered.sealer.head().size;
     // What was sealed and not made durable in the state says best where commands were ordered.
-    let sealed = sealed_from(&old_log, recovered.sealer.head().size, Timestamp::ZERO, |_| true)
-        .map_err(|error| unusable(&error))?;
+    let sealed = sealed_from(&old_log, stored_size, Timestamp::ZERO, |_| true).map_err(|error| unusable(&error))?;
     let mut survivor = Survivor::new(recovered, &vaults)?;
     let begun = survivor.hand_over(sealed, floor, node).map_err(|error| match error {
         Stuck::Name(taken, name) => RescueError::Name(taken, name),
+        Stuck::Region(regions) => RescueError::Region(regions),
         error => unusable(&error),
     })?;
-    Ok(Replay { recovered: survivor.recovered, begun, members_before, signed })
+    Ok(Replay { recovered: survivor.recovered, begun, members_before, signed, stored_size })
 }
 
 /// Copies a folder that has files and folders.

@@ -10,13 +10,13 @@ use dace::{Membership, Phase, Reconfig, ReconfigError, StreamError, Vouch};
 use node::clock;
 use node::error::StartError;
 use node::replica::Step;
-use node::stopped::{Recovered, kept_command};
+use node::stopped::{Recovered, kept_command, stored_membership};
 use store::journal::{KeptKind, Replayed};
 use types::command::PutNode;
 use types::groups::GroupOp;
 use types::journal::RecordKind;
 use types::state::ReadError;
-use types::{Command, CommandId, Epoch, Op, ReplicaId, Timestamp};
+use types::{CommandId, Epoch, Op, ReplicaId, Timestamp};
 
 use super::in_flight::{Evidence, Verdict};
 use super::order::{Pending, arrange};
@@ -46,6 +46,10 @@ pub(super) enum Stuck {
     Write(#[from] node::error::WriteError),
     #[error(transparent)]
     Read(#[from] ReadError),
+    #[error(transparent)]
+    Successor(#[from] successor::NotBegun),
+    #[error("the group is held to {0}")]
+    Region(String),
     #[error("node {0} had the name {1}")]
     Name(ReplicaId, String),
     #[error("it had not caught up with its cluster, and lacks its state")]
@@ -103,9 +107,8 @@ impl Survivor {
         self.start()?;
         self.take_up((&decisions, &unknown), (cut, cut.max(sealed.end)))?;
         let own = self.recovered.group.replica;
-        let present = self.recovered.replica.consensus().newest().cloned().filter(|newest| newest.has(own));
-        let present = present.ok_or(Stuck::Other("the last membership change removed this member"))?;
-        if self.has_wanted_state && !self.recovered.replica.consensus().is_current() {
+        let present = self.recovered.replica.consensus().newest().cloned().ok_or(Stuck::Behind)?;
+        if present.has(own) && self.has_wanted_state && !self.recovered.replica.consensus().is_current() {
             return Err(Stuck::Behind);
         }
         if query::genesis(&self.recovered.layered())?.is_none() {
@@ -115,32 +118,54 @@ impl Survivor {
         let (replica, taken_up) = (replica.ok_or(Stuck::Other("no node numbers are left"))?, self.executed);
         let mut node = node(replica);
         // The node of a salvage has no region, and a group that is held to regions would refuse it.
+        let regions = successor::regions(&self.recovered.layered())?;
         if node.region.is_empty() {
-            node.region = successor::regions(&self.recovered.layered())?.pop().unwrap_or_default();
+            node.region = regions.last().map_or("salvage", String::as_str).to_owned();
         }
         let known = query::nodes(&self.recovered.layered())?;
         if let Some(taken) = known.into_iter().find(|row| row.node.label == node.label) {
             return Err(Stuck::Name(taken.node.member.replica, node.label));
         }
-        self.execute(Op::PutNode(node))?;
-        if successor::has_groups(&self.recovered.layered())? {
-            self.execute(GroupOp::Restored { founder: replica }.into())?;
+        if !regions.is_empty() && !regions.contains(&node.region) {
+            return Err(Stuck::Region(regions.join(", ")));
         }
+        let restored =
+            successor::has_groups(&self.recovered.layered())?.then(|| GroupOp::Restored { founder: replica }.into());
+        let ops = [Op::PutNode(node)].into_iter().chain(restored).collect();
         let next = Reconfig { members: vec![replica], f: 0, logic: present.logic, arbiters: Vec::new() };
-        self.recovered.replica.consensus().handle_reconfig(clock::now(), &next, &[replica], random())?;
-        self.drain()?;
-        let began = self.changed.take().filter(|changed| changed.members == [replica]);
-        let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
-        self.recovered.sealer.checkpoint()?;
+        let began =
+            if present.has(own) { self.propose_epoch(ops, &next)? } else { self.append_epoch(&present, ops, &next)? };
         let (doubtful, doubtful_objects) = (self.doubtful.len() as u64, self.proposals.objects_of(&self.doubtful));
         Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful, doubtful_objects })
     }
 
+    /// Orders `ops` and the change to `next` in this member's epoch.
+    fn propose_epoch(&mut self, ops: Vec<Op>, next: &Reconfig) -> Result<Membership, Stuck> {
+        for op in ops {
+            self.execute(op)?;
+        }
+        self.recovered.replica.consensus().handle_reconfig(clock::now(), next, &next.members, random())?;
+        self.drain()?;
+        let began = self.changed.take().filter(|changed| changed.members == next.members);
+        let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
+        self.recovered.sealer.checkpoint()?;
+        Ok(began)
+    }
+
+    /// The same for a member that the change to `present` has removed, so that it can propose nothing. That change has sealed all
+    /// commands before it, and has made the others void.
+    fn append_epoch(&mut self, present: &Membership, ops: Vec<Op>, next: &Reconfig) -> Result<Membership, Stuck> {
+        let Recovered { state, overlay, sealer, .. } = &mut self.recovered;
+        sealer.checkpoint()?;
+        if !overlay.is_empty() || stored_membership(state.as_ref())?.as_ref() != Some(present) {
+            return Err(Stuck::Behind);
+        }
+        let at = Timestamp(clock::now().wall_ns).max(sealer.cut().next());
+        Ok(successor::begin_epoch((state, overlay, sealer), (present.epoch, at), ops, next)?)
+    }
+
     fn execute(&mut self, op: Op) -> Result<(), Stuck> {
-        let (principal, judged) = (String::new(), Vec::new());
-        let logic = successor::logic_of(&op);
-        let command =
-            Command { salt: random(), principal, request: None, op, judged, logic, forwarded: None, in_flight: None };
+        let command = successor::command_of(op);
         let submission = node::stopped::submission(&command)?;
         self.recovered.replica.handle_submit(clock::now(), command, submission)?;
         self.drain()

@@ -15,7 +15,7 @@ use types::limits::CHUNK_LEN;
 use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead, Table};
 
-use super::{Chunks, Found, hex};
+use super::{Chunks, Found, KnownLoss, hex};
 use crate::progress::{Phase, Report, Unit};
 use crate::walk::{Described, Owner, each_row};
 
@@ -23,20 +23,20 @@ use crate::walk::{Described, Owner, each_row};
 pub(super) fn check(
     state: &FjallState,
     cluster: &ClusterKey,
-    (chunks, is_shared, may_lack): (&Chunks, bool, bool),
+    (chunks, is_shared, loss): (&Chunks, bool, KnownLoss),
     found: &mut Found,
     progress: Report<'_>,
 ) {
     let phase = Phase::new(progress, "bodies", 0, Unit::Bytes);
     let is_elsewhere =
         query::storage(state).is_ok_and(|storage| !storage.vaults.is_empty() || storage.backup.is_some());
-    let is_shared = is_shared || may_lack || is_elsewhere;
+    let is_shared = is_shared || loss != KnownLoss::None || is_elsewhere;
     let mut bodies = Bodies {
         state,
         cluster,
         chunks,
         is_shared,
-        may_lack,
+        loss,
         found,
         phase,
         seen: HashSet::new(),
@@ -92,8 +92,7 @@ struct Bodies<'a> {
     cluster: &'a ClusterKey,
     chunks: &'a Chunks,
     is_shared: bool,
-    /// It is known that some bodies are missing, inline ones included.
-    may_lack: bool,
+    loss: KnownLoss,
     found: &'a mut Found,
     phase: Phase<'a>,
     /// Placements that were read.
@@ -153,7 +152,12 @@ impl Bodies<'_> {
 
     fn inline(&mut self, name: &str, body: &Described<'_>, etag: Option<[u8; 16]>) {
         let key = body_key(body.order, body.number);
-        if self.may_lack && matches!(self.state.get(Table::Bodies, &key), Ok(None)) {
+        let is_known = match self.loss {
+            KnownLoss::None => false,
+            KnownLoss::Missing => matches!(self.state.get(Table::Bodies, &key), Ok(None)),
+            KnownLoss::Damaged => body.is_damaged_inline(self.state),
+        };
+        if is_known {
             return;
         }
         self.inline.add(&key);
@@ -236,13 +240,15 @@ impl Bodies<'_> {
 
     /// What is stored and referred to by nothing.
     fn check_reverse(&mut self) -> Result<(), ReadError> {
-        let mut stored = Tally::default();
-        self.state.scan(Table::Bodies, b"", b"", &mut |key, _| {
-            stored.add(key);
-            ControlFlow::Continue(())
-        })?;
-        if stored != self.inline {
-            self.name_strays()?;
+        if self.loss != KnownLoss::Damaged {
+            let mut stored = Tally::default();
+            self.state.scan(Table::Bodies, b"", b"", &mut |key, _| {
+                stored.add(key);
+                ControlFlow::Continue(())
+            })?;
+            if stored != self.inline {
+                self.name_strays()?;
+            }
         }
         let mut references = Tally::default();
         query::each_placement(self.state, |placement, order, number| {

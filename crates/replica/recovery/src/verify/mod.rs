@@ -115,19 +115,29 @@ pub(crate) fn verify_folder(
     keys: &Keys,
     progress: Report<'_>,
 ) -> Result<VerifyReport, VerifyError> {
-    verify_but_bodies((folder, folder.group()), keys, false, progress)
+    verify_but_bodies((folder, folder.group()), keys, KnownLoss::None, progress)
 }
 
-/// The same for a folder of `group` that may have no `format` file yet. `may_lack_bodies`: it is known that some are missing.
+/// What the caller has already reported about bodies, and so is no finding.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KnownLoss {
+    None,
+    /// Some are missing, inline ones included.
+    Missing,
+    /// Inline ones may also be damaged. A scan of their table ends at the first of those, so each is read by its key.
+    Damaged,
+}
+
+/// The same for a folder of `group` that may have no `format` file yet.
 pub(crate) fn verify_but_bodies(
     (folder, group): (&DataFolder, GroupId),
     keys: &Keys,
-    may_lack_bodies: bool,
+    loss: KnownLoss,
     progress: Report<'_>,
 ) -> Result<VerifyReport, VerifyError> {
     let mut found = Found::default();
     match cluster_id(folder, false, None) {
-        Ok(cluster) => verify_parts(folder, keys, (cluster, group, may_lack_bodies), &mut found, progress)?,
+        Ok(cluster) => verify_parts(folder, keys, (cluster, group, loss), &mut found, progress)?,
         Err(error) => found.finding("cluster", error),
     }
     Ok(found.finish())
@@ -136,7 +146,7 @@ pub(crate) fn verify_but_bodies(
 fn verify_parts(
     folder: &DataFolder,
     keys: &Keys,
-    (cluster, id, may_lack_bodies): (ClusterId, GroupId, bool),
+    (cluster, id, loss): (ClusterId, GroupId, KnownLoss),
     found: &mut Found,
     progress: Report<'_>,
 ) -> Result<(), VerifyError> {
@@ -186,7 +196,7 @@ fn verify_parts(
     if let Some(log) = &sources.log {
         guarded(found, "state", |_| archive::connect_vaults(log, &sources.state, [folder.vault()]));
     }
-    let digest = guarded(found, "state", |found| rows::check(&sources, found, progress)).flatten();
+    let digest = guarded(found, "state", |found| rows::check(&sources, loss, found, progress)).flatten();
     let has_archive = guarded(found, "ledger", |found| log::check(&sources, digest, found, progress)) == Some(true);
     guarded(found, HANDOVERS, |found| log::check_handovers(folder.root(), &sources, has_archive, found));
     guarded(found, "state", |found| rows::check_access_keys(&sources.state, keys, found));
@@ -196,7 +206,7 @@ fn verify_parts(
             let chunks = Chunks::new(vault).map_err(|source| VerifyError::Io { path: folder.vault(), source })?;
             // A state that cannot be read is a finding of the other checks.
             let chunks = chunks.with_codes(catalog::query::storage(sources.state.as_ref()).unwrap_or_default().codes());
-            let bodies = (&chunks, is_shared, may_lack_bodies);
+            let bodies = (&chunks, is_shared, loss);
             let check = |found: &mut _| bodies::check(&sources.state, &keys.cluster, bodies, found, progress);
             guarded(found, "state", check);
         }

@@ -11,11 +11,11 @@ use store::state::FjallState;
 use types::state::{ReadError, StateRead, Table};
 use types::{OrderKey, Timestamp};
 
-use super::{Found, Sources, hex};
+use super::{Found, KnownLoss, Sources, hex};
 use crate::progress::{Phase, Report, Unit};
 
 /// Checks the rows of all tables. Gives SHA-256 of the digest of the catalog, if all of it could be read.
-pub(super) fn check(sources: &Sources, found: &mut Found, progress: Report<'_>) -> Option<[u8; 32]> {
+pub(super) fn check(sources: &Sources, loss: KnownLoss, found: &mut Found, progress: Report<'_>) -> Option<[u8; 32]> {
     let state = sources.state.as_ref();
     let mut phase = Phase::new(progress, "state", 0, Unit::Items);
     let mut digest = StateDigest::new();
@@ -26,7 +26,9 @@ pub(super) fn check(sources: &Sources, found: &mut Found, progress: Report<'_>) 
         }
         digest.sha256()
     });
-    scan(state, Table::Bodies, found, &mut phase, |_, _, _| {});
+    if loss != KnownLoss::Damaged {
+        scan(state, Table::Bodies, found, &mut phase, |_, _, _| {});
+    }
     scan(state, Table::Retry, found, &mut phase, |found, key, value| {
         // Everything expires before the end of time, unless it cannot be decoded.
         if !catalog::retry_is_expired(value, Timestamp(u64::MAX)) {
