@@ -24,6 +24,9 @@ impl Core {
         if header.kind == RecordKind::Open {
             return self.check_open(member, header);
         }
+        if self.has_forgotten(header) {
+            return Err(StreamError::Forgotten(header.id));
+        }
         match self.fault_of(member, header) {
             Some(fault) => Err(StreamError::Nonsense { position: header.position, fault }),
             None => Ok(()),
@@ -48,6 +51,15 @@ impl Core {
         Err(Refused { replica, incarnation, opened, ends: None, known, durable }.into())
     }
 
+    /// Whether a record names a command of this replica that the own journal has not come to.
+    fn has_forgotten(&self, header: &RecordHeader) -> bool {
+        use RecordKind as K;
+        let id = header.id;
+        let names_command = !matches!(header.kind, K::Enter | K::Have | K::Clock | K::LeaseRequest | K::LeaseGrant);
+        let is_own = names_command && header.epoch == self.config.epoch && id.replica == self.config.replica;
+        is_own && (id.incarnation, id.counter) > (self.incarnation, self.counter)
+    }
+
     fn fault_of(&self, member: Member, header: &RecordHeader) -> Option<&'static str> {
         use RecordKind as K;
         let (kind, id) = (header.kind, header.id);
@@ -68,9 +80,6 @@ impl Core {
         }
         if matches!(kind, K::LeaseRequest | K::LeaseGrant) {
             return self.lease_fault(member, header);
-        }
-        if id.replica == self.config.replica && (id.incarnation, id.counter) > (self.incarnation, self.counter) {
-            return Some("a command of this replica that it never proposed");
         }
         if kind == K::Propose && id.replica != self.config.members[member] {
             return Some("a proposal of another's command");
@@ -157,6 +166,14 @@ impl Core {
             SlotSet::Some(slots) => slots.iter().any(|slot| self.frontier.at(*slot) >= (timestamp, id)),
         };
         timestamp > self.cuts.last() && !known.and_then(|known| known.slots()).is_some_and(passed)
+    }
+
+    /// Whether execution here has passed a value that the rules of recovery give. That takes a member that has forgotten
+    /// its attach, so more failures than the group tolerates. A mutant gets its value, so that the simulator sees the harm.
+    pub(crate) fn overrules(&mut self, id: CommandId, timestamp: Timestamp) -> bool {
+        let is_passed = self.mutant.is_none() && !self.may_be_decided(id, timestamp);
+        self.counters.overruled += u64::from(is_passed);
+        is_passed
     }
 
     /// What a member said cannot be: nothing more is read of it.

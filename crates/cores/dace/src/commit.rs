@@ -113,7 +113,13 @@ impl Core {
     /// durable `Accepted` (or reports) behind it have fixed the value.
     pub(crate) fn decide(&mut self, id: CommandId, timestamp: Timestamp, ballot: u64) {
         let position = self.next_position();
+        let is_overruled = ballot > 0 && self.overrules(id, timestamp);
         let known = self.commands.at_mut(id).expect("only a known command is decided");
+        if is_overruled {
+            // Execution passed the value during phase two. The next recovery chooses another.
+            known.lead = Lead::None;
+            return;
+        }
         assert!(
             known.decision.is_none_or(|decision| decision.timestamp == timestamp),
             "one timestamp per command: {id}"

@@ -249,6 +249,10 @@ impl Core {
                 self.arm(self.timing.give_up_ns, Timer::Choose(id));
             }
             Choice::Value(timestamp, rule) => {
+                // The attaches hold up execution until the command is decided, so it needs another value. A majority
+                // has attached it at or below the highest one.
+                let highest = known.attaches.iter().flatten().map(|attach| attach.timestamp).max();
+                let timestamp = highest.filter(|_| self.overrules(id, timestamp)).unwrap_or(timestamp);
                 self.counters.rules[usize::from(rule) - 1] += 1;
                 self.begin_accept(id, ballot, timestamp);
             }

@@ -80,6 +80,8 @@ pub struct Counters {
     pub leased_reads_waited: u64,
     /// What a peer said and cannot be, seen only when it was durable: the peer is refused.
     pub contradictions: u64,
+    /// Values that were given up because execution had passed them. Zero unless more than `f` members have failed.
+    pub overruled: u64,
 }
 
 /// A snapshot of where the core stands.

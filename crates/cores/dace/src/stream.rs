@@ -126,6 +126,9 @@ pub enum StreamError {
         /// What is wrong.
         fault: &'static str,
     },
+    /// The reader's own journal was rolled back. The reader must stop, or it would use the ID for another command.
+    #[error("this replica has forgotten its command {0}")]
+    Forgotten(CommandId),
     /// A base that no member can have.
     #[error("a base that makes no sense")]
     Base,

@@ -1,7 +1,7 @@
 //! Narrow schedules of groups that random ones do not find.
 
 use bytes::Bytes;
-use dace::{Beat, Fetched, Hello, Message, PeerBase, Record, Watermark};
+use dace::{Beat, Fetched, Hello, Message, PeerBase, Record, StreamError, Watermark};
 use proptest::prelude::*;
 use types::journal::{RecordHeader, RecordKind, encode_proposal};
 use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
@@ -58,6 +58,65 @@ fn a_rolled_back_disk_is_refused_after_a_second_restart_too() {
     assert!(appended > durable, "the last restart stands behind what was counted: {appended} {durable}");
     assert!(group.deliver(3, 1).is_err(), "its records before that are others than those counted");
     assert!(group.connect(3, 1).is_err(), "and it is refused for good");
+}
+
+/// Restarts a crashed replica after a pause, and lets it meet those that are up.
+fn bring_back(group: &mut Group, r: u32) {
+    group.advance(3_000_000_000);
+    group.restore(r).unwrap();
+    group.start(r);
+    group.flush(r, None);
+    group.exchange();
+}
+
+/// Two failures: the coordinator's disk is rolled back while the only other voter is down.
+#[test]
+fn a_command_that_its_coordinator_has_forgotten_is_ordered_above_the_cuts() {
+    let submit_without = |group: &mut Group, r: u32, absent: u32| {
+        let now = group.node(r).now;
+        group.core(r).suspect(now, ReplicaId(absent), true);
+        group.submit(r, &slot(5), b"a").0.unwrap()
+    };
+    let recover = |group: &mut Group| {
+        for _ in 0..10 {
+            group.advance(3_000_000_000);
+            group.exchange();
+        }
+    };
+    let mut group = Group::new(3, 1);
+    group.start_all();
+    group.crash(3);
+    group.crash(2);
+    let image = (group.node(2).journal.clone(), group.node(2).durable);
+    bring_back(&mut group, 2);
+    group.advance(1_000_000_000);
+    settle(&mut group);
+    let lost = submit_without(&mut group, 2, 3);
+    group.flush(2, None);
+    group.deliver(2, 1).unwrap();
+    group.flush(1, None);
+    assert!(says(&group, 1, RecordKind::Ack, lost));
+    group.crash(1);
+    group.crash(2);
+    let second = group.node(2);
+    (second.journal, second.durable) = image;
+
+    bring_back(&mut group, 2);
+    bring_back(&mut group, 3);
+    let later = submit_without(&mut group, 3, 1);
+    recover(&mut group);
+    bring_back(&mut group, 1);
+    assert!(!group.node(1).cuts.is_empty(), "the first has passed its own ack");
+    assert_eq!(group.deliver(1, 2).unwrap_err(), StreamError::Forgotten(lost).to_string());
+    group.crash(2);
+
+    recover(&mut group);
+    assert!(group.core(1).counters().overruled + group.core(3).counters().overruled > 0);
+    bring_back(&mut group, 2);
+    recover(&mut group);
+    let executed = group.node(3).executed.clone();
+    assert_eq!(executed.iter().map(|(_, id)| *id).collect::<Vec<_>>(), [later, lost]);
+    assert!(group.nodes.values().all(|node| node.executed == executed));
 }
 
 /// A replica learns a decision before it could attach the command, and says no more than that it raised its floors.

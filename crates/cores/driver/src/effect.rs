@@ -128,6 +128,15 @@ pub enum Stop {
         /// The peer's explanation.
         reason: String,
     },
+    /// A peer's journal names a command of this replica that its own journal lacks.
+    RolledBack {
+        /// The peer.
+        peer: ReplicaId,
+        /// The command.
+        id: CommandId,
+    },
+    /// It cannot read the journals of so many members that the rest are no quorum.
+    Isolated(StreamError),
     /// The group moved to a cluster version that this build cannot execute.
     Outdated,
     /// The journal contradicts the stored state.
@@ -156,6 +165,8 @@ pub enum Observation {
     ClaimsRefused { peer: ReplicaId, life: u64, reason: dace::Refused },
     /// A peer's journal cannot be read further in this session.
     StreamFailed { peer: ReplicaId, epoch: Epoch, error: StreamError },
+    /// A peer's journal contradicts what is known here, or is malformed. The peer is suspected until it can be read.
+    JournalUnreadable { peer: ReplicaId, error: StreamError },
     /// A peer began, or ceased, to describe an epoch with other members than are known here.
     Disagreement { peer: ReplicaId, is_resolved: bool },
     /// The replica is new, or too far behind to catch up from journals.

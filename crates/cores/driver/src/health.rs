@@ -11,6 +11,8 @@ use crate::frame::{Frame, Piece};
 pub(crate) struct Health {
     pub(crate) has_link: bool,
     pub(crate) is_suspected: bool,
+    /// Whether a journal of the peer cannot be read. Its votes do not arrive then, whatever else does.
+    pub(crate) is_unreadable: bool,
     /// The newest measurement on this link.
     pub(crate) round_trip_ns: Option<u64>,
     /// How often the peer was suspected for its silence and then heard again on the same link.
@@ -47,6 +49,7 @@ impl Health {
         Self {
             has_link: false,
             is_suspected: true,
+            is_unreadable: false,
             round_trip_ns: None,
             false_suspicions: 0,
             detector: Detector::new(timers.detector(), Duration::from_nanos(now_ns)),
@@ -103,7 +106,7 @@ impl Health {
     pub(crate) fn evaluate(&mut self, is_read: bool, stall_ns: u64, timers: &Timers, now_ns: u64) -> Option<Verdict> {
         self.detector.excuse(Duration::from_nanos(stall_ns), Duration::from_nanos(now_ns));
         let silence_ns = self.silence_ns(now_ns);
-        let is_up = self.has_link && self.is_running;
+        let is_up = self.has_link && self.is_running && !self.is_unreadable;
         let is_suspected = !is_up || silence_ns > self.timeout_ns(is_read, timers);
         if is_suspected == self.is_suspected {
             return None;

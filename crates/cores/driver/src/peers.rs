@@ -23,8 +23,10 @@ const NOTICES_PER_REPEAT: u64 = 4;
 pub struct PeerHealth {
     /// The peer.
     pub replica: ReplicaId,
-    /// Whether its link is down, it has not started, or it has been silent for too long.
+    /// Whether its link is down, it has not started, it has been silent for too long, or its journal cannot be read.
     pub is_suspected: bool,
+    /// Whether its journal contradicts what is known here, or is malformed.
+    pub is_unreadable: bool,
     /// The accrual value φ of its current silence.
     pub phi: f64,
     /// The silence after which it is suspected.
@@ -141,6 +143,7 @@ impl Peers {
         let stall_ns = if elapsed_ns > late_ns { elapsed_ns } else { 0 };
         let mut has_changed = false;
         for (&peer, Peer { health, sessions, .. }) in &mut self.by_id {
+            health.is_unreadable = sessions.is_unreadable();
             let observation = match health.evaluate(sessions.is_read(), stall_ns, &context.timers, now.mono_ns) {
                 Some(Verdict::Suspected { silence_ns }) => {
                     Observation::Suspected { peer, has_link: health.has_link, silence_ns }
@@ -261,6 +264,7 @@ impl Peers {
         let describe = |(id, Peer { health, sessions, measure, .. }): (&ReplicaId, &Peer)| PeerHealth {
             replica: *id,
             is_suspected: health.is_suspected,
+            is_unreadable: health.is_unreadable,
             phi: health.phi(timers, now_ns),
             timeout_ns: health.timeout_ns(sessions.is_read(), timers),
             false_suspicions: health.false_suspicions,

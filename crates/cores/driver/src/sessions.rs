@@ -29,6 +29,8 @@ pub(crate) struct Session {
     pub(crate) unsealed: Unsealed,
     /// The peer has trimmed records that are missing here, so its journal is of no use until a snapshot is installed.
     pub(crate) is_trimmed: bool,
+    /// The core has rejected what comes next in the peer's journal, and will reject it in the next session too.
+    pub(crate) is_unreadable: bool,
 }
 
 /// The stream of this replica's journal to the peer.
@@ -59,6 +61,10 @@ impl Sessions {
     /// Whether a journal of the peer is read here.
     pub(crate) fn is_read(&self) -> bool {
         self.by_epoch.values().any(|session| session.incoming.is_some())
+    }
+
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.by_epoch.values().any(|session| session.is_unreadable)
     }
 
     /// The epoch whose journal is read from the peer in this session.

@@ -194,6 +194,8 @@ impl Streams {
     pub(crate) fn read_next<W, R>(&mut self, context: &mut Context<W, R>, peers: &mut Peers) -> bool {
         let Some(reading) = &mut self.reading else { return false };
         let (now, from, epoch, session) = (context.now, reading.from, reading.epoch, reading.session);
+        // A base may be taken again in every session, so it does not show that the stream advances.
+        let is_base = reading.base.is_some();
         let result = if let Some(base) = reading.base.take() {
             context.consensus.handle_base(now, from, epoch, base)
         } else if let Some(record) = reading.records.next() {
@@ -206,12 +208,37 @@ impl Streams {
         };
         if let Err(error) = result {
             self.reading = None;
-            if let Some(failed) = peers.get(context, from).sessions.by_epoch.get_mut(&epoch) {
-                (failed.incoming, failed.is_trimmed) = (None, matches!(error, StreamError::Behind(_)));
-            }
-            context.observe(Observation::StreamFailed { peer: from, epoch, error });
-            peers.send(context, from, Frame::Stop { session });
+            Self::fail(context, peers, (from, epoch, session), error);
+        } else if let Some(open) = peers.get(context, from).sessions.by_epoch.get_mut(&epoch) {
+            open.is_unreadable &= is_base;
         }
         true
+    }
+
+    /// Ends a session of which the core has rejected a part.
+    fn fail<W, R>(
+        context: &mut Context<W, R>,
+        peers: &mut Peers,
+        (peer, epoch, session): (ReplicaId, Epoch, u64),
+        error: StreamError,
+    ) {
+        if let StreamError::Forgotten(id) = error {
+            return context.emit(Effect::Stop(Stop::RolledBack { peer, id }));
+        }
+        context.observe(Observation::StreamFailed { peer, epoch, error });
+        peers.send(context, peer, Frame::Stop { session });
+        let Some(failed) = peers.get(context, peer).sessions.by_epoch.get_mut(&epoch) else { return };
+        (failed.incoming, failed.is_trimmed) = (None, matches!(error, StreamError::Behind(_)));
+        let repeats = matches!(error, StreamError::Nonsense { .. } | StreamError::Payload { .. } | StreamError::Base);
+        if !repeats || core::mem::replace(&mut failed.is_unreadable, true) {
+            return;
+        }
+        context.observe(Observation::JournalUnreadable { peer, error });
+        // Two members that contradict each other cannot tell which is wrong. Only one that is left without a quorum stops.
+        let membership = &context.membership;
+        let unreadable = peers.by_id.iter().filter(|(id, peer)| membership.has(**id) && peer.sessions.is_unreadable());
+        if context.is_member() && unreadable.count() > membership.f as usize {
+            context.emit(Effect::Stop(Stop::Isolated(error)));
+        }
     }
 }

@@ -64,7 +64,9 @@ impl Drill {
     fn is_refused(&self, why: &str) {
         let ended = self.ends();
         assert_eq!(ended.code, 1, "{ended:?}");
-        for said in [why, "refuses this node permanently", "rolled back", "entangle cluster replace"] {
+        for said in
+            [why, "refuses this node permanently", "rolled back", "start this node again", "entangle cluster replace"]
+        {
             assert!(ended.sentence().contains(said), "{ended:?}");
         }
     }

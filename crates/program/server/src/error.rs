@@ -111,14 +111,27 @@ impl Stopped {
                  empty directories and a token (`entangle cluster token`)"
             }
             Self::Node(StopReason::Refused { .. }) => {
-                "if these directories are a clone or an old snapshot, start the original instead. Otherwise keep them \
-                 until `entangle cluster salvage` shows that they hold no writes that the cluster lacks; then join with \
-                 empty directories under the same name, or use `entangle cluster replace`"
+                "if these directories are a clone or an old snapshot, start the original instead. If another member has \
+                 exited too, start this node again, because the quorum may need it. Replace it only while the others \
+                 serve without it: keep its directories until `entangle cluster salvage` shows that they hold no writes \
+                 that the cluster lacks; then join with empty directories under the same name, or use \
+                 `entangle cluster replace`"
+            }
+            Self::Node(StopReason::RolledBack { .. }) => {
+                "acknowledged writes may have been lost. Keep these directories and start this node again, because the \
+                 quorum may need it. If another member exits as diverged, `entangle cluster salvage` saves the writes \
+                 that only that member has"
+            }
+            Self::Node(StopReason::Isolated(_)) => {
+                "this directory may hold the only copy of acknowledged writes. While the others serve without this node, \
+                 save those writes with `entangle cluster salvage`; then join with empty directories under the same \
+                 name, or use `entangle cluster replace`. If the others have no quorum, start this node again"
             }
             Self::Node(StopReason::Diverged { .. }) => {
                 "if another member was rolled back to a disk snapshot, this directory may hold the only copy of \
                  acknowledged writes. Keep it and do not start it again: `entangle cluster salvage` lists and saves \
-                 those writes. Then join with empty directories under the same name, or use `entangle cluster replace`"
+                 those writes. Start any member that has exited for another reason. Once the others serve, join with \
+                 empty directories under the same name, or use `entangle cluster replace`"
             }
             _ if is_in_cluster => {
                 "see its log, and restart it once the cause is fixed. If it cannot be restarted, replace it \

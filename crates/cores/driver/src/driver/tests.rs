@@ -64,6 +64,46 @@ fn only_a_refusal_of_this_process_stops_it() {
     assert!(matches!(driver.poll_effect(NOW), Some(Effect::Stop(crate::Stop::Refused { by: PEER, .. }))));
 }
 
+/// Starts the core if needed, and gives it a new session of a peer's journal that begins with `record`. Returns why the
+/// replica stops, if it does.
+fn read(driver: &mut Driver<(), ()>, record: Record) -> Option<crate::Stop> {
+    let (epoch, session) = (Epoch(1), 7);
+    let vouch = dace::Vouch { epochs: vec![epoch], over: Epoch(0) };
+    driver.handle_frame(NOW, PEER, Frame::Vouch { life: driver.life(), vouch });
+    driver.run(Task::Start);
+    let hello = dace::Hello { incarnation: types::Incarnation(1), opened: 1, opened_at: Timestamp::ZERO };
+    driver.handle_frame(NOW, PEER, Frame::Hello { epoch, entry: None, session, hello });
+    assert_eq!(driver.incoming_epoch(PEER, session), Some(epoch));
+    driver.handle_frame(NOW, PEER, Frame::Piece(Piece { session, records: vec![record], ..Piece::default() }));
+    let stop = core::iter::from_fn(|| driver.poll_effect(NOW)).find_map(|effect| match effect {
+        Effect::Stop(stop) => Some(stop),
+        _ => None,
+    });
+    driver.run(Task::Suspect);
+    stop
+}
+
+#[test]
+fn a_replica_stops_when_a_peer_has_voted_for_a_command_that_it_has_forgotten() {
+    let mut ack = record(RecordKind::Ack, 1, 0);
+    let id = CommandId { replica: ReplicaId(1), incarnation: types::Incarnation(1), counter: 1 };
+    ack.header.id = id;
+    assert_eq!(read(&mut linked(), ack), Some(crate::Stop::RolledBack { peer: PEER, id }));
+}
+
+#[test]
+fn a_peer_whose_journal_cannot_be_read_is_suspected_and_the_replica_stops_if_it_needs_that_peer() {
+    let of_a_stranger = record(RecordKind::Ack, 1, 0);
+    let mut driver = with_two_peers(None, None);
+    driver.context.membership.f = 1;
+    assert_eq!(read(&mut driver, of_a_stranger.clone()), None);
+    assert!(driver.peer_health()[0].is_unreadable && !driver.peers.is_reachable(PEER));
+    assert_eq!(read(&mut driver, record(RecordKind::Clock, 1, 0)), None);
+    assert!(!driver.peer_health()[0].is_unreadable && driver.peers.is_reachable(PEER));
+
+    assert!(matches!(read(&mut linked(), of_a_stranger), Some(crate::Stop::Isolated(_))));
+}
+
 #[test]
 fn a_jump_of_the_wall_clock_is_noticed_once_and_elapsed_time_is_not() {
     const SECOND: u64 = 1_000_000_000;

@@ -366,6 +366,7 @@ impl Coverage {
 
     /// Takes over the counters of a core at its end.
     pub(crate) fn count(&mut self, counters: &Counters) {
+        assert_eq!(counters.overruled, 0, "a recovery chose a value that execution had passed");
         let [first, second, third, fourth] = counters.rules;
         for (name, count) in [
             ("fast", counters.fast),

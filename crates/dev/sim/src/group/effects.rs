@@ -123,6 +123,12 @@ impl World {
                 })?;
                 self.retire(at, Fate::Refused)
             }
+            Stop::RolledBack { .. } | Stop::Isolated(_) if self.machines[at].is_rolled_back => {
+                self.retire(at, Fate::Refused)
+            }
+            Stop::RolledBack { .. } | Stop::Isolated(_) => {
+                violation("stream", format!("r{at} stops: {stop:?}", at = at + 1))
+            }
             Stop::Outdated | Stop::Inconsistent(_) => {
                 violation("restart", format!("r{at} stops: {stop:?}", at = at + 1))
             }

@@ -136,6 +136,7 @@ impl World {
             Observation::ReadRetried => self.coverage.reads_again += 1,
             Observation::ClockJumped { .. } => self.coverage.clock_jumps += 1,
             Observation::Trusted { .. }
+            | Observation::JournalUnreadable { .. }
             | Observation::HealthUpdated
             | Observation::ClockStepped { .. }
             | Observation::ClockStepRefused { .. }

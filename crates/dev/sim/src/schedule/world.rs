@@ -420,6 +420,7 @@ impl World {
     fn count(&mut self, at: usize) {
         let Some(core) = &self.nodes[at].core else { return };
         let counters = core.counters();
+        assert_eq!(counters.overruled, 0, "a recovery chose a value that execution had passed");
         let [one, two, three, four] = counters.rules;
         let now = [counters.fast, counters.slow, counters.slow_given_up, one, two, three, four, counters.echoed];
         self.decided.iter_mut().zip(now).for_each(|(sum, more)| *sum += more);

@@ -99,6 +99,7 @@ pub(super) fn report(group: &Group) -> Value {
         "seal": pulse.seal,
         "kms_faults": pulse.kms_faults,
         "job_faults": pulse.job_faults,
+        "unreadable_journals": pulse.unreadable_journals,
         "stalled_disk": pulse.stalled_disk,
         "disk_wait_ms": pulse.disk_wait_ms,
         "degraded_writes": pulse.degraded_writes,
@@ -134,6 +135,7 @@ fn for_clients(mut report: Value) -> Option<Value> {
     fields.remove("disks_free_for_moves");
     fields.remove("capacity");
     fields.remove("job_faults");
+    fields.remove("unreadable_journals");
     fields.remove("kms_faults");
     fields.remove("seal");
     fields.remove("disk_wait_ms");

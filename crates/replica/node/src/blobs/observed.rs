@@ -84,6 +84,8 @@ pub(crate) struct Pulse {
     pub(crate) seal: crate::host::key_seal::SealState,
     /// The state of each faulty job, by name. Absent before release 0.5.0.
     pub(crate) job_faults: BTreeMap<String, String>,
+    /// The replicas whose journals it cannot read. Absent before release 0.5.0.
+    pub(crate) unreadable_journals: Vec<u32>,
     /// Its data directory, while the disk of that has stalled. Absent before release 0.5.0, like the next field.
     pub(crate) stalled_disk: Option<String>,
     /// The age of the oldest unfinished operation in its data directory.
@@ -95,7 +97,7 @@ pub(crate) struct Pulse {
 impl Pulse {
     /// Whether the group must do without the member.
     pub(crate) fn is_down(&self) -> bool {
-        self.reason.is_some() || self.stalled_disk.is_some()
+        self.reason.is_some() || self.stalled_disk.is_some() || !self.unreadable_journals.is_empty()
     }
 
     /// Whether the member refuses requests because of its data disk. It is then no use to a quorum, although it is reachable.

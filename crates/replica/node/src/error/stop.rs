@@ -2,7 +2,7 @@
 
 use core::fmt::Display;
 
-use types::ReplicaId;
+use types::{CommandId, ReplicaId};
 
 /// Why a node stopped by itself; see [`crate::Node::failed`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -13,7 +13,7 @@ pub enum StopReason {
          deleted"
     )]
     Removed,
-    /// Another member permanently rejects this node, because its journal was rolled back or replaced. A restart does not help.
+    /// Another member rejects this node for as long as that member runs, because this node's journal was rolled back or replaced.
     #[error("replica {by} refuses this node permanently: {reason}")]
     Refused {
         /// The member that rejects this node.
@@ -21,6 +21,17 @@ pub enum StopReason {
         /// The explanation that the member sent.
         reason: String,
     },
+    /// This node's journal lacks a command that the node once proposed.
+    #[error("this node's data directory was rolled back: replica {peer} has its command {id}, which it has forgotten")]
+    RolledBack {
+        /// The member whose journal names the command.
+        peer: ReplicaId,
+        /// The command.
+        id: CommandId,
+    },
+    /// This node cannot read the journals of enough members for a quorum.
+    #[error("this node cannot read the journals of enough members, so its history differs from theirs: {0}")]
+    Isolated(String),
     /// The group moved to a cluster version that this build does not support.
     #[error("the cluster version is newer than this build supports: start the newer build here; nothing is lost")]
     Outdated,

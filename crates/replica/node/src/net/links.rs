@@ -41,6 +41,8 @@ pub(crate) struct Links {
     links: Mutex<BTreeMap<ReplicaId, Arc<dyn Link>>>,
     accounts: Mutex<Vec<PeerAccount>>,
     suspected_since: Mutex<BTreeMap<ReplicaId, Instant>>,
+    /// The peers whose journals this node cannot read.
+    unreadable: Mutex<Vec<ReplicaId>>,
     /// The measure of this node, followed by those of its peers.
     measures: Mutex<Vec<(ReplicaId, Measure)>>,
     /// The round trip to the nearest majority, in microseconds.
@@ -146,6 +148,14 @@ impl Links {
 
     pub(crate) fn is_declared_stalled(&self) -> bool {
         self.is_declared_stalled.load(Relaxed)
+    }
+
+    pub(crate) fn set_unreadable(&self, peers: Vec<ReplicaId>) {
+        *self.unreadable.lock() = peers;
+    }
+
+    pub(crate) fn unreadable(&self) -> Vec<ReplicaId> {
+        self.unreadable.lock().clone()
     }
 
     pub(crate) fn own_measure(&self) -> Measure {

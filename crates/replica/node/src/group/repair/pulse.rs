@@ -47,6 +47,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         stalled_disk: host.stall.decision().is_stalled.then(|| host.data_path()),
         disk_wait_ms: disk_waits(group).longest().1.as_millis() as u64,
         degraded_writes,
+        unreadable_journals: group.links.unreadable().iter().map(|peer| peer.0).collect(),
         seal: host.key_seal.status().state,
         kms_faults: host.data_keys.faults(),
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),

@@ -272,6 +272,8 @@ fn reason_of(stop: Stop) -> StopReason {
     match stop {
         Stop::Removed => StopReason::Removed,
         Stop::Refused { by, reason } => StopReason::Refused { by, reason },
+        Stop::RolledBack { peer, id } => StopReason::RolledBack { peer, id },
+        Stop::Isolated(error) => StopReason::Isolated(error.to_string()),
         Stop::Outdated => StopReason::Outdated,
         Stop::Inconsistent(error) => StopReason::consensus(error),
     }

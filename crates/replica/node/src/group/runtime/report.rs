@@ -49,6 +49,12 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
         Observation::StreamFailed { peer, error, .. } => {
             tracing::debug!(%peer, reason = %error, "cannot read a peer's journal; trying again");
         }
+        Observation::JournalUnreadable { peer, error } => tracing::error!(
+            %peer,
+            reason = %error,
+            "cannot read a peer's journal, so the peer counts as unreachable; a member may have been rolled back to \
+             a disk image; see `entangle status`"
+        ),
         Observation::Disagreement { peer, is_resolved: false } => tracing::error!(
             %peer,
             "ignoring a peer that reports different members for an epoch than this node; one of the two has a \
@@ -93,6 +99,7 @@ pub(super) fn publish_health(group: &Group, own: Measure, peers: &[PeerHealth]) 
     let measures = peers.iter().map(|peer| (peer.replica, peer.measure));
     group.links.set_measures([(group.identity.replica, own)].into_iter().chain(measures).collect());
     group.members.set_suspects(peers.iter().filter(|peer| peer.is_suspected).map(|peer| peer.replica).collect());
+    group.links.set_unreadable(peers.iter().filter(|peer| peer.is_unreadable).map(|peer| peer.replica).collect());
     let account = |peer: &PeerHealth| PeerAccount {
         replica: peer.replica.0,
         suspected: peer.is_suspected,

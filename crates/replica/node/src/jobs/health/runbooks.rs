@@ -11,6 +11,7 @@ pub(super) struct Runbook(&'static str);
 pub(super) const AFTER_RESTORE: Runbook = Runbook("docs/groups.md#after-a-restore");
 pub(super) const CUT_OFF_GROUP: Runbook = Runbook("docs/groups.md#when-a-group-is-cut-off");
 pub(super) const DAMAGED_DATA: Runbook = Runbook("docs/runbooks/damaged-data.md");
+pub(super) const DIFFERENT_HISTORIES: Runbook = Runbook("docs/troubleshooting.md#writes-that-only-one-member-has");
 pub(super) const ERASURE_CODING: Runbook = Runbook("docs/erasure-coding.md");
 pub(super) const FAILED_UPGRADE: Runbook = Runbook("docs/runbooks/failed-upgrade.md");
 pub(super) const FAILING_VAULT: Runbook = Runbook("docs/troubleshooting.md#entanglevaultfailing");

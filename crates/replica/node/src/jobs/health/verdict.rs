@@ -475,6 +475,13 @@ impl Facts {
                 runbooks::NOT_READY
                     .problem(Degraded, format!("{name} is not ready ({reason}{})", advice.unwrap_or_default()))
             }));
+            for peer in &pulse.unreadable_journals {
+                let peer = self.label(ReplicaId(*peer));
+                let text = format!(
+                    "{name} cannot read the journal of {peer} (restart {name}; if this lasts, stop, salvage and replace the one member that all such problems name)"
+                );
+                problems.push(runbooks::DIFFERENT_HISTORIES.problem(Degraded, text));
+            }
             if pulse.disk_free < pulse.disk_reserve {
                 problems.push(runbooks::FULL_CLUSTER.problem(
                     Degraded,
