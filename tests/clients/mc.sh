@@ -61,6 +61,15 @@ same_folders tree tree-again
 kill $mirror
 passed "mirror --watch follows new, changed and deleted objects"
 
+mc mb --with-versioning "$bucket-undo" >/dev/null
+mc mirror --quiet tree/0 "$bucket-undo/tree" >/dev/null
+mc rm --recursive --force "$bucket-undo/tree/" >/dev/null
+mc undo --recursive --force "$bucket-undo/tree/" >/dev/null
+mc mirror --quiet "$bucket-undo/tree" undone >/dev/null
+same_folders tree/0 undone
+mc rb --force "$bucket-undo" >/dev/null
+passed "undo brings back deleted objects"
+
 url=$S3_ENDPOINT/mc-client
 # Some versions of curl fail when an HTTP/2 server answers before it has read the body.
 status() { curl_checked --http1.1 --output /dev/null --write-out '%{http_code}' "$@"; }

@@ -90,7 +90,6 @@ export async function list(bucket, { prefix, versions, flat, limit = PAGE, after
     latest: textOf(entry, "IsLatest") === "true",
     marker: entry.tagName === "DeleteMarker",
   }));
-  if (versions) objects.sort((a, b) => (a.key === b.key ? b.modified_ms - a.modified_ms : a.key < b.key ? -1 : 1));
   /** @type {Record<string, string>} */
   const next = versions
     ? { "key-marker": name(root, "NextKeyMarker"), "version-id-marker": textOf(root, "NextVersionIdMarker") }

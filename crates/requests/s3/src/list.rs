@@ -220,7 +220,7 @@ impl S3Api {
         let count = page.entries.count();
         let rows = page.rows.iter().map(|(key, row)| (key.as_str(), row));
         let metadata = self.listed_metadata(&context, &request.uri, Listing::Objects, rows)?;
-        let extra = page.entries.into_elements().then(metadata);
+        let extra = page.entries.before("</ListBucketResult>").then(metadata);
         Ok(extra.attach(S3Response::with_headers(
             ListObjectsV2Output {
                 name: Some(input.bucket),
@@ -264,7 +264,7 @@ impl S3Api {
                 },
             )
             .await?;
-        Ok(page.entries.into_elements().attach(S3Response::with_headers(
+        Ok(page.entries.before("</ListBucketResult>").attach(S3Response::with_headers(
             ListObjectsOutput {
                 name: Some(input.bucket),
                 prefix: Some(encoding.echo(input.prefix.as_deref().unwrap_or_default())),

@@ -1,9 +1,9 @@
-//! The XML of the entries in a page of ListObjects. It is written while the rows are read: building a thousand s3s structures and
-//! serializing them would cost more than reading the page.
+//! The XML of the entries in a page of ListObjects or ListObjectVersions. Building a thousand s3s structures and serializing them
+//! would cost more than reading the page, and s3s cannot write versions and delete markers in one sequence.
 
 use std::fmt::Write as _;
 
-use catalog::query::Listed;
+use catalog::query::{Listed, VersionEntry};
 use catalog::rows::ObjectRow;
 use quick_xml::escape::escape;
 use s3s::dto::Owner;
@@ -15,7 +15,7 @@ use crate::{checksums, storage_class};
 /// About the length of an entry with a short key.
 const ENTRY_LEN: usize = 320;
 
-/// The `Contents` and `CommonPrefixes` elements of one page.
+/// The entries of one page, in the order in which they are added, followed by the common prefixes.
 #[derive(Default)]
 pub(crate) struct Entries {
     contents: String,
@@ -39,11 +39,20 @@ impl Entries {
     pub(crate) fn push(&mut self, entry: &Listed<'_>, name: &str) {
         self.count += 1;
         match entry {
-            Listed::Object(_, row) => self.push_object(&escape(name), row),
+            Listed::Object(_, row) => self.push_row("Contents", &escape(name), row, &[]),
             Listed::Prefix(_) => {
                 self.prefixes.extend(["<CommonPrefixes><Prefix>", &escape(name), "</Prefix></CommonPrefixes>"]);
             }
         }
+    }
+
+    /// Adds a version or a delete marker. `name` is as for [`Self::push`].
+    pub(crate) fn push_version(&mut self, entry: &VersionEntry, name: &str) {
+        self.count += 1;
+        let tag = if entry.row.marker { "DeleteMarker" } else { "Version" };
+        let (is_latest, id) = (if entry.is_latest { "true" } else { "false" }, entry.row.version_text());
+        let version = ["<IsLatest>", is_latest, "</IsLatest><VersionId>", &id, "</VersionId>"];
+        self.push_row(tag, &escape(name), &entry.row, &version);
     }
 
     /// The number of objects and common prefixes.
@@ -51,23 +60,30 @@ impl Entries {
         self.count
     }
 
-    /// The entries, to be inserted at the end of the document.
-    pub(crate) fn into_elements(self) -> ExtraElements {
-        ExtraElements::default().before("</ListBucketResult>", [self.contents + &self.prefixes])
+    /// The entries, to be inserted before the end tag of the document.
+    pub(crate) fn before(self, end_tag: &'static str) -> ExtraElements {
+        ExtraElements::default().before(end_tag, [self.contents + &self.prefixes])
     }
 
-    fn push_object(&mut self, key: &str, row: &ObjectRow) {
+    /// `last` is the XML that ends the entry.
+    fn push_row(&mut self, tag: &str, key: &str, row: &ObjectRow, last: &[&str]) {
         let xml = &mut self.contents;
-        xml.push_str("<Contents>");
+        xml.extend(["<", tag, ">"]);
         if let Some(checksum) = &row.checksum {
             xml.extend(["<ChecksumAlgorithm>", checksum.algorithm.name(), "</ChecksumAlgorithm>"]);
             xml.extend(["<ChecksumType>", checksums::kind_name(checksum.kind), "</ChecksumType>"]);
         }
+        if !row.marker {
+            xml.extend(["<ETag>\"", &row.etag(), "\"</ETag>"]);
+        }
         let modified = dates::iso_bytes(row.modified_ms());
-        xml.extend(["<ETag>\"", &row.etag(), "\"</ETag><Key>", key, "</Key><LastModified>"]);
+        xml.extend(["<Key>", key, "</Key><LastModified>"]);
         xml.extend([core::str::from_utf8(&modified).unwrap_or_default(), "</LastModified>", &self.owner]);
-        // Writing to a string cannot fail.
-        let _ = write!(xml, "<Size>{}</Size>", row.len);
-        xml.extend(["<StorageClass>", storage_class::name(row.attributes.storage_class), "</StorageClass></Contents>"]);
+        if !row.marker {
+            // Writing to a string cannot fail.
+            let _ = write!(xml, "<Size>{}</Size>", row.len);
+            xml.extend(["<StorageClass>", storage_class::name(row.attributes.storage_class), "</StorageClass>"]);
+        }
+        xml.extend(last.iter().copied().chain(["</", tag, ">"]));
     }
 }

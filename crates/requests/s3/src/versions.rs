@@ -1,9 +1,9 @@
 //! ListObjectVersions.
 
 use access::{RequestContext, old_versions, reads};
-use catalog::query::{self, VersionEntry, VersionsPage};
+use catalog::query::{self, VersionsPage};
 use http::HeaderMap;
-use s3s::dto::{DeleteMarkerEntry, ListObjectVersionsInput, ListObjectVersionsOutput, ObjectVersion};
+use s3s::dto::{ListObjectVersionsInput, ListObjectVersionsOutput};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use s3wire::error;
 use s3wire::old_versions::is_placeholder;
@@ -11,12 +11,12 @@ use s3wire::outcome::version_selector;
 use types::command::VersionSelector;
 use types::history::Point;
 
-use crate::convert::{etag, len_i64, selector_text, timestamp};
+use crate::convert::selector_text;
 use crate::list::{Encoding, of_view, page_len};
+use crate::list_entries::Entries;
 use crate::listed_metadata::{Listing, asks_for_metadata};
 use crate::shard_pages::{self, Kind, Marker, PageQuery, sharded};
 use crate::state::S3Api;
-use crate::{checksums, storage_class};
 
 impl S3Api {
     pub(crate) async fn list_object_versions(
@@ -49,11 +49,16 @@ impl S3Api {
             Some(route) => Box::pin(shard_pages::list(&context, route, query, &HeaderMap::new())).await?.0.into(),
             None => self.list_versions_here(&context, &request.headers, query).await?,
         };
-        let (markers, versions): (Vec<VersionEntry>, Vec<VersionEntry>) =
-            page.versions.into_iter().partition(|entry| entry.row.marker);
-        let next = page.next;
-        let rows = versions.iter().map(|entry| (entry.key.as_str(), &entry.row));
-        let extra = self.listed_metadata(&context, &request.uri, Listing::Versions, rows)?;
+        // s3s would write all delete markers before all versions. Clients such as `mc undo` take each run of entries with one key
+        // for its whole history, and would then remove versions that a marker only hides.
+        let mut entries = Entries::new(page.versions.len(), Some(self.owner()));
+        for entry in &page.versions {
+            entries.push_version(entry, &encoding.name(&entry.key));
+        }
+        let objects = page.versions.iter().filter(|entry| !entry.row.marker);
+        let rows = objects.map(|entry| (entry.key.as_str(), &entry.row));
+        let metadata = self.listed_metadata(&context, &request.uri, Listing::Versions, rows)?;
+        let (extra, next) = (entries.before("</ListVersionsResult>").then(metadata), page.next);
         Ok(extra.attach(S3Response::new(ListObjectVersionsOutput {
             name: Some(input.bucket),
             prefix: Some(encoding.name(input.prefix.as_deref().unwrap_or_default())),
@@ -63,8 +68,8 @@ impl S3Api {
             is_truncated: Some(next.is_some()),
             next_key_marker: next.as_ref().map(|next| encoding.name(&next.key)),
             next_version_id_marker: next.and_then(|next| next.version).map(selector_text),
-            versions: Some(versions.into_iter().map(|entry| self.version(entry, encoding)).collect()),
-            delete_markers: Some(markers.iter().map(|entry| self.delete_marker(entry, encoding)).collect()),
+            versions: None,
+            delete_markers: None,
             common_prefixes: encoding.prefixes(&page.prefixes),
             delimiter: input.delimiter.filter(|d| !d.is_empty()).map(|delimiter| encoding.name(&delimiter)),
             encoding_type: input.encoding_type,
@@ -115,32 +120,5 @@ impl S3Api {
             marker.id = old_versions::resolve_local(&self.node, (bucket, &marker.name), point, marker.id).await?;
         }
         Ok(())
-    }
-
-    fn version(&self, entry: VersionEntry, encoding: Encoding) -> ObjectVersion {
-        let row = entry.row;
-        ObjectVersion {
-            checksum_algorithm: row.checksum.as_ref().map(|checksum| vec![checksums::algorithm(checksum.algorithm)]),
-            checksum_type: row.checksum.as_ref().map(|checksum| checksums::kind(checksum.kind)),
-            e_tag: Some(etag(row.etag())),
-            is_latest: Some(entry.is_latest),
-            key: Some(encoding.name(&entry.key)),
-            last_modified: Some(timestamp(row.modified_ms())),
-            owner: Some(self.owner()),
-            restore_status: None,
-            size: Some(len_i64(row.len)),
-            storage_class: Some(storage_class::listed(row.attributes.storage_class)),
-            version_id: Some(row.version_text()),
-        }
-    }
-
-    fn delete_marker(&self, entry: &VersionEntry, encoding: Encoding) -> DeleteMarkerEntry {
-        DeleteMarkerEntry {
-            is_latest: Some(entry.is_latest),
-            key: Some(encoding.name(&entry.key)),
-            last_modified: Some(timestamp(entry.row.modified_ms())),
-            owner: Some(self.owner()),
-            version_id: Some(entry.row.version_text()),
-        }
     }
 }

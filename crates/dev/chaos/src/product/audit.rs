@@ -133,6 +133,10 @@ fn versions(run: &mut Run, name: &str, prefix: &str) -> Result<()> {
         let object = bucket.object(&key);
         let checked = if is_provisional { object.check_latest(listed) } else { object.reconcile(listed) };
         run.note(&format!("{name}/{key}"), checked);
+        // Clients such as `mc undo` take the first entry of a key for its latest one. `listed` is in reverse order.
+        let is_in_order = is_provisional || listed.last().is_none_or(|first| first.is_latest);
+        let checked = Check::Outcome.that(is_in_order, "a key's listing does not begin with its latest entry", listed);
+        run.note(&format!("{name}/{key}"), checked);
     }
     Ok(())
 }

@@ -35,7 +35,8 @@ impl<'a> Listing<'a> {
         loop {
             while let Some(version) = self.page.pop_front_if(|version| version.key.as_str() <= key) {
                 let ListedObject { is_latest, last_modified, version_id: id, etag, .. } = version;
-                // A page lists versions and markers apart. IDs rise with time, and `null` precedes them unless versioning was suspended.
+                // Servers up to release 0.4.0 list versions and markers apart. IDs rise with time, and `null` precedes them
+                // unless versioning was suspended.
                 let order = (is_latest, last_modified, id.filter(|id| id != "null"));
                 versions.extend((version.key == key).then_some((order, etag)));
             }

@@ -66,6 +66,24 @@ async fn versions_markers_and_null() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn versions_and_delete_markers_are_listed_in_one_sequence() {
+    let (server, client) = Server::with_bucket().await;
+    client.put("/bkt?versioning").body(versioning("Enabled")).send().await.expect_status(200);
+    let mut ids = Vec::new();
+    for (key, is_put) in [("b", true), ("b", false), ("a", true), ("a", false), ("a", true)] {
+        let path = format!("/bkt/{key}");
+        let request = if is_put { client.put(&path).header("x-amz-meta-name", key) } else { client.delete(&path) };
+        ids.insert(0, request.send().await.header("x-amz-version-id").to_owned());
+    }
+    let listed = client.get("/bkt?versions&metadata=true").send().await.expect_status(200);
+    assert_eq!(listed.elements("VersionId"), ids);
+    assert_eq!(listed.elements("IsLatest"), ["true", "false", "false", "true", "false"]);
+    assert_eq!(listed.elements("X-Amz-Meta-Name"), ["a", "a", "b"]);
+    assert_eq!((listed.elements("DeleteMarker").len(), listed.elements("Size").len()), (2, 3));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn listing_of_versions_pages() {
     let (server, client) = Server::with_bucket().await;
     client.put("/bkt?versioning").body(versioning("Enabled")).send().await.expect_status(200);

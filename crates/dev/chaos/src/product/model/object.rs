@@ -102,7 +102,7 @@ impl Object {
         Check::Durability.that(latest == current, "the latest listed version is not the current one", (current, listed))
     }
 
-    /// Compares a listing, oldest first, and then agrees with it. S3 does not order delete markers among the versions.
+    /// Compares a listing, oldest first, and then agrees with it. The order of older delete markers is not compared.
     pub(crate) fn reconcile(&mut self, listed: &[Listed]) -> Checked {
         let expected: Vec<_> = self.versions.iter().map(|version| (version.id.clone(), version.size)).collect();
         let is_known = |entry: &Listed| expected.contains(&(Some(entry.id.clone()), entry.size));

@@ -53,7 +53,7 @@ impl Listing {
             let page = send(client, next).await.ok();
             let mut entries = self.entries_of(page.text());
             assert!(entries.len() <= max, "{line}: {page:?}");
-            // A document has the entries of each kind together, and those in order.
+            // A document has the common prefixes in order, and apart from them the other entries.
             let rank = |entry: &Entry| expected.iter().position(|known| known == entry);
             assert!(entries.iter().all(|(_, entry)| rank(entry).is_some()), "{line}: {page:?}");
             let is_in_order = |a: &(usize, Entry), b: &(usize, Entry)| a.0 != b.0 || rank(&a.1) < rank(&b.1);
@@ -69,15 +69,15 @@ impl Listing {
         assert_eq!(listed, expected, "{line}");
     }
 
-    /// The entries of a page, each with the number of its kind.
+    /// The entries of a page, each with 0 for a common prefix and 1 otherwise.
     fn entries_of(&self, page: &str) -> Vec<(usize, Entry)> {
         let field = |entry: &str, name: &str| elements(entry, name)[0].to_owned();
         let prefixes = elements(page, "CommonPrefixes").into_iter();
         let mut entries: Vec<_> = prefixes.map(|entry| (0, (field(entry, "Prefix"), String::new()))).collect();
-        for (kind, name) in (1..).zip(self.entries) {
-            let found = elements(page, name).into_iter();
-            entries.extend(found.map(|entry| (kind, (field(entry, "Key"), field(entry, self.id)))));
-        }
+        let mut found: Vec<&str> = self.entries.iter().flat_map(|name| elements(page, name)).collect();
+        // They are slices of the page, so this is the order of the document.
+        found.sort_by_key(|entry| entry.as_ptr());
+        entries.extend(found.into_iter().map(|entry| (1, (field(entry, "Key"), field(entry, self.id)))));
         entries
     }
 }
