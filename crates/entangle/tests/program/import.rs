@@ -290,7 +290,8 @@ async fn local_writes_survive_and_deletion_needs_a_complete_listing() {
     assert_eq!(done(&setup.import(1, &["--delete", "--dry-run"])), [0, 0, 1]);
     assert_eq!(target.text("/data/gone").await, "first");
 
-    assert_eq!(done(&setup.import(1, &["--delete"])), [0, 0, 1]);
+    let report = setup.import(1, &["--delete", "--switch-over"]);
+    assert_eq!((done(&report), &report["counts"]["not_switched_over"]), ([0, 0, 1], &json!(1)), "{report}");
     assert_eq!(target.keys("/data").await, ["both", "local", "replaced", "tagged", "updated"]);
     for (key, text) in [("both", "ours"), ("replaced", "ours"), ("updated", "theirs")] {
         assert_eq!(target.text(&format!("/data/{key}")).await, text);

@@ -40,6 +40,9 @@ pub(crate) async fn key(job: Arc<Job>, mut pair: Pair) -> Result<(), Fault> {
     if plan.is_local {
         report_local(&job, &plan, &pair.state);
     } else if let Some(message) = provenance::foreign(&job, &surplus).await? {
+        if plan.missing().next().is_some() {
+            job.mark_incomplete();
+        }
         job.report(Severity::Skipped, "other_source", key, message);
     } else {
         removed = remove_surplus(&job, &plan, &pair.state).await?;
@@ -80,6 +83,7 @@ fn report_local(job: &Job, plan: &Plan<'_>, state: &KeyState) {
         let message = format!(
             "it was written, changed or deleted in Entangle, so {never_imported} version(s) of the source are not copied"
         );
+        job.mark_incomplete();
         report("conflict", &message);
     } else if plan.missing().next().is_some() || is_overwritten {
         report(
@@ -105,6 +109,7 @@ async fn report_acl(job: &Job, key: &str, listed: &Listed, version: &Version) ->
 /// Removes or reports the versions that the source does not list. Returns the order keys of those that are removed.
 async fn remove_surplus<'a>(job: &Job, plan: &Plan<'a>, state: &KeyState) -> Result<BTreeSet<&'a str>, Fault> {
     let (key, mut removed) = (state.key.as_str(), BTreeSet::new());
+    let planned = if job.import.options.dry_run { plan.new.as_slice() } else { &[] };
     for &version in &plan.stale {
         let id = version.source_version_id.as_deref().unwrap_or_default();
         // The source would serve its other version `null`, which is reported as missing.
@@ -112,12 +117,16 @@ async fn remove_surplus<'a>(job: &Job, plan: &Plan<'a>, state: &KeyState) -> Res
             continue;
         }
         let report = |code, message: &str| job.report(Severity::Skipped, code, key, format!("version {id}: {message}"));
-        if details::existence(job, key, id).await.known().map_err(Fault::Source)?.is_some() {
+        // A version that the source has changed in place still exists there. Its old copy may go once it has a new one.
+        let mut copied = plan.matched.iter().map(|(listed, _)| listed).chain(planned);
+        let is_outdated = copied.any(|listed| listed.id == id);
+        if !is_outdated && details::existence(job, key, id).await.known().map_err(Fault::Source)?.is_some() {
             report("not_listed", "the source serves it but does not list it, so its copy is kept and not compared");
         } else if version.changed {
             report("kept_local", "the source no longer has it, but it was changed in Entangle");
         } else if !job.import.options.delete {
-            report("not_in_source", "the source no longer has it; --delete removes it");
+            let what = if is_outdated { "has changed it since this copy" } else { "no longer has it" };
+            report("not_in_source", &format!("the source {what}; --delete removes the copy"));
         } else {
             match cluster::amend(job, key, version, None).await {
                 Ok(()) => {

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use api::kms::KmsKey;
 use node::pacing::RateLimit;
@@ -199,9 +200,30 @@ pub(crate) struct Job {
     pub(crate) prepared: Prepared,
     pub(crate) survey: Survey,
     pub(crate) provenance: Provenance,
+    is_incomplete: AtomicBool,
 }
 
 impl Job {
+    pub(crate) fn new(
+        import: &Arc<Import>,
+        bucket: &str,
+        prepared: Prepared,
+        survey: Survey,
+        provenance: Provenance,
+    ) -> Self {
+        let (import, bucket) = (Arc::clone(import), bucket.to_owned());
+        Self { import, bucket, prepared, survey, provenance, is_incomplete: AtomicBool::new(false) }
+    }
+
+    /// Records that a key is skipped although it lacks versions of the source. The comparison does not count those as differences.
+    pub(crate) fn mark_incomplete(&self) {
+        self.is_incomplete.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.is_incomplete.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn listing(&self) -> Listing<'_> {
         Listing::new(&self.import.source, &self.bucket, self.survey.versioned, self.survey.is_minio)
     }

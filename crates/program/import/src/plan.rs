@@ -18,7 +18,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) new: Vec<&'a Listed>,
     /// Versions that are missing below an imported one. A version can only be added on top.
     pub(crate) passed: Vec<&'a Listed>,
-    /// Imported versions that the source no longer has.
+    /// Imported versions that the source no longer has, or has changed in place.
     pub(crate) stale: Vec<&'a Version>,
     /// The imported version `null`, if a new one replaces it.
     pub(crate) replaced: Option<&'a Version>,
@@ -33,18 +33,24 @@ pub(crate) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// `source` is newest first.
     pub(crate) fn of(source: &'a [Listed], state: &'a KeyState) -> Self {
-        let imported = state.versions.iter().rev().enumerate();
-        let mut imported: BTreeMap<&str, (usize, &Version)> =
-            imported.filter_map(|(at, version)| Some((version.source_version_id.as_deref()?, (at, version)))).collect();
         let (mut plan, mut previous) = (Self::default(), None);
-        if imported.remove(PLACEHOLDER).is_some() {
-            let is_placeholder = |version: &&Version| version.source_version_id.as_deref() == Some(PLACEHOLDER);
-            plan.placeholders = state.versions.iter().rev().filter(is_placeholder).collect();
+        let (mut imported, mut stale) = (BTreeMap::<&str, (usize, &Version)>::new(), Vec::new());
+        for (at, version) in state.versions.iter().rev().enumerate() {
+            match version.source_version_id.as_deref() {
+                Some(PLACEHOLDER) => plan.placeholders.push(version),
+                // Of two copies of one version, the older is outdated.
+                Some(id) => stale.extend(imported.insert(id, (at, version))),
+                None => {}
+            }
         }
         for listed in source.iter().rev() {
-            // The ID `null` is used again by every write without versioning.
-            let found = imported.get(listed.id.as_str()).copied();
-            match found.filter(|(_, version)| listed.id != NULL || difference(listed, version).is_none()) {
+            let is_outdated = |&(at, version): &(usize, &Version)| match listed.id.as_str() {
+                // This ID is used again by every write without versioning.
+                NULL => difference(listed, version).is_some(),
+                // MinIO changes a version in place when it is copied onto itself. A new copy can only go on top.
+                _ => listed.modified_ms > version.modified_ms && at + 1 == state.versions.len() && !version.changed,
+            };
+            match imported.get(listed.id.as_str()).copied().filter(|copy| !is_outdated(copy)) {
                 Some((at, version)) => {
                     imported.remove(listed.id.as_str());
                     plan.is_reordered |= previous > Some(at);
@@ -60,7 +66,7 @@ impl<'a> Plan<'a> {
         plan.is_local = state.removed_until_ms.is_some()
             || state.versions.first().is_some_and(|current| current.source_version_id.is_none())
             || replaced.is_some_and(|(_, version)| version.changed);
-        let mut stale: Vec<_> = imported.into_values().collect();
+        stale.extend(imported.into_values());
         stale.sort_unstable_by_key(|(at, _)| *at);
         plan.stale = stale.into_iter().map(|(_, version)| version).collect();
         plan
@@ -141,6 +147,9 @@ mod tests {
             ("null@2", "null@1", "+null"),
             ("null@2 b", "b null@1", "+null"),
             ("b null@1", "b null@1", ""),
+            ("b@2 a", "b@1 a", "+b -b"),
+            ("b@2 a", "b@2 b@1 a", "-b"),
+            ("c b@2", "c b@1", ""),
             ("b a", "local a", "+b local"),
             ("b a", "entangle-placeholder a", "+b"),
             ("", "null", "-null"),

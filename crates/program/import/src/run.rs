@@ -141,7 +141,7 @@ async fn bucket(import: &Arc<Import>, name: &str, survey: Survey) -> Result<(), 
     }
     let is_recorded = !prepared.exists || cluster::records_sources(target, name).await?;
     let provenance = Provenance::new(survey.source_name.clone(), is_recorded);
-    let job = Arc::new(Job { import: Arc::clone(import), bucket: name.to_owned(), prepared, survey, provenance });
+    let job = Arc::new(Job::new(import, name, prepared, survey, provenance));
     provenance::admit(&job).await?;
     settings.job = Some(Arc::clone(&job));
     let copied = match objects(&job).await {
@@ -161,7 +161,7 @@ async fn bucket(import: &Arc<Import>, name: &str, survey: Survey) -> Result<(), 
     copied.map(drop)
 }
 
-/// Copies and compares the objects. Returns whether all versions were listed, and no key failed or differs.
+/// Copies and compares the objects. Returns whether all versions were listed, and no key failed, differs or lacks versions.
 async fn objects(job: &Arc<Job>) -> Result<bool, Fault> {
     let import = &job.import;
     if !import.options.dry_run {
@@ -181,7 +181,7 @@ async fn objects(job: &Arc<Job>) -> Result<bool, Fault> {
         import.findings.add(Severity::Note, "not_compared", &job.bucket, message);
     }
     report_uploads(job).await;
-    Ok(failed + differences == 0 && job.survey.versioned == job.prepared.versioned)
+    Ok(failed + differences == 0 && !job.is_incomplete() && job.survey.versioned == job.prepared.versioned)
 }
 
 /// S3 offers no way to read the parts of an unfinished upload.

@@ -25,6 +25,7 @@ pub(crate) async fn key(job: Arc<Job>, mut pair: Pair) -> Result<(), Fault> {
     let (key, listed) = (pair.source.key.clone(), pair.source.versions.len());
     job.count(|counts| counts.versions += listed as u64);
     if let Some(message) = exceeded_limit(&pair) {
+        job.mark_incomplete();
         job.report(Severity::Skipped, "over_limit", &key, message);
         return Ok(());
     }

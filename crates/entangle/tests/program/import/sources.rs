@@ -142,6 +142,18 @@ async fn an_archived_version_never_makes_an_older_one_current() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_the_source_changed_in_place_is_copied_again() {
+    let (source, target) = (StandIn::new(&[("a", "v1")]), Store::new());
+    import(&source, &target, &[], 0, "");
+    source.state().year = 1;
+    assert_eq!(done(&import(&source, &target, &["--delete", "--dry-run"], 0, "")), [1, 0, 1]);
+    assert_eq!(done(&import(&source, &target, &[], 1, "not_in_source")), [1, 0, 0]);
+    assert_eq!(done(&import(&source, &target, &["--delete"], 0, "")), [0, 0, 1]);
+    let listing = target.text("/data?versions").await;
+    assert_eq!(super::elements(&listing, "LastModified"), ["2021-01-01T00:00:00.000Z"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_second_source_only_adds_keys() {
     let (first, target) = (StandIn::new(&[("both", "null"), ("first", "null")]), Store::new());
     let second = StandIn::new(&[("both", "null"), ("second", "null")]);
@@ -150,6 +162,7 @@ async fn a_second_source_only_adds_keys() {
     let name = first.endpoint.strip_prefix("http://").unwrap();
     let report = import(&second, &target, &["--delete"], 1, &format!("--same-source {name}"));
     assert_eq!((done(&report), &report["counts"]["other_source"]), ([1, 0, 0], &json!(2)));
+    import(&second, &target, &["--switch-over"], 1, "not_switched_over");
     assert_eq!(done(&import(&second, &target, &["--delete", "--same-source", name], 0, "")), [1, 0, 1]);
 }
 
