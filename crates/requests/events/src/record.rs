@@ -56,10 +56,18 @@ impl Event<'_> {
         .to_string()
     }
 
-    /// The line for MinIO's listening call. Its key is not encoded.
+    /// The line for MinIO's listening call. Its key is not encoded. `source_time` is the object's `x-amz-meta-mm-source-mtime`.
     #[must_use]
-    pub fn line(&self, source: &Source) -> String {
-        format!("{}\n", json!({ "Records": [self.record(source, Dialect::Minio, &self.change.key)] }))
+    pub fn line(&self, source: &Source, source_time: Option<&str>) -> String {
+        let mut record = self.record(source, Dialect::Minio, &self.change.key);
+        // By these two fields `mc mirror` recognizes the uploads and deletions that it must not send back.
+        if let Some(time) = source_time {
+            record["s3"]["object"]["userMetadata"] = json!({ "X-Amz-Meta-Mm-Source-Mtime": time });
+        }
+        if let Some(mirror) = &self.change.mirror {
+            record["source"] = json!({ "host": "", "port": "", "userAgent": mirror });
+        }
+        format!("{}\n", json!({ "Records": [record] }))
     }
 
     fn record(&self, source: &Source, dialect: Dialect, key: &str) -> Value {

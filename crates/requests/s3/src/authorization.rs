@@ -204,7 +204,7 @@ impl S3Api {
             let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
             let mut permission = base.to(action, bucket, &item.key).of_version(item.version);
             permission.actions.extend(item.bypass.then_some(Action::BypassGovernanceRetention));
-            if item.condition.tells_content() {
+            if item.condition.tells_content() && !crate::mirror::is_name(&item.condition) {
                 permission.add_reading();
             }
             if item.version.is_none() && uncovered.contains(&item.key) {

@@ -26,8 +26,8 @@ use crate::call::Call;
 use crate::conditions::{self, etag_match, unix_secs};
 use crate::shard_pages::sharded;
 use crate::state::S3Api;
-use crate::unimplemented;
 use crate::write::{Committed, rules_keep_changing, unexpected};
+use crate::{mirror, unimplemented};
 
 /// Together, as long as a router waits for a handover.
 const HANDOVER_ATTEMPTS_MAX: u32 = 50;
@@ -58,6 +58,7 @@ impl S3Api {
             if_modified_at: input.if_match_last_modified_time.as_ref().map(unix_secs),
             ..Condition::default()
         };
+        let condition = mirror::with_name(condition, &call.headers);
         let version = version_selector(input.version_id.as_deref())?;
         let bypass = self.bypass(&input.bucket, input.bypass_governance_retention).await?;
         let item = DeleteItem { key: input.key, version, condition, bypass, expired: None };
@@ -103,7 +104,8 @@ impl S3Api {
             }
             match item(&object) {
                 Ok(item) => {
-                    items.push(DeleteItem { bypass, ..item });
+                    let condition = mirror::with_name(item.condition, &call.headers);
+                    items.push(DeleteItem { condition, bypass, ..item });
                     requested.push(object);
                 }
                 Err(refused) => errors.push(failed(&object, &refused)),

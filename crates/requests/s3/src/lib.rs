@@ -39,6 +39,7 @@ mod listed_metadata;
 mod listen;
 mod locations;
 mod locks;
+mod mirror;
 mod multipart;
 mod notifications;
 mod object_headers;

@@ -25,6 +25,7 @@ use types::GroupId;
 use types::groups::{GroupState, Route};
 
 use crate::limits::{LISTEN_EVENTS_MAX, LISTEN_HEARTBEAT};
+use crate::mirror;
 use crate::shard_pages::sharded;
 use crate::state::S3Api;
 
@@ -139,6 +140,7 @@ struct Selection {
     suffix: String,
     /// The time between two empty messages. Clients that do not ask for them cannot parse them, and get a space instead.
     ping: Option<Duration>,
+    is_mirror: bool,
 }
 
 impl Selection {
@@ -162,7 +164,8 @@ impl Selection {
         let invalid = || s3_error!(InvalidArgument, "ping takes a number of seconds, at least 1.");
         let seconds = query.get("ping").map(|text| text.parse().ok().filter(|secs| *secs > 0).ok_or_else(invalid));
         let ping = seconds.transpose()?.map(|secs| Duration::from_secs(secs).min(LISTEN_HEARTBEAT));
-        Ok(Self { patterns, suffix: query.get("suffix").unwrap_or_default().to_owned(), ping })
+        let suffix = query.get("suffix").unwrap_or_default().to_owned();
+        Ok(Self { patterns, suffix, ping, is_mirror: mirror::is_listener(query) })
     }
 
     fn kind(&self, change: &Change) -> Option<Kind> {
@@ -203,11 +206,11 @@ impl Listener {
             if !may_go_on || (has_moved && changes.is_empty()) {
                 return None;
             }
-            let line = |change: &Change| {
-                let kind = self.selection.kind(change).filter(|_| self.may_see(change).unwrap_or(false))?;
-                Some(Event { change, kind, rule: "Config" }.line(&self.source))
-            };
-            let lines: String = changes.iter().filter_map(|change| line(change)).collect();
+            let mut lines = String::new();
+            for change in &changes {
+                let line = self.line(change).inspect_err(|error| tracing::warn!(%error, "a listener was disconnected"));
+                lines.extend(line.ok()?);
+            }
             if !lines.is_empty() {
                 return Some(lines);
             }
@@ -215,6 +218,25 @@ impl Listener {
                 return Some(if self.selection.ping.is_some() { "{\"Records\":null}\n" } else { " " }.to_owned());
             }
         }
+    }
+
+    /// The event for a change, if this listener gets one.
+    fn line(&self, change: &Change) -> S3Result<Option<String>> {
+        let Some(kind) = self.selection.kind(change).filter(|_| self.may_see(change).unwrap_or(false)) else {
+            return Ok(None);
+        };
+        let event = Event { change, kind, rule: "Config" };
+        if matches!(change.kind, ChangeKind::Delete | ChangeKind::DeleteMarker | ChangeKind::Remove) {
+            return Ok(Some(event.line(&self.source, None)));
+        }
+        let found =
+            self.node.object(&change.bucket, &change.key, change.version).map_err(|error| error::read(&error))?;
+        Ok(match found.filter(|object| object.row.order <= change.order) {
+            Some(object) => Some(event.line(&self.source, mirror::source_time(&object.row))),
+            // The object is gone, and a later event says so. A mirror would copy its successor, even one that a mirror has written.
+            None if self.selection.is_mirror => None,
+            None => Some(event.line(&self.source, None)),
+        })
     }
 
     fn may_see(&self, change: &Change) -> S3Result<bool> {

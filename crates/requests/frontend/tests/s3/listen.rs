@@ -76,6 +76,45 @@ async fn a_listener_gets_the_selected_changes_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_can_recognize_the_writes_of_its_counterpart() {
+    const AGENT: &str = "MinIO (linux; amd64) minio-go/v7.0.90 mc-mirror:old/RELEASE.2025-08-13T08-35-41Z";
+    const EVENTS: &str =
+        "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*&events=s3:BucketCreated:*&events=s3:BucketRemoved:*";
+    let (server, admin) = Server::with_bucket().await;
+    // Naming the mirror must not need the right to read, as a condition on an ETag does.
+    let rights = iam(&[("Allow", "s3:DeleteObject", "bkt/*")]);
+    let mirror = add_key(&admin, "mirror", json!({ "policy": rights })).await;
+    let mut listener = Listener::open(&server, &admin, &format!("/bkt?{EVENTS}")).await;
+    let (several, time) = ("<Delete><Object><Key>k</Key></Object></Delete>", "2025-01-01T00:00:00.5Z");
+    for (deletion, agent) in [
+        (mirror.delete("/bkt/k").header("user-agent", AGENT), json!("mc-mirror:old")),
+        (mirror.post("/bkt?delete").body(several).header("user-agent", AGENT), json!("mc-mirror:old")),
+        (mirror.delete("/bkt/k"), Value::Null),
+    ] {
+        admin.put("/bkt/k").header("x-amz-meta-mm-source-mtime", time).send().await.expect_status(200);
+        let record = &listener.message().await.unwrap()["Records"][0];
+        assert_eq!(record["s3"]["object"]["userMetadata"], json!({ "X-Amz-Meta-Mm-Source-Mtime": time }));
+        deletion.send().await;
+        admin.get("/bkt/k").send().await.expect_error(404, "NoSuchKey");
+        let record = &listener.message().await.unwrap()["Records"][0];
+        assert_eq!((&record["eventName"], &record["source"]["userAgent"]), (&json!("s3:ObjectRemoved:Delete"), &agent));
+    }
+    // These are replaced faster than their events are sent, but none may appear without its mark.
+    for _ in 0..20 {
+        admin.put("/bkt/k").header("x-amz-meta-mm-source-mtime", time).send().await.expect_status(200);
+    }
+    admin.put("/bkt/last").send().await.expect_status(200);
+    loop {
+        let object = &listener.message().await.unwrap()["Records"][0]["s3"]["object"];
+        assert_eq!(object["userMetadata"].is_null(), object["key"] == "last", "{object}");
+        if object["key"] == "last" {
+            break;
+        }
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_listener_sees_only_what_it_may_read_and_only_while_it_may() {
     let (server, admin) = Server::with_bucket().await;
     admin.put("/other").send().await.expect_status(200);

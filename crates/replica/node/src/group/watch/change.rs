@@ -58,11 +58,16 @@ pub struct Change {
     pub len: Option<u64>,
     /// The access key id that asked; empty for the node itself.
     pub principal: String,
+    /// For a deletion by `mc mirror`: its name in its user agent, such as `mc-mirror:ALIAS`.
+    pub mirror: Option<Box<str>>,
     /// The write that had made the current version before; `None`: the key had none.
     pub predecessor: Option<OrderKey>,
 }
 
 impl Change {
+    /// The start of the entity tag that names a mirror in the condition of its deletion. No ETag has a space, so none matches it.
+    pub const MIRROR_TAG: &str = "sent by ";
+
     /// What an entry tells of an object; `None`: it speaks of none, or its side record was erased.
     pub(crate) fn of(index: u64, entry: &Entry, side: &[u8]) -> Result<Option<Self>, OpenError> {
         let opened = opens(entry, &SideRecord::from_bytes(side)?)?;
@@ -91,6 +96,7 @@ impl Change {
             is_expiry,
             attribute: changed.as_ref().map(attribute),
             removes_tags: matches!(&changed, Some(ObjectChange::Tags(tags)) if tags.is_empty()),
+            mirror: detail.condition.as_deref().filter(|_| entry.kind == FactKind::Delete).and_then(mirror),
             etag: detail.etag,
             len: detail.len,
             principal: detail.principal,
@@ -107,7 +113,7 @@ impl Change {
     pub(crate) fn memory_len(&self) -> usize {
         let texts =
             self.bucket.len() + self.key.len() + self.principal.len() + self.etag.as_ref().map_or(0, String::len);
-        size_of::<Self>() + texts + 64
+        size_of::<Self>() + texts + self.mirror.as_deref().map_or(0, str::len) + 64
     }
 }
 
@@ -148,6 +154,10 @@ fn kind_of(
         | FactKind::Erase
         | FactKind::Transact => None,
     }
+}
+
+fn mirror(condition: &str) -> Option<Box<str>> {
+    condition.strip_prefix("if-none-match: \"")?.strip_prefix(Change::MIRROR_TAG)?.strip_suffix('"').map(Box::from)
 }
 
 /// Which attribute a command changes. Of a very long one only a hash is kept, which tells nothing.
