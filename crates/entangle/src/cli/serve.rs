@@ -34,7 +34,7 @@ pub(crate) struct ServeArgs {
     /// Keys directory; must be outside the data directory [default: DATA-keys]
     #[arg(long, value_name = "DIR", help_heading = NODE)]
     keys: Option<String>,
-    /// Region that the node reports; clients may sign for any region [default: us-east-1]
+    /// Region of the node, fixed once it is in a cluster; clients may sign for any region [default: us-east-1]
     #[arg(long, help_heading = NODE)]
     region: Option<String>,
     /// Bucket to create at start if it is missing; may be repeated

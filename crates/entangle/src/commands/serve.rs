@@ -75,13 +75,21 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     Ok(Report::done(Value::Null, ""))
 }
 
-/// See [`enter_cluster`]. A cluster node keeps its region unless the settings name one.
+/// See [`enter_cluster`]. A cluster node keeps the region with which it entered the cluster.
 async fn prepare_cluster(settings: &mut Settings) -> anyhow::Result<bool> {
     server::seal::prepare(&settings.server_config(None)).await?;
     let requests_membership = enter_cluster(settings).await?;
-    if let Some(region) = cluster::stored_region(&settings.keys)?
-        && !settings.region_given
-    {
+    if let Some(region) = cluster::stored_region(&settings.keys)? {
+        // Placement and health use the recorded region, so copies that look spread could all be at one site.
+        if settings.region_given && settings.region != region {
+            return Err(Failure::usage(format!(
+                "this node entered its cluster in the region {region}, and cannot change it to {given}; set --region, \
+                 ENTANGLE_REGION or `region` to {region}, and if the machine is in {given}, replace this member with \
+                 a new node there (`entangle cluster replace`)",
+                given = settings.region
+            ))
+            .into());
+        }
         settings.region = region;
     }
     Ok(requests_membership)

@@ -90,6 +90,9 @@ async fn a_node_joins_once_and_comes_back_without_a_token() {
     }
     // Neither needs its token again, and one that is still given does not matter.
     joined.stop();
+    let moved =
+        place.run(&[&["serve", "--s3", "127.0.0.1:0", "--admin", "off", "--region", "us-east4"], &second[..]].concat());
+    assert!(moved.code == 2 && moved.err.contains("in the region europe-west2"), "{moved:?}");
     let again = place.serve(&second);
     linked(&first).await;
     first.stop();
@@ -147,7 +150,8 @@ async fn nodes_become_members_and_one_is_replaced() {
     assert!(twice.code == 1 && twice.sentence().contains("is a member already"), "{twice:?}");
     let nobody = place.run(&["cluster", "add", "nobody", "--endpoint", first.endpoint(), "--keys", "data-keys"]);
     assert!(nobody.sentence().contains("has no such node: nobody"), "{nobody:?}");
-    let fourth = join("fourth");
+    let arguments = ["--data", "fourth", "--name", "fourth", "--region", "us-east4", "--mesh", &free_address()];
+    let fourth = Serving::start(&place, &arguments, &[("ENTANGLE_JOIN", &token(&place))]);
     let replaced = change(&second, &["replace", "first", "fourth"]);
     assert!(replaced.contains("3 members, 1 of them may fail"), "{replaced}");
     assert_eq!(first.ended(), 0, "whoever is removed ends by itself");

@@ -237,6 +237,11 @@ impl Deployment {
         self.host.runtime.block_on(self.members[member].node.kill())
     }
 
+    /// Fails unless a killed member refuses to start in another region.
+    pub(crate) fn start_elsewhere(&mut self, member: usize) -> Result<()> {
+        self.host.runtime.block_on(self.members[member].node.refuses_other_region())
+    }
+
     fn cut_off(&self, number: u32, except_from: &[u32]) {
         // The relays know the gateway as 0.
         for other in (0..=self.host.nodes.get()).filter(|other| !except_from.contains(other)) {
