@@ -141,7 +141,7 @@ pub(crate) struct ClusterNodesArgs {
 pub(crate) struct ClusterChangeArgs {
     /// Name or replica number of the node
     pub(crate) node: String,
-    /// Continue even if some large objects cannot be given enough copies
+    /// Continue even if some large objects cannot be given enough copies, or would lie on one member or in one region
     #[arg(long)]
     pub(crate) force: bool,
     /// A member that stays

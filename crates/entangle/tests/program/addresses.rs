@@ -21,7 +21,8 @@ async fn a_member_returns_after_all_its_peers_were_replaced() {
     away.stop();
 
     let fourth = join(&place, "fourth", "second");
-    change(&place, &second, &["replace", "first", "fourth"]);
+    // The first node is the only one in its region.
+    change(&place, &second, &["replace", "first", "fourth", "--force"]);
     read_at(&place, &fourth, "before").await;
     let fifth = join(&place, "fifth", "fourth");
     change(&place, &fourth, &["replace", "second", "fifth"]);

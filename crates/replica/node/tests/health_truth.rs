@@ -502,7 +502,12 @@ impl World {
     }
 
     async fn change(&self, change: Change) {
-        within(2 * TIMEOUT, async || match self.node().change(change).await {
+        // The figures must also be true of the layouts that need `--force`.
+        let attempt = async || match self.node().change(change).await {
+            Err(ChangeError::Redundancy(_)) => self.node().force_change(change).await,
+            result => result,
+        };
+        within(2 * TIMEOUT, async || match attempt().await {
             Ok(_) | Err(ChangeError::Member(_) | ChangeError::NoMember(_)) => Some(()),
             Err(ChangeError::Refused(_) | ChangeError::Absent(_) | ChangeError::Consensus(_)) => None,
             Err(error) => panic!("seed {}: {:?}, {change:?}: {error}", self.seed, self.history),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use node::{Change, MemberRole, StorageConfig, StorageError};
+use node::{Change, ChangeError, MemberRole, StorageConfig, StorageError};
 use testkit::cluster::Group;
 use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;
@@ -114,6 +114,34 @@ async fn a_write_gives_up_a_region_only_after_a_second_of_silence() {
     assert!(heard_at.elapsed() >= Duration::from_secs(1), "{:?}", heard_at.elapsed());
     group.net.mend(1, 3);
     group.net.mend(3, 1);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_keep_the_second_region_and_respect_the_permit() {
+    let group = start("aaaaba", 5, eager()).await;
+    let (node, last) = (group.node(5), ReplicaId(5));
+    within(TIMEOUT, async || (node.membership().epoch == group.node(1).membership().epoch).then_some(())).await;
+    within(TIMEOUT, async || node.catch_up_shared().await.ok()).await;
+    for change in [Change::Remove(last), Change::Replace(last, ReplicaId(6))] {
+        let refused = node.change(change).await;
+        assert!(
+            matches!(&refused, Err(ChangeError::Redundancy(reason)) if reason.contains("one region")),
+            "{refused:?}"
+        );
+    }
+
+    within(TIMEOUT, async || node.begin_maintenance("", ReplicaId(2), true).await.ok()).await;
+    for change in [Change::SetRole(ReplicaId(3), MemberRole::Arbiter), Change::Faults(1)] {
+        within(TIMEOUT, async || match node.force_change(change).await {
+            Err(ChangeError::InMaintenance(ReplicaId(2))) => Some(()),
+            Err(ChangeError::Refused(_) | ChangeError::Absent(_) | ChangeError::Consensus(_)) => None,
+            other => panic!("{change:?}: {other:?}"),
+        })
+        .await;
+    }
+    // The holder itself may become an arbiter.
+    demote(&group, 2).await;
     group.stop().await;
 }
 

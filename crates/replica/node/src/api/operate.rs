@@ -134,6 +134,7 @@ impl Node {
     /// Changes the members. A removal holds the permit, so that no other member is stopped while the cluster shrinks.
     pub(super) async fn change_with_permit(&self, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
         let refusal = match change {
+            Change::Remove(old) if !force => guards::removal(self.group(), old)?,
             Change::Replace(old, new) if !force => guards::replacement(self.group(), old, new)?,
             Change::SetRole(member, MemberRole::Arbiter) if !force => guards::demotion(self.group(), member)?,
             _ => None,

@@ -60,6 +60,11 @@ impl Sites {
         self.0.iter().filter(|site| !site.is_arbiter && site.region != region).count()
     }
 
+    /// Whether all other full members are in one region, which is not that of a full member in `own`.
+    pub(crate) fn is_last_outside_one_region(&self, own: &str) -> bool {
+        self.regions().into_iter().any(|other| other != own && self.holders_outside(other) == 1)
+    }
+
     pub(crate) fn default_copies(&self) -> usize {
         self.holders().min(faults(self.0.len()) + 1)
     }

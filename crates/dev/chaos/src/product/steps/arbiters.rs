@@ -88,7 +88,7 @@ fn demote(run: &mut Run, step: &Step, member: usize) -> Result<()> {
     let mut scratch = Scratch::create(run, &group)?;
     let held = write_at(&mut run.live, member, &mut scratch)?;
     let (sites, own) = (run.live.sites(&group), run.live.members[member].site.region);
-    let leaves_one_region = sites.regions().into_iter().any(|other| other != own && sites.holders_outside(other) == 1);
+    let leaves_one_region = sites.is_last_outside_one_region(own);
     let has_default_placements = !run.memory.has_member_code && !run.memory.needs_several_members;
 
     let line = format!("cluster role {} arbiter", run.live.members[member].node.name());

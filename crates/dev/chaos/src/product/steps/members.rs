@@ -52,7 +52,9 @@ pub(super) fn remove(run: &mut Run, step: &Step) -> Result<()> {
     let needs_peer = run.live.make.disks < storage::CODE_DISKS || run.memory.needs_several_members;
     let (site, left) = (run.live.members[member].site, run.live.size(&group) - 1);
     let holders = run.live.sites(&group).holders() - usize::from(!site.is_arbiter);
-    if (left == 1 && needs_peer) || !are_enough_holders(holders, left) {
+    let leaves_one_region =
+        left > 2 && !site.is_arbiter && run.live.sites(&group).is_last_outside_one_region(site.region);
+    if (left == 1 && needs_peer) || !are_enough_holders(holders, left) || leaves_one_region {
         run.live.add_member(&group, site.full())?;
     }
     let _leaving = run.live.members.remove(member);
@@ -125,6 +127,8 @@ pub(super) fn maintain(run: &mut Run, step: &Step) -> Result<()> {
     if run.live.size(&group) > 2 {
         run.live.inject(Fault { member, damage: Damage::Killed })?;
         audit::everything(run, Depth::Sample)?;
+        let moved = run.live.start_elsewhere(member);
+        Check::Outcome.that(moved.is_ok(), "a member starts in another region", moved)?;
         run.live.heal()?;
     }
     insist(run, step, member, &format!("cluster maintenance end {name}"), |_, ran| Ok(ran.is_ok()))

@@ -238,6 +238,7 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
         let (needed, connected) = (next.members.len() - next.f as usize, next.members.len() - silent);
         return Err(ReconfigError::Connected { needed, connected }.into());
     }
+    Box::pin(check_permit(group, &present, change)).await?;
     // A member that becomes an arbiter gives up its bodies like one that leaves. An arbiter that leaves may still have some.
     let stay: Vec<ReplicaId> = present.members.iter().copied().filter(|of| next.members.contains(of)).collect();
     if stay.len() < present.members.len() || matches!(change, Change::SetRole(_, MemberRole::Arbiter)) {
@@ -247,6 +248,8 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
             have_bodies(group, &stay, needed(next.f, stay.len())).await
         };
         waive(force, secured)?;
+        // The permit may have been granted while the bodies were copied.
+        Box::pin(check_permit(group, &present, change)).await?;
     }
     if present.entry.is_none() && present.members.len() == 1 && next.members.len() > 1 {
         Box::pin(start_autopilot(group)).await?;
@@ -255,6 +258,22 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     // Covers the objects that were written meanwhile, and a higher `f`.
     waive(force, secure_epoch(group, &membership).await)?;
     Ok(membership)
+}
+
+/// The maintenance permit was granted for the present roles and `f`. With fewer full members or a lower `f`, stopping its
+/// holder could fail writes. A removal holds the permit itself.
+async fn check_permit(group: &Group, present: &Membership, change: Change) -> Result<(), ChangeError> {
+    let demoted = match change {
+        Change::SetRole(member, MemberRole::Arbiter) => Some(member),
+        Change::Faults(faults) if faults < present.f => None,
+        _ => return Ok(()),
+    };
+    group.reads.catch_up_shared().await?;
+    let holder = group.state.read(|rows| query::maintenance(rows))?.map(|row| row.member);
+    match holder {
+        Some(holder) if present.has(holder) && Some(holder) != demoted => Err(ChangeError::InMaintenance(holder)),
+        _ => Ok(()),
+    }
 }
 
 /// Drains the member that `next` leaves out, if there is one, and then enters that epoch.

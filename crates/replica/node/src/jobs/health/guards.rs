@@ -12,6 +12,7 @@ use super::verdict::Facts;
 use crate::blobs::shards::layout::Roster;
 use crate::blobs::sites::Sites;
 use crate::group::handle::Group;
+use crate::group::identity::faults_of;
 use crate::group::repair::pulse;
 
 /// In a cluster the failure domain is the member, which keeps all its files, so only a single node can lose by a drain.
@@ -62,20 +63,29 @@ pub(crate) fn vault_drain(group: &Group, name: &str) -> Result<Option<String>, R
     Ok(None)
 }
 
+/// Removing a member that is down loses nothing more, and may be the only way to go on.
+pub(crate) fn removal(group: &Group, old: ReplicaId) -> Result<Option<String>, ReadError> {
+    let loss = loss_by_removal(&group.blobs.sites()?, old).filter(|_| is_running(group, old));
+    Ok(loss.map(|loss| format!("without node {old}, {loss}; add a full member first, or use --force")))
+}
+
 /// Replacing a member that is down can only help, wherever its successor is.
 pub(crate) fn replacement(group: &Group, old: ReplicaId, new: ReplicaId) -> Result<Option<String>, ReadError> {
     let facts = Facts::read(group, pulse::recent(group), None)?;
     let (members, f) = (&facts.membership.members, facts.membership.f);
-    let is_running = old == group.identity.replica || group.links.is_up(old);
-    if !is_running || members.contains(&new) || facts.node(new).is_none() {
+    let Some(successor) = facts.node(new).filter(|_| is_running(group, old) && !members.contains(&new)) else {
         return Ok(None);
-    }
+    };
     let next: Vec<ReplicaId> = members.iter().map(|member| if *member == old { new } else { *member }).collect();
     let (before, after) = (facts.regions_within(members, f), facts.regions_within(&next, f));
-    Ok((after < before).then(|| {
+    let loss = if after < before {
+        Some(format!("the regions that can fail would drop from {before} to {after}"))
+    } else {
+        loss_by_move(&group.blobs.sites()?, old, &successor.region).map(str::to_owned)
+    };
+    Ok(loss.map(|loss| {
         format!(
-            "with {} in place of {}, the regions that can fail would drop from {before} to {after}; choose a node in \
-             another region, or use --force",
+            "with {} in place of {}, {loss}; choose a node in another region, or use --force",
             facts.label(new),
             facts.label(old)
         )
@@ -88,6 +98,34 @@ pub(crate) fn demotion(group: &Group, member: ReplicaId) -> Result<Option<String
     Ok(loss.map(|loss| format!("with node {member} as an arbiter, {loss}; add a full member first, or use --force")))
 }
 
+fn is_running(group: &Group, member: ReplicaId) -> bool {
+    member == group.identity.replica || group.links.is_up(member)
+}
+
+fn loss_by_removal(before: &Sites, member: ReplicaId) -> Option<&'static str> {
+    let mut after = before.clone();
+    after.members.retain(|other| other.id != member);
+    // A group that tolerates no failure promises no redundancy.
+    loss_of_spread(before, &after).filter(|_| faults_of(after.members.len()) > 0)
+}
+
+fn loss_by_move(before: &Sites, member: ReplicaId, region: &str) -> Option<&'static str> {
+    let mut after = before.clone();
+    after.members.iter_mut().filter(|other| other.id == member).for_each(|other| region.clone_into(&mut other.region));
+    loss_of_spread(before, &after).filter(|_| after.f > 0)
+}
+
+/// Whether a change leaves all large bodies in one region, or on one member.
+fn loss_of_spread(before: &Sites, after: &Sites) -> Option<&'static str> {
+    let (had, has) = (before.spread(&before.holders()), after.spread(&after.holders()));
+    if has.regions == 1 && had.regions > 1 {
+        Some("all full members would be in one region")
+    } else {
+        (has.copies == 1 && had.copies > 1 && faults_of(after.members.len()) > 0)
+            .then_some("only one full member would store large objects")
+    }
+}
+
 fn loss_by_demotion(before: &Sites, member: ReplicaId, rules: &[(Rule, String)]) -> Option<String> {
     let mut after = before.clone();
     after.members.iter_mut().for_each(|other| other.is_arbiter |= other.id == member);
@@ -96,8 +134,8 @@ fn loss_by_demotion(before: &Sites, member: ReplicaId, rules: &[(Rule, String)])
     if left.copies == 0 || (left.copies == 1 && after.f > 0) {
         return None;
     }
-    if left.regions == 1 && before.spread(&before.holders()).regions > 1 {
-        return Some("all full members would be in one region".to_owned());
+    if let Some(loss) = loss_of_spread(before, &after) {
+        return Some(loss.to_owned());
     }
     let default = rules.iter().all(|(_, bucket)| !bucket.is_empty()).then(|| (Rule::MEMBERS, String::new()));
     let shortfall = |sites: &Sites, code| Roster::new(sites.clone(), 1).shortfall(code);
@@ -125,6 +163,26 @@ fn owner(bucket: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_departure_must_leave_two_full_members_and_two_regions() {
+        for (regions, is_refused) in [
+            ("abCD", true),
+            ("aaBC", true),
+            ("baaa", true),
+            ("abbc", false),
+            ("Cabb", false),
+            ("baa", false),
+            ("abC", false),
+        ] {
+            let loss = loss_by_removal(&Sites::of_letters(regions, 1), ReplicaId(1));
+            assert_eq!(loss.is_some(), is_refused, "{regions}: {loss:?}");
+        }
+        for (regions, is_refused) in [("baa", true), ("baC", true), ("bca", false), ("aaa", false), ("Baa", false)] {
+            let loss = loss_by_move(&Sites::of_letters(regions, 1), ReplicaId(1), "a");
+            assert_eq!(loss.is_some(), is_refused, "{regions}: {loss:?}");
+        }
+    }
 
     #[test]
     fn a_demotion_must_leave_the_copies_codes_and_regions_in_use() {
