@@ -106,6 +106,7 @@ pub use group::write::ack::Written;
 pub use host::cluster_clock::ClockStatus;
 pub use host::data_keys::DataKeys;
 pub use host::first_start::{FirstStart, is_isolated};
+pub use host::folder::ENVIRONMENT_KEY;
 pub use host::job_board::{JobState, JobStatus};
 pub use host::key_seal::{SealState, SealStatus};
 pub use host::key_usage::LastUse;

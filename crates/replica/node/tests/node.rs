@@ -259,6 +259,9 @@ async fn folders_that_cannot_be_served_are_refused_with_a_sentence() {
     std::fs::rename(&hidden, &keys).unwrap();
 
     let format = config(&folder).data.join("format");
+    // The epoch of a single node has version 1, so only this file keeps an older build out.
+    let expected = format!("entangle-data-v3 group 1 version {}\n", catalog::LOGIC_VERSION);
+    assert_eq!(std::fs::read_to_string(&format).unwrap(), expected);
     std::fs::write(&format, "entangle-data-v9\n").unwrap();
     let other = Node::start(config(&folder)).err().unwrap();
     assert!(matches!(other, StartError::Format { .. }), "{other}");

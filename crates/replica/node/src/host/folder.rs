@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use catalog::LOGIC_VERSION;
 use files::FileLock;
 pub use files::write_durably;
 use types::GroupId;
@@ -31,6 +32,8 @@ pub const RESTORING_NEW: &str = "restoring.new";
 pub(crate) const FORMAT: &str = "entangle-data-v1\n";
 /// How it begins in other groups; the group's number follows. Older builds, which assume the root group, refuse it.
 const GROUP_FORMAT: &str = "entangle-data-v2 group ";
+/// How it begins if the data may have a higher cluster version than its epoch, which is all that older builds check.
+const VERSION_FORMAT: &str = "entangle-data-v3 group ";
 
 /// The folder in it for what convicts other nodes; there once there is something (`docs/troubleshooting.md`).
 pub const EVIDENCE: &str = "evidence";
@@ -38,6 +41,8 @@ pub const EVIDENCE: &str = "evidence";
 pub const HANDOVERS: &str = "handovers";
 /// The file with the cached map of the cluster, outside the root group.
 pub const MAP: &str = "map";
+/// The file that says which access key the node's environment has named.
+pub const ENVIRONMENT_KEY: &str = "environment-key";
 /// The file with the last use of each access key.
 pub(crate) const KEY_USAGE: &str = "key-usage";
 /// The file with the samples of the console's graphs.
@@ -67,8 +72,9 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 12] = [
+    const OTHERS: [&str; 13] = [
         CACHE,
+        ENVIRONMENT_KEY,
         ERASED,
         EVIDENCE,
         HANDOVERS,
@@ -91,6 +97,8 @@ pub struct DataFolder {
     state: StateFolder,
     /// What the `format` file says; the root group until that file is written.
     group: GroupId,
+    /// The cluster version in that file when it was opened, or 0.
+    pub(super) version: u32,
     /// Held until they are dropped: of this folder, and of the keys that it is used with.
     locks: Vec<FileLock>,
 }
@@ -122,7 +130,13 @@ impl DataFolder {
     }
 
     fn lock_in(root: &Path, group: GroupId) -> Result<Self, StartError> {
-        Ok(Self { root: root.to_owned(), group, locks: vec![lock(root)?], state: StateFolder::current(root)? })
+        Ok(Self {
+            root: root.to_owned(),
+            group,
+            version: 0,
+            locks: vec![lock(root)?],
+            state: StateFolder::current(root)?,
+        })
     }
 
     /// A folder that is made here belongs to the group `new`.
@@ -133,13 +147,13 @@ impl DataFolder {
         if fresh && !create {
             return Err(io(root, std::io::Error::new(ErrorKind::NotFound, "there is no data directory")));
         }
-        let group = if fresh {
+        let (group, version) = if fresh {
             fs::create_dir_all(root).map_err(|source| io(root, source))?;
-            new
+            (new, 0)
         } else {
             check_format(root, &format, new)?
         };
-        let folder = Self::lock_in(root, group)?;
+        let folder = Self { version, ..Self::lock_in(root, group)? };
         if fresh {
             folder.make_folders()?;
             folder.finish()?;
@@ -227,12 +241,16 @@ impl DataFolder {
 
     /// Writes the `format` file: from now on a node may start here.
     pub fn finish(&self) -> Result<(), StartError> {
-        self.finish_for(self.group)
+        self.finish_as(self.group, 0)
     }
 
-    /// The same for a folder that was filled with the data of `group`.
+    /// The same for a folder that was filled with the data of `group`. A restore or a rescue executes commands of its own build.
     pub fn finish_for(&self, group: GroupId) -> Result<(), StartError> {
-        write_format(&self.root.join("format"), group)?;
+        self.finish_as(group, LOGIC_VERSION)
+    }
+
+    fn finish_as(&self, group: GroupId, version: u32) -> Result<(), StartError> {
+        write_format(&self.root, group, version)?;
         // Beside a `format` file the marker means nothing.
         let _ = fs::remove_file(self.root.join(AWAITS_DATA));
         Ok(())
@@ -329,27 +347,36 @@ pub(super) fn io(path: &Path, source: std::io::Error) -> StartError {
     StartError::Io { path: path.to_owned(), source }
 }
 
-pub(crate) fn format_of(group: GroupId) -> String {
-    if group == GroupId::ROOT { FORMAT.to_owned() } else { format!("{GROUP_FORMAT}{group}\n") }
+/// The content of the `format` file. `version` is the cluster version that a build must support, or 0.
+pub(crate) fn format_of(group: GroupId, version: u32) -> String {
+    match version {
+        0 if group == GroupId::ROOT => FORMAT.to_owned(),
+        0 => format!("{GROUP_FORMAT}{group}\n"),
+        _ => format!("{VERSION_FORMAT}{group} version {version}\n"),
+    }
 }
 
-/// The inverse of [`format_of`].
-fn group_in(format: &[u8]) -> Option<GroupId> {
-    let group = match std::str::from_utf8(format).ok()?.strip_prefix(GROUP_FORMAT) {
-        Some(number) => GroupId(number.trim_end().parse().ok()?),
-        None => GroupId::ROOT,
+/// The inverse of [`format_of`], for the cluster versions that this build supports.
+fn parse_format(format: &[u8]) -> Option<(GroupId, u32)> {
+    let text = std::str::from_utf8(format).ok()?.trim_end();
+    let (group, version) = match (text.strip_prefix(VERSION_FORMAT), text.strip_prefix(GROUP_FORMAT)) {
+        (Some(rest), _) => rest.split_once(" version ")?,
+        (_, Some(group)) => (group, "0"),
+        _ => return (format == FORMAT.as_bytes()).then_some((GroupId::ROOT, 0)),
     };
-    (format_of(group).as_bytes() == format).then_some(group)
+    let (group, version) = (GroupId(group.parse().ok()?), version.parse().ok()?);
+    (version <= LOGIC_VERSION && format_of(group, version).as_bytes() == format).then_some((group, version))
 }
 
-fn write_format(format: &Path, group: GroupId) -> Result<(), StartError> {
-    write_durably(format, format_of(group).as_bytes()).map_err(|source| io(format, source))
+pub(super) fn write_format(root: &Path, group: GroupId, version: u32) -> Result<(), StartError> {
+    let format = root.join("format");
+    write_durably(&format, format_of(group, version).as_bytes()).map_err(|source| io(&format, source))
 }
 
-/// Returns the folder's group. A folder whose creation was interrupted is completed for the group `new`.
-fn check_format(root: &Path, format: &Path, new: GroupId) -> Result<GroupId, StartError> {
+/// Returns the folder's group and version. A folder whose creation was interrupted is completed for the group `new`.
+fn check_format(root: &Path, format: &Path, new: GroupId) -> Result<(GroupId, u32), StartError> {
     match fs::read(format) {
-        Ok(found) => group_in(&found).ok_or_else(|| StartError::Format {
+        Ok(found) => parse_format(&found).ok_or_else(|| StartError::Format {
             path: format.to_owned(),
             found: format!("{:?}", String::from_utf8_lossy(&found).trim().chars().take(64).collect::<String>()),
             expected: format!("{:?}", FORMAT.trim()),
@@ -367,7 +394,7 @@ fn check_format(root: &Path, format: &Path, new: GroupId) -> Result<GroupId, Sta
             if foreign {
                 return Err(StartError::NotOurs { path: root.to_owned() });
             }
-            write_format(format, new).map(|()| new)
+            write_format(root, new, 0).map(|()| (new, 0))
         }
         Err(source) => Err(io(format, source)),
     }
@@ -430,8 +457,18 @@ mod tests {
             assert!(matches!(DataFolder::open_for(root.path(), GroupId(other)), Err(StartError::OtherGroup { .. })));
         }
         for format in ["entangle-data-v2 group 1\n", "entangle-data-v2 group 02\n", "entangle-data-v2 group 2"] {
-            assert_eq!(group_in(format.as_bytes()), None, "{format}");
+            assert_eq!(parse_format(format.as_bytes()), None, "{format}");
         }
+    }
+
+    #[test]
+    fn a_restored_folder_names_its_cluster_version_and_a_later_version_is_refused() {
+        let (root, group) = (tempfile::tempdir().unwrap(), GroupId(12));
+        DataFolder::begin(root.path()).unwrap().unwrap().finish_for(group).unwrap();
+        assert_eq!(DataFolder::open_for(root.path(), group).unwrap().version, LOGIC_VERSION);
+        assert_eq!(format_of(group, 8), "entangle-data-v3 group 12 version 8\n");
+        write_format(root.path(), group, LOGIC_VERSION + 1).unwrap();
+        assert!(matches!(DataFolder::open_for(root.path(), group), Err(StartError::Format { .. })));
     }
 
     #[test]

@@ -23,11 +23,14 @@ pub(crate) mod stall;
 mod state_folder;
 mod writers;
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use parking_lot::Mutex;
 use store::journal::Statistics;
+use types::GroupId;
 
 use crate::config::NodeConfig;
-use crate::error::WriteError;
+use crate::error::{StartError, WriteError};
 use crate::metrics::Metrics;
 use cluster_clock::ClusterClock;
 use data_keys::DataKeys;
@@ -65,6 +68,8 @@ pub(crate) struct Host {
     pub(crate) started_ms: u64,
     /// The same on the monotonic clock.
     pub(crate) started_at: std::time::Instant,
+    /// The cluster version in the `format` file, or 0.
+    format_version: AtomicU32,
     /// Holds the lock on the data directory until shutdown.
     folder: Mutex<Option<DataFolder>>,
 }
@@ -89,8 +94,24 @@ impl Host {
             departure: Departure::default(),
             started_ms: clock::now().wall_ns / 1_000_000,
             started_at: std::time::Instant::now(),
+            format_version: AtomicU32::new(folder.version),
             folder: Mutex::new(Some(folder)),
         }
+    }
+
+    /// What the `format` file of the data directory must hold.
+    pub(crate) fn format(&self, group: GroupId) -> String {
+        folder::format_of(group, self.format_version.load(Ordering::Relaxed))
+    }
+
+    /// Makes builds that lack this cluster version refuse the data directory. The node must stop if that fails.
+    pub(crate) fn require_version(&self, group: GroupId, version: u32) -> Result<(), StartError> {
+        if self.format_version.load(Ordering::Relaxed) >= version {
+            return Ok(());
+        }
+        // First, so that a scrub does not put the old content back.
+        self.format_version.store(version, Ordering::Relaxed);
+        folder::write_format(&self.config.data, group, version)
     }
 
     /// Fails once the node has failed or has begun to shut down.

@@ -118,10 +118,7 @@ impl Loop {
     }
 
     fn end_turn(&mut self) -> Result<(), StopReason> {
-        // A root of one member stays at the version of the other groups.
-        let is_alone = self.driver.consensus().newest().is_some_and(|newest| newest.members.len() == 1);
-        let is_outdated = is_alone && self.group.cluster.logic() < dace::LOGIC_WITH_WIDE_SLOTS;
-        self.driver.consensus_mut().set_outdated_alone(is_outdated);
+        self.follow_version_alone()?;
         if self.group.ledger.demand.is_awaited() {
             self.driver.handle_ledger_awaited(clock::now());
         }
@@ -134,6 +131,21 @@ impl Loop {
         }
         let has_heads = self.batcher.queue_due_heads(&mut self.journals, self.driver.consensus(), clock::now().mono_ns);
         if has_heads { self.journals.write() } else { self.journals.write_refused() }
+    }
+
+    /// The version of a group of one member rises without a new epoch. A root stays at the version of the other groups.
+    fn follow_version_alone(&mut self) -> Result<(), StopReason> {
+        let mut is_outdated = false;
+        if let Some(epoch) = self.driver.consensus().newest().filter(|newest| newest.members.len() == 1) {
+            let version = self.group.cluster.logic();
+            // An older build would accept the epoch, and drop the fields that it does not know from the rows that it rewrites.
+            if version == catalog::LOGIC_VERSION && epoch.logic < version {
+                self.group.host.require_version(self.group.identity.group, version).map_err(StopReason::journal)?;
+            }
+            is_outdated = version < dace::LOGIC_WITH_WIDE_SLOTS;
+        }
+        self.driver.consensus_mut().set_outdated_alone(is_outdated);
+        Ok(())
     }
 
     fn handle_event(&mut self, event: Event) -> Result<(), StopReason> {

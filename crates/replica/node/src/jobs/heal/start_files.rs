@@ -11,7 +11,7 @@ use crate::error::StartError;
 use crate::group::handle::Group;
 use crate::host::Host;
 use crate::host::epochs::{EpochFolders, FIRST};
-use crate::host::folder::{StateFolder, format_of, write_durably};
+use crate::host::folder::{StateFolder, write_durably};
 use crate::host::keys::{RotatedKeys, open_node_key, read_cluster_key};
 use crate::host::lifetime::{Stopping, blocking};
 
@@ -46,7 +46,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
 fn changed_files(group: &Group) -> Vec<(PathBuf, Vec<u8>)> {
     let (data, membership) = (&group.host.config.data, group.members.current());
     let mut files = vec![
-        (data.join("format"), format_of(group.identity.group).into_bytes()),
+        (data.join("format"), group.host.format(group.identity.group).into_bytes()),
         (data.join("cluster"), format!("{}\n", group.identity.genesis.cluster).into_bytes()),
     ];
     let journal = EpochFolders::new(data).journal(membership.epoch);
