@@ -8,6 +8,7 @@ use ledger::Entry;
 use ledger::side::{Readable, SideRecord, names, opens};
 use store::log::LogFiles;
 use types::fact::FactKind;
+use types::identity::ROLE_PREFIX;
 use types::{OrderKey, Timestamp};
 
 use super::Node;
@@ -27,7 +28,7 @@ pub struct LogQuery {
     pub bucket: Option<String>,
     /// Only those whose object key starts with this.
     pub prefix: String,
-    /// Only those of this principal. `role/NAME` includes all subjects of the role.
+    /// Only those of this principal. `role/NAME` includes all subjects of the role, and a key includes the roles that it assumed.
     pub principal: Option<String>,
     /// From this time on, in Unix milliseconds.
     pub since_ms: Option<u64>,
@@ -119,9 +120,14 @@ fn matching(
     }
     let readable = opens(&entry, &SideRecord::from_bytes(side).map_err(unreadable)?).map_err(unreadable)?.readable;
     let is_wanted = |readable: &Readable| {
-        query.principal.as_ref().is_none_or(|wanted| {
-            readable.detail.principal.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        })
+        query.principal.as_ref().is_none_or(|wanted| acts_for(&readable.detail.principal, wanted))
     };
     Ok(readable.filter(is_wanted).map(|readable| (index, entry, readable)))
+}
+
+/// Whether `principal` is `wanted` or one of its sessions. A key that assumes a role appears as `role/NAME/KEY/SESSION`.
+fn acts_for(principal: &str, wanted: &str) -> bool {
+    let is_below = |name: &str| name.strip_prefix(wanted).is_some_and(|rest| rest.starts_with('/'));
+    let subject = principal.strip_prefix(ROLE_PREFIX).and_then(|rest| rest.split_once('/'));
+    principal == wanted || is_below(principal) || subject.is_some_and(|(_, subject)| is_below(subject))
 }

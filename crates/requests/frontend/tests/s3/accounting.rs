@@ -92,12 +92,14 @@ async fn the_ledger_names_who_wrote_and_the_access_log_who_read_or_was_refused()
     assert_eq!(column(&all, "principal"), json!(["AKTEST", "app", "role/writer/app/job", "app"]));
     let (two, three) = (&all["entries"][2]["time_ms"], &all["entries"][3]["time_ms"]);
     for (query, keys) in [
-        ("principal=app".to_owned(), json!(["one", "three"])),
+        ("principal=app".to_owned(), json!(["one", "two", "three"])),
+        ("principal=ap".to_owned(), json!([])),
+        ("principal=writer".to_owned(), json!([])),
         ("principal=role/writer".to_owned(), json!(["two"])),
         ("principal=role/write".to_owned(), json!([])),
         ("principal=AKTEST".to_owned(), json!(["", "app", "role/writer"])),
         (format!("since_ms={two}&until_ms={three}"), json!(["two"])),
-        (format!("principal=app&from={}", log("principal=app&limit=1").await["next"]), json!(["three"])),
+        (format!("principal=app&from={}", log("principal=app&limit=1").await["next"]), json!(["two", "three"])),
     ] {
         assert_eq!(column(&log(&query).await, "key"), keys, "{query}");
     }
