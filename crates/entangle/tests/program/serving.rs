@@ -148,6 +148,41 @@ async fn credentials_of_the_environment_count_and_may_change() {
 }
 
 #[tokio::test]
+async fn a_restart_does_not_bring_back_a_key_of_the_environment_that_was_replaced_or_removed() {
+    let place = Place::new();
+    let leaked = [("ENTANGLE_ACCESS_KEY", "operator"), ("ENTANGLE_SECRET_KEY", "the-leaked-secret")];
+    let works = async |at: &Serving, id: &str, secret: &str| {
+        client(at.endpoint(), Some(Credentials::new(id, secret))).api().status().await.is_ok()
+    };
+    let keys = |at: &Serving, arguments: &[&str], id: &str, secret: &str| {
+        let caller = format!("--access-key={id} --secret-key={secret} --endpoint={} --json", at.endpoint());
+        let caller: Vec<&str> = caller.split(' ').collect();
+        place.run(&[&["keys"], arguments, &caller].concat()).succeeded().unwrap().json()
+    };
+    let serving = Serving::start(&place, &[], &leaked);
+    let rotated = keys(&serving, &["rotate", "operator", "--grace", "0s"], "operator", "the-leaked-secret");
+    let rotated = rotated["secret_key"].as_str().unwrap();
+    serving.stop();
+
+    let serving = Serving::start(&place, &[], &leaked);
+    assert!(!works(&serving, "operator", "the-leaked-secret").await);
+    let successor = keys(&serving, &["add", "successor", "--admin"], "operator", rotated);
+    let successor = successor["secret_key"].as_str().unwrap();
+    keys(&serving, &["remove", "operator"], "successor", successor);
+    serving.stop();
+
+    // A start without the variables does not make them new. Neither does a lost record, which older releases did not write.
+    Serving::start(&place, &[], &[]).stop();
+    for _ in 0..2 {
+        let serving = Serving::start(&place, &[], &leaked);
+        assert!(!works(&serving, "operator", "the-leaked-secret").await);
+        assert!(works(&serving, "successor", successor).await);
+        serving.stop();
+        std::fs::remove_file(place.path("data/environment-key")).unwrap();
+    }
+}
+
+#[tokio::test]
 async fn https_with_a_certificate_of_ones_own() {
     let place = Place::new();
     let certified = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();

@@ -15,6 +15,7 @@ pub mod seal;
 pub mod witness;
 
 mod config;
+mod environment_key;
 mod error;
 pub mod gateways;
 mod policy;

@@ -9,8 +9,8 @@ use tokio::task::JoinSet;
 use types::{GroupId, Outcome};
 
 use crate::cluster::{self, ClusterError};
-use crate::credentials;
 use crate::error::ServerError;
+use crate::{credentials, environment_key};
 
 /// The description of the key that a store generated. Stored data has this text, and new members find the key by it.
 const GENERATED: &str = "made on the first start";
@@ -50,6 +50,9 @@ pub(crate) async fn provide(
     let is_member = node.membership().has(node.replica());
     // Outside the root, access keys arrive from the root, and are never generated.
     let is_shared = node.membership().members.len() > 1 || node.group_id() != GroupId::ROOT;
+    if given.is_none() {
+        environment_key::record_absence(node);
+    }
     match given {
         // The node must start even if it lags or the cluster has no quorum, so the key is stored in the background.
         Some(given) if !is_member || is_shared || node.has_groups() => {
@@ -106,7 +109,7 @@ fn save_generated(node: &Node, path: &Path) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// Sees to it that the access key of the environment is known to the group, once this node is a member that has caught up.
+/// Offers the access key of the environment to the group, once this node is a member that has caught up.
 async fn give_root_key(node: Node, given: Credentials) {
     loop {
         if node.ready().is_ok() && node.read_caught_up(None).await.is_ok() {
@@ -124,20 +127,27 @@ async fn give_root_key(node: Node, given: Credentials) {
     }
 }
 
-/// Stores the access key of the environment, if it is not there with this secret.
+/// Stores the access key of the environment if it is the cluster's first, or if an operator has changed the variables.
+/// Otherwise the stored keys count: this one may have been removed or rotated because it has leaked.
 async fn put_given(node: &Node, given: &Credentials) -> Result<(), ServerError> {
+    let access_key = given.access_key();
+    let has_keys = !node.access_keys()?.is_empty();
+    let is_first = !has_keys && node.group_id() == GroupId::ROOT;
     // Storing it again would make it a permanent administrator.
-    if node.access_key(given.access_key())?.is_some_and(|row| !row.is_permanent_administrator()) {
-        tracing::warn!(
-            access_key = given.access_key(),
-            "the access key from the environment is limited or disabled, and is left unchanged"
-        );
-        return Ok(());
+    if node.access_key(access_key)?.is_some_and(|row| !row.is_permanent_administrator()) {
+        tracing::warn!(access_key, "the access key from the environment is limited or disabled, and is left unchanged");
+    } else if node.secret(access_key)?.is_none_or(|secret| secret.expose() != given.secret_key()) {
+        if is_first || environment_key::has_changed(node, given) {
+            put_root_key(node, given, "from the environment").await?;
+        } else if has_keys {
+            tracing::warn!(
+                access_key,
+                "the access key from the environment is ignored, because the cluster does not have it with this secret; \
+                 unset ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or restart this node with a new secret"
+            );
+        }
     }
-    let known = node.secret(given.access_key())?;
-    if known.is_none_or(|secret| secret.expose() != given.secret_key()) {
-        put_root_key(node, given, "from the environment").await?;
-    }
+    environment_key::record(node, given);
     Ok(())
 }
 
