@@ -170,11 +170,11 @@ fn uses_kms(op: &Op) -> bool {
 }
 
 fn uses_kept_copy(op: &GroupOp) -> bool {
-    use MoveStep::{Adopt, Cede, Discard, Inherit, Introduce, Orphan, Purge, Yield};
+    use MoveStep::{Adopt, Cede, Discard, Inherit, Introduce, Keep, Orphan, Purge, Yield};
     let GroupOp::Move { step, .. } = op else { return false };
     matches!(
         step,
-        Inherit { .. } | Introduce { .. } | Discard(_) | Cede(..) | Adopt | Orphan(_) | Yield(..) | Purge { .. }
+        Inherit { .. } | Introduce { .. } | Discard(_) | Cede(..) | Adopt | Orphan(_) | Yield(..) | Purge { .. } | Keep
     )
 }
 

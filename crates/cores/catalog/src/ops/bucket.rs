@@ -4,6 +4,7 @@ use core::ops::ControlFlow;
 
 use types::command::{DeleteBucket, SetVersioning, Versioning};
 use types::fact::{Fact, FactKind};
+use types::groups::GroupRefusal;
 use types::limits::COMMAND_ROWS_MAX;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal};
@@ -11,6 +12,7 @@ use types::{GroupId, Outcome, Refusal};
 use super::{configure, history, import, new_task, notify, retained, routes};
 use crate::context::{Run, Stop, bodies, bucket_row};
 use crate::draft::Draft;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::query;
 use crate::rows::{BucketRow, TaskKind, key};
 
@@ -23,6 +25,9 @@ pub(crate) fn delete(run: &mut Run<'_>, op: &DeleteBucket, fact: &mut Fact) -> R
     let row = bucket_row(&run.draft, &op.bucket)?;
     row.ensure_settled()?;
     ensure_no_orphan(&row)?;
+    if lacks_keys(run, &row) {
+        return Err(GroupRefusal::Missing.into());
+    }
     if !new_task::remote_groups(&row).is_empty() {
         // The root may hold a shard too. A spare copy goes with the bucket.
         if !has_spare(&row) || row.route().is_some_and(|route| route.has(GroupId::ROOT)) {
@@ -55,6 +60,11 @@ pub(super) fn ensure_deletable(draft: &Draft<'_>, bucket: &str, row: &BucketRow)
         ensure_no_objects(draft, bucket)?;
     }
     drop_uploads(&mut Draft::new(draft), bucket, COMMAND_ROWS_MAX)
+}
+
+/// Whether this group's part of a bucket only looks empty. A deletion would end the spare copy, which may be the only one.
+pub(super) fn lacks_keys(run: &Run<'_>, row: &BucketRow) -> bool {
+    run.command.logic >= LOGIC_WITH_KEPT_COPIES && row.gate().is_some_and(|gate| !gate.missing.is_empty())
 }
 
 /// Deletes this group's part of a bucket that has passed [`ensure_deletable`], and has not been served since.

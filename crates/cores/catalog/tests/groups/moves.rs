@@ -170,6 +170,44 @@ fn a_backup_from_a_handover_does_not_pass_for_the_keys_that_came_back() {
 }
 
 #[test]
+fn a_bucket_that_lacks_keys_is_not_deleted() {
+    // In the second case, the restored group gets the close before it knows that it lacks keys.
+    for knows_route in [true, false] {
+        let mut cluster = Cluster::with_object();
+        let empty = cluster.state(US).clone();
+        cluster.move_to("us");
+        cluster.restore(US, empty);
+        if knows_route {
+            cluster.settle();
+        }
+        let task = cluster.begin(ops::delete_bucket(BUCKET));
+        cluster.settle();
+        let status = groups::task(cluster.state(ROOT), task).unwrap();
+        let refused = Outcome::Refused(because(GroupRefusal::Missing));
+        assert!(matches!(&status, TaskStatus::Finished(outcome) if *outcome == refused), "{status:?}");
+        assert!(cluster.stores(EU, "key"));
+
+        cluster.done(EU, step(MoveStep::Keep));
+        cluster.done(US, GroupOp::Purge(BUCKET.to_owned()));
+        assert_eq!(cluster.finish(ops::delete_bucket(BUCKET)), Outcome::Done);
+        cluster.settle();
+        assert!(cluster.holding(EU).has_orphan() && cluster.stores(EU, "key"));
+    }
+}
+
+#[test]
+fn a_root_that_lacks_keys_does_not_delete_their_bucket() {
+    let mut cluster = Cluster::with_object();
+    cluster.done(ROOT, put_location("first", &[ROOT], 1));
+    let before = cluster.state(ROOT).clone();
+    cluster.move_to("first");
+    cluster.restore(ROOT, before);
+    cluster.settle();
+    assert_eq!(cluster.refused(ROOT, ops::put("new", "body")), because(GroupRefusal::Missing));
+    assert_eq!(cluster.refused(ROOT, ops::delete_bucket(BUCKET)), because(GroupRefusal::Missing));
+}
+
+#[test]
 fn only_a_complete_backup_that_began_after_the_handover_releases_a_spare_copy() {
     let mut cluster = Cluster::with_object();
     assert_eq!(backups::coverage(cluster.state(ROOT)).unwrap(), Coverage::Unused);

@@ -215,6 +215,9 @@ pub enum MoveStep {
         #[n(1)]
         changed: Timestamp,
     },
+    /// A former source turns its spare copy into an orphan, because an owner is about to give up missing keys.
+    #[n(37)]
+    Keep,
 }
 
 /// Where the next page begins.

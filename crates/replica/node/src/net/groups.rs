@@ -145,6 +145,9 @@ pub(crate) enum Call {
     /// To the root: those of these buckets that need no spare copy, as a map to their creations and routes.
     #[n(54)]
     Released(#[n(0)] Vec<String>),
+    /// Asks the recipient's group to turn its spare copy of this bucket into an orphan: [`Outcome`].
+    #[n(55)]
+    Keep(#[n(0)] String),
 }
 
 /// A ledger that an heir is to copy.

@@ -47,6 +47,16 @@ pub(super) fn discard_spare(held: &mut Holding) {
     }
 }
 
+/// Turns a spare copy into an orphan, which only a purge deletes.
+pub(super) fn keep(held: &mut Holding) -> Result<(), Stop> {
+    // The rows of a span that was given away become a spare copy when the root's route arrives.
+    if held.outgoing.as_ref().is_some_and(|outgoing| outgoing.given.is_some()) {
+        return Err(GroupRefusal::Busy.into());
+    }
+    held.kept.iter_mut().for_each(|kept| kept.spare_since = None);
+    Ok(())
+}
+
 /// Serves the kept rows of the keys that the group owns and lacks.
 pub(super) fn adopt(run: &mut Run<'_>, bucket: &str, held: &mut Holding) -> Result<(), Stop> {
     if !held.can_adopt() {

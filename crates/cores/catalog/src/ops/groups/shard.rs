@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use types::attributes::Quota;
 use types::command::Versioning;
-use types::groups::{GroupRefusal, Item, Value, Verdict};
+use types::groups::{GroupRefusal, Item, Route, Value, Verdict};
 use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal};
@@ -12,6 +12,7 @@ use super::holding::{self, Basis};
 use crate::context::{Run, Stop, bucket_row};
 use crate::draft::Draft;
 use crate::groups::subject;
+use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::{bucket, configure, history, notify, retained};
 use crate::query;
 use crate::rows::key::{self, groups as place};
@@ -39,6 +40,7 @@ pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item, b
     }
     let Some(sent) = sent else { return Ok(()) };
 
+    let (is_undecided, has_moved) = (decided.is_none(), sent.route().is_some_and(Route::has_moved));
     let mut outcome = match (&task, decided) {
         (None, _) => None,
         (Some(_), Some(verdict)) => Some(verdict.outcome),
@@ -52,6 +54,14 @@ pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item, b
         holding::follow(run, name, before, basis)?;
         if let (Some(TaskKind::Fork { source, at, .. }), true) = (accepted, is_new) {
             outcome = Some(Outcome::Snapshot(history::attach_fork(run, name, source, at)?));
+        }
+    }
+    // A restored group may get the close together with the route, and learns only from the route which keys it lacks.
+    if is_undecided && matches!(accepted, Some(TaskKind::Close { .. })) {
+        if !is_blocked && reopen_if_incomplete(run, name)? {
+            outcome = Some(Outcome::Refused(GroupRefusal::Missing.into()));
+        } else if is_blocked && has_moved && run.command.logic >= LOGIC_WITH_KEPT_COPIES {
+            outcome = Some(Outcome::Refused(GroupRefusal::Orphaned.into()));
         }
     }
     if let Some((task, outcome)) = task.zip(outcome) {
@@ -121,6 +131,16 @@ fn decide(
         }
     };
     Ok(refusal(checked)?.map_or(Outcome::Done, Outcome::Refused))
+}
+
+/// Reopens a shard that this command has closed, if it lacks keys. Returns whether it does.
+fn reopen_if_incomplete(run: &mut Run<'_>, name: &str) -> Result<bool, ReadError> {
+    let Some(mut row) = query::bucket(&run.draft, name)?.filter(|row| bucket::lacks_keys(run, row)) else {
+        return Ok(false);
+    };
+    row.hosting.iter_mut().for_each(|hosting| hosting.state = ShardState::Open);
+    run.draft.put_row(key::bucket(name), &row);
+    Ok(true)
 }
 
 /// The root's row, with what belongs to this group.

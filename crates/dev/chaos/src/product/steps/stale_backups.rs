@@ -9,7 +9,7 @@ use super::scratch::{SMALL, Scratch};
 use super::{advice, backups, members, moves, storage};
 use crate::product::audit;
 use crate::product::deployment::cli::{items, texts};
-use crate::product::deployment::s3::{content, put};
+use crate::product::deployment::s3::{content, delete, put};
 use crate::product::deployment::{Deployment, ROOT};
 use crate::product::memory::Backup;
 use crate::product::model::access::ADMIN;
@@ -42,6 +42,11 @@ pub(super) fn restore_after_move(run: &mut Run, step: &Step) -> Result<()> {
     }
     await_reports(&mut run.live)?;
     await_current_health(&mut run.live)?;
+    // A group that lacks the objects must not take the bucket for empty.
+    let endpoint = run.live.next_endpoint();
+    let deleted = run.live.attempt(&endpoint, ADMIN, &delete(&scratch.name), WRITE_TRIED_FOR);
+    let what = "DeleteBucket deletes a bucket whose objects are in a spare copy";
+    Check::Durability.that(!deleted.is_ok_and(|reply| reply.is_ok()), what, &scratch.name)?;
     advice::follow(run, ROOT, "a restore from before a move", &["healthy"])?;
     run.operated.insert(step.kind.name);
     scratch.finish(run, "a restore from before a move loses an object")

@@ -38,6 +38,7 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
             ok(Box::pin(crate::jobs::health::survey::of(group, &buckets)).await.map_err(Failure::declined)?)
         }
         Call::Cede(bucket, span, all) => ok(Box::pin(kept::cede(group, bucket, (span, all), from)).await?),
+        Call::Keep(bucket) => ok(Box::pin(kept::keep(group, bucket)).await?),
         Call::Released(buckets) if at_root => ok(Box::pin(spares::released(group, &buckets)).await?),
         Call::Snapshots(bucket) => ok(Box::pin(kept::served_snapshots(group, &bucket)).await?),
         Call::Unmatched(bucket, versions) => ok(Box::pin(kept::first_unmatched(group, bucket, versions)).await?),

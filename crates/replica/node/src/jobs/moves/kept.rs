@@ -62,6 +62,11 @@ pub(crate) async fn cede(
     group.writes.execute("", GroupOp::Move { bucket, step }.into()).await.map_err(Failure::declined)
 }
 
+/// Serves [`Call::Keep`].
+pub(crate) async fn keep(group: &Group, bucket: String) -> Result<Outcome, Failure> {
+    group.writes.execute("", GroupOp::Move { bucket, step: MoveStep::Keep }.into()).await.map_err(Failure::declined)
+}
+
 /// Why the kept copy must not be purged, apart from Object Lock.
 pub(crate) async fn purge_obstacle(group: &Group, bucket: &str) -> Result<Option<String>, WriteError> {
     group.cluster.catch_up().await?;
@@ -106,7 +111,8 @@ pub(crate) async fn served_snapshots(group: &Group, bucket: &str) -> Result<Vec<
     Ok(snapshots.into_iter().map(|(_, row)| (row.position, row.retain_until_ms)).collect())
 }
 
-/// The command that purges a bucket here, or the key of a locked version of which this may be the only copy.
+/// The command that purges a bucket here, or the key of a locked version of which this may be the only copy. If the
+/// command would give up missing keys, the spare copies in other groups first become orphans.
 pub(crate) async fn plan_purge(
     group: &Group,
     bucket: &str,
@@ -114,6 +120,9 @@ pub(crate) async fn plan_purge(
 ) -> Result<Result<GroupOp, String>, WriteError> {
     group.cluster.catch_up().await?;
     let (row, held) = rows_of(group, bucket)?;
+    if !held.missing.is_empty() && group.cluster.logic() >= LOGIC_WITH_KEPT_COPIES {
+        keep_spares(group, bucket, &row).await?;
+    }
     let has_rows = held.kept.is_some() || moves::is_orphaned(&row);
     if row.lock.is_none() || !has_rows || group.cluster.logic() < LOGIC_WITH_KEPT_COPIES {
         return Ok(Ok(GroupOp::Purge(bucket.to_owned())));
@@ -156,6 +165,25 @@ pub(crate) async fn first_unmatched(
     let (view, now) = (group.state.view(), group.host.cluster_clock.now());
     let found = blocking(move || moves::first_unmatched(&view, &bucket, &versions, now)).await;
     found.map_err(Failure::declined)?.map_err(Failure::declined)
+}
+
+/// Once the owner lacks no keys, a backup, a move or the bucket's deletion would end a spare copy without a check of its locks.
+async fn keep_spares(group: &Group, bucket: &str, row: &BucketRow) -> Result<(), WriteError> {
+    let map = group.cluster.refresh_map().await?;
+    let mut former = row.hosting.as_ref().map(|hosting| hosting.visited.clone()).unwrap_or_default();
+    former.retain(|id| *id != group.identity.group && map.group(*id).is_some());
+    for id in former {
+        let called = group.cluster.call(id, &Call::Keep(bucket.to_owned()), CALL_TIMEOUT).await;
+        match called.map_err(|failure| error_of(id, failure))? {
+            // A group that has nothing left of the bucket refuses the step as out of order.
+            Outcome::Done | Outcome::Refused(Refusal::Group(GroupRefusal::OutOfOrder)) => {}
+            _ => {
+                let reason = "it cannot yet keep its spare copy of the bucket".to_owned();
+                return Err(WriteError::GroupUnreachable { group: id, reason });
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Has the root send an orphan's bucket to this group again. Returns `false` if the root does not know that bucket.

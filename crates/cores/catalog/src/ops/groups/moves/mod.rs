@@ -88,6 +88,7 @@ fn apply_here(run: &mut Run<'_>, bucket: &str, step: &MoveStep, whole: &Fact) ->
         MoveStep::Yield(span, to) => {
             return source::yield_keys(run, bucket, held, (*span, *to), whole).map(|()| Outcome::Done);
         }
+        MoveStep::Keep => kept::keep(&mut held),
         MoveStep::Adopt => kept::adopt(run, bucket, &mut held),
         MoveStep::Inherit { .. } | MoveStep::Introduce { .. } | MoveStep::Purge { .. } => {
             Err(Refusal::WrongGroup.into())
