@@ -16,6 +16,7 @@ use node::export::snapshot::{Kind, Reference};
 use node::keys::RotatedKeys;
 use types::GroupId;
 use types::attributes::{CannedAcl, DocumentKind, Ownership, Quota};
+use types::command::Versioning;
 use types::groups::Route;
 use types::limits::{CHUNK_LEN, LIST_PAGE_MAX};
 use types::object::Chunk;
@@ -154,6 +155,12 @@ impl BackupBucket {
                 "the bucket moved between the backups of the root and of group {expected}"
             )));
         }
+        // A restored root may predate versioning or Object Lock, which the group has kept on.
+        let row = &mut self.settings.row;
+        if row.versioning == Versioning::Off || settings.row.lock.is_some() {
+            row.versioning = settings.row.versioning;
+        }
+        row.lock = row.lock.or(settings.row.lock);
         self.settings.has_uploads |= settings.has_uploads;
         for setting in settings.others {
             if !self.settings.others.contains(&setting) {
