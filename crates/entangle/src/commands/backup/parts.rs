@@ -1,6 +1,6 @@
 //! Finds the *parts* of a cluster's backup: the backups of the other groups, which the root's manifest names.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use recovery::repository::{GroupBackup, Repository, Summary};
@@ -13,7 +13,7 @@ use crate::exit::Failure;
 /// Why a backup cannot restore one of its groups.
 #[derive(Debug)]
 pub(crate) struct Gap {
-    /// The part was written, and is gone or cannot be read. Otherwise the group failed when the backup was taken.
+    /// The part was written, and is gone or cannot be read. Otherwise the gap has existed since the backup was taken.
     pub(crate) is_damage: bool,
     pub(crate) reason: String,
 }
@@ -24,8 +24,11 @@ pub(crate) struct Parts<'a> {
     args: &'a RepositoryArgs,
     flags: &'a GroupRepositoryArgs,
     console: Console,
-    listed: BTreeMap<PathBuf, Result<(Repository, BTreeSet<String>), Failure>>,
+    listed: BTreeMap<PathBuf, Result<Listed, Failure>>,
 }
+
+/// A repository, and one group's backups in it.
+type Listed = (Repository, Vec<Summary>);
 
 impl<'a> Parts<'a> {
     pub(crate) fn new(
@@ -37,17 +40,30 @@ impl<'a> Parts<'a> {
         Self { root, args, flags, console, listed: BTreeMap::new() }
     }
 
-    /// Empty if every part of a backup has a manifest that opens.
+    /// Empty if every part of a backup has a manifest that opens, and lacked nothing when it was taken.
     pub(crate) async fn gaps(&mut self, backup: &Summary) -> Vec<Gap> {
         let mut gaps = Vec::new();
+        if backup.lacks_data {
+            gaps.push(Gap { is_damage: false, reason: "data was missing when it was taken".to_owned() });
+        }
         for record in &backup.other_groups {
-            gaps.extend(self.find(record).await.err());
+            match self.find_part(record).await {
+                Ok((_, _, part)) if part.lacks_data => {
+                    let reason = format!("data of the group {} was missing when it was taken", record.name);
+                    gaps.push(Gap { is_damage: false, reason });
+                }
+                found => gaps.extend(found.err()),
+            }
         }
         gaps
     }
 
     /// The repository that holds a part: the one that a flag names, or else the recorded one.
     pub(super) async fn find(&mut self, record: &GroupBackup) -> Result<(PathBuf, Repository), Gap> {
+        self.find_part(record).await.map(|(url, repository, _)| (url, repository))
+    }
+
+    async fn find_part(&mut self, record: &GroupBackup) -> Result<(PathBuf, Repository, Summary), Gap> {
         let name = &record.name;
         let Some(id) = &record.backup else {
             return Err(Gap { is_damage: false, reason: format!("the group {name} failed when it was taken") });
@@ -60,8 +76,11 @@ impl<'a> Parts<'a> {
                 None => self.list(&url, record).await,
             };
             match self.listed.entry(url.clone()).or_insert(listed) {
-                Ok((repository, ids)) if ids.contains(id) => return Ok((url, repository.clone())),
-                Ok(_) => {}
+                Ok((repository, backups)) => {
+                    if let Some(part) = backups.iter().find(|backup| backup.id == *id) {
+                        return Ok((url, repository.clone(), part.clone()));
+                    }
+                }
                 Err(failure) => reason = format!("its part for the group {name} cannot be checked: {failure}"),
             }
         }
@@ -72,11 +91,10 @@ impl<'a> Parts<'a> {
         record.repository.as_ref().map_or_else(|| self.root.join(format!("groups/{}", record.id)), PathBuf::from)
     }
 
-    async fn list(&self, url: &Path, record: &GroupBackup) -> Result<(Repository, BTreeSet<String>), Failure> {
+    async fn list(&self, url: &Path, record: &GroupBackup) -> Result<Listed, Failure> {
         let credentials = self.flags.credentials_of(record.id, &record.name).or(self.args.store_credentials.as_deref());
         let repository = open_with(url, self.args, credentials, false, self.console)?;
         let (backups, _) = repository.list().await.map_err(|error| Failure::from(&error))?;
-        let ids = backups.into_iter().filter(|backup| backup.group == record.id).map(|backup| backup.id).collect();
-        Ok((repository, ids))
+        Ok((repository, backups.into_iter().filter(|backup| backup.group == record.id).collect()))
     }
 }

@@ -32,6 +32,9 @@ pub(super) struct Manifest {
     /// How many inline bodies and side records it lacks, because the member had no good copy.
     #[n(8)]
     pub(super) losses: Option<u64>,
+    /// How many names the run has reported as missing, including those of `losses`. Absent for none, and before 0.5.0.
+    #[n(9)]
+    pub(super) missing: Option<u64>,
 }
 
 /// What the command that took a backup was asked to back up.
@@ -89,6 +92,9 @@ pub struct Summary {
     pub scope: Option<Scope>,
     /// Whether it was taken from a restored copy in quarantine.
     pub quarantined: bool,
+    /// Whether it lacked bodies, keys or ledger details when it was taken, apart from accepted losses.
+    #[serde(skip)]
+    pub lacks_data: bool,
 }
 
 impl Manifest {
@@ -105,6 +111,7 @@ impl Manifest {
             other_groups: self.groups.clone().unwrap_or_default(),
             scope: self.scope,
             quarantined: self.quarantined == Some(true),
+            lacks_data: self.missing.or(self.losses).is_some_and(|count| count > 0),
         }
     }
 }

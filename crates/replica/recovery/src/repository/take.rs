@@ -137,6 +137,7 @@ async fn take_locked(
     }
     let sequence_ms = snapshot.created_ms.max(previous_ms + 1);
     let groups = Some(groups).filter(|groups| !groups.is_empty());
+    let Stored { written_bytes, repaired, missing, verified, .. } = copier.stored.into_inner();
     let manifest = Manifest {
         snapshot,
         keys,
@@ -147,10 +148,10 @@ async fn take_locked(
         scope: Some(options.scope),
         quarantined: Some(options.is_quarantined),
         losses,
+        missing: Some(missing.len() as u64).filter(|count| *count > 0),
     };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
-    let Stored { written_bytes, repaired, missing, verified, .. } = copier.stored.into_inner();
     let complete =
         if options.verify && missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
     let checked = Checked { blobs: verified, complete };

@@ -14,6 +14,9 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
     done(&back_up(&cluster, ""));
     cluster.json("root-1", &words("bucket move plain --location europe"));
     cluster.client("root-1").put_object("plain", "changed", "new").await.unwrap();
+    let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    let enable = Request::new(Method::PUT, "/placed").query("versioning", "").body(enabled);
+    cluster.client("root-1").send_ok(enable).await.unwrap();
     cluster.kill("root-1");
     save_token(&cluster, "eu-1");
     let root = restore(&cluster, "new-root", "--join @token");
@@ -30,6 +33,10 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
     run("backup --to later --key-file backup.key");
     run("bucket restore s3://plain --orphan --location europe --from later --key-file backup.key");
     assert_eq!(client.read_object("plain-restored", "changed", 10).await.unwrap(), "old");
+    // Only the bucket's group knows that versioning was enabled after the root's backup.
+    run("bucket restore s3://placed --from later --key-file backup.key");
+    let versioning = client.send_ok(Request::new(Method::GET, "/placed-restored").query("versioning", "")).await;
+    assert!(String::from_utf8_lossy(&versioning.unwrap().bytes(1000).await.unwrap()).contains("Enabled"));
     run("group purge root plain");
     assert_eq!(run("group list")["groups"][0]["orphans"], serde_json::json!([]));
 }
@@ -111,8 +118,15 @@ async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
     assert_eq!(restored["backups"].as_array().unwrap().len(), 2, "the only backup with the bucket must stay");
     let status = cluster.run("root-1", &words("--json status --group eu")).json();
     assert!(status["status"]["health"].to_string().contains("objects of plain"), "{status}");
-    cluster.json("root-1", &words("group purge eu plain"));
+    assert_eq!(refusal(client.send_ok(Request::new(Method::DELETE, "/plain")).await.map(drop)).status, 503);
+    eventually(async || cluster.run("root-1", &words("group purge eu plain")).succeeded()).await;
     assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).code, "NoSuchKey");
+
+    done(&back_up(&cluster, "--keep 2"));
+    let restored = done(&cluster.place.run(&words("--json restore --list --from repository --key-file backup.key")));
+    assert_eq!(restored["backups"].as_array().unwrap().len(), 3, "the backup without the keys does not count");
+    let listed = cluster.json("root-1", &words("group list"));
+    assert_eq!(listed["groups"][0]["orphans"][0], "plain", "no backup may end the only copy");
 }
 
 #[tokio::test(flavor = "multi_thread")]
