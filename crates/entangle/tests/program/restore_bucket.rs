@@ -317,6 +317,37 @@ async fn a_merge_writes_no_unconditional_delete_marker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_merge_neither_hides_nor_replaces_an_object_and_changes_no_setting() {
+    let setup = Setup::new();
+    setup.create_versioned("/live").await;
+    for key in ["/live/hidden", "/live/replaced"] {
+        setup.put(key, &[], b"good").await;
+    }
+    setup.delete("/live/hidden").await;
+    setup.put("/live/replaced", &[], b"bad").await;
+    setup.back_up();
+    setup.restore(0, &["s3://live", "--into", "copy"]);
+
+    // The versions in the copy look like those of an interrupted merge.
+    for (bucket, code, reason) in [("live", 0, "exists"), ("copy", 3, "unfinished")] {
+        let listing = setup.text(&format!("/{bucket}?versions")).await;
+        let entries = [elements(&listing, "Version"), elements(&listing, "DeleteMarker")].concat();
+        for entry in entries.into_iter().filter(|entry| elements(entry, "IsLatest") == ["true"]) {
+            let (key, id) = (elements(entry, "Key")[0], elements(entry, "VersionId")[0]);
+            setup.delete(&format!("/{bucket}/{key}?versionId={id}")).await;
+        }
+        let report = setup.restore(code, &["s3://live", "--into", bucket, "--merge"])["report"].clone();
+        assert!(report["skipped"] == 2 && report["skipped_versions"][0]["reason"] == reason, "{report}");
+        for key in ["hidden", "replaced"] {
+            assert_eq!(setup.text(&format!("/{bucket}/{key}")).await, "good");
+        }
+    }
+    setup.put("/copy?versioning", &[], VERSIONING.replace("Enabled", "Suspended").as_bytes()).await;
+    setup.restore(1, &["s3://live", "--into", "copy", "--merge"]);
+    assert!(setup.text("/copy?versioning").await.contains("Suspended"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_restored_is_named_and_locks_return_only_on_request() {
     let setup = Setup::with_tls();
     setup.put("/vault", &[("x-amz-bucket-object-lock-enabled", "true")], b"").await;
@@ -359,7 +390,14 @@ async fn what_cannot_be_restored_is_named_and_locks_return_only_on_request() {
     );
 
     setup.restore(1, &["s3://vault/locked", "--with-locks"]);
-    setup.restore(0, &["s3://vault/locked", "--with-locks", "--into", "locked"]);
+    let enabled = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+    setup.put("/vault-restored?object-lock", &[], enabled).await;
+    let unlocked = setup.restore(3, &["s3://vault/locked", "--with-locks"]);
+    assert_eq!(unlocked["report"]["skipped_versions"][0]["reason"], "unlocked");
+    for present in [0, 1] {
+        let restored = setup.restore(0, &["s3://vault/locked", "--with-locks", "--into", "locked"]);
+        assert_eq!(restored["report"]["present"], present);
+    }
     assert_eq!(setup.contents("/locked", "").await, setup.contents("/vault", "locked").await);
     setup.put("/flat", &[], b"").await;
     let refused = setup.restore(1, &["s3://vault", "--into", "flat", "--merge"]);

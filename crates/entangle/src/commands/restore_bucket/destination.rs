@@ -75,7 +75,9 @@ impl Destination {
         args: &BucketRestoreArgs,
     ) -> Result<Self, Failure> {
         let (name, id, row) = (target.bucket, source.backup.id.as_str(), &source.settings.row);
-        let is_own = !found.exists || found.origin().is_some_and(|(_, backup, from)| (backup, from) == (id, bucket));
+        // The bucket of a complete restore may be in use, so a merge treats it like any other.
+        let is_continued = |(state, backup, from)| (backup, from) == (id, bucket) && (state == RUNNING || !args.merge);
+        let is_own = !found.exists || found.origin().is_some_and(is_continued);
         if !is_own && !args.merge {
             let what = found.origin().map_or_else(
                 || "exists".to_owned(),

@@ -6,6 +6,7 @@ use types::GroupId;
 use crate::cli::BucketRestoreArgs;
 use crate::commands::backup::open_group;
 use crate::console::Console;
+use crate::exit::{Exit, Failure};
 use crate::when;
 
 /// What was read beside the backup that the user has named.
@@ -15,6 +16,8 @@ pub(super) struct Others {
     pub(super) warnings: Vec<String>,
     /// Some shards of the bucket are not restored.
     pub(super) lacks_shards: bool,
+    /// A group failed in the backup, and its newest backup stands in.
+    pub(super) has_substitute: bool,
 }
 
 /// Adds the backups that were taken together with that of the root. A backup of any other group names none.
@@ -42,6 +45,15 @@ pub(super) async fn add_all(
                 "the keys in group {group} are not restored; name its repository with --group-repository {group}=URL"
             ));
             continue;
+        }
+        if record.backup.is_none() && !unrecorded.contains(&record.id) {
+            if let Some(id) = &args.backup {
+                let sentence = format!(
+                    "the group {name} failed when the backup {id} was taken; choose another from `entangle restore --list`"
+                );
+                return Err(Failure::new(Exit::NotFound, sentence).into());
+            }
+            others.has_substitute = true;
         }
         let (_, repository) = open_group(&args.from, record, (&args.repository, &args.groups), false, console)?;
         let added =

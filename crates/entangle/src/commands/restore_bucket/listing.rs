@@ -12,6 +12,8 @@ use crate::exit::Failure;
 pub(super) struct Present {
     /// In quotes; `None` for a delete marker.
     pub(super) etag: Option<String>,
+    /// `None` for the `null` version.
+    pub(super) id: Option<String>,
 }
 
 /// A cursor over the versions in the target.
@@ -47,7 +49,7 @@ impl<'a> Listing<'a> {
             (self.page, self.next) = (page.entries.into(), page.next);
         }
         versions.sort();
-        Ok(versions.into_iter().map(|(_, etag)| Present { etag }).collect())
+        Ok(versions.into_iter().map(|((_, _, id), etag)| Present { etag, id }).collect())
     }
 }
 

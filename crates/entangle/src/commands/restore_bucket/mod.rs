@@ -8,6 +8,7 @@ mod groups;
 mod headers;
 mod kms_keys;
 mod listing;
+mod locks;
 mod replay;
 mod target;
 mod transfer;
@@ -84,8 +85,8 @@ pub(super) async fn run(
         destination.complete(&target).await
     };
     if let Err(Failure { exit, sentence }) = Box::pin(copied).await {
-        let id = &source.backup.id;
-        let sentence = format!("{sentence}. To continue, run the command again with --backup {id}");
+        let flag = if others.has_substitute { String::new() } else { format!(" with --backup {}", source.backup.id) };
+        let sentence = format!("{sentence}. To continue, run the command again{flag}");
         return Err(Failure { exit, sentence }.into());
     }
     progress.borrow_mut().hide();

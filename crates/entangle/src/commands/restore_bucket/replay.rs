@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::destination::Destination;
 use super::listing::Present;
+use super::locks;
 use super::transfer::{Transfer, TransferError};
 use crate::console::Console;
 use crate::exit::{Exit, Failure};
@@ -54,6 +55,10 @@ pub(super) enum Reason {
     /// A delete marker with no version directly below it, which cannot be written conditionally.
     HidesNothing,
     Refused(String),
+    /// The target's current version is an older one of the backup, which a restore may have written.
+    Unfinished,
+    /// The target has the version with a weaker lock, or none.
+    Unlocked,
 }
 
 impl Reason {
@@ -65,6 +70,8 @@ impl Reason {
             Self::Exists => "exists",
             Self::HidesNothing => "hides_nothing",
             Self::Refused(_) => "refused",
+            Self::Unfinished => "unfinished",
+            Self::Unlocked => "unlocked",
         }
     }
 }
@@ -80,6 +87,13 @@ impl fmt::Display for Reason {
                 f.write_str("this delete marker hides nothing, and could cover another client's write")
             }
             Self::Refused(error) => write!(f, "this or an older version of the key was refused: {error}"),
+            Self::Unfinished => f.write_str(
+                "an older version of the backup is current in the target; if an interrupted merge wrote it, delete the \
+                 key's versions and merge again",
+            ),
+            Self::Unlocked => f.write_str(
+                "the target has this version without its retention or legal hold; set them, or restore into a new bucket",
+            ),
         }
     }
 }
@@ -115,15 +129,20 @@ impl<'a> Replay<'a> {
             return Ok(());
         };
         for (row, present) in versions.iter().zip(restored) {
-            if present.etag.is_none() && !row.marker {
-                let reason = if row.attributes.customer_key.is_some() { Reason::CustomerKey } else { Reason::Damaged };
-                self.skip(key, std::slice::from_ref(row), &reason);
-            } else {
-                self.outcome.borrow_mut().present += 1;
-                self.transfer.advance(row.len);
-            }
+            self.count_present(key, row, present).await?;
         }
         let mut current = present.last().and_then(|version| version.etag.clone());
+        // A user may have removed the newer versions or markers, so a merge writes nothing above an object that it has found.
+        let rest = &versions[restored.len()..];
+        if !self.destination.is_own && current.is_some() && rest.iter().any(|row| row.attributes.customer_key.is_none())
+        {
+            let is_original =
+                |(row, present): (&ObjectRow, &Present)| row.version_id().map(|id| id.to_hex()) == present.id;
+            let reason =
+                if versions.iter().zip(restored).all(is_original) { Reason::Exists } else { Reason::Unfinished };
+            self.skip(key, rest, &reason);
+            return Ok(());
+        }
         for (at, row) in versions.iter().enumerate().skip(restored.len()) {
             let reason = match self.write(key, row, current.as_deref()).await {
                 Ok(etag) => {
@@ -151,6 +170,20 @@ impl<'a> Replay<'a> {
             };
             self.skip(key, &versions[at..], &reason);
             break;
+        }
+        Ok(())
+    }
+
+    /// Counts a version that the target has already, or reports what it lacks there.
+    async fn count_present(&self, key: &str, row: &ObjectRow, present: &Present) -> Result<(), Failure> {
+        if present.etag.is_none() && !row.marker {
+            let reason = if row.attributes.customer_key.is_some() { Reason::CustomerKey } else { Reason::Damaged };
+            self.skip(key, std::slice::from_ref(row), &reason);
+        } else if self.destination.keeps_locks && !locks::are_kept(self.transfer.target, key, row, present).await? {
+            self.skip(key, std::slice::from_ref(row), &Reason::Unlocked);
+        } else {
+            self.outcome.borrow_mut().present += 1;
+            self.transfer.advance(row.len);
         }
         Ok(())
     }

@@ -61,12 +61,18 @@ async fn neither_an_interrupted_run_nor_a_run_for_one_group_displaces_a_part() {
     assert_eq!(stored(&cluster, EU), [third[1].as_str()], "parts in a group's former repository expire too");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_a_failed_missing_or_damaged_part_does_not_count() {
     let cluster = start().await;
+    cluster.location("europe", &["eu"], 1);
+    cluster.bucket("placed", "europe").await;
     let first = ids(&back_up(&cluster, ROOT, "", 0));
     // A file cannot be a repository, so this group fails.
     let failed = back_up(&cluster, ROOT, "--keep 1 --group-repository eu=backup.key", 1);
+    let id = failed["report"]["id"].as_str().unwrap();
+    let restore = format!("bucket restore s3://placed --from {ROOT} --key-file backup.key --backup {id}");
+    let refused = cluster.run("root-1", &restore.split_whitespace().collect::<Vec<_>>());
+    assert!(refused.code == 4 && refused.err.contains("the group eu failed"), "{refused:?}");
     let broken = ids(&back_up(&cluster, ROOT, "", 0));
     remove(&cluster, EU, &broken[1]);
     let list = ["--json", "restore", "--from", ROOT, "--key-file", "backup.key", "--list"];
