@@ -215,11 +215,17 @@ async fn the_access_key_of_the_environment_waits_until_the_node_is_a_member() {
     let mesh = free_address();
     let arguments = ["--data", "second", "--name", "second", "--mesh", &mesh];
     let key = [("ENTANGLE_ACCESS_KEY", "AKGIVEN"), ("ENTANGLE_SECRET_KEY", "a-secret-that-was-given")];
-    let second = Serving::start(&place, &arguments, &[("ENTANGLE_JOIN", &token), key[0], key[1]]);
+    // The variables of a new member may name a key that was removed, so only a change of them counts.
+    let removed = [("ENTANGLE_JOIN", &*token), ("ENTANGLE_ACCESS_KEY", "AKREMOVED"), key[1]];
+    let second = Serving::start(&place, &arguments, &removed);
     change(&place, &first, &["add", "second"]);
+    until(async || place.path("second/environment-key").exists()).await;
+    second.stop();
+    let second = Serving::start(&place, &["--data", "second"], &key);
     let given =
         crate::support::client(first.endpoint(), Some(client::Credentials::new("AKGIVEN", "a-secret-that-was-given")));
     eventually(async || given.put_object("photos", "cat", "a cat").await).await;
+    assert!(!first.client().api().keys().await.unwrap().into_json().to_string().contains("AKREMOVED"));
     // A start without a quorum does not fail for it, either.
     first.stop();
     second.stop();
@@ -227,7 +233,7 @@ async fn the_access_key_of_the_environment_waits_until_the_node_is_a_member() {
     let first = place.serve(&[]);
     ready(&place, &second).await;
     let log = second.log();
-    assert!(!log.contains("WARN") || !log.contains("NotAPeer"), "{log}");
+    assert!(!log.lines().any(|line| line.contains("WARN") && line.contains("NotAPeer")), "{log}");
     drop(first);
 }
 
