@@ -1,9 +1,36 @@
 //! Entry points for the fuzz targets in `fuzz/`. Each takes any bytes, and panics only if a parser breaks one of its invariants.
 
 use access::{Action, CallerFacts, ConditionValues, Observed, Policy, PolicyQuery};
+use http::request::Parts;
+use s3s::dto::Metadata;
 use s3wire::body::parse_in_steps;
 
+use crate::accepted::headers::check_one;
 use crate::form::FormPolicy;
+use crate::simple::{SimpleRequest, user_metadata};
+
+/// What a parser has read from a GET, HEAD or PUT of an object.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ObjectRequest {
+    /// The name of the operation.
+    pub operation: &'static str,
+    /// The bucket.
+    pub bucket: String,
+    /// The key.
+    pub key: String,
+    /// The user metadata of a PUT.
+    pub metadata: Option<Metadata>,
+}
+
+/// Parses a normalized head as a simple request. Such a request skips the check for unknown headers, so it must have none.
+pub fn simple(head: &Parts, host_bucket: Option<&str>) -> Option<ObjectRequest> {
+    let SimpleRequest { operation, bucket, key } = SimpleRequest::of(head, host_bucket)?;
+    for (name, value) in &head.headers {
+        assert!(check_one(operation, name.as_str(), value.as_bytes()).is_ok(), "{name} was not refused");
+    }
+    let metadata = user_metadata(&head.headers).filter(|_| operation == "PutObject");
+    Some(ObjectRequest { operation, bucket, key, metadata })
+}
 
 /// Parses bytes as a bucket policy and as the policy of a form upload, and evaluates what parses.
 pub fn policy(bytes: &[u8]) {

@@ -26,9 +26,9 @@ const USER_METADATA: &str = "x-amz-meta-";
 /// A request for an object that needs nothing of s3s.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SimpleRequest {
-    operation: &'static str,
-    bucket: String,
-    key: String,
+    pub(crate) operation: &'static str,
+    pub(crate) bucket: String,
+    pub(crate) key: String,
 }
 
 impl SimpleRequest {
@@ -127,7 +127,7 @@ impl S3Api {
     }
 }
 
-fn user_metadata(headers: &HeaderMap) -> Option<Metadata> {
+pub(crate) fn user_metadata(headers: &HeaderMap) -> Option<Metadata> {
     let entries = headers.iter().filter_map(|(name, value)| {
         Some((name.as_str().strip_prefix(USER_METADATA)?.to_owned(), value.to_str().ok()?.trim().to_owned()))
     });

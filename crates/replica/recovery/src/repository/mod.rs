@@ -9,6 +9,7 @@ mod bodies;
 mod bucket;
 mod download;
 mod drill;
+pub mod fuzz;
 mod key;
 mod lock;
 mod manifest;

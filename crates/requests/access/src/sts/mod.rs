@@ -2,6 +2,7 @@
 //! [`SignOn`] starts the same sessions for people who sign in to the console.
 
 mod error;
+pub mod fuzz;
 mod issuers;
 mod request;
 mod sign_on;
