@@ -256,6 +256,7 @@ impl World<'_> {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         let submission = driver::submission(&command, [0; 32]).expect("a short command");

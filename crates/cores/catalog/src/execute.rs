@@ -199,6 +199,9 @@ fn outcome(run: &mut Run<'_>, invalid: Option<&Refusal>) -> Result<Outcome, Read
     if command.in_flight.as_ref().is_some_and(|body| run.timestamp > body.deadline) {
         return Ok(refuse(run, fact, Refusal::BodyLate));
     }
+    if command.deadline.is_some_and(|deadline| run.timestamp > deadline) {
+        return Ok(refuse(run, fact, Refusal::Late));
+    }
     if !run.is_judged_well()? || !seen_tags::are_current(run)? {
         return Ok(refuse(run, fact, Refusal::AccessChanged));
     }

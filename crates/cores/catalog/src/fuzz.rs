@@ -72,6 +72,7 @@ fn small_state() -> MemoryState {
             judged: Vec::new(),
             logic: LOGIC_VERSION,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         let id = CommandId { counter, ..CommandId::default() };

@@ -156,6 +156,7 @@ mod tests {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         })
     }

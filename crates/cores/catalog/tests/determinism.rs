@@ -65,6 +65,7 @@ fn draw_bucket(op: Op) -> Command {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     }
 }

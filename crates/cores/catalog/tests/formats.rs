@@ -34,6 +34,7 @@ fn command(op: Op) -> Command {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     }
 }

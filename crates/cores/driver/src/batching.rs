@@ -73,6 +73,7 @@ mod tests {
                 logic: 5,
                 judged: vec![],
                 forwarded: None,
+                deadline: None,
                 in_flight: None,
             };
             ((*key).to_owned(), command)
@@ -112,6 +113,7 @@ mod tests {
                 logic,
                 judged,
                 forwarded: None,
+                deadline: None,
                 in_flight: None,
             };
             small_write(&command, 100).is_some()

@@ -43,6 +43,7 @@ pub(crate) fn propose_own<W, R>(context: &mut Context<W, R>, op: Op) -> Result<(
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     };
     let submission = submission(&command, context.entropy.salt()).expect("a barrier and a genesis are short");

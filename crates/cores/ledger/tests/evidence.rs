@@ -494,6 +494,7 @@ fn handover_by(node: Op, outcome: FactOutcome, by: &[u8]) -> Handover {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         let mut fact = fact(kind, order(at, at, 0), if kind == FactKind::NodePut { "4" } else { "" });

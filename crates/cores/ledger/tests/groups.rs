@@ -66,8 +66,17 @@ fn only_an_applied_founding_in_the_ledger_of_the_root_gives_a_policy() {
     let founder = PutNode { member: member(3), region: String::new(), mesh: String::new(), label: String::new() };
     let op = GroupOp::Found(Founding { group: GroupId(3), founder, epoch: Epoch(4) }).into();
     let (principal, judged) = (String::new(), Vec::new());
-    let command =
-        Command { salt: [1; 32], principal, request: None, op, judged, logic: 0, forwarded: None, in_flight: None };
+    let command = Command {
+        salt: [1; 32],
+        principal,
+        request: None,
+        op,
+        judged,
+        logic: 0,
+        forwarded: None,
+        deadline: None,
+        in_flight: None,
+    };
     let mut found = fact(FactKind::BucketConfigure, order(5, 1, 0), "group/3");
     found.detail.configuration = Some(command.to_bytes().unwrap());
 

@@ -273,6 +273,9 @@ pub enum Refusal {
     /// again once the body is stored.
     #[n(33)]
     BodyLate,
+    /// The command was ordered after its [deadline](crate::Command::deadline). Its coordinator writes it again if the client still waits.
+    #[n(34)]
+    Late,
     /// A key still reads from the base of a fork or a rollback: settle it, then send the command again.
     #[n(77)]
     Unsettled,

@@ -154,6 +154,9 @@ pub const LOGIC_WITH_BACKUP_RECORDS: u32 = 8;
 pub const LOGIC_WITH_LOST_CHUNKS: u32 = 8;
 /// The version in which execution checks the tags that an access decision has read ([`crate::command::SeenTags`]).
 pub const LOGIC_WITH_SEEN_TAGS: u32 = 8;
+
+/// The version in which a command has a [deadline](crate::Command::deadline).
+pub const LOGIC_WITH_DEADLINES: u32 = 8;
 /// Below this cluster version, a member may run a release that serves a request for another member itself.
 pub const LOGIC_WITH_NAMED_MEMBERS: u32 = 8;
 /// The cluster version from which members accept the requests that another member of their group forwards.

@@ -13,6 +13,7 @@ fn with(op: Op) -> Command {
         logic: 5,
         judged: Vec::new(),
         forwarded: None,
+        deadline: None,
         in_flight: None,
     }
 }

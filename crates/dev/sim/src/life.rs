@@ -232,6 +232,7 @@ impl Life {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         self.propose(&command, outside)?.map_err(|error| stopped("consensus")(&error))?;

@@ -92,6 +92,7 @@ impl Workload {
             judged: Vec::new(),
             logic: catalog::LOGIC_VERSION,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         }
     }

@@ -240,6 +240,7 @@ async fn a_peer_has_nothing_proposed_that_would_stop_the_group() {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         }
         .to_bytes()
@@ -305,8 +306,17 @@ async fn what_is_new_waits_until_the_group_was_upgraded() {
     assert!(matches!(refused, WriteError::Outdated { has: 1, needed: 3 }), "{refused}");
     assert!(refused.to_string().contains("entangle cluster upgrade"), "{refused}");
     let (principal, op, judged) = ("peer".to_owned(), tag("peer's"), Vec::new());
-    let command =
-        Command { salt: [7; 32], principal, request: None, op, judged, logic: 0, forwarded: None, in_flight: None };
+    let command = Command {
+        salt: [7; 32],
+        principal,
+        request: None,
+        op,
+        judged,
+        logic: 0,
+        forwarded: None,
+        deadline: None,
+        in_flight: None,
+    };
     let answer =
         group.node(3).peers().request(ReplicaId(1), propose(&command.to_bytes().unwrap()).into()).await.unwrap();
     assert_eq!(answer[..3], [2, 0x82, 1], "declined for a peer, too");

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use node::{Node, Wait, WriteError, WriteRequest, Written};
 use testkit::cluster::Group;
-use testkit::requests::{create_bucket, if_absent, put_op};
+use testkit::requests::{create_bucket, if_absent, put, put_op, read};
 use testkit::wait::within;
 use types::Outcome;
-use types::command::RequestToken;
+use types::command::{Condition, RequestToken};
+use types::limits::WRITE_DEADLINE_NS;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -44,5 +45,39 @@ async fn a_retry_is_known_after_restarts() {
     group.start_node(1);
     group.is_ready(1).await;
     assert_eq!(attempt(group.node(1)).await.order, first.order);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delayed_write_takes_effect_only_while_its_client_waits() {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    group.write_timeout = Duration::from_secs(120);
+    (1..=3).for_each(|node| group.start_node(node));
+    for node in 1..=3 {
+        group.is_ready(node).await;
+    }
+    create_bucket(group.node(1), "photos").await;
+    let hold = |is_held| [2, 3].map(|to| group.net.hold(1, to, is_held));
+    hold(true);
+    let [abandoned, awaited] = ["abandoned", "awaited"].map(|key| {
+        let node = group.node(1).clone();
+        tokio::spawn(async move {
+            let op = put_op(&node, "photos", key, b"delayed", Condition::default()).await;
+            let principal = "tester".to_owned();
+            node.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged: Vec::new() }).await
+        })
+    });
+    tokio::time::sleep(Duration::from_nanos(WRITE_DEADLINE_NS) + Duration::from_secs(3)).await;
+    abandoned.abort();
+    assert!(abandoned.await.is_err(), "the write has not reached a quorum");
+    for key in ["abandoned", "awaited"] {
+        put(group.node(2), "photos", key, b"newer").await;
+    }
+    hold(false);
+    assert!(matches!(awaited.await.unwrap().unwrap().outcome, Outcome::Written(_)));
+    for (key, expected) in [("abandoned", &b"newer"[..]), ("awaited", b"delayed")] {
+        group.node(3).catch_up("photos", key).await.unwrap();
+        assert_eq!(read(group.node(3), "photos", key).await.as_deref(), Some(expected), "{key}");
+    }
     group.stop().await;
 }

@@ -32,7 +32,7 @@ pub struct Executor<S: ?Sized> {
     state: Arc<S>,
     /// Commands proposed by this replica, which need not be decoded again.
     proposed: HashMap<CommandId, (SlotSet, Command)>,
-    /// The deadlines that a rescue has set in place of those of bodies in flight.
+    /// The deadlines that a rescue has set in place of those of bodies in flight. The commands' own deadlines then do not count.
     pub(super) deadlines: HashMap<CommandId, Timestamp>,
     prepared: PreparedCommands,
     applier: Applier,
@@ -87,8 +87,9 @@ impl<S: StateRead + ?Sized> Executor<S> {
             (None, Some((slots, command))) => (slots, CheckedCommand::new(command), None),
             (None, None) => {
                 let (slots, mut command, next) = resolve(epoch, place, body)?;
-                if let Some(body) = &mut command.in_flight {
-                    body.deadline = self.deadlines.remove(&place.1).unwrap_or(body.deadline);
+                if let Some(deadline) = self.deadlines.remove(&place.1) {
+                    command.in_flight.iter_mut().for_each(|body| body.deadline = deadline);
+                    command.clear_deadline();
                 }
                 (slots, CheckedCommand::new(command), next)
             }
@@ -154,6 +155,7 @@ pub fn resolve(
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     };
     Ok((SlotSet::All, command, Some(made)))

@@ -151,6 +151,7 @@ impl<S: StateRead + ?Sized> Replica<S> {
     }
 
     /// For a rescue: says whether the body in flight of a command from the journal is in time, at whatever timestamp it is executed.
+    /// The command's own deadline no longer counts.
     pub fn overrule_deadline(&mut self, id: CommandId, is_in_time: bool) {
         self.executor.deadlines.insert(id, Timestamp(if is_in_time { u64::MAX } else { 0 }));
     }

@@ -350,6 +350,7 @@ impl Draw {
             judged: Vec::new(),
             logic: catalog::LOGIC_VERSION,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         }
     }

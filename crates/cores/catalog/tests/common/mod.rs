@@ -28,6 +28,8 @@ pub struct World {
     pub judged: Vec<AccessVersion>,
     /// The ID of the next commands, if they are copies of a forwarded command.
     pub forwarded: Option<ForwardId>,
+    /// The deadline of the next commands.
+    pub deadline: Option<Timestamp>,
     /// The body in flight of the next commands.
     pub in_flight: Option<BodyInFlight>,
     /// The last execution.
@@ -49,6 +51,7 @@ impl World {
             logic: catalog::LOGIC_VERSION,
             judged: Vec::new(),
             forwarded: None,
+            deadline: None,
             in_flight: None,
             last: None,
         }
@@ -85,6 +88,7 @@ impl World {
             judged: self.judged.clone(),
             logic: self.logic,
             forwarded: self.forwarded,
+            deadline: self.deadline,
             in_flight: self.in_flight.clone().map(Box::new),
         };
         let done = execute(&self.state, self.now, command_id(self.counter), &command).unwrap();

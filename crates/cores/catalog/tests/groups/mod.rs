@@ -102,6 +102,7 @@ impl Cluster {
                 judged,
                 logic,
                 forwarded: None,
+                deadline: None,
                 in_flight: None,
             };
             let done = execute(&world.state, world.now, command_id(world.counter), &command).unwrap();

@@ -199,7 +199,17 @@ impl Drop for Scenario {
 
 fn command(op: Op) -> Command {
     let (principal, logic) = ("alice".to_owned(), catalog::LOGIC_VERSION);
-    Command { salt: [0; 32], principal, request: None, op, logic, judged: Vec::new(), forwarded: None, in_flight: None }
+    Command {
+        salt: [0; 32],
+        principal,
+        request: None,
+        op,
+        logic,
+        judged: Vec::new(),
+        forwarded: None,
+        deadline: None,
+        in_flight: None,
+    }
 }
 
 fn pick<T: Copy>(draw: &mut Draw, choices: &[T]) -> T {

@@ -47,6 +47,7 @@ fn a_put_in_a_batch_sees_the_puts_before_it() {
         judged: Vec::new(),
         logic: world.logic,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     });
     let Outcome::Batch(outcomes) = world.run(Batch::command(commands.into()).op) else { panic!("not a batch") };

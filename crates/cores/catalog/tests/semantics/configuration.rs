@@ -169,6 +169,7 @@ fn each_put_of_a_batch_is_checked_against_its_own_bucket_and_access_version() {
         judged: judged.clone(),
         logic: world.logic,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     });
     let Outcome::Batch(outcomes) = world.run(Batch::command(commands.into()).op) else { panic!("not a batch") };

@@ -196,6 +196,7 @@ fn what_encryption_adds_to_commands_is_read_as_it_was_written() {
             judged: Vec::new(),
             logic: 3,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         assert_eq!(Command::from_bytes(&command.to_bytes().unwrap()).unwrap(), command);
@@ -227,6 +228,7 @@ fn customer_keys_and_storage_classes_wait_for_version_5() {
             judged: Vec::new(),
             logic: 5,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         assert_eq!(Command::from_bytes(&command.to_bytes().unwrap()).unwrap(), command);

@@ -175,6 +175,7 @@ fn a_rollback_and_an_erasure_with_forks_reach_every_lease_and_a_settle_those_of_
             logic: 6,
             judged,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         })
     };

@@ -140,6 +140,7 @@ fn a_multi_delete_stops_at_its_share_of_rows() {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     };
     let done = catalog::execute(&state, world.now, crate::common::command_id(1 << 40), &command).unwrap();

@@ -160,6 +160,17 @@ fn a_put_at_the_deadline_of_its_body_is_in_time_and_survives_a_late_retry() {
 }
 
 #[test]
+fn a_command_after_its_deadline_changes_nothing_and_is_not_replayed() {
+    let mut world = World::new();
+    world.deadline = Some(world.now.plus_ns(1_000_000_000));
+    assert!(matches!(world.run(put("key", "at the deadline")), Outcome::Written(_)));
+    assert_eq!(world.call(put("key", "late"), token("call", 1)), Outcome::Refused(Refusal::Late));
+    assert_eq!(world.last.as_ref().unwrap().writes, [], "neither the catalog nor the retry window changes");
+    world.deadline = None;
+    assert!(matches!(world.call(put("key", "late"), token("call", 1)), Outcome::Written(_)));
+}
+
+#[test]
 fn a_multi_delete_is_replayed_as_a_whole() {
     let mut world = World::versioned();
     let items = || vec![item("a", None), item("b", None)];
@@ -186,6 +197,7 @@ fn a_window_of_large_outcomes_keeps_fewer() {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         let id = crate::common::command_id(world.counter);

@@ -95,6 +95,7 @@ pub(super) fn cost(world: &mut World, op: Op) -> (usize, usize, usize) {
         logic,
         judged: Vec::new(),
         forwarded: None,
+        deadline: None,
         in_flight: None,
     };
     let state = Counting(&world.state, Cell::new(0), Cell::new(0));

@@ -235,6 +235,7 @@ fn it_touches_the_slots_of_all_that_it_names() {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     };
     let slots = [(BUCKET, "compared"), (BUCKET, "a"), ("other", "from"), (BUCKET, "to")];

@@ -13,7 +13,7 @@ const OTHER_OPERATION: &str = "a batch has only puts, and deletes of one key";
 /// The command at index `i` has the order key item `i`.
 #[derive(Clone, PartialEq, Eq, Debug, Encode)]
 #[cbor(transparent)]
-pub struct Batch(#[n(0)] Vec<Command>);
+pub struct Batch(#[n(0)] pub(super) Vec<Command>);
 
 impl Batch {
     /// The most commands in a batch.
@@ -47,6 +47,7 @@ impl Batch {
             logic: 0,
             judged: Vec::new(),
             forwarded: None,
+            deadline: None,
             in_flight: None,
         }
     }

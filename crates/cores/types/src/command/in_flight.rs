@@ -6,9 +6,9 @@ use super::Command;
 use crate::object::PlacementId;
 use crate::{ReplicaId, Timestamp};
 
-/// The first byte of an encoded command that has [`Command::in_flight`]: an array of eight fields. Absent fields at the end are
+/// The first byte of an encoded command that has [`Command::in_flight`]: an array of nine fields. Absent fields at the end are
 /// left out, so other commands are shorter.
-const EIGHT_FIELDS: u8 = 0x88;
+const NINE_FIELDS: u8 = 0x89;
 
 /// The body that a command names, if its copies were still being written when the command was proposed.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -29,7 +29,7 @@ impl BodyInFlight {
     /// Reads it from an encoded command. Commands without one are not decoded.
     #[must_use]
     pub fn of(command: &[u8]) -> Option<Self> {
-        if command.first() != Some(&EIGHT_FIELDS) {
+        if command.first() != Some(&NINE_FIELDS) {
             return None;
         }
         Command::from_bytes(command).ok()?.in_flight.map(|body| *body)

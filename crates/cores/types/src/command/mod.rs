@@ -62,8 +62,11 @@ pub struct Command {
     /// Present if a member forwarded the command to its home, and may propose it a second time. From cluster version 6 on.
     #[n(6)]
     pub forwarded: Option<ForwardId>,
-    /// Present if the command was proposed before its body had all its copies. From cluster version 8 on.
+    /// The command is refused if it is ordered after this time, so that it cannot replace much later writes. From cluster version 8 on.
     #[n(7)]
+    pub deadline: Option<Timestamp>,
+    /// Present if the command was proposed before its body had all its copies. From cluster version 8 on.
+    #[n(8)]
     pub in_flight: Option<Box<BodyInFlight>>,
 }
 
@@ -297,6 +300,14 @@ impl Op {
 }
 
 impl Command {
+    /// Lets the command, or each command of a batch, take effect at any timestamp.
+    pub fn clear_deadline(&mut self) {
+        self.deadline = None;
+        if let Op::Batch(batch) = &mut self.op {
+            batch.0.iter_mut().for_each(Self::clear_deadline);
+        }
+    }
+
     /// The encoded command, or the error that it is over [`COMMAND_LEN_MAX`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, CodecError> {
         // Room for a small object: growing to that in steps costs as much as the encoding.

@@ -153,6 +153,7 @@ impl Group {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         self.allocations.of("observe", || step_observe(&command, &self.observer));

@@ -69,6 +69,7 @@ impl Site {
             logic: LOGIC_VERSION,
             judged: Vec::new(),
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         let done = read(catalog::execute(&self.state, order.timestamp, order.id, &command));

@@ -136,6 +136,7 @@ impl Mix {
             judged: Vec::new(),
             logic: catalog::LOGIC_VERSION,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         }
     }

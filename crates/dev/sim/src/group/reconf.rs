@@ -162,6 +162,7 @@ pub(crate) fn stand_in(id: u64) -> Command {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     }
 }

@@ -115,6 +115,9 @@ impl Model {
         if command.in_flight.as_ref().is_some_and(|body| timestamp > body.deadline) {
             return Outcome::Refused(Refusal::BodyLate);
         }
+        if command.deadline.is_some_and(|deadline| timestamp > deadline) {
+            return Outcome::Refused(Refusal::Late);
+        }
         let Some(token) = &command.request else { return self.apply(place) };
         let (operation, window) = window(&command.op);
         let kept = self.windows.entry(window.clone()).or_default();

@@ -195,6 +195,7 @@ impl Group {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         let slots = command.slots();

@@ -36,6 +36,7 @@ pub(crate) fn founding(genesis: &Genesis) -> Result<(Command, dace::Submission),
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     };
     let submission = submission(&command)?;

@@ -297,6 +297,9 @@ impl Survivor {
             };
             self.doubtful.extend((!verdict.is_certain).then_some(one.id));
             self.recovered.replica.overrule_deadline(one.id, verdict.is_in_time);
+        } else if recorded.is_none() {
+            // The group may have decided and acknowledged it at an earlier timestamp than the rescue gives it.
+            self.recovered.replica.overrule_deadline(one.id, true);
         }
         self.stand_ins.decide(self.recovered.replica.consensus(), one)?;
         self.drain()

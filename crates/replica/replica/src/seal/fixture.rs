@@ -25,6 +25,7 @@ pub(super) fn command(salt: u8, op: Op) -> Command {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     }
 }

@@ -254,6 +254,7 @@ mod tests {
             judged: Vec::new(),
             logic: 0,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         };
         let id = CommandId { replica: ReplicaId(1), incarnation: Incarnation(1), counter: 1 };

@@ -205,6 +205,7 @@ mod tests {
             judged,
             logic,
             forwarded: None,
+            deadline: None,
             in_flight: None,
         }
     }

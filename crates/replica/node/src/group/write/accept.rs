@@ -5,7 +5,9 @@ use types::attributes::BucketChange;
 use types::command::{AccessVersion, RequestToken};
 use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
+use types::limits::WRITE_DEADLINE_NS;
 use types::transaction::Operation;
+use types::versions::LOGIC_WITH_DEADLINES;
 use types::{Command, Op};
 
 use super::Writes;
@@ -128,6 +130,7 @@ impl Writes {
             judged,
             logic: catalog::logic_told(has),
             forwarded: None,
+            deadline: self.has_deadlines(has).then(|| self.host.cluster_clock.now().plus_ns(WRITE_DEADLINE_NS)),
             in_flight: None,
         };
         self.prepare(command, journal_salt, counted)
@@ -150,6 +153,13 @@ impl Writes {
             Write::Alone(Box::new(Proposal { command, submission, answer }))
         };
         Ok(Accepted { write, answered })
+    }
+
+    /// A single member orders its writes as they arrive, so none can be overtaken.
+    fn has_deadlines(&self, cluster_version: u32) -> bool {
+        cluster_version >= LOGIC_WITH_DEADLINES
+            && self.host.config.engine == Engine::Dace
+            && self.members.current().members.len() > 1
     }
 
     fn forms_batches(&self) -> bool {

@@ -26,7 +26,8 @@ impl Writes {
         }
         // The loop handles events before requests.
         self.inbox.tell(Event::Body(body.body));
-        let command = Command { salt: random(), in_flight: Some(Box::new(body)), ..command.clone() };
+        // The deadline of the body is the earlier one.
+        let command = Command { salt: random(), deadline: None, in_flight: Some(Box::new(body)), ..command.clone() };
         let attempt = async {
             let counted = self.count(&command.op)?;
             self.write_accepted(self.prepare(command, random(), counted)?, wait, began).await

@@ -6,6 +6,7 @@
 //! propose   pass the command to the loop (forward: to the key range's preferred coordinator)
 //! commit    wait until it is decided, durable at its quorum and executed
 //! ack       build the response and its receipt
+//! late      if it was ordered after its deadline: propose it once more
 //! settle    if the keys are still inherited from a base: settle them, and begin again
 //! ```
 //!
@@ -19,6 +20,7 @@ mod commit;
 mod forward;
 mod groups;
 mod in_flight;
+mod late;
 mod propose;
 mod settle;
 
@@ -27,7 +29,7 @@ use std::time::Instant;
 
 use async_recursion::async_recursion as boxed;
 use autopilot::{Access, Observer};
-use types::{Op, Outcome};
+use types::{Op, Outcome, Refusal};
 
 use crate::blobs::Blobs;
 use crate::blobs::renew::Named;
@@ -110,7 +112,7 @@ impl Writes {
             bodies.renew().await?;
             self.write_accepted(accepted, wait, began).await?
         };
-        if let Some(command) = written.unsettled.take() {
+        if let Some(command) = written.repeated.take() {
             written = Box::pin(self.settle_and_retry(command, wait)).await?;
         }
         bodies.renew().await.map_err(|error| {
@@ -128,6 +130,15 @@ impl Writes {
     }
 
     async fn write_accepted(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
+        let first_ns = clock::now().mono_ns;
+        let written = self.attempt(accepted, wait, began).await?;
+        if written.outcome != Outcome::Refused(Refusal::Late) {
+            return Ok(written);
+        }
+        Box::pin(self.repeat_late(written, first_ns, wait, began)).await
+    }
+
+    async fn attempt(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
         let proposed_ns = {
             let command = accepted.write.command();
             (is_timed(&command.op) && command.in_flight.is_none()).then(|| clock::now().mono_ns)
@@ -142,7 +153,7 @@ impl Writes {
             && let Some(written) = Box::pin(self.forward(home, accepted.write.command())).await?
         {
             accepted.write.command().op.first_key().into_iter().for_each(|(bucket, key)| time(bucket, key));
-            let wait = if written.unsettled.is_some() { Wait::Commit } else { wait };
+            let wait = if written.repeated.is_some() { Wait::Commit } else { wait };
             self.wait_for(wait, written.order).await?;
             // Who has waited for the log gets its word, and not that of the home.
             let has_waited = wait != Wait::Commit && self.host.config.receipts;

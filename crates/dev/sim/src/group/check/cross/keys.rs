@@ -164,6 +164,7 @@ fn ask(step: Step) -> Ask {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     }))
 }

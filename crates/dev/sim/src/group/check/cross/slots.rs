@@ -162,6 +162,7 @@ fn write() -> Ask {
         judged: Vec::new(),
         logic: 0,
         forwarded: None,
+        deadline: None,
         in_flight: None,
     }))
 }
