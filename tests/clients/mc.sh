@@ -61,6 +61,24 @@ same_folders tree tree-again
 kill $mirror
 passed "mirror --watch follows new, changed and deleted objects"
 
+# With a second alias, mc uploads as many bytes as an event names, instead of copying on the server.
+mc alias set other "$S3_ENDPOINT" "$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY" >/dev/null
+mc cp --quiet put/200000 "$bucket/tagged/object" >/dev/null
+mc mirror --watch --overwrite "$bucket/tagged" other/mc-client/retagged >retagged.log 2>&1 </dev/null &
+mirror=$!
+# Only the first copy can come from the mirror's listing, so a second one comes from an event.
+for round in $(seq 100); do
+    mc tag set "$bucket/tagged/object" "round=$round" >/dev/null
+    sleep 0.3
+    mc stat --json "$bucket/retagged/object" 2>/dev/null | grep -o '"lastModified":"[^"]*"' >>copies || true
+    if (($(sort -u copies | wc -l) > 1)); then break; fi
+done
+kill $mirror
+equal "$(sort -u copies | wc -l)" 2 "copies after changes of tags"
+mc cat "$bucket/retagged/object" >got
+same put/200000 got "the copy of an object with new tags"
+passed "mirror --watch keeps the bytes when tags change"
+
 mc mb --with-versioning "$bucket-undo" >/dev/null
 mc mirror --quiet tree/0 "$bucket-undo/tree" >/dev/null
 mc rm --recursive --force "$bucket-undo/tree/" >/dev/null

@@ -1,5 +1,6 @@
 //! The JSON of an event, as S3 and MinIO send it.
 
+use catalog::rows::ObjectRow;
 use node::Node;
 use node::watch::Change;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -38,6 +39,8 @@ pub struct Event<'a> {
     pub kind: Kind,
     /// The ID of the rule.
     pub rule: &'a str,
+    /// The changed version, if it still exists. The ledger has no size or ETag for a change of tags or locks.
+    pub row: Option<&'a ObjectRow>,
 }
 
 impl Event<'_> {
@@ -74,8 +77,10 @@ impl Event<'_> {
         let change = self.change;
         let order = change.order.to_hex();
         let mut object = json!({ "key": key, "sequencer": order.to_ascii_uppercase() });
-        if let (Some(len), Some(etag)) = (change.len, &change.etag) {
-            (object["size"], object["eTag"]) = (len.into(), etag.as_str().into());
+        // `mc mirror` uploads `size` bytes for each `s3:ObjectCreated:*`, so without the field a change of tags empties its copy.
+        let content = change.len.zip(change.etag.clone()).or_else(|| self.row.map(|row| (row.len, row.etag())));
+        if let Some((len, etag)) = content {
+            (object["size"], object["eTag"]) = (len.into(), etag.into());
         }
         if let Some(VersionSelector::Id(version)) = change.version {
             object["versionId"] = version.to_hex().into();

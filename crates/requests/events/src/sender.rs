@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use catalog::notify::{self, RulesRow};
 use node::pacing::Backoff;
-use node::watch::{Change, WatchError, WatchFrom};
+use node::watch::{Change, ChangeKind, WatchError, WatchFrom};
 use node::{BucketCache, Kept, Node};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -141,10 +141,17 @@ impl Sender {
                 && key.ends_with(&rule.suffix)
                 && rule.events.iter().any(|pattern| kind.is_selected_by(pattern, dialect))
         };
-        Ok(rules.as_ref().and_then(|rules| rules.0.at(*order).iter().find(selects)).map(|rule| Message {
+        let Some(rule) = rules.as_ref().and_then(|rules| rules.0.at(*order).iter().find(selects)) else {
+            return Ok(None);
+        };
+        let needs_row = dialect == Dialect::Minio && change.kind == ChangeKind::Attributes;
+        // An object that cannot be read must not hold back all later events, so its event has no size.
+        let object = if needs_row { node.object(bucket, key, change.version).ok().flatten() } else { None };
+        let row = object.as_ref().map(|object| &object.row).filter(|row| row.order <= *order);
+        Ok(Some(Message {
             // Two targets may publish the same event to one stream, which would drop the second under the same ID.
             id: format!("{}-{}", order.to_hex(), self.target.name),
-            body: Event { change, kind, rule: &rule.id }.message(&self.source, dialect).into(),
+            body: Event { change, kind, rule: &rule.id, row }.message(&self.source, dialect).into(),
         }))
     }
 

@@ -225,16 +225,23 @@ impl Listener {
         let Some(kind) = self.selection.kind(change).filter(|_| self.may_see(change).unwrap_or(false)) else {
             return Ok(None);
         };
-        let event = Event { change, kind, rule: "Config" };
+        let event = Event { change, kind, rule: "Config", row: None };
+        // A mirror ignores version IDs: it copies or deletes the current object, whichever version an event names.
+        let is_mirror = self.selection.is_mirror;
         if matches!(change.kind, ChangeKind::Delete | ChangeKind::DeleteMarker | ChangeKind::Remove) {
-            return Ok(Some(event.line(&self.source, None)));
+            let is_withheld = is_mirror && mirror::keeps_current_object(change);
+            return Ok((!is_withheld).then(|| event.line(&self.source, None)));
         }
-        let found =
-            self.node.object(&change.bucket, &change.key, change.version).map_err(|error| error::read(&error))?;
-        Ok(match found.filter(|object| object.row.order <= change.order) {
-            Some(object) => Some(event.line(&self.source, mirror::source_time(&object.row))),
-            // The object is gone, and a later event says so. A mirror would copy its successor, even one that a mirror has written.
-            None if self.selection.is_mirror => None,
+        let version = change.version.filter(|_| !is_mirror);
+        let found = self.node.object(&change.bucket, &change.key, version).map_err(|error| error::read(&error))?;
+        let row = found
+            .as_ref()
+            .map(|object| &object.row)
+            .filter(|row| row.order <= change.order && change.version.is_none_or(|changed| changed == row.selector()));
+        Ok(match row {
+            Some(object) => Some(Event { row, ..event }.line(&self.source, mirror::source_time(object))),
+            // A mirror would copy the version's successor, cut to this version's size, and even if a mirror has written it.
+            None if is_mirror => None,
             None => Some(event.line(&self.source, None)),
         })
     }

@@ -5,7 +5,7 @@ use catalog::rows::ObjectRow;
 use http::HeaderMap;
 use node::watch::Change;
 use s3wire::request::{Query, find};
-use types::command::{Condition, EtagMatch};
+use types::command::{Condition, EtagMatch, VersionSelector};
 use types::limits::ETAG_LEN_MAX;
 
 /// The condition for a deletion. If it has none and a mirror sent it, that is one which always holds and names the mirror, so that
@@ -32,6 +32,16 @@ pub(crate) fn is_name(condition: &Condition) -> bool {
 /// The metadata with which an active-active mirror marks its uploads.
 pub(crate) fn source_time(row: &ObjectRow) -> Option<&str> {
     row.metadata.user.iter().find(|(name, _)| name == "mm-source-mtime").map(|(_, time)| time.as_str())
+}
+
+/// Whether a deletion removed only an older version of an object that still exists.
+pub(crate) fn keeps_current_object(change: &Change) -> bool {
+    let Some(before) = change.predecessor.map(VersionSelector::Id) else { return false };
+    match change.left.flatten() {
+        None => false,
+        Some(VersionSelector::Null) => change.version != Some(before),
+        Some(left) => left == before,
+    }
 }
 
 /// Whether a listening call asks for exactly the events that `mc mirror` does.

@@ -9,6 +9,8 @@ use crate::principals::{add_key, allow, iam, session, sts};
 use crate::server::{ACCESS_KEY, Server};
 
 const CHANGES: &str = "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*&events=s3:ObjectAccessed:*";
+const OF_MIRROR: &str =
+    "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*&events=s3:BucketCreated:*&events=s3:BucketRemoved:*";
 
 struct Listener(Lines<BufReader<TcpStream>>);
 
@@ -78,13 +80,11 @@ async fn a_listener_gets_the_selected_changes_in_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mirror_can_recognize_the_writes_of_its_counterpart() {
     const AGENT: &str = "MinIO (linux; amd64) minio-go/v7.0.90 mc-mirror:old/RELEASE.2025-08-13T08-35-41Z";
-    const EVENTS: &str =
-        "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*&events=s3:BucketCreated:*&events=s3:BucketRemoved:*";
     let (server, admin) = Server::with_bucket().await;
     // Naming the mirror must not need the right to read, as a condition on an ETag does.
     let rights = iam(&[("Allow", "s3:DeleteObject", "bkt/*")]);
     let mirror = add_key(&admin, "mirror", json!({ "policy": rights })).await;
-    let mut listener = Listener::open(&server, &admin, &format!("/bkt?{EVENTS}")).await;
+    let mut listener = Listener::open(&server, &admin, &format!("/bkt?{OF_MIRROR}")).await;
     let (several, time) = ("<Delete><Object><Key>k</Key></Object></Delete>", "2025-01-01T00:00:00.5Z");
     for (deletion, agent) in [
         (mirror.delete("/bkt/k").header("user-agent", AGENT), json!("mc-mirror:old")),
@@ -111,6 +111,45 @@ async fn a_mirror_can_recognize_the_writes_of_its_counterpart() {
             break;
         }
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_gets_only_events_of_the_current_version_and_each_with_its_size() {
+    let server = Server::start().await;
+    let client = server.client();
+    client.put("/bkt").header("x-amz-bucket-object-lock-enabled", "true").send().await.expect_status(200);
+    let old = client.put("/bkt/k").body("old").send().await.expect_status(200);
+    let new = client.put("/bkt/k").body("longer").send().await.expect_status(200);
+    let mut mirror = Listener::open(&server, &client, &format!("/bkt?{OF_MIRROR}")).await;
+    let mut other = Listener::open(&server, &client, &format!("/bkt?{CHANGES}")).await;
+    let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+    let retention =
+        "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2999-01-01T00:00:00Z</RetainUntilDate></Retention>";
+    let of_old = format!("/bkt/k?versionId={}", old.header("x-amz-version-id"));
+    client.put(&format!("{of_old}&tagging")).body(tags).send().await.expect_status(200);
+    assert_eq!(other.message().await.unwrap()["Records"][0]["s3"]["object"]["size"], 3);
+    let etag = new.header("etag").trim_matches('"');
+    for (request, name) in [
+        (client.put("/bkt/k?tagging").body(tags), "PutTagging"),
+        (client.delete("/bkt/k?tagging"), "DeleteTagging"),
+        (client.put("/bkt/k?retention").body(retention), "PutRetention"),
+        (client.put("/bkt/k?legal-hold").body("<LegalHold><Status>ON</Status></LegalHold>"), "PutLegalHold"),
+    ] {
+        let response = request.send().await;
+        assert!(response.status < 300, "{}", response.text());
+        for listener in [&mut mirror, &mut other] {
+            let record = &listener.message().await.unwrap()["Records"][0];
+            assert_eq!(record["eventName"], format!("s3:ObjectCreated:{name}"));
+            assert_eq!((&record["s3"]["object"]["size"], &record["s3"]["object"]["eTag"]), (&json!(6), &json!(etag)));
+        }
+    }
+    client.delete(&of_old).send().await.expect_status(204);
+    let last = client.put("/bkt/last").send().await.expect_status(200);
+    assert_eq!(mirror.until("last").await, ["s3:ObjectCreated:Put bkt last"]);
+    assert_eq!(other.until("bkt k").await, ["s3:ObjectRemoved:Delete bkt k"]);
+    client.delete(&format!("/bkt/last?versionId={}", last.header("x-amz-version-id"))).send().await.expect_status(204);
+    assert_eq!(mirror.until("last").await, ["s3:ObjectRemoved:Delete bkt last"]);
     server.stop().await;
 }
 
