@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +28,7 @@ struct Way {
     is_held: AtomicBool,
     /// Requests and responses that carry a chunk or a shard wait.
     are_bodies_held: AtomicBool,
+    detour: Mutex<Option<(ReplicaId, Duration)>>,
 }
 
 impl Way {
@@ -90,6 +91,10 @@ impl Link for TestLink {
         .boxed()
     }
 
+    fn detour(&self) -> Option<(ReplicaId, Duration)> {
+        *self.way.detour.lock().unwrap()
+    }
+
     fn round_trip(&self) -> Option<Duration> {
         Some(2 * self.delay)
     }
@@ -126,6 +131,11 @@ impl Net {
     /// From now on one node cannot write or read large bodies at the other, as if only the disk for bodies hung there.
     pub fn hold_bodies(&self, from: u32, to: u32, is_held: bool) {
         self.ways[&(from, to)].are_bodies_held.store(is_held, Ordering::SeqCst);
+    }
+
+    /// Sets what a link reports as its [`Link::detour`]. The traffic is not affected.
+    pub fn set_detour(&self, from: u32, to: u32, detour: Option<(ReplicaId, Duration)>) {
+        *self.ways[&(from, to)].detour.lock().unwrap() = detour;
     }
 
     fn connect(&self, (from, origin): (u32, &Peers), (to, target): (u32, &Peers)) {

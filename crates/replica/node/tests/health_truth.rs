@@ -116,6 +116,42 @@ async fn two_centres_and_an_arbiter_survive_the_destruction_of_a_centre() {
     world.group.stop().await;
 }
 
+/// Node 2 reaches node 3 only through node 1, which is in region 1.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_relays_between_others_may_not_fail_or_stop() {
+    let world = World::start(1, (3, 0), 0, (1, 0), false).await;
+    let intact = Tolerance { members: 1, regions: 1, disks: None, vaults: None };
+    world.expect(intact).await;
+
+    // A new detour protects the relay, and does not change health.
+    world.group.net.set_detour(2, 3, Some((ReplicaId(1), Duration::from_secs(1))));
+    world.expect_refusal(1, |refusal| matches!(refusal, StopRefusal::Relay(_))).await;
+    world.expect(intact).await;
+
+    world.group.net.set_detour(2, 3, Some((ReplicaId(1), Duration::from_secs(60))));
+    has_problem(world.node(), "only through").await;
+    world.expect(Tolerance { members: 0, regions: 0, ..intact }).await;
+    eventually(async || {
+        scrub(world.node()).await;
+        let health = world.node().health().cluster;
+        let answers: Vec<_> = health.region_losses().iter().map(RegionLoss::answers).collect();
+        let is_expected = answers == [HARMLESS, [None, Some(true), Some(true)], HARMLESS];
+        ensure(is_expected && health.state == HealthState::Degraded, health)
+    })
+    .await;
+    eventually(async || match world.group.node(2).change(Change::Remove(ReplicaId(1))).await.unwrap_err() {
+        ChangeError::Redundancy(reason) if reason.contains("only through") => Ok(()),
+        other => Err(other),
+    })
+    .await;
+    assert!(may_stop(world.node(), 2, false).await && may_stop(world.node(), 1, true).await);
+
+    world.group.net.set_detour(2, 3, None);
+    world.expect(intact).await;
+    assert!(may_stop(world.node(), 1, false).await);
+    world.group.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn two_full_members_and_an_arbiter_choose_between_an_outage_and_a_single_copy() {
     let mut world = World::start(1, (3, 0), 0, (1, 0), false).await;

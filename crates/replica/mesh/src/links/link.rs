@@ -3,6 +3,7 @@
 use core::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
@@ -56,6 +57,12 @@ impl Link {
     #[must_use]
     pub fn transport(&self) -> Transport {
         self.inner.transport
+    }
+
+    /// If the direct path is down and a relay carries the link: that relay, and for how long the link has needed one.
+    #[must_use]
+    pub fn detour(&self) -> Option<(ReplicaId, Duration)> {
+        self.inner.detour.lock().map(|(relay, since)| (relay, self.inner.now().saturating_sub(since)))
     }
 
     /// Whether the link is up; once it is not, it never is again.

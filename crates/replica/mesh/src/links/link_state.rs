@@ -91,6 +91,8 @@ pub(super) struct LinkState {
     pub(super) send_order: SendOrder,
     pub(super) keys: Session,
     pub(super) record: Mutex<Record>,
+    /// The relay that stands in for a direct path that is down, and the time of the link from which that counts.
+    pub(super) detour: Mutex<Option<(ReplicaId, Duration)>>,
     pub(super) certificate_expires_s: AtomicU64,
     /// The key that this node has proved in the handshake. A link outlives the rotation that replaces the key.
     pub(super) own_key: PublicKey,
@@ -138,6 +140,7 @@ impl LinkState {
             send_order: SendOrder::default(),
             keys,
             record: Mutex::new(Record::new(config.probe_interval, config.idle_timeout, Duration::ZERO)),
+            detour: Mutex::default(),
             certificate_expires_s: AtomicU64::new(member.expires_s),
             own_key,
             newest_certificate: Mutex::default(),

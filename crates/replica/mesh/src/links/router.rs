@@ -198,6 +198,14 @@ impl Router {
                 log(change);
             }
         }
+        for (peer, routed) in &state.links {
+            let (link, relay) = (&routed.link.inner, state.table.route(*peer).relay());
+            // Until the hold time is over, nobody tries a new direct connection, which may well work.
+            let held = if state.table.may_switch(*peer, now) { Duration::ZERO } else { self.timing.hold };
+            let detour = &mut *link.detour.lock();
+            let since = detour.map_or_else(|| link.now() + held, |(_, since)| since);
+            *detour = relay.filter(|_| !direct.contains_key(peer)).map(|relay| (relay, since));
+        }
         self.announce(state, &direct, now);
     }
 

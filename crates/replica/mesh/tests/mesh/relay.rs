@@ -45,8 +45,10 @@ async fn a_link_survives_a_cut_and_returns_to_the_direct_path() {
         let seen_by_relay = || mesh.node(3).endpoint.topology().get(&ReplicaId(1))?.links.get(&ReplicaId(2)).copied();
         until(async || seen_by_relay().is_some_and(|link| link.reason == Reason::DirectDown && link.direct.is_none()))
             .await;
+        until(async || link.detour().is_some_and(|(relay, age)| relay == ReplicaId(3) && !age.is_zero())).await;
         mesh.set(1, 2, Path::default());
         mesh.routed(1, 2, Route::Direct).await;
+        until(async || link.detour().is_none()).await;
         mesh.routed(2, 1, Route::Direct).await;
         stream(&mut mesh, &link, 5).await;
     }
@@ -75,6 +77,7 @@ async fn a_node_with_one_working_path_is_dialled_through_it_and_later_directly()
     }
     let relayed = mesh.link(1, 2);
     stream(&mut mesh, &relayed, 10).await;
+    until(async || relayed.detour().is_some_and(|(relay, _)| relay == ReplicaId(5))).await;
     mesh.set(1, 2, Path::default());
     until(async || !relayed.is_up()).await;
     let has_direct_path = |from: u32, to: u32| {
@@ -91,6 +94,7 @@ async fn a_much_slower_direct_path_is_left_for_a_relay() {
     mesh.connect().await;
     let report = || mesh.node(1).endpoint.topology()[&ReplicaId(1)].links.get(&ReplicaId(2)).copied();
     until(async || report().is_some_and(|link| (link.route, link.reason) == (via(3), Reason::RelayBetter))).await;
+    until(async || mesh.route(1, 2) == via(3) && mesh.link(1, 2).detour().is_none()).await;
 }
 
 /// Consensus picks its quorums by round trip, so samples of the old path must not linger.

@@ -103,6 +103,7 @@ pub(super) fn report(group: &Group) -> Value {
         "stalled_disk": pulse.stalled_disk,
         "disk_wait_ms": pulse.disk_wait_ms,
         "degraded_writes": pulse.degraded_writes,
+        "detours": pulse.detours,
         "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),
@@ -140,6 +141,7 @@ fn for_clients(mut report: Value) -> Option<Value> {
     fields.remove("seal");
     fields.remove("disk_wait_ms");
     fields.remove("degraded_writes");
+    fields.remove("detours");
     if let Some(Value::String(path)) = fields.remove("stalled_disk")
         && let Some(Value::Object(states)) = fields.get_mut("disk_states")
     {

@@ -259,6 +259,10 @@ impl Link for MeshLink {
         Some(&self.1)
     }
 
+    fn detour(&self) -> Option<(ReplicaId, Duration)> {
+        self.0.detour()
+    }
+
     fn round_trip(&self) -> Option<Duration> {
         self.0.observation().round_trip.map(|measured| measured.p50)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use store::vault::{DiskCondition, Vault};
 use types::ReplicaId;
 use types::storage::Rule;
@@ -92,6 +92,16 @@ pub(crate) struct Pulse {
     pub(crate) disk_wait_ms: u64,
     /// Its writes since its start that got fewer copies or regions than their placement wants.
     pub(crate) degraded_writes: u64,
+    /// The members that it reaches only through a relay. Absent before release 0.5.0.
+    pub(crate) detours: Vec<Detour>,
+}
+
+/// A link whose direct path is down. See [`crate::net::Link::detour`].
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(crate) struct Detour {
+    pub(crate) peer: u32,
+    pub(crate) relay: u32,
+    pub(crate) age_ms: u64,
 }
 
 impl Pulse {

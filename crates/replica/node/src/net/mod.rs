@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use types::ReplicaId;
 
 pub(crate) use links::Links;
 pub use links::PeerAccount;
@@ -82,6 +83,11 @@ pub trait Link: Send + Sync {
 
     /// The runtime that drives the link, if it has one. A task that sends on it all the time should run on it.
     fn runtime(&self) -> Option<&tokio::runtime::Handle> {
+        None
+    }
+
+    /// If the direct path is down and a relay carries the link: that relay, and for how long the link has needed one.
+    fn detour(&self) -> Option<(ReplicaId, Duration)> {
         None
     }
 

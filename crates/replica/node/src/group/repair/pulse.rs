@@ -10,7 +10,7 @@ use store::vault::{DiskCondition, DiskStatus};
 use types::ReplicaId;
 pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 
-use crate::blobs::observed::Pulse;
+use crate::blobs::observed::{Detour, Pulse};
 use crate::group::handle::Group;
 use crate::net::health::DiskMark;
 use crate::net::requests::Request;
@@ -47,11 +47,20 @@ pub(crate) fn own(group: &Group) -> Pulse {
         stalled_disk: host.stall.decision().is_stalled.then(|| host.data_path()),
         disk_wait_ms: disk_waits(group).longest().1.as_millis() as u64,
         degraded_writes,
+        detours: detours(group),
         unreadable_journals: group.links.unreadable().iter().map(|peer| peer.0).collect(),
         seal: host.key_seal.status().state,
         kms_faults: host.data_keys.faults(),
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),
     }
+}
+
+fn detours(group: &Group) -> Vec<Detour> {
+    let to = |peer: &ReplicaId| {
+        let (relay, age) = group.links.link_to(*peer)?.detour()?;
+        Some(Detour { peer: peer.0, relay: relay.0, age_ms: age.as_millis() as u64 })
+    };
+    group.members.current().members.iter().filter_map(to).collect()
 }
 
 /// Moves leave half as much again as the reserve, for the writes of clients.

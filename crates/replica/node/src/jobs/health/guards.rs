@@ -8,6 +8,7 @@ use types::state::ReadError;
 use types::storage::Rule;
 
 use super::promise::{of_stripe, on_disks, rules_in_use};
+use super::relays;
 use super::verdict::Facts;
 use crate::blobs::shards::layout::Roster;
 use crate::blobs::sites::Sites;
@@ -66,7 +67,9 @@ pub(crate) fn vault_drain(group: &Group, name: &str) -> Result<Option<String>, R
 /// Removing a member that is down loses nothing more, and may be the only way to go on.
 pub(crate) fn removal(group: &Group, old: ReplicaId) -> Result<Option<String>, ReadError> {
     let loss = loss_by_removal(&group.blobs.sites()?, old).filter(|_| is_running(group, old));
-    Ok(loss.map(|loss| format!("without node {old}, {loss}; add a full member first, or use --force")))
+    let refusal = loss.map(|loss| format!("without node {old}, {loss}; add a full member first, or use --force"));
+    let facts = Facts::read(group, pulse::recent(group), None)?;
+    Ok(refusal.or_else(|| loss_of_relay(&facts, old)))
 }
 
 /// Replacing a member that is down can only help, wherever its successor is.
@@ -83,13 +86,14 @@ pub(crate) fn replacement(group: &Group, old: ReplicaId, new: ReplicaId) -> Resu
     } else {
         loss_by_move(&group.blobs.sites()?, old, &successor.region).map(str::to_owned)
     };
-    Ok(loss.map(|loss| {
+    let refusal = loss.map(|loss| {
         format!(
             "with {} in place of {}, {loss}; choose a node in another region, or use --force",
             facts.label(new),
             facts.label(old)
         )
-    }))
+    });
+    Ok(refusal.or_else(|| loss_of_relay(&facts, old)))
 }
 
 /// A member that becomes an arbiter still counts among those that may fail, but stores no copy.
@@ -100,6 +104,11 @@ pub(crate) fn demotion(group: &Group, member: ReplicaId) -> Result<Option<String
 
 fn is_running(group: &Group, member: ReplicaId) -> bool {
     member == group.identity.replica || group.links.is_up(member)
+}
+
+fn loss_of_relay(facts: &Facts, member: ReplicaId) -> Option<String> {
+    let path = relays::lasting(facts).find(|path| path.relay == member)?;
+    Some(format!("{}; restore the direct path first, or use --force", path.describe(facts)))
 }
 
 fn loss_by_removal(before: &Sites, member: ReplicaId) -> Option<&'static str> {

@@ -9,6 +9,7 @@ use types::ReplicaId;
 use types::state::ReadError;
 use types::versions::LOGIC_WITH_MEASURES;
 
+use super::relays;
 use super::verdict::Facts;
 use crate::error::ChangeError;
 use crate::group::handle::Group;
@@ -62,6 +63,9 @@ pub enum StopRefusal {
     /// The member would not come back.
     #[error("{0} could not open its sealed keys at its next start; see `entangle seal status`, or use --force")]
     Sealed(String),
+    /// Other members would lose their link.
+    #[error("{0}; restore the direct path (`entangle mesh status` shows it), or use --force")]
+    Relay(String),
     /// No listing is recent enough.
     #[error("it is not known yet whether all objects can be read without {0}; try again, or use --force")]
     Unknown(String),
@@ -83,7 +87,7 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
         match check_disks(group, &facts, Some(member), waited, spare)
             .and_then(|()| decide(group, &facts, member, force))
         {
-            Err(StopRefusal::Stalled(_)) if !is_last => {
+            Err(StopRefusal::Stalled(_) | StopRefusal::Relay(_)) if !is_last => {
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
             }
@@ -186,6 +190,10 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
     }
     if force || facts.membership.f == 0 {
         return Ok(());
+    }
+    // A new detour counts too: in a rolling restart, the links of the previous member have only just come up.
+    if let Some(path) = relays::present(facts).find(|path| path.relay == member) {
+        return Err(StopRefusal::Relay(path.describe(facts)));
     }
     check_reads(facts, member)?;
     // Stopping a member without free space costs no write, and may be the only way to give it more.

@@ -28,6 +28,7 @@ pub(super) const MOVING: Runbook = Runbook("docs/moves.md#move-a-bucket");
 pub(super) const NOT_READY: Runbook = Runbook("docs/troubleshooting.md#requests-fail-with-503");
 pub(super) const PLACEMENT: Runbook = Runbook("docs/storage.md#placement");
 pub(super) const REGION_LOSS: Runbook = Runbook("docs/health.md#the-loss-of-a-region");
+pub(super) const RELAYED: Runbook = Runbook("docs/health.md#members-that-depend-on-a-relay");
 pub(super) const RESTORED_MOVES: Runbook = Runbook("docs/moves.md#backups-and-restores");
 pub(super) const SEALED_KEYS: Runbook = Runbook("docs/sealing.md#states");
 pub(super) const SLOW_DISK: Runbook = Runbook("docs/runbooks/slow-disk.md");

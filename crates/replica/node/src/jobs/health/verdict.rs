@@ -13,6 +13,7 @@ use types::state::ReadError;
 
 use super::promise::Promise;
 use super::regions::{Situation, Stored};
+use super::relays;
 use super::runbooks::{self, Problem};
 use crate::blobs::sites::Sites;
 use crate::blobs::vaults::Vaults;
@@ -46,7 +47,14 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
     let regions = facts.as_ref().ok().and_then(|facts| facts.region_losses(&group.host.config.region));
     let (mut problems, tolerates) = match facts {
         Ok(facts) => (
-            [facts.problems(group), facts.job_problems(), kms_problems(&facts), facts.seal_problems()].concat(),
+            [
+                facts.problems(group),
+                facts.job_problems(),
+                kms_problems(&facts),
+                facts.seal_problems(),
+                relays::problems(&facts),
+            ]
+            .concat(),
             facts.tolerance(regions.as_deref()),
         ),
         Err(error) => {
@@ -198,7 +206,12 @@ impl Facts {
         }
         regions.extend(self.vaults.handles.iter().map(|vault| vault.region()));
         let situation = Situation { sites: &sites, placements: &self.promise.placements, down: &down, full: &full };
-        Some(regions.into_iter().map(|region| situation.without(region, self.stored_without(region))).collect())
+        let without = |region| {
+            let mut loss = situation.without(region, self.stored_without(region));
+            relays::lower(self, &mut loss);
+            loss
+        };
+        Some(regions.into_iter().map(without).collect())
     }
 
     fn stored_without(&self, region: &str) -> Stored {
@@ -252,7 +265,8 @@ impl Facts {
         let full = self.full().into_iter().filter(|member| self.membership.is_holder(*member)).count();
         let for_quorum = self.membership.f.saturating_sub((down.len() + full) as u32);
         let for_bodies = self.min_copies().map(|needed| self.writable_holders().len().saturating_sub(needed) as u32);
-        let members = for_bodies.chain(margins.holders).fold(for_quorum, u32::min);
+        let for_relays = relays::lasting(self).next().map(|_| 0);
+        let members = for_bodies.chain(margins.holders).chain(for_relays).fold(for_quorum, u32::min);
         // A member that is not ready still serves its files, so the loss of its region counts.
         let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
         let regions = self.regions_within(&reachable, members).min(margins.vault_regions.unwrap_or(u32::MAX));
