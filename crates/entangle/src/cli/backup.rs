@@ -140,9 +140,9 @@ pub(crate) struct RestoreArgs {
     /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long, requires = "key_file")]
     pub(crate) name: Option<String>,
-    /// Region of the new node
-    #[arg(long, default_value = "us-east-1", requires = "key_file")]
-    pub(crate) region: String,
+    /// Region of the new node [default: the setting `region`, or else us-east-1]
+    #[arg(long, requires = "key_file")]
+    pub(crate) region: Option<String>,
     /// Address at which other nodes reach it
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700", requires = "key_file")]
     pub(crate) mesh: String,

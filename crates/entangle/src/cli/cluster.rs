@@ -99,9 +99,9 @@ pub(crate) struct ClusterRescueArgs {
     /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Region of the new node
-    #[arg(long, default_value = "us-east-1")]
-    pub(crate) region: String,
+    /// Region of the new node [default: the setting `region`, or else that of the surviving member]
+    #[arg(long)]
+    pub(crate) region: Option<String>,
     /// Address at which other nodes reach it
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700")]
     pub(crate) mesh: String,
@@ -226,9 +226,9 @@ pub(crate) struct ClusterInitArgs {
     /// Name of the node: lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Region of the node
-    #[arg(long, default_value = "us-east-1")]
-    pub(crate) region: String,
+    /// Region of the node [default: the setting `region`, or else us-east-1]
+    #[arg(long)]
+    pub(crate) region: Option<String>,
     /// Address at which other nodes reach this one
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700")]
     pub(crate) mesh: String,

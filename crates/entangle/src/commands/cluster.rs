@@ -14,11 +14,11 @@ use super::serve::{absolute, quoted};
 use crate::cli::{ClusterFingerprintArgs, ClusterInitArgs, ClusterTokenArgs};
 use crate::console::{Console, Report, columns, wrap};
 use crate::exit::Failure;
-use crate::settings::{Origin, Sourced, keys_folder, reached, region};
+use crate::settings::{Environment, Origin, Sourced, keys_folder, new_region, reached};
 
-pub(super) fn run_init(args: &ClusterInitArgs, console: Console) -> anyhow::Result<Report> {
+pub(super) fn run_init(args: &ClusterInitArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
-    let (region, mesh) = (region(&flag(&args.region, "region"))?, reached(&flag(&args.mesh, "mesh"))?);
+    let (region, mesh) = (new_region(args.region.as_deref(), environment, None)?, reached(&flag(&args.mesh, "mesh"))?);
     let keys = keys_folder(args.keys.clone(), &args.data)?;
     recovery::backup::refuse_incomplete(&args.data)?;
     let identity = bootstrap(&Bootstrap {

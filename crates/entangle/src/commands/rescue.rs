@@ -4,30 +4,36 @@ use anyhow::Context as _;
 use recovery::progress::{Progress as Step, Unit};
 use recovery::rescue::LeftBehind;
 use serde_json::json;
-use server::cluster::{RescueConfig, rescue};
+use server::cluster::{RescueConfig, rescue, stored_region};
 
 use super::serve::{absolute, quoted};
 use crate::cli::ClusterRescueArgs;
 use crate::console::{Console, Report, Style, bytes, columns, count, counted, escaped};
 use crate::exit::Failure;
 use crate::progress::Progress;
-use crate::settings::{Origin, Sourced, reached, region};
+use crate::settings::{Environment, Origin, Sourced, new_region, reached};
 
 /// Missing objects that are named in the text; the JSON document has all.
 const NAMED_MAX: usize = 20;
 
-pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Result<Report> {
+pub(super) async fn run(
+    args: ClusterRescueArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
     recovery::backup::await_data(&args.data).map_err(|error| Failure::failed(error.to_string()))?;
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
+    let from_keys = args.from_keys.unwrap_or_else(|| node::keys_beside(&args.from));
+    let region = new_region(args.region.as_deref(), environment, stored_region(&from_keys)?)?;
     let wanted = RescueConfig {
-        from_keys: args.from_keys.unwrap_or_else(|| node::keys_beside(&args.from)),
+        from_keys,
         keys: args.keys.unwrap_or_else(|| node::keys_beside(&args.data)),
         from: args.from,
         also: args.also,
         data: args.data,
         disks: args.disk,
         name: args.name,
-        region: region(&flag(&args.region, "region"))?,
+        region: region.clone(),
         mesh: reached(&flag(&args.mesh, "mesh"))?,
         without_bodies: args.without_bodies,
         replica_above: args.replica_above.unwrap_or(0),
@@ -44,7 +50,7 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
     let missing = made.missing.len() as u64;
     let rows = [
         ("cluster", made.cluster.to_string()),
-        ("node", format!("{name}, replica {}, the only member of epoch {}", made.replica, made.epoch)),
+        ("node", format!("{name}, replica {}, the only member of epoch {}, in {region}", made.replica, made.epoch)),
         ("ledger", format!("{} entries, root {}", count(made.tree_size), made.root)),
         ("recovered", counted(made.taken_up, "command of the journal", "commands of the journal")),
         ("bodies", format!("{}, {}", count(made.bodies), bytes(made.body_bytes))),
@@ -133,7 +139,10 @@ pub(super) async fn run(args: ClusterRescueArgs, console: Console) -> anyhow::Re
              entangle scrub --accept-loss\n",
         );
     }
-    Ok(Report::done(json!({ "from": from, "data": data, "keys": keys, "name": name, "report": made }), text))
+    Ok(Report::done(
+        json!({ "from": from, "data": data, "keys": keys, "name": name, "region": region, "report": made }),
+        text,
+    ))
 }
 
 fn describe_left_behind(LeftBehind { directory, commands, objects, error }: &LeftBehind, style: Style) -> String {

@@ -22,7 +22,7 @@ use crate::cli::{GroupRepositoryArgs, RestoreArgs};
 use crate::console::{Console, Report, bytes, columns, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
-use crate::settings::{Environment, Origin, Sourced, kms, reached, region};
+use crate::settings::{Environment, Origin, Sourced, kms, new_region, reached};
 use crate::when;
 
 pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
@@ -34,7 +34,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
         return folder::run_restore(args.from, (data, args.disk), args.keys, console).await;
     }
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
-    let region = region(&flag(&args.region, "region"))?;
+    let region = new_region(args.region.as_deref(), environment, None)?;
     let mesh = reached(&flag(&args.mesh, "mesh"))?;
     let join = args.join.as_deref().map(|text| flag(text, "join"));
     let token = join.as_ref().map(read_token).transpose()?;
@@ -93,6 +93,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
         "data": wanted.data.display().to_string(),
         "keys": wanted.keys.display().to_string(),
         "name": wanted.name,
+        "region": wanted.region,
         "report": restored,
     });
     Ok(Report::done(json, restored_text(&restored, &wanted, &url, &console)))
@@ -192,7 +193,10 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
     if restored.group != GroupId::ROOT.0 {
         rows.push(("group", restored.group.to_string()));
     }
-    rows.push(("node", format!("{}, replica {replica}, the only member of epoch {epoch}", wanted.name)));
+    rows.push((
+        "node",
+        format!("{}, replica {replica}, the only member of epoch {epoch}, in {}", wanted.name, wanted.region),
+    ));
     let head = if missing.is_empty() && wanted.members.is_some() {
         style.good(&format!(
             "The metadata is restored, and {} of large objects wait in the repository.",

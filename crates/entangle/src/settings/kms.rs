@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use node::kms::seal::{self, Directory, Mode, Policy};
 use node::kms::{Config, KeyService};
 
-use super::{Environment, Layer, Layers, file};
+use super::{Environment, Layers};
 use crate::exit::Failure;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,9 +40,7 @@ pub(crate) fn open_on_demand(environment: Environment) {
 }
 
 fn of_command(environment: &Environment) -> Result<Kms, Failure> {
-    let path = environment.get("ENTANGLE_CONFIG").map(Path::new);
-    let file = path.map(file::read).transpose()?.unwrap_or_default();
-    load(&Layers { flags: Layer::new(), environment, file, path: path.unwrap_or(Path::new("")) }, &[])
+    load(&Layers::of_command(environment)?, &[])
 }
 
 /// `protected` are the directories whose copy must open nothing.

@@ -339,6 +339,20 @@ pub(crate) fn keys_folder(named: Option<PathBuf>, data: &Path) -> Result<PathBuf
     }
 }
 
+/// The region of a node that a command other than `serve` creates: the flag, else the setting, else `inherited`, else the
+/// default. `serve` refuses a node whose region differs from the setting.
+pub(crate) fn new_region(
+    flag: Option<&str>,
+    environment: &Environment,
+    inherited: Option<String>,
+) -> Result<String, Failure> {
+    let found = match flag {
+        Some(text) => Sourced { text: text.to_owned(), origin: Origin::Flag("region") },
+        None => Layers::of_command(environment)?.find("region"),
+    };
+    inherited.filter(|_| matches!(found.origin, Origin::Default(_))).map_or_else(|| region(&found), Ok)
+}
+
 struct Layers<'a> {
     flags: Layer,
     environment: &'a Environment,
@@ -346,7 +360,14 @@ struct Layers<'a> {
     path: &'a Path,
 }
 
-impl Layers<'_> {
+impl<'a> Layers<'a> {
+    /// The environment, and the file that `ENTANGLE_CONFIG` names, for commands other than `serve`.
+    fn of_command(environment: &'a Environment) -> Result<Self, Failure> {
+        let path = environment.get("ENTANGLE_CONFIG").map(Path::new);
+        let file = path.map(file::read).transpose()?.unwrap_or_default();
+        Ok(Self { flags: Layer::new(), environment, file, path: path.unwrap_or(Path::new("")) })
+    }
+
     /// The value that counts. Every key used here stands in [`TABLE`]; a test asks for each.
     fn find(&self, key: &'static str) -> Sourced {
         let row = TABLE.iter().find(|row| row.key == key).copied().unwrap_or(setting("", "", "", ""));

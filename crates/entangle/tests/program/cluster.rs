@@ -275,6 +275,22 @@ fn a_token_is_for_one_node_one_cluster_and_its_time() {
 }
 
 #[test]
+fn a_new_node_gets_the_region_of_the_flag_or_else_of_the_settings() {
+    let place = Place::new();
+    std::fs::write(place.path("settings.toml"), "region = \"madrid\"\n").unwrap();
+    for (region, flags, variable) in [
+        ("paris", &["--region", "paris"][..], ("ENTANGLE_REGION", "frankfurt")),
+        ("frankfurt", &[], ("ENTANGLE_REGION", "frankfurt")),
+        ("madrid", &[], ("ENTANGLE_CONFIG", "settings.toml")),
+    ] {
+        let mut command = place.command(&["--json", "cluster", "init", "--data", region]);
+        command.args(flags).envs([variable]);
+        let made = Ended::of(command);
+        assert_eq!(made.json()["region"], region, "{made:?}");
+    }
+}
+
+#[test]
 fn folders_and_ports_that_do_not_fit_are_refused_with_advice() {
     let place = Place::new();
     let none = place.run(&["cluster", "token", "--data", "nowhere"]);

@@ -38,6 +38,10 @@ async fn what_one_of_three_has_left_becomes_a_cluster_that_grows_again() {
     let is_harmless = |left: &serde_json::Value| left["error"].is_null() && left["objects"] == serde_json::json!([]);
     assert!(report["left_behind"].as_array().unwrap().iter().all(is_harmless), "{made:?}");
 
+    // The founder is in us-east4.
+    let other = place.run(&["--json", "cluster", "rescue", "--from", "data", "--data", "other", "--without-bodies"]);
+    assert_eq!(other.json()["region"], "us-east4", "{other:?}");
+
     let new = place.serve(&["--data", "new", "--mesh", "127.0.0.1:0"]);
     assert_eq!(read_at(&place, &new, "cat").await, b"a cat");
     assert_eq!(read_at(&place, &new, "large").await, large);

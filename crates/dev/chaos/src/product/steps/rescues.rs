@@ -11,7 +11,7 @@ use super::{advice, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
 use crate::product::deployment::s3::{FIRST_SECRET, get};
-use crate::product::model::sites::{Site, Sites};
+use crate::product::model::sites::{DEFAULT_REGION, Site, Sites};
 use crate::product::model::verdict::Check;
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -120,7 +120,11 @@ fn rescue(live: &mut Deployment, from: &str, also: &[String], site: Site) -> Res
     let command = |flags: &[&str]| {
         let mut command = node.command();
         command.args(["--json", "cluster", "rescue", "--from", from, "--data", &node.name(), "--name", &node.name()]);
-        command.args(["--region", site.region, "--mesh", &node.relay_address()]).args(flags);
+        command.args(["--mesh", &node.relay_address()]).args(flags);
+        // Any other region is in the node's environment, and the node does not start if the rescue ignores that.
+        if site.region == DEFAULT_REGION {
+            command.args(["--region", site.region]);
+        }
         command.args(also.iter().flat_map(|directory| ["--also", directory.as_str()]));
         command
     };
