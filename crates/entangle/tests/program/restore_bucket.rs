@@ -336,6 +336,9 @@ async fn a_merge_neither_hides_nor_replaces_an_object_and_changes_no_setting() {
             let (key, id) = (elements(entry, "Key")[0], elements(entry, "VersionId")[0]);
             setup.delete(&format!("/{bucket}/{key}?versionId={id}")).await;
         }
+        if bucket == "copy" {
+            assert_eq!(setup.restore(3, &["s3://live", "--into", "copy"])["report"]["skipped"], 2);
+        }
         let report = setup.restore(code, &["s3://live", "--into", bucket, "--merge"])["report"].clone();
         assert!(report["skipped"] == 2 && report["skipped_versions"][0]["reason"] == reason, "{report}");
         for key in ["hidden", "replaced"] {
@@ -344,6 +347,7 @@ async fn a_merge_neither_hides_nor_replaces_an_object_and_changes_no_setting() {
     }
     setup.put("/copy?versioning", &[], VERSIONING.replace("Enabled", "Suspended").as_bytes()).await;
     setup.restore(1, &["s3://live", "--into", "copy", "--merge"]);
+    setup.restore(1, &["s3://live", "--into", "copy"]);
     assert!(setup.text("/copy?versioning").await.contains("Suspended"));
 }
 

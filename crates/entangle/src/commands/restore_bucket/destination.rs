@@ -53,6 +53,8 @@ pub(super) struct Destination {
     pub(super) is_new: bool,
     /// This or an earlier run of the same restore creates it.
     pub(super) is_own: bool,
+    /// Clients may have changed it: it is not the restore's own, or an earlier run has completed it.
+    pub(super) is_in_use: bool,
     /// The source has versions and delete markers.
     pub(super) is_versioned: bool,
     pub(super) keeps_locks: bool,
@@ -88,7 +90,8 @@ impl Destination {
             )));
         }
         let (is_versioned, keeps_locks) = (row.versioning != Versioning::Off, args.with_locks && row.lock.is_some());
-        if !is_own && is_versioned && !is_versioning_enabled(target).await? {
+        let is_in_use = !is_own || found.origin().is_some_and(|(state, ..)| state != RUNNING);
+        if is_in_use && is_versioned && !is_versioning_enabled(target).await? {
             return Err(Failure::failed(format!(
                 "s3://{bucket} has versions, so the bucket {name} needs versioning; enable it, or restore into a new bucket"
             )));
@@ -118,7 +121,17 @@ impl Destination {
         if let Some(location) = location.as_deref().filter(|_| !found.exists) {
             refuse_ignored_location(target, location).await?;
         }
-        Ok(Self { is_new: !found.exists, is_own, is_versioned, keeps_locks, drops_tags, location, tags, origin })
+        Ok(Self {
+            is_new: !found.exists,
+            is_own,
+            is_in_use,
+            is_versioned,
+            keeps_locks,
+            drops_tags,
+            location,
+            tags,
+            origin,
+        })
     }
 
     /// Creates and configures a bucket of the restore's own. An interrupted run may have done part of that.
@@ -143,9 +156,7 @@ impl Destination {
                 }
                 _ => target.remote.failure(&error),
             })?;
-        } else if self.is_own {
-            self.tag(target, RUNNING).await?;
-        } else {
+        } else if self.is_in_use {
             return Ok(());
         }
         // Also for a suspended source, whose older versions could not be written otherwise.
@@ -168,11 +179,10 @@ impl Destination {
     }
 
     pub(super) async fn complete(&self, target: &Target<'_>) -> Result<(), Failure> {
-        if self.is_own { self.tag(target, COMPLETE).await } else { Ok(()) }
-    }
-
-    async fn tag(&self, target: &Target<'_>, state: &str) -> Result<(), Failure> {
-        let document = format!("<Tagging><TagSet>{}</TagSet></Tagging>", self.tag_elements(state));
+        if self.is_in_use {
+            return Ok(());
+        }
+        let document = format!("<Tagging><TagSet>{}</TagSet></Tagging>", self.tag_elements(COMPLETE));
         target.call(target.request(Method::PUT, "").query("tagging", "").body(document)).await.map(drop)
     }
 

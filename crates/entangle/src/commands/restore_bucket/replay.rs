@@ -88,8 +88,8 @@ impl fmt::Display for Reason {
             }
             Self::Refused(error) => write!(f, "this or an older version of the key was refused: {error}"),
             Self::Unfinished => f.write_str(
-                "an older version of the backup is current in the target; if an interrupted merge wrote it, delete the \
-                 key's versions and merge again",
+                "an older version of the backup is current in the target; if an interrupted run wrote it, restore the \
+                 key into a new bucket and copy it from there",
             ),
             Self::Unlocked => f.write_str(
                 "the target has this version without its retention or legal hold; set them, or restore into a new bucket",
@@ -132,10 +132,10 @@ impl<'a> Replay<'a> {
             self.count_present(key, row, present).await?;
         }
         let mut current = present.last().and_then(|version| version.etag.clone());
-        // A user may have removed the newer versions or markers, so a merge writes nothing above an object that it has found.
+        // A user may have removed the newer versions or markers, so nothing is written above an object in a bucket in use.
         let rest = &versions[restored.len()..];
-        if !self.destination.is_own && current.is_some() && rest.iter().any(|row| row.attributes.customer_key.is_none())
-        {
+        let is_written = |row: &ObjectRow| self.destination.is_own || row.attributes.customer_key.is_none();
+        if self.destination.is_in_use && current.is_some() && rest.iter().any(is_written) {
             let is_original =
                 |(row, present): (&ObjectRow, &Present)| row.version_id().map(|id| id.to_hex()) == present.id;
             let reason =
