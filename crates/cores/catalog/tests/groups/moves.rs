@@ -156,17 +156,35 @@ fn a_root_from_an_undone_move_takes_no_keys_from_a_running_group() {
 }
 
 #[test]
-fn a_backup_from_a_handover_does_not_pass_for_the_keys_that_came_back() {
+fn a_backup_does_not_pass_for_the_keys_that_came_back() {
+    for is_from_handover in [true, false] {
+        let mut cluster = Cluster::with_object();
+        let before = cluster.state(EU).clone();
+        cluster.give();
+        let backup = if is_from_handover { cluster.state(EU).clone() } else { before };
+        cluster.settle();
+        cluster.move_to("eu");
+        cluster.restore(EU, backup);
+        cluster.settle();
+        assert_eq!(cluster.refused(EU, ops::put("new", "body")), because(GroupRefusal::Missing));
+        assert!(!moves::serves(cluster.state(EU), BUCKET, Span::ALL, &cluster.holding(US).route).unwrap());
+        cluster.done(EU, step(MoveStep::Adopt));
+        assert_eq!(cluster.at(EU).read("key").as_deref(), Some("body"));
+    }
+}
+
+#[test]
+fn an_owner_confirms_only_the_handover_that_it_serves() {
     let mut cluster = Cluster::with_object();
     cluster.give();
-    let given = cluster.state(EU).clone();
+    cluster.sync(EU);
+    let route = cluster.holding(EU).route;
+    let is_served = |cluster: &Cluster| moves::serves(cluster.state(US), BUCKET, Span::ALL, &route).unwrap();
+    assert!(!is_served(&cluster), "the target has not heard of the handover");
     cluster.settle();
-    cluster.move_to("eu");
-    cluster.restore(EU, given);
-    cluster.settle();
-    assert_eq!(cluster.refused(EU, ops::put("new", "body")), because(GroupRefusal::Missing));
-    cluster.done(EU, step(MoveStep::Adopt));
-    assert_eq!(cluster.at(EU).read("key").as_deref(), Some("body"));
+    assert!(is_served(&cluster));
+    ["eu", "us"].into_iter().for_each(|location| cluster.move_to(location));
+    assert!(!is_served(&cluster), "the tenure is a later one");
 }
 
 #[test]

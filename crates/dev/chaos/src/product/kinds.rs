@@ -176,7 +176,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS, OUTAGE]),
         kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS, OUTAGE]),
         kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes"), ("mounted", "rescues", "yes no"), OUTAGE]),
-        kind("restore-after-move", CalmOperator, "rescues", 3, &[NODE, ("restore", "", "source target undone unheard")]),
+        kind("restore-after-move", CalmOperator, "rescues", 3, &[NODE, ("restore", "", "source target undone unheard returned")]),
         kind("overtake-backup", CalmOperator, "rescues", 1, &[]),
         kind("lose-bodies", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, ("how", "", "flip delete")]),
         kind("rot-journals", CalmOperator, "rescues", 1, &[NODE]),

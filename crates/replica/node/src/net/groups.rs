@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use types::command::{AccessVersion, RequestToken};
-use types::groups::{Adoption, Founding, GroupInfo, Map, Pull, Reply, Report, Span, Term};
+use types::groups::{Adoption, Founding, GroupInfo, Map, Pull, Reply, Report, Route, Span, Term};
 use types::identity::Rotation;
 use types::limits::COMMAND_LEN_MAX;
 use types::storage::Rule;
@@ -148,6 +148,9 @@ pub(crate) enum Call {
     /// Asks the recipient's group to turn its spare copy of this bucket into an orphan: [`Outcome`].
     #[n(55)]
     Keep(#[n(0)] String),
+    /// Whether the recipient's group serves this span of a bucket with the tenures of this route: `bool`.
+    #[n(56)]
+    Serves(#[n(0)] String, #[n(1)] Span, #[n(2)] Route),
 }
 
 /// A ledger that an heir is to copy.

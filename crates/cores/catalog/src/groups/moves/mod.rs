@@ -79,6 +79,14 @@ pub fn has_keys(state: &dyn StateRead, bucket: &str, group: GroupId, route: &Rou
     }))
 }
 
+/// Whether a group serves a span with exactly the tenures of `route`. A group that has not heard of a handover does not.
+pub fn serves(state: &dyn StateRead, bucket: &str, span: Span, route: &Route) -> Result<bool, ReadError> {
+    let (Some(row), Some(held)) = (query::bucket(state, bucket)?, holding(state, bucket)?) else { return Ok(false) };
+    let owner = |route: &Route, hash| route.at(hash).map(Shard::owner);
+    let has_span = span.hashes().all(|hash| held.holds(hash) && owner(&held.route, hash) == owner(route, hash));
+    Ok(has_span && !held.is_restored && row.admits(None).is_ok() && possible_owner(state, bucket)?.is_none())
+}
+
 /// A route that gives a group the keys of its kept copy, and all others to no group. `None` if it keeps no copy.
 pub fn route_of_copy(state: &dyn StateRead, bucket: &str) -> Result<Option<Route>, ReadError> {
     let since = Some(Tenure { count: 1, id: OrderKey::default() });

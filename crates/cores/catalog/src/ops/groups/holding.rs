@@ -127,8 +127,17 @@ fn take_route(
     };
     // Without a new tenure, the span is that of a new bucket or of a lost group, and begins empty.
     let is_missing = |hash| if owns(&held.route, hash) { held.lacks(hash) } else { is_newer(hash) || has_hidden_rows };
-    // Keys that were given away before the backup have come back since. Their rows lack the other group's writes.
-    let has_returned = |hash| held.withdrawn.is_some() && is_newer(hash) && since(&route, hash) > held.withdrawn;
+    let keeps = run.command.logic >= LOGIC_WITH_KEPT_COPIES || held.is_restored;
+    // A restored root may repeat the tenures of undone moves, of which a running group has missed nothing.
+    let is_current = basis == Basis::Backup && groups::standing(&run.draft)?.is_some_and(|own| !own.is_unsure);
+    // A source gets a new tenure for its own rows if its target was removed.
+    let given = held.outgoing.as_ref().filter(|outgoing| outgoing.given.is_some()).map(|it| it.transfer.span);
+    // Any other new tenure means that the keys have left and come back since the group's backup, so its rows lack the other
+    // group's writes. The backup may predate the bucket's first move, and then has no holding that a restore could mark.
+    let has_returned = |hash| {
+        let has_new_tenure = is_newer(hash) && since(&route, hash).is_some();
+        keeps && has_new_tenure && !is_current && given.is_none_or(|span| !span.contains(hash))
+    };
     let missing = Span::matching(|hash| owns(&route, hash) && (is_missing(hash) || has_returned(hash)));
     let lost = Span::matching(|hash| held.holds(hash) && (!owns(&route, hash) || has_returned(hash)));
     let is_given = lost.iter().flat_map(|span| span.hashes()).all(|hash| {
@@ -149,7 +158,6 @@ fn take_route(
         end_outgoing(held);
     }
     if !lost.is_empty() {
-        let keeps = run.command.logic >= LOGIC_WITH_KEPT_COPIES || held.is_restored;
         let spare_since = is_given.then_some(handed_over.unwrap_or(run.timestamp));
         if !(keeps && kept::set_aside(run, bucket, held, &lost, spare_since)?) {
             held.leftovers = Some(Bookmark::default());

@@ -35,6 +35,22 @@ pub(super) fn restore_after_move(run: &mut Run, step: &Step) -> Result<()> {
         "undone" if target != ROOT => repeat_undone_move(run, step, &before, scratch.clone(), target)?,
         "unheard" if target != ROOT => restore_without(run, step, &before, scratch.clone(), target)?,
         "target" => backups::replace_group(run, step, &before, target)?,
+        "returned" if source != ROOT => {
+            scratch.put(&mut run.live, "later", SMALL)?;
+            moves::send(run, &scratch.name, &source)?;
+            backups::replace_group(run, step, &before, &source)?;
+            await_reports(&mut run.live)?;
+            // The advice also offers the restored group's own rows, which lack the later object.
+            let adopt = format!("group adopt {target} {}", scratch.name);
+            let adopted = run.live.cli(run.live.serving_in(ROOT)?, &adopt)?;
+            Check::Durability.that(
+                adopted.is_ok(),
+                "a backup passes for a bucket that has left and returned",
+                adopted,
+            )?;
+            // Those rows are an orphan, which would block the move back.
+            run.live.require(&format!("group purge {source} {}", scratch.name))?;
+        }
         _ => {
             scratch.put(&mut run.live, "later", SMALL)?;
             backups::replace_group(run, step, &before, &source)?;

@@ -75,6 +75,58 @@ async fn a_spare_copy_stands_in_for_the_backup_until_there_is_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_adoption_of_an_older_copy_keeps_the_newer_one() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    cluster.location("first", &["root"], 1);
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move placed --location first"));
+    cluster.client("root-1").put_object("placed", "later", "new").await.unwrap();
+    cluster.json("root-1", &words("bucket move placed --location europe"));
+    cluster.kill("eu-1");
+    save_token(&cluster, "root-1");
+    let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
+    let client = cluster.client("root-1");
+    eventually(async || {
+        let listed = cluster.json("root-1", &words("group list"));
+        ensure(listed["loads"][1]["missing"][0] == "placed", listed)
+    })
+    .await;
+
+    // The restored group's own rows predate the round trip.
+    eventually(async || cluster.run("root-1", &words("group adopt eu placed")).succeeded()).await;
+    check(&client, "placed", "placed").await;
+    assert_eq!(cluster.json("root-1", &words("group list"))["groups"][0]["orphans"][0], "placed");
+    cluster.json("root-1", &words("group adopt root placed --replace"));
+    assert_eq!(eventually(async || client.read_object("placed", "later", 10).await).await, "new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_ends_a_spare_copy_whose_locked_versions_the_bucket_has() {
+    let cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    let put = |path: &str, headers: &[(&'static str, &'static str)]| {
+        headers.iter().fold(Request::new(Method::PUT, path), |request, (name, value)| {
+            request.header(HeaderName::from_static(name), HeaderValue::from_static(value))
+        })
+    };
+    let client = cluster.client("root-1");
+    client.send_ok(put("/locked", &[("x-amz-bucket-object-lock-enabled", "true")])).await.unwrap();
+    let retained = [
+        ("x-amz-object-lock-mode", "COMPLIANCE"),
+        ("x-amz-object-lock-retain-until-date", "2099-01-01T00:00:00Z"),
+        ("x-amz-checksum-crc32", "NSRBwg=="),
+    ];
+    client.send_ok(put("/locked/key", &retained).body("abc")).await.unwrap();
+    done(&back_up(&cluster, ""));
+    cluster.json("root-1", &words("bucket move locked --location europe"));
+    done(&back_up(&cluster, ""));
+    eventually(async || {
+        let listed = cluster.json("root-1", &words("group list"));
+        ensure(listed["loads"][0]["objects"] == KEYS, listed)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_group_leaves_its_bucket_to_the_group_with_a_spare_copy() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     done(&back_up(&cluster, ""));

@@ -40,6 +40,7 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
         Call::Cede(bucket, span, all) => ok(Box::pin(kept::cede(group, bucket, (span, all), from)).await?),
         Call::Keep(bucket) => ok(Box::pin(kept::keep(group, bucket)).await?),
         Call::Released(buckets) if at_root => ok(Box::pin(spares::released(group, &buckets)).await?),
+        Call::Serves(bucket, span, route) => ok(Box::pin(spares::serves(group, &bucket, span, &route)).await?),
         Call::Snapshots(bucket) => ok(Box::pin(kept::served_snapshots(group, &bucket)).await?),
         Call::Unmatched(bucket, versions) => ok(Box::pin(kept::first_unmatched(group, bucket, versions)).await?),
         Call::Moves(of_duty) if !of_duty || group.duty.is_mine() => {

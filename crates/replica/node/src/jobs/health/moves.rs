@@ -13,7 +13,10 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<Problem>, ReadError> 
     let incomplete = moves::incomplete_buckets(rows)?;
     for bucket in &incomplete {
         let advice = if moves::holding(rows, bucket)?.is_some_and(|held| held.can_adopt()) {
-            format!("serve this group's copy with `entangle group adopt {own} {bucket}`")
+            format!(
+                "serve this group's copy with `entangle group adopt {own} {bucket}`, unless the bucket has since been in \
+                 a group that keeps a spare copy (`entangle group list`)"
+            )
         } else {
             format!(
                 "adopt a copy if `entangle group list` shows one, restore a later backup, or give them up with \

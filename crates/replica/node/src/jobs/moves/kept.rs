@@ -15,6 +15,7 @@ use crate::error::WriteError;
 use crate::group::cluster::{CALL_TIMEOUT, error_of};
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
+use crate::host::progress;
 use crate::net::groups::{Call, Failure, GroupMoves};
 
 /// How long an adoption waits for the root to deliver the keys that an owner has ceded.
@@ -22,7 +23,7 @@ const ROUTE_TIMEOUT: Duration = Duration::from_secs(20);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Takes over the keys of the kept copy that their owners lack, or with `replaces` all keys of an orphan. Returns the outcome of the
-/// first refusal, if there is one.
+/// first refusal, if there is one. If the copy can then be adopted, the spare copies in other groups become orphans.
 pub(crate) async fn reclaim(group: &Group, bucket: &str, replaces: bool) -> Result<Outcome, WriteError> {
     let read = || group.state.read_shared(|rows| moves::holding(rows, bucket)).map_err(WriteError::unreadable);
     group.cluster.catch_up().await?;
@@ -32,10 +33,14 @@ pub(crate) async fn reclaim(group: &Group, bucket: &str, replaces: bool) -> Resu
         return Ok(Outcome::Refused(Refusal::Invalid(reason.to_owned())));
     }
     let replaces = replaces && read()?.is_some_and(|held| held.has_orphan());
+    if replaces {
+        // A silent group must stop the command before the owners stop serving.
+        keep_spares(group, bucket).await?;
+    }
     let (mut served, deadline) = (Vec::new(), Instant::now() + ROUTE_TIMEOUT);
     loop {
         let wanted = read()?.unwrap_or_default().kept_for_others();
-        let Some(&(owner, span)) = wanted.iter().find(|part| !served.contains(*part)) else { return Ok(Outcome::Done) };
+        let Some(&(owner, span)) = wanted.iter().find(|part| !served.contains(*part)) else { break };
         let called = group.cluster.call(owner, &Call::Cede(bucket.to_owned(), span, replaces), CALL_TIMEOUT).await;
         match called.map_err(|failure| error_of(owner, failure))? {
             // The owner may have yet to get the root's latest row.
@@ -49,6 +54,10 @@ pub(crate) async fn reclaim(group: &Group, bucket: &str, replaces: bool) -> Resu
             refused => return Ok(refused),
         }
     }
+    if !replaces && read()?.is_some_and(|held| held.can_adopt()) {
+        keep_spares(group, bucket).await?;
+    }
+    Ok(Outcome::Done)
 }
 
 /// Serves [`Call::Cede`].
@@ -64,6 +73,11 @@ pub(crate) async fn cede(
 
 /// Serves [`Call::Keep`].
 pub(crate) async fn keep(group: &Group, bucket: String) -> Result<Outcome, Failure> {
+    group.cluster.catch_up().await.map_err(Failure::declined)?;
+    // Such a group keeps no copy, and would refuse the step.
+    if group.cluster.logic() < LOGIC_WITH_KEPT_COPIES {
+        return Ok(Outcome::Done);
+    }
     group.writes.execute("", GroupOp::Move { bucket, step: MoveStep::Keep }.into()).await.map_err(Failure::declined)
 }
 
@@ -71,6 +85,15 @@ pub(crate) async fn keep(group: &Group, bucket: String) -> Result<Outcome, Failu
 pub(crate) async fn purge_obstacle(group: &Group, bucket: &str) -> Result<Option<String>, WriteError> {
     group.cluster.catch_up().await?;
     let (_, held) = rows_of(group, bucket)?;
+    // The command would be refused too, but only after other groups have turned their spare copies into orphans.
+    if !held.missing.is_empty()
+        && group.cluster.logic() >= LOGIC_WITH_KEPT_COPIES
+        && let Some(other) = moves::possible_owner(&group.state.view(), bucket).map_err(WriteError::unreadable)?
+    {
+        return Ok(Some(format!(
+            "The missing objects may be in {other}, which has not reported since the restore; see `entangle status`."
+        )));
+    }
     if held.spare_since().is_some() {
         for (owner, _) in held.kept_for_others() {
             let called = group.cluster.call::<GroupMoves>(owner, &Call::Moves(false), CALL_TIMEOUT).await;
@@ -120,16 +143,34 @@ pub(crate) async fn plan_purge(
 ) -> Result<Result<GroupOp, String>, WriteError> {
     group.cluster.catch_up().await?;
     let (row, held) = rows_of(group, bucket)?;
-    if !held.missing.is_empty() && group.cluster.logic() >= LOGIC_WITH_KEPT_COPIES {
-        keep_spares(group, bucket, &row).await?;
+    let mut op = GroupOp::Purge(bucket.to_owned());
+    if group.cluster.logic() < LOGIC_WITH_KEPT_COPIES {
+        return Ok(Ok(op));
     }
-    let has_rows = held.kept.is_some() || moves::is_orphaned(&row);
-    if row.lock.is_none() || !has_rows || group.cluster.logic() < LOGIC_WITH_KEPT_COPIES {
-        return Ok(Ok(GroupOp::Purge(bucket.to_owned())));
+    if row.lock.is_some() && (held.kept.is_some() || moves::is_orphaned(&row)) {
+        let has_owners = held.kept.is_some() && learn_owners(group, bucket).await?;
+        // Read before the check, so that the command is refused if the copy changes meanwhile.
+        let (created, changed) = moves::purge_stamp(&rows_of(group, bucket)?.0);
+        if let Some(key) = unmatched_lock(group, bucket, has_owners, bypass).await? {
+            return Ok(Err(key));
+        }
+        op = GroupOp::Move { bucket: bucket.to_owned(), step: MoveStep::Purge { created, changed } };
     }
-    let has_owners = held.kept.is_some() && learn_owners(group, bucket).await?;
+    if !rows_of(group, bucket)?.1.missing.is_empty() {
+        keep_spares(group, bucket).await?;
+    }
+    Ok(Ok(op))
+}
+
+/// The key of a locked version in the copy that its owner does not serve. With `bypass`, only compliance mode counts.
+pub(super) async fn unmatched_lock(
+    group: &Group,
+    bucket: &str,
+    has_owners: bool,
+    bypass: bool,
+) -> Result<Option<String>, WriteError> {
     let ((row, held), now) = (rows_of(group, bucket)?, group.host.cluster_clock.now());
-    let mut next = Some(Bookmark::default());
+    let mut next = row.lock.is_some().then(Bookmark::default);
     while let Some(at) = next {
         let page = moves::locked_versions(&group.state.view(), (bucket, &row, &held), &at, (now, bypass));
         let (versions, after) = page.map_err(WriteError::unreadable)?;
@@ -137,7 +178,7 @@ pub(crate) async fn plan_purge(
         for version in versions {
             let owner = held.route.owner(&version.key);
             if !has_owners || owner == held.here {
-                return Ok(Err(version.key));
+                return Ok(Some(version.key));
             }
             by_owner.entry(owner).or_default().push(version);
         }
@@ -145,14 +186,14 @@ pub(crate) async fn plan_purge(
             let call = Call::Unmatched(bucket.to_owned(), versions);
             let called = group.cluster.call::<Option<String>>(owner, &call, CALL_TIMEOUT).await;
             if let Some(key) = called.map_err(|failure| error_of(owner, failure))? {
-                return Ok(Err(key));
+                return Ok(Some(key));
             }
         }
         next = after;
+        progress::advance();
         tokio::task::yield_now().await;
     }
-    let (created, changed) = moves::purge_stamp(&row);
-    Ok(Ok(GroupOp::Move { bucket: bucket.to_owned(), step: MoveStep::Purge { created, changed } }))
+    Ok(None)
 }
 
 /// Serves [`Call::Unmatched`].
@@ -167,16 +208,21 @@ pub(crate) async fn first_unmatched(
     found.map_err(Failure::declined)?.map_err(Failure::declined)
 }
 
-/// Once the owner lacks no keys, a backup, a move or the bucket's deletion would end a spare copy without a check of its locks.
-async fn keep_spares(group: &Group, bucket: &str, row: &BucketRow) -> Result<(), WriteError> {
-    let map = group.cluster.refresh_map().await?;
-    let mut former = row.hosting.as_ref().map(|hosting| hosting.visited.clone()).unwrap_or_default();
+/// Precedes every decision that serves keys without the rows of their last handover: an adoption, and giving them up. The other
+/// groups' spare copies may then be the only ones, and a backup, a move or the bucket's deletion would end them.
+async fn keep_spares(group: &Group, bucket: &str) -> Result<(), WriteError> {
+    let (map, deadline) = (group.cluster.refresh_map().await?, Instant::now() + ROUTE_TIMEOUT);
+    let mut former = rows_of(group, bucket)?.0.hosting.map(|hosting| hosting.visited).unwrap_or_default();
     former.retain(|id| *id != group.identity.group && map.group(*id).is_some());
-    for id in former {
+    while let Some(&id) = former.last() {
         let called = group.cluster.call(id, &Call::Keep(bucket.to_owned()), CALL_TIMEOUT).await;
         match called.map_err(|failure| error_of(id, failure))? {
             // A group that has nothing left of the bucket refuses the step as out of order.
-            Outcome::Done | Outcome::Refused(Refusal::Group(GroupRefusal::OutOfOrder)) => {}
+            Outcome::Done | Outcome::Refused(Refusal::Group(GroupRefusal::OutOfOrder)) => {
+                former.pop();
+            }
+            // The group has just ceded the keys, and has yet to get the root's route.
+            Outcome::Refused(Refusal::Group(GroupRefusal::Busy)) => pause(deadline).await?,
             _ => {
                 let reason = "it cannot yet keep its spare copy of the bucket".to_owned();
                 return Err(WriteError::GroupUnreachable { group: id, reason });

@@ -1,19 +1,21 @@
-//! Deletes a spare copy once the root has released it, and every owner has its keys.
+//! Deletes a spare copy once the root has released it, and every owner has confirmed that it has the objects.
 
-use std::collections::btree_map::{BTreeMap, Entry};
+use std::collections::BTreeMap;
 
 use catalog::groups::backups::{self, Coverage};
 use catalog::groups::moves;
 use catalog::query;
-use types::groups::{MoveStep, Route};
+use catalog::rows::Holding;
+use types::groups::{MoveStep, Route, Span};
 use types::state::ReadError;
 use types::{GroupId, OrderKey};
 
+use super::kept;
 use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
 use crate::host::progress;
 use crate::jobs::job::{JobError, Next, Step};
-use crate::net::groups::{Call, Failure, GroupMoves};
+use crate::net::groups::{Call, Failure};
 
 /// The buckets that need no spare copy, each with its creation and the route for which that holds.
 type Released = BTreeMap<String, (OrderKey, Route)>;
@@ -37,6 +39,12 @@ pub(crate) async fn released(group: &Group, buckets: &[String]) -> Result<Releas
     find_released(group, buckets).map_err(Failure::declined)
 }
 
+/// Serves [`Call::Serves`].
+pub(crate) async fn serves(group: &Group, bucket: &str, span: Span, route: &Route) -> Result<bool, Failure> {
+    group.cluster.catch_up().await.map_err(Failure::declined)?;
+    moves::serves(&group.state.view(), bucket, span, route).map_err(Failure::declined)
+}
+
 /// A copy stays if the root or one of its owners does not respond.
 pub(super) async fn discard_released(group: &Group) -> Step {
     if !group.cluster.has_groups() {
@@ -53,29 +61,51 @@ pub(super) async fn discard_released(group: &Group) -> Step {
     } else {
         group.cluster.call(GroupId::ROOT, &Call::Released(buckets), CALL_TIMEOUT).await.map_err(JobError::waiting)?
     };
-    let mut reports: BTreeMap<GroupId, Option<GroupMoves>> = BTreeMap::new();
+    let (mut silent, mut failure) = (Vec::new(), None);
     for (bucket, holding) in spares {
         let is_released =
             released.get(&bucket).is_some_and(|(created, route)| holding.is_copy_known_to(*created, route));
         let Some(since) = holding.spare_since().filter(|_| is_released) else { continue };
-        let mut is_served = true;
-        for (owner, _) in holding.kept_for_others() {
-            if let Entry::Vacant(entry) = reports.entry(owner) {
-                entry.insert(group.cluster.call(owner, &Call::Moves(false), CALL_TIMEOUT).await.ok());
-            }
-            is_served &= reports[&owner].as_ref().is_some_and(|report| !report.missing.contains(&bucket));
-        }
-        if is_served {
-            super::execute(group, &bucket, MoveStep::Discard(since)).await?;
-            // Each deletion gets fresh reports, but a silent group is not asked again.
-            reports.retain(|_, report| report.is_none());
-        }
         progress::advance();
+        if !is_served(group, &bucket, &holding, &mut silent).await {
+            continue;
+        }
+        // The owners may have lost objects in a way that their routes do not show. No client can delete a version that is
+        // retained in compliance mode, so its absence proves such a loss.
+        match kept::unmatched_lock(group, &bucket, true, true).await {
+            Ok(None) => super::execute(group, &bucket, MoveStep::Discard(since)).await?,
+            // An owner that has begun another handover meanwhile matches no version.
+            Ok(Some(_)) if !is_served(group, &bucket, &holding, &mut silent).await => {}
+            Ok(Some(_)) => {
+                tracing::warn!(
+                    bucket,
+                    "the bucket lacks a locked version of its spare copy; keeping the copy as an orphan"
+                );
+                super::execute(group, &bucket, MoveStep::Keep).await?;
+            }
+            Err(error) => failure = Some(error),
+        }
     }
-    match reports.into_iter().find(|(_, report)| report.is_none()) {
-        Some((owner, _)) => Err(JobError::waiting(format!("group {owner} does not respond"))),
-        None => Ok(Next::Done),
+    if let Some(owner) = silent.first() {
+        return Err(JobError::waiting(format!("group {owner} does not respond")));
     }
+    failure.map_or(Ok(Next::Done), |error| Err(error.into()))
+}
+
+/// Whether every owner serves its part of the copy's keys. A group in `silent` is not asked again.
+async fn is_served(group: &Group, bucket: &str, holding: &Holding, silent: &mut Vec<GroupId>) -> bool {
+    for (owner, span) in holding.kept_for_others() {
+        if silent.contains(&owner) {
+            return false;
+        }
+        let call = Call::Serves(bucket.to_owned(), span, holding.route.clone());
+        let response = group.cluster.call::<bool>(owner, &call, CALL_TIMEOUT).await.ok();
+        silent.extend(response.is_none().then_some(owner));
+        if response != Some(true) {
+            return false;
+        }
+    }
+    true
 }
 
 fn find_released(group: &Group, buckets: &[String]) -> Result<Released, ReadError> {
