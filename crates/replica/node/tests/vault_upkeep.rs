@@ -180,6 +180,47 @@ async fn archived_pieces_are_written_again_and_never_count_as_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn bad_pieces_are_replaced_after_an_outage_and_if_they_cannot_be_read() {
+    let (group, clouds) = start(StorageConfig { scrub_period: NEVER, cache_len: 0, ..eager() }, 1).await;
+    has_pieces(&clouds, 1).await;
+    let piece = clouds[0].pieces().remove(0);
+    clouds[0].state().denies = Some("PUT");
+    clouds[0].state().objects.get_mut(&piece).unwrap()[99] ^= 1;
+    let damaged = clouds[0].state().objects[&piece].clone();
+    within(TIMEOUT, async || (scrub(group.node(1)).await.findings.report.damaged > 0).then_some(())).await;
+    passes(group.node(1), 3).await;
+    clouds[0].state().denies = None;
+    within(TIMEOUT, async || (clouds[0].state().objects[&piece] != damaged).then_some(())).await;
+
+    clouds[0].state().unreadable = vec![piece];
+    within(TIMEOUT, async || {
+        scrub(group.node(1)).await;
+        clouds[0].state().unreadable.is_empty().then_some(())
+    })
+    .await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_background_scrub_is_not_complete_while_a_vault_fails() {
+    let folder = tempfile::tempdir().unwrap();
+    let storage = StorageConfig { scrub_period: Duration::from_secs(3), repair_every: NEVER, ..eager() };
+    let node = Node::start(node::NodeConfig { storage, ..requests::config(&folder) }).unwrap();
+    create_bucket(&node, "photos").await;
+    let clouds = code_over_three(&node, &[&node.config().keys]).await;
+    put(&node, "photos", "o0", &bytes(0, LEN)).await;
+    clouds[0].state().denies = Some("LIST");
+    let failed_ms = u64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    // The other vaults are still read, for two rounds of the 256 slots.
+    clouds[1].state().requests.clear();
+    within(10 * TIMEOUT, async || (clouds[1].seen("LIST", "").len() > 520).then_some(())).await;
+    assert!(node.health().scrubbed_ms <= Some(failed_ms));
+    clouds[0].state().denies = None;
+    within(10 * TIMEOUT, async || (node.health().scrubbed_ms > Some(failed_ms)).then_some(())).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_nearest_member_reads_a_vault_for_the_scrub() {
     let (group, clouds) = start(StorageConfig { scrub_period: NEVER, ..StorageConfig::default() }, 0).await;
     put(group.node(1), "photos", "o0", &bytes(0, LEN)).await;

@@ -17,7 +17,7 @@ use super::runner;
 use crate::blobs::Blobs;
 use crate::config::Engine;
 use crate::group::handle::Group;
-use crate::group::repair::{self, Purpose, while_running};
+use crate::group::repair::{self, Findings, Purpose, while_running};
 use crate::host::folder::{SCRUB, write_durably};
 use crate::host::lifetime::blocking;
 use crate::host::pacing::RateLimit;
@@ -38,6 +38,12 @@ struct Saved {
     suspects: Vec<(PlacementId, u32)>,
 }
 
+struct Scrubbing {
+    saved: Saved,
+    /// When each slot was last read without one of the disks or vaults.
+    partial_ms: Vec<u64>,
+}
+
 pub(super) fn spawn(group: &Arc<Group>) {
     let read = std::fs::read(group.host.config.data.join(SCRUB)).ok().and_then(|bytes| decode::<Saved>(&bytes).ok());
     let fresh = || Saved { since_ms: now_ms(), scrubbed_ms: vec![0; 256], suspects: Vec::new() };
@@ -45,7 +51,8 @@ pub(super) fn spawn(group: &Arc<Group>) {
     group.blobs.health.scrubbed_ms.lock().clone_from(&saved.scrubbed_ms);
     *group.blobs.health.scrub_since_ms.lock() = saved.since_ms;
     group.blobs.health.suspects.lock().extend(&saved.suspects);
-    runner::start(group, "scrub", Schedule::every(TICK), move || saved.clone());
+    let new = move || Scrubbing { saved: saved.clone(), partial_ms: vec![0; 256] };
+    runner::start(group, "scrub", Schedule::every(TICK), new);
 }
 
 /// The time since the slot that was scrubbed longest ago was scrubbed, or since this node began to scrub.
@@ -55,15 +62,23 @@ pub(crate) fn age(group: &Group) -> Duration {
     Duration::from_millis(now_ms().saturating_sub(oldest_ms.max(*health.scrub_since_ms.lock())))
 }
 
-impl Job for Saved {
+impl Job for Scrubbing {
     async fn step(&mut self, group: &AtWork) -> Step {
         let health = &group.blobs.health;
         let period_ms = u64::try_from(group.host.config.storage.scrub_period.as_millis()).unwrap_or(u64::MAX);
-        let (began_ms, scrubbed_ms, mut step) = (now_ms(), health.scrubbed_ms.lock().clone(), Ok(Next::Done));
-        for prefix in due(&scrubbed_ms, self.since_ms, began_ms, period_ms) {
+        let (began_ms, mut read_ms, mut step) = (now_ms(), health.scrubbed_ms.lock().clone(), Ok(Next::Done));
+        // During an outage the rest is still read once per period. Those slots are read again when it has ended.
+        let (has_outage, pause) = (has_outage(group), RETRY_AFTER.min(group.host.config.storage.scrub_period));
+        for (read_ms, partial_ms) in read_ms.iter_mut().zip(&self.partial_ms) {
+            if has_outage || Duration::from_millis(began_ms.abs_diff(*partial_ms)) < pause {
+                *read_ms = (*read_ms).max(*partial_ms);
+            }
+        }
+        for prefix in due(&read_ms, self.saved.since_ms, began_ms, period_ms) {
             progress::advance();
             match while_running(&group.host, Box::pin(scrub(group, prefix))).await? {
-                Ok(()) => health.scrubbed_ms.lock()[usize::from(prefix)] = began_ms,
+                Ok(true) => health.scrubbed_ms.lock()[usize::from(prefix)] = began_ms,
+                Ok(false) => self.partial_ms[usize::from(prefix)] = began_ms,
                 Err(error) => step = Err(error.retry_after(RETRY_AFTER)),
             }
             if now_ms().abs_diff(began_ms) > 1000 && step.is_ok() {
@@ -71,11 +86,11 @@ impl Job for Saved {
             }
         }
         let suspects = health.suspects.lock().iter().copied().collect();
-        let current = Self { since_ms: self.since_ms, scrubbed_ms: health.scrubbed_ms.lock().clone(), suspects };
-        if current != *self {
+        let current = Saved { since_ms: self.saved.since_ms, scrubbed_ms: health.scrubbed_ms.lock().clone(), suspects };
+        if current != self.saved {
             let (path, bytes) = (group.host.config.data.join(SCRUB), encode(&current));
             match blocking(move || write_durably(&path, &bytes)).await? {
-                Ok(()) => *self = current,
+                Ok(()) => self.saved = current,
                 Err(error) => step = step.and(Err(JobError::unsaved(&format!("the file `{SCRUB}`"), &error))),
             }
         }
@@ -99,8 +114,15 @@ fn due(scrubbed_ms: &[u64], since_ms: u64, now_ms: u64, period_ms: u64) -> Vec<u
     due
 }
 
-async fn scrub(group: &Group, prefix: u8) -> Result<(), JobError> {
+fn has_outage(group: &Group) -> bool {
+    group.blobs.vault.outage().is_some()
+        || group.blobs.vaults().is_ok_and(|vaults| vaults.handles.iter().any(|vault| vault.trouble().is_some()))
+}
+
+/// Returns whether every disk, and on duty every vault, could be listed.
+async fn scrub(group: &Group, prefix: u8) -> Result<bool, JobError> {
     let (blobs, limit) = (&group.blobs, RateLimit::new(Some(group.host.config.storage.rate)));
+    let had_all_disks = blobs.vault.outage().is_none();
     let unlisted = |error: VaultError| JobError::unless_outage(group, error);
     for (name, len) in blobs.vault.list_prefix(prefix).await.map_err(unlisted)? {
         // A file of another length is missing to the listings of repair passes.
@@ -126,6 +148,7 @@ async fn scrub(group: &Group, prefix: u8) -> Result<(), JobError> {
         ));
     }
     scrub_shards(blobs, prefix, &limit).await.map_err(unlisted)?;
+    let has_all_disks = had_all_disks && blobs.vault.outage().is_none();
     if prefix == 0 && group.host.config.engine == Engine::Dace {
         let ticket = blobs.health.metadata.lock().check(None, false).ticket;
         while blobs.health.metadata.lock().done < ticket {
@@ -133,9 +156,14 @@ async fn scrub(group: &Group, prefix: u8) -> Result<(), JobError> {
         }
     }
     if !group.duty.is_mine() || blobs.vaults().is_ok_and(|vaults| vaults.handles.is_empty()) {
-        return Ok(());
+        return Ok(has_all_disks);
     }
-    repair::run(group, &Purpose::VerifyVaults(prefix), &Mutex::default()).await.map_err(JobError::from)
+    let findings = Mutex::<Findings>::default();
+    repair::run(group, &Purpose::VerifyVaults(prefix), &findings).await?;
+    let listed = findings.into_inner().report.vault_bytes;
+    let has_all_vaults =
+        blobs.vaults().is_ok_and(|vaults| vaults.handles.iter().all(|vault| listed.contains_key(vault.name())));
+    Ok(has_all_disks && has_all_vaults)
 }
 
 async fn scrub_shards(blobs: &Blobs, prefix: u8, limit: &RateLimit) -> Result<(), VaultError> {

@@ -30,6 +30,10 @@ pub struct State {
     pub objects: BTreeMap<String, Vec<u8>>,
     /// These keys are listed, but cannot be read until they are written again.
     pub archived: Vec<String>,
+    /// The same, with an error that names no cause.
+    pub unreadable: Vec<String>,
+    /// Requests of this kind are denied.
+    pub denies: Option<&'static str>,
     pub requests: Vec<Seen>,
     /// It accepts connections, reads no body and sends nothing.
     pub is_hung: bool,
@@ -162,8 +166,12 @@ impl State {
     }
 
     fn respond(&mut self, kind: &str, key: String, body: Vec<u8>, after: &str) -> (u16, Vec<u8>) {
+        if self.denies == Some(kind) || (kind == "GET" && self.unreadable.contains(&key)) {
+            return (403, "<Error><Code>AccessDenied</Code></Error>".into());
+        }
         match kind {
             "PUT" => {
+                self.unreadable.retain(|unreadable| *unreadable != key);
                 self.archived.retain(|archived| *archived != key);
                 self.objects.insert(key, body);
             }

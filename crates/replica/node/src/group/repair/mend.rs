@@ -140,7 +140,9 @@ impl<'a> Mender<'a> {
             }
             // A scrub of one bucket publishes no report, so its findings reach the health only as suspects.
             let is_unreported = condition >= Condition::Unavailable && matches!(self.purpose, Purpose::Scrub(Some(_)));
-            if is_unreported || (damaged_before && condition != Condition::Healthy) || (is_suspect && !is_sure) {
+            // The bad copy may be where this pass could not look. Later passes would only list it, and take it for good.
+            let may_be_damaged = damaged_before || (is_suspect && !self.inventory.is_complete());
+            if is_unreported || (may_be_damaged && condition != Condition::Healthy) || (is_suspect && !is_sure) {
                 self.keep_suspect(chunk);
             }
             if condition == Condition::Healthy && matches!(self.purpose, Purpose::Repair | Purpose::Scrub(_)) {
@@ -237,6 +239,7 @@ impl<'a> Mender<'a> {
             if let Some(pacer) = self.pacer {
                 pacer.admit(reader, stored_len(chunk, piece.1) as u64).await;
             }
+            let was_working = piece.0.trouble().is_none();
             let Err(failure) = reports::verify_at(self.group, reader, chunk, &piece).await else { continue };
             match failure.source {
                 ExternalError::Missing => {}
@@ -249,6 +252,13 @@ impl<'a> Mender<'a> {
                 ExternalError::Archived(_) => {
                     is_sure = false;
                     found.damaged.push(piece.clone());
+                }
+                // The failure has marked the vault as down. If only this piece fails, that would prevent its repair.
+                ExternalError::Denied(_) | ExternalError::Failed(_) if was_working && piece.0.is_own() => {
+                    is_sure = false;
+                    if Box::pin(works(&piece.0)).await {
+                        found.damaged.push(piece.clone());
+                    }
                 }
                 _ => is_sure = false,
             }
@@ -576,4 +586,9 @@ impl<'a> Mender<'a> {
             pacer.admit(self.group.identity.replica, chunk.chunk.len.into()).await;
         }
     }
+}
+
+/// Puts a failing vault back into service if it has its marker and passes a probe.
+async fn works(vault: &Handle) -> bool {
+    vault.recognise().await.is_ok() && vault.probe(None).await.is_ok()
 }

@@ -323,8 +323,9 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
                 unsettled.bodies.iter().map(|body| body.0[0]).chain(unsettled.prefixes).collect();
             reports::relist(group, prefixes.into_iter().collect()).await;
         }
-        let cleared =
-            if matches!(purpose, Purpose::Assess | Purpose::Fill(..)) { Vec::new() } else { mender.cleared() };
+        // These passes call a chunk healthy without replacing all of its bad copies.
+        let keeps_suspects = matches!(purpose, Purpose::Assess | Purpose::Fill(..) | Purpose::Members(..));
+        let cleared = if keeps_suspects { Vec::new() } else { mender.cleared() };
         for batch in cleared.chunks(1000) {
             tell(group, &inventory.membership, &Request::clear(batch.to_vec())).await;
         }
