@@ -187,11 +187,17 @@ fn advice(scrub: &Scrub, has_tried_backups: bool) -> String {
             "\nA backup may have good copies: `entangle scrub --from URL --key-file FILE`.",
         ),
         (
-            scrub.objects.iter().any(|object| object.bucket.is_empty()),
+            scrub.objects.iter().any(is_ledger_loss),
             "\nTo give up ledger entries that no backup has: `entangle scrub --accept-loss`.",
         ),
     ];
     steps.into_iter().filter_map(|(applies, step)| applies.then_some(step)).collect()
+}
+
+/// The response marks these only by their names. An entry is `unavailable` in a cluster even if every member has lost it.
+fn is_ledger_loss(object: &AffectedObject) -> bool {
+    let is_lost_segment = object.key.starts_with("ledger entries ") && object.condition == Condition::Lost;
+    object.bucket.is_empty() && (is_lost_segment || object.key.starts_with("ledger entry "))
 }
 
 /// For each lost key that the scrubbed group has only in a copy that no client sees, the command that deletes that copy.

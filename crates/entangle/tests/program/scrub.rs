@@ -97,3 +97,14 @@ async fn a_removed_journal_segment_is_replaced() {
     node.kill();
     assert_eq!(read_at(&place, &place.serve(&[]), "cat").await, b"a journaled cat");
 }
+
+#[tokio::test]
+async fn an_unmounted_chunk_store_is_no_loss() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    succeeds(&place, &node, "scrub");
+    fs::rename(place.path("data/vault"), place.path("unmounted")).unwrap();
+    fs::create_dir(place.path("data/vault")).unwrap();
+    let scrub = run(&place, &node, "scrub");
+    assert!(scrub.code == 5 && !scrub.out.contains("--accept-loss"), "{scrub:?}");
+}

@@ -157,7 +157,7 @@ fn remains(group: &Group, evidence: &Evidence, range: Range<u64>) -> Result<Vec<
     let (log, tile) = (&group.ledger.log, range.start / TILE_ENTRIES);
     let mut unmended = Unmended::default();
     let rows = if range.start >= log.floor() {
-        mend(group, &Supplied::default(), range.clone(), &mut unmended)
+        mend(group, &Supplied::default(), range.clone(), &mut unmended)?
     } else {
         group.state.spares.ledger_rows(range.clone()).next().unwrap_or_default()
     };

@@ -10,7 +10,7 @@ use store::state::Snapshot;
 use types::OrderKey;
 use types::archive::TILE_ENTRIES;
 
-use super::mend::{Unmended, mend};
+use super::mend::{Unmended, mend, unless_damaged};
 use super::{Meter, NAMED_MAX, Pass};
 use crate::blobs::metadata::Supplied;
 use crate::group::handle::Group;
@@ -44,6 +44,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
     pass.report.held_entries = Some((pass.group.ledger.log.floor(), pass.group.ledger.log.len()));
     pass.report.bytes += bytes;
     pass.report.damaged += damaged;
+    let is_unreadable = matches!(result, Err(LogError::Io { .. }));
     if let Err(error) = result {
         pass.report
             .problems
@@ -52,6 +53,9 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
     if is_repaired {
         pass.report.repaired += damaged;
     } else if damaged > 0 && lost.is_empty() {
+        if is_unreadable {
+            pass.next_is_unreadable();
+        }
         pass.unrepaired("the ledger".to_owned());
     } else {
         lost.iter().for_each(|index| pass.unrepaired(format!("ledger entry {index}")));
@@ -109,12 +113,12 @@ impl Repair<'_> {
         let (mut mended, mut count, mut lost) = (BTreeMap::new(), 0, Unmended::default());
         for tile in tiles(range.clone()) {
             self.group.host.advance().map_err(unreadable)?;
-            let rows = Files(log).rows(tile.clone()).unwrap_or_else(|_| {
-                let rows = mend(self.group, self.supplied, tile.clone(), &mut lost);
+            let rows = Files(log).rows(tile.clone()).or_else(|_| {
+                let rows = mend(self.group, self.supplied, tile.clone(), &mut lost)?;
                 count += 1;
                 mended.extend((mended.len() < KEPT_TILES_MAX).then(|| (tile.start, rows.clone())));
-                rows
-            });
+                Ok::<_, LogError>(rows)
+            })?;
             rows.iter().for_each(|row| frontier.append(row.leaf));
         }
         outcome.damaged = count.max(1);
@@ -128,9 +132,10 @@ impl Repair<'_> {
         if count > 0 {
             log.rewrite(range, &mut |tile| {
                 let Err(_) = Files(log).rows(tile.clone()) else { return log.rows(tile) };
-                let mut rows = mended
-                    .remove(&tile.start)
-                    .unwrap_or_else(|| mend(self.group, self.supplied, tile.clone(), &mut Unmended::default()));
+                let mut rows = match mended.remove(&tile.start) {
+                    Some(rows) => rows,
+                    None => mend(self.group, self.supplied, tile.clone(), &mut Unmended::default())?,
+                };
                 // Another copy may be older than an erasure that this member has carried out.
                 let state = self.group.state.view();
                 let erased = query::forgotten(&state, tile.clone(), OrderKey::default()).map_err(unreadable)?;
@@ -141,7 +146,7 @@ impl Repair<'_> {
                 for (index, row) in tile.zip(&mut rows) {
                     // Another backup may have the record. Only `scrub --accept-loss` gives it up.
                     if row.side.is_empty() && lost.contains(&index) {
-                        row.side = log.side(index).unwrap_or(Bytes::from_static(DAMAGED_SIDE));
+                        row.side = unless_damaged(log.side(index))?.unwrap_or(Bytes::from_static(DAMAGED_SIDE));
                     }
                 }
                 Ok(rows)
@@ -165,8 +170,8 @@ impl Repair<'_> {
             let leaf = log.hashes(0, index..index + 1)?;
             if leaf != row.leaf {
                 row.leaf.copy_from_slice(&leaf);
-                row.side = log.side(index).unwrap_or(Bytes::from_static(DAMAGED_SIDE));
-                if let Ok(entry) = log.stored_entries(index..index + 1) {
+                row.side = unless_damaged(log.side(index))?.unwrap_or(Bytes::from_static(DAMAGED_SIDE));
+                if let Some(entry) = unless_damaged(log.stored_entries(index..index + 1))? {
                     row.entry.copy_from_slice(&entry);
                 }
             }

@@ -104,6 +104,13 @@ fn is_single_node(group: &Group) -> bool {
 }
 
 impl Pass {
+    /// Reports the next unrepaired place as unreadable instead of damaged.
+    fn next_is_unreadable(&mut self) {
+        let report = &mut self.report;
+        report.damaged = report.damaged.saturating_sub(1);
+        report.unreadable.get_or_insert_default().push(report.unrepaired.len() as u32);
+    }
+
     /// Records damage that is not an object's.
     fn unrepaired(&mut self, what: String) {
         if self.report.unrepaired.len() < NAMED_MAX {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use store::vault::Vault;
+use store::vault::{Vault, VaultError};
 use types::sign::Signer as _;
 
 use super::{Pass, SECOND_LOOK_AFTER};
@@ -19,7 +19,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
     let group = pass.group.clone();
     let work = move || {
         if changed_files(&group).is_empty() && other_problems(&group).is_empty() {
-            return (0, Vec::new());
+            return (0, Vec::new(), false);
         }
         std::thread::sleep(SECOND_LOOK_AFTER);
         let (mut repaired, mut problems) = (0, Vec::new());
@@ -30,11 +30,17 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
             }
         }
         problems.extend(other_problems(&group));
-        (repaired, problems)
+        // An empty mount point lacks the marker of the chunk store, and says nothing about the store's files.
+        let layout = Vault::check_layout(&group.host.config.data.join("vault"));
+        let is_only_unmounted = problems.len() == 1 && matches!(layout, Err(VaultError::Missing(_)));
+        (repaired, problems, is_only_unmounted)
     };
-    let (repaired, problems) = blocking(work).await?;
+    let (repaired, problems, is_only_unmounted) = blocking(work).await?;
     pass.report.damaged += repaired + problems.len() as u64;
     pass.report.repaired += repaired;
+    if is_only_unmounted {
+        pass.next_is_unreadable();
+    }
     if !problems.is_empty() {
         pass.unrepaired("the startup files".to_owned());
     }

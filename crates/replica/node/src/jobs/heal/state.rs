@@ -102,7 +102,7 @@ fn report(pass: &mut Pass, damage: StateDamage) {
     if let Some(summary) = damage.summary().filter(|_| damage.catalog.is_some() || !is_explained) {
         pass.report.problems.push(summary);
         if damage.are_files_unreadable {
-            next_is_unreadable(pass);
+            pass.next_is_unreadable();
         }
         pass.unrepaired("the state".to_owned());
     }
@@ -113,19 +113,12 @@ fn report(pass: &mut Pass, damage: StateDamage) {
     }
     for damaged in damage.bodies.into_iter().take(NAMED_MAX) {
         if damaged.read_failure.is_some() {
-            next_is_unreadable(pass);
+            pass.next_is_unreadable();
         }
         let owner = damaged.owner;
         pass.report.unrepaired.push((owner.bucket.clone(), owner.key.clone(), owner.version(), owner.is_upload));
         pass.needs.bodies.push(damaged.body.key);
     }
-}
-
-/// Reports the next unrepaired place as unreadable instead of damaged.
-fn next_is_unreadable(pass: &mut Pass) {
-    let report = &mut pass.report;
-    report.damaged = report.damaged.saturating_sub(1);
-    report.unreadable.get_or_insert_default().push(report.unrepaired.len() as u32);
 }
 
 /// Damaged bytes are dropped without a replacement only after an operator has supplied what a backup has, or has accepted
