@@ -64,6 +64,8 @@ pub(super) struct Gathered {
     pub(super) in_vaults: u64,
     /// The disks of the old members that could not be read.
     pub(super) outages: Vec<String>,
+    /// The first error of the operating system in reading a missing body.
+    pub(super) read_failure: Option<String>,
 }
 
 /// Copies every body that the state refers to into the vault of the new folder. Each chunk is compared with its digest.
@@ -92,11 +94,15 @@ pub(super) fn gather(
     let mut phase = Phase::new(report, "bodies", total, Unit::Bytes);
     let (external, segments) = classify(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
     let (mut lost, mut missing_segments, mut in_vaults) = (HashSet::new(), 0, 0);
+    let mut read_failure = None;
     for placement in wanted {
         let mut is_whole = true;
         for chunk in WireChunk::all_of(&placement) {
             let Some(bytes) = new.read_from(&vaults, chunk) else {
                 is_whole = false;
+                if read_failure.is_none() && !external.contains(&placement.id) {
+                    read_failure = new.read_failure(&vaults, chunk).map(|error| error.to_string());
+                }
                 continue;
             };
             phase.add(bytes.len() as u64);
@@ -112,7 +118,7 @@ pub(super) fn gather(
     }
     let missing = owners(state, &|body| matches!(body.at, BodyAt::Placed(placement) if lost.contains(&placement.id)))
         .map_err(|error| node::error::StartError::State(error.to_string()))?;
-    Ok(Gathered { missing, missing_segments, in_vaults, outages })
+    Ok(Gathered { missing, missing_segments, in_vaults, outages, read_failure })
 }
 
 /// The bodies whose placement is in external vaults, and the bodies of the ledger's archive.

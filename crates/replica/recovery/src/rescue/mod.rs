@@ -185,7 +185,10 @@ fn fill(
     if let Some(first) = gathered.missing.first().filter(|_| !rescue.without_bodies) {
         let outage = |outage: &String| format!("; {outage}, and its present path can be named with --also");
         let role = if is_arbiter { "; --from names an arbiter, which stores no large bodies" } else { "" };
-        let first = format!("{first}{role}{}", gathered.outages.iter().map(outage).collect::<String>());
+        let refused =
+            |error: &String| format!("; some cannot be read and may be intact, so correct this first: {error}");
+        let refused = gathered.read_failure.as_ref().map(refused).unwrap_or_default();
+        let first = format!("{first}{role}{refused}{}", gathered.outages.iter().map(outage).collect::<String>());
         return Err(RescueError::Bodies { count: gathered.missing.len(), first });
     }
     // The root's members may have changed since the old member joined. Without the map, the new node knows only those.

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::mpsc;
 
 use bodies::chunk::WireChunk;
-use bodies::shards::read_stopped;
+use bodies::shards::{read_stopped, shapes};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use store::external::PieceName;
@@ -41,6 +41,26 @@ impl Chunks {
     pub(crate) fn read_from(&self, vaults: &[Vault], chunk: WireChunk) -> Option<Bytes> {
         let (vaults, codes) = (vaults.to_vec(), self.codes.clone());
         self.run(async move { Ok(read_stopped(&vaults, chunk, &codes).await) }).ok()?
+    }
+
+    /// Why the operating system refuses to read a copy or a shard of a chunk, which may then be intact.
+    pub(crate) fn read_failure(&self, vaults: &[Vault], chunk: WireChunk) -> Option<VaultError> {
+        let (vaults, codes) = (vaults.to_vec(), self.codes.clone());
+        let unless_refused = |read: Result<Bytes, VaultError>| match read {
+            Err(error @ VaultError::Io { .. }) => Err(error),
+            _ => Ok(()),
+        };
+        let read_all = async move {
+            let shapes: Vec<_> = codes.into_iter().flat_map(shapes).collect();
+            for vault in &vaults {
+                unless_refused(vault.get_named(chunk.name(), chunk.chunk.len).await)?;
+                for shape in &shapes {
+                    unless_refused(vault.get_shard(chunk.piece(*shape)).await)?;
+                }
+            }
+            Ok(())
+        };
+        self.run(read_all).err()
     }
 
     /// The names of the shards whose placement ID begins with this byte.
@@ -129,5 +149,25 @@ impl Drop for Chunks {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_cannot_be_opened_differs_from_a_missing_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let vaults = [Vault::local(folder.path().join("vault")).unwrap()];
+        let (chunks, id, at) = (Chunks::new(vaults[0].clone()).unwrap(), PlacementId([1; 16]), Timestamp(1));
+        let chunk = WireChunk::new(id, at, 0, chunks.put(id, at, 0, Bytes::from_static(b"body")).unwrap());
+        let directories = std::fs::read_dir(folder.path().join("vault/01")).unwrap();
+        let file = directories.last().unwrap().unwrap().path();
+        std::fs::remove_file(&file).unwrap();
+        assert!(chunks.read_failure(&vaults, chunk).is_none());
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        assert!(chunks.read_from(&vaults, chunk).is_none() && chunks.read_failure(&vaults, chunk).is_some());
     }
 }
