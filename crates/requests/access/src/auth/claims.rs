@@ -43,24 +43,30 @@ impl Claims {
         find(&self.token, name).or_else(|| find(&self.user_info, name))
     }
 
-    /// Whether a claim is missing, or is an address whose verification is unknown.
+    /// Whether a claim is missing, or may hold an address whose verification is unknown.
     pub(crate) fn lacks(&self, name: &str) -> bool {
-        self.get(name).is_none() || (ADDRESS_CLAIMS.contains(&name) && self.get(&format!("{name}_verified")).is_none())
+        let is_unknown = |address: &str| match self.get(address) {
+            Some(_) => self.holds(name, address) && self.get(&format!("{address}_verified")).is_none(),
+            // The claim may repeat an address that only the UserInfo endpoint has.
+            None => name != "sub" && self.values(name).any(|value| looks_like(address, &value)),
+        };
+        self.get(name).is_none() || ADDRESS_CLAIMS.into_iter().any(is_unknown)
     }
 
-    /// If a claim holds an address that the provider has not verified, the name of the flag that says so. Providers can repeat the
-    /// address in other claims, such as `preferred_username`. Only `sub` is the provider's own choice.
+    /// If a claim holds an address that the provider has not verified, the name of the flag that says so.
     pub(crate) fn unverified_by(&self, name: &str) -> Option<String> {
-        let repeats = |address: &str| {
-            name != "sub"
-                && self.values(address).any(|other| self.values(name).any(|own| own.eq_ignore_ascii_case(&other)))
-        };
         // Some providers send the flag as text.
         let is_true = |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
-        let addresses = ADDRESS_CLAIMS.into_iter().filter(|&address| address == name || repeats(address));
+        let addresses = ADDRESS_CLAIMS.into_iter().filter(|address| self.holds(name, address));
         addresses
             .map(|address| format!("{address}_verified"))
             .find(|flag| self.get(flag).is_some_and(|sent| !is_true(sent)))
+    }
+
+    /// Whether a claim is this address or repeats it, as `preferred_username` can. Only `sub` is the provider's own choice.
+    fn holds(&self, name: &str, address: &str) -> bool {
+        let is_repeated = |other: String| self.values(name).any(|own| own.eq_ignore_ascii_case(&other));
+        name == address || (name != "sub" && self.values(address).any(is_repeated))
     }
 
     /// Whether an ID token was issued to another client, which has only named this one among its audiences.
@@ -109,6 +115,11 @@ pub(crate) fn quoted(texts: impl IntoIterator<Item = impl AsRef<str>>) -> String
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
+}
+
+/// Whether a text has the form of this one of the [`ADDRESS_CLAIMS`].
+fn looks_like(address: &str, text: &str) -> bool {
+    if address == "email" { text.contains('@') } else { text.starts_with('+') }
 }
 
 /// A dot may separate two names, or be part of one, as in `kubernetes.io.namespace`.

@@ -162,8 +162,9 @@ impl SignOn {
         if claims.is_of_other_client(&self.config.client_id) {
             return Err(refused("The ID token was issued to another client, according to its claim azp."));
         }
-        let roles = self.roles().await?;
-        if let Some(access_token) = tokens.access_token.as_ref().filter(|_| lacks_claims(&claims, &roles)) {
+        let mut roles = self.roles().await?;
+        let needs_user_info = roles.iter().any(|row| lacks_claims(&claims, row));
+        if let Some(access_token) = tokens.access_token.as_ref().filter(|_| needs_user_info) {
             match user_info(&provider, access_token, &claims.subject).await {
                 Ok(more) => claims.add_user_info(more),
                 // The ID token alone may be enough for some of the person's roles.
@@ -172,6 +173,8 @@ impl SignOn {
                         reason = error.message(),
                         "a person's UserInfo claims are unknown, so roles may be missing"
                     );
+                    // The missing response may have said that an address is not verified.
+                    roles.retain(|row| !lacks_claims(&claims, row));
                     return self.person(&claims, &roles).map_err(|_| error);
                 }
             }
@@ -272,8 +275,8 @@ impl SignOn {
     }
 }
 
-fn lacks_claims(claims: &Claims, roles: &[RoleRow]) -> bool {
-    let trusts = roles.iter().filter_map(|row| row.role.web_identity.as_ref());
+fn lacks_claims(claims: &Claims, row: &RoleRow) -> bool {
+    let trusts = row.role.web_identity.iter();
     trusts.flat_map(|trust| trust.claims.iter().flatten()).any(|required| claims.lacks(&required.name))
 }
 

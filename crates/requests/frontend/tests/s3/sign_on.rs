@@ -29,7 +29,9 @@ async fn sign_on(browser: &Browser, issuer: &Issuer, changes: &Value) -> Answer 
     let (_, query) = begun["url"].as_str().unwrap().split_once('?').unwrap();
     let parameter = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)).unwrap();
     let claims = json!({ "sub": "u1", "email": "ada@example.org", "groups": ["dev"], "nonce": parameter("nonce=") });
-    let id_token = issuer.token(("EdDSA", 1, 1), &changed("token", claims));
+    let mut claims = changed("token", claims);
+    claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+    let id_token = issuer.token(("EdDSA", 1, 1), &claims);
     *issuer.fields.lock() = changed("userinfo", json!({ "id_token": id_token, "access_token": "t", "sub": "u1" }));
     let callback = json!({ "ticket": begun["ticket"], "state": parameter("state="), "code": "c", "iss": issuer.url });
     browser.post("/sign-on/finish", changed("callback", callback)).await
@@ -126,7 +128,22 @@ async fn an_address_stays_unverified_in_another_claim_or_document() {
         let userinfo = json!({ "phone_number": "+1", "phone_number_verified": is_verified });
         json!({ "token": { "phone_number_verified": true }, "userinfo": userinfo })
     };
+    let split = |token: Value, userinfo: Value| json!({ "token": token, "userinfo": userinfo });
+    let (upn, unverified) = (json!({ "upn": "ada@example.org" }), json!({ "email_verified": false }));
+    let (only_upn, address) = (
+        json!({ "upn": "ada@example.org", "email": null }),
+        json!({ "email": "ada@example.org", "email_verified": false }),
+    );
+    // A response about another subject is a failed request, which leaves the verification unknown.
+    let failed = json!({ "sub": "u2" });
     for (required, changes, status) in [
+        (json!({ "upn": ["*"] }), split(upn.clone(), unverified), 403),
+        (json!({ "upn": ["*"] }), split(only_upn.clone(), address), 403),
+        (json!({ "upn": ["*"] }), split(upn.clone(), json!({})), 200),
+        (json!({ "upn": ["*"] }), split(upn, failed.clone()), 403),
+        (json!({ "upn": ["*"] }), split(only_upn, failed.clone()), 403),
+        (json!({ "email": ["*"] }), split(json!({}), failed.clone()), 403),
+        (json!({ "email": ["*"] }), split(json!({ "email_verified": true }), failed), 200),
         (json!({ "upn": ["*"] }), named("Ada@example.org", false), 403),
         (json!({ "upn": ["*"] }), named("ada@example.org", true), 200),
         (json!({ "upn": ["*"] }), named("ada", false), 200),
