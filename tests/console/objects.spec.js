@@ -248,3 +248,22 @@ test("Back and a reload return to the same place in a listing", async ({ page })
   await button(page, "Previous").click();
   await expect(page.getByRole("link", { name: "1000", exact: true })).toBeInViewport();
 });
+
+test("orders the versions of a page from release 0.4.0, which begins with the delete markers", async ({ page }) => {
+  const entry = (tag, key, day) =>
+    `<${tag}><Key>${key}</Key><VersionId>${key}${day}</VersionId>` +
+    `<LastModified>2026-01-0${day}T00:00:00Z</LastModified></${tag}>`;
+  const entries = [
+    entry("DeleteMarker", "b", 2),
+    entry("Version", "a", 1),
+    entry("Version", "b", 3),
+    entry("Version", "b", 1),
+  ];
+  const body = `<ListVersionsResult>${entries.join("")}</ListVersionsResult>`;
+  await page.route(/versions=/, (route) => route.fulfill({ body, contentType: "application/xml" }));
+  const { objects } = await page.evaluate(async () => {
+    const { list } = await import("/console/assets/s3.js");
+    return list("mixed", { prefix: "", versions: true });
+  });
+  expect(objects.map(({ version }) => version)).toEqual(["a1", "b3", "b2", "b1"]);
+});
