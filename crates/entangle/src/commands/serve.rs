@@ -234,6 +234,9 @@ fn greeting(
             rows.push(("credentials", absolute(path).display().to_string()));
         }
         RootKey::Given(given) => rows.push(("access key", format!("{}, from the environment", given.access_key()))),
+        RootKey::Ignored(id, reason) => {
+            rows.push(("access key", format!("{id} of the environment is ignored: {reason}")));
+        }
         RootKey::Unknown => {}
     }
     let lines = aws_lines(settings, root_key, endpoint);
@@ -258,7 +261,7 @@ fn aws_lines(settings: &Settings, root_key: &RootKey, endpoint: &str) -> [String
             });
             format!("export AWS_ACCESS_KEY_ID=\"{id}\" AWS_SECRET_ACCESS_KEY=\"{secret}\"")
         }
-        RootKey::Unknown => "export AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=…".to_owned(),
+        RootKey::Ignored(..) | RootKey::Unknown => "export AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=…".to_owned(),
     };
     [
         identity,
@@ -333,6 +336,9 @@ mod tests {
         let given = RootKey::Given(Credentials::new("an-access-key", "hush-hush"));
         let text = greeting(console(true), &settings(), (None, None, None), &given, "http://127.0.0.1:9000");
         assert!(!text.contains("hush-hush"), "{text}");
+        let ignored = RootKey::Ignored("an-access-key".to_owned(), "a reason");
+        let text = greeting(console(true), &settings(), (None, None, None), &ignored, "http://127.0.0.1:9000");
+        assert!(text.contains("is ignored: a reason") && !text.contains("$ENTANGLE_SECRET_KEY"), "{text}");
     }
 
     #[test]

@@ -207,25 +207,29 @@ async fn a_token_is_used_once_in_the_whole_cluster() {
 }
 
 #[tokio::test]
-async fn the_access_key_of_the_environment_waits_until_the_node_is_a_member() {
+async fn a_member_changes_the_secret_of_the_environment_but_adds_no_key() {
     let place = Place::new();
-    let first = founded(&place);
-    first.client().create_bucket("photos").await.unwrap();
+    let old = [("ENTANGLE_ACCESS_KEY", "AKGIVEN"), ("ENTANGLE_SECRET_KEY", "the-secret-of-the-first-start")];
+    place.run(&["cluster", "init", "--data", "data", "--name", "first", "--region", "us-east4"]).succeeded().unwrap();
+    let first = Serving::start(&place, &["--mesh", "127.0.0.1:0"], &old);
+    let with = |secret| crate::support::client(first.endpoint(), Some(client::Credentials::new("AKGIVEN", secret)));
+    // The commands below need a credentials file.
+    place.run(&["keys", "recover", "--keys", "data-keys"]).succeeded().unwrap();
     let token = token_of(&place, "data");
     let mesh = free_address();
     let arguments = ["--data", "second", "--name", "second", "--mesh", &mesh];
-    let key = [("ENTANGLE_ACCESS_KEY", "AKGIVEN"), ("ENTANGLE_SECRET_KEY", "a-secret-that-was-given")];
-    // The variables of a new member may name a key that was removed, so only a change of them counts.
+    let key = [old[0], ("ENTANGLE_SECRET_KEY", "a-secret-that-was-given")];
+    // The variables of a new member may name a key that was removed.
     let removed = [("ENTANGLE_JOIN", &*token), ("ENTANGLE_ACCESS_KEY", "AKREMOVED"), key[1]];
     let second = Serving::start(&place, &arguments, &removed);
     change(&place, &first, &["add", "second"]);
-    until(async || place.path("second/environment-key").exists()).await;
+    until(async || second.log().contains("ENTANGLE_SECRET_KEY are ignored")).await;
     second.stop();
     let second = Serving::start(&place, &["--data", "second"], &key);
-    let given =
-        crate::support::client(first.endpoint(), Some(client::Credentials::new("AKGIVEN", "a-secret-that-was-given")));
-    eventually(async || given.put_object("photos", "cat", "a cat").await).await;
-    assert!(!first.client().api().keys().await.unwrap().into_json().to_string().contains("AKREMOVED"));
+    let given = with(key[1].1);
+    let keys = eventually(async || given.api().keys().await).await;
+    assert!(!keys.into_json().to_string().contains("AKREMOVED"));
+    assert!(with(old[1].1).api().keys().await.is_err());
     // A start without a quorum does not fail for it, either.
     first.stop();
     second.stop();

@@ -6,6 +6,7 @@ use client::{Credentials, Request};
 use http::Method;
 use rustix::process::Signal;
 use testkit::disk::find;
+use testkit::wait::until;
 
 use crate::support::{Ended, Place, Serving, client};
 
@@ -145,6 +146,22 @@ async fn credentials_of_the_environment_count_and_may_change() {
     with(serving.endpoint(), "the-second-secret").put_object("box", "k", "v").await.unwrap();
     let old = with(serving.endpoint(), "the-first-secret").put_object("box", "k", "w").await.unwrap_err();
     assert!(old.to_string().starts_with("SignatureDoesNotMatch"), "{old}");
+    serving.stop();
+
+    // A member that still has the old value does not bring it back.
+    let serving = Serving::start(&place, &[], &first);
+    assert!(with(serving.endpoint(), "the-first-secret").put_object("box", "k", "w").await.is_err());
+    serving.stop();
+    let serving = Serving::start(&place, &[], &[first[0], ("ENTANGLE_SECRET_KEY", "the-third-secret")]);
+    with(serving.endpoint(), "the-third-secret").put_object("box", "k", "w").await.unwrap();
+
+    // A rotation ends the changes through the environment.
+    let rotate = "keys rotate operator --access-key=operator --secret-key=the-third-secret --endpoint";
+    let rotate: Vec<&str> = rotate.split(' ').chain([serving.endpoint()]).collect();
+    place.run(&rotate).succeeded().unwrap();
+    serving.stop();
+    let serving = Serving::start(&place, &[], &second);
+    assert!(with(serving.endpoint(), "the-second-secret").put_object("box", "k", "w").await.is_err());
 }
 
 #[tokio::test]
@@ -166,19 +183,27 @@ async fn a_restart_does_not_bring_back_a_key_of_the_environment_that_was_replace
 
     let serving = Serving::start(&place, &[], &leaked);
     assert!(!works(&serving, "operator", "the-leaked-secret").await);
-    let successor = keys(&serving, &["add", "successor", "--admin"], "operator", rotated);
+    assert!(serving.document["access_key"].is_null(), "{}", serving.document);
+    until(async || serving.log().contains("ENTANGLE_SECRET_KEY are ignored")).await;
+    // The operator writes the new secret into the variable, and replaces it again before the next start.
+    let updated = [leaked[0], ("ENTANGLE_SECRET_KEY", rotated)];
+    let newest = keys(&serving, &["rotate", "operator", "--grace", "0s"], "operator", rotated);
+    let newest = newest["secret_key"].as_str().unwrap();
+    serving.stop();
+
+    let serving = Serving::start(&place, &[], &updated);
+    assert!(!works(&serving, "operator", rotated).await);
+    let successor = keys(&serving, &["add", "successor", "--admin"], "operator", newest);
     let successor = successor["secret_key"].as_str().unwrap();
     keys(&serving, &["remove", "operator"], "successor", successor);
     serving.stop();
 
-    // A start without the variables does not make them new. Neither does a lost record, which older releases did not write.
-    Serving::start(&place, &[], &[]).stop();
-    for _ in 0..2 {
-        let serving = Serving::start(&place, &[], &leaked);
-        assert!(!works(&serving, "operator", "the-leaked-secret").await);
+    // The variables neither add a removed key, nor change one that a command has added.
+    for id in ["operator", "successor"] {
+        let serving = Serving::start(&place, &[], &[("ENTANGLE_ACCESS_KEY", id), leaked[1]]);
+        assert!(!works(&serving, id, "the-leaked-secret").await);
         assert!(works(&serving, "successor", successor).await);
         serving.stop();
-        std::fs::remove_file(place.path("data/environment-key")).unwrap();
     }
 }
 

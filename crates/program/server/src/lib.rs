@@ -15,7 +15,6 @@ pub mod seal;
 pub mod witness;
 
 mod config;
-mod environment_key;
 mod error;
 pub mod gateways;
 mod policy;

@@ -4,24 +4,30 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::Credentials;
-use node::{Node, Secret};
+use node::{FROM_ENVIRONMENT, Node, Secret, WriteError};
 use tokio::task::JoinSet;
-use types::{GroupId, Outcome};
+use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
+use types::{GroupId, Outcome, Refusal};
 
 use crate::cluster::{self, ClusterError};
+use crate::credentials;
 use crate::error::ServerError;
-use crate::{credentials, environment_key};
 
 /// The description of the key that a store generated. Stored data has this text, and new members find the key by it.
 const GENERATED: &str = "made on the first start";
 /// An empty file in the keys directory of a node that has joined and has not written its credentials file yet.
 const PENDING: &str = "credentials.pending";
+/// The end of the grace period of a secret that the environment has replaced. No command writes this time, and a command that
+/// replaces the secret drops or replaces the previous one. So it shows that the present secret is from the environment.
+const REPLACED_BY_ENVIRONMENT_MS: u64 = 0;
 
 /// The first access key, and how it came about.
 #[derive(Clone, Debug)]
 pub enum RootKey {
     /// From the configuration; no file is written.
     Given(Credentials),
+    /// The configuration names this access key, and is ignored for this reason.
+    Ignored(String, &'static str),
     /// Made by this start, and written to this file.
     Made(Credentials, PathBuf),
     /// From the file that an earlier start wrote.
@@ -35,7 +41,7 @@ impl RootKey {
     pub fn credentials(&self) -> Option<&Credentials> {
         match self {
             Self::Given(credentials) | Self::Made(credentials, _) | Self::Kept(credentials, _) => Some(credentials),
-            Self::Unknown => None,
+            Self::Ignored(..) | Self::Unknown => None,
         }
     }
 }
@@ -50,15 +56,16 @@ pub(crate) async fn provide(
     let is_member = node.membership().has(node.replica());
     // Outside the root, access keys arrive from the root, and are never generated.
     let is_shared = node.membership().members.len() > 1 || node.group_id() != GroupId::ROOT;
-    if given.is_none() {
-        environment_key::record_absence(node);
-    }
     match given {
         // The node must start even if it lags or the cluster has no quorum, so the key is stored in the background.
         Some(given) if !is_member || is_shared || node.has_groups() => {
-            let key = given.clone();
-            tasks.spawn(node.run_job("first-key", move |node| give_root_key(node, key.clone())));
-            Ok(RootKey::Given(given))
+            // The greeting can only go by this node's state. The job logs the result, and any error.
+            let expected = match plan(node, &given) {
+                Ok(Plan::Ignore(reason)) => RootKey::Ignored(given.access_key().to_owned(), reason),
+                _ => RootKey::Given(given.clone()),
+            };
+            tasks.spawn(node.run_job("first-key", move |node| give_root_key(node, given.clone())));
+            Ok(expected)
         }
         None if !is_member || keys.join(PENDING).exists() || (is_shared && node.access_keys()?.is_empty()) => {
             // A new member receives the cluster's access keys with its first snapshot.
@@ -112,9 +119,12 @@ fn save_generated(node: &Node, path: &Path) -> Result<(), ServerError> {
 /// Offers the access key of the environment to the group, once this node is a member that has caught up.
 async fn give_root_key(node: Node, given: Credentials) {
     loop {
-        if node.ready().is_ok() && node.read_caught_up(None).await.is_ok() {
+        // A group outside the root has no keys until the root's arrive, which does not make this key the first.
+        let lacks_keys = node.group_id() != GroupId::ROOT && node.access_keys().is_ok_and(|keys| keys.is_empty());
+        if !lacks_keys && node.ready().is_ok() && node.read_caught_up(None).await.is_ok() {
             match put_given(&node, &given).await {
-                Ok(()) => return,
+                Ok(_) => return,
+                Err(ServerError::RootKeyRefused(Refusal::AccessChanged)) => node.job_waits(&"the key has just changed"),
                 Err(error) => node.job_failed(&error),
             }
         } else {
@@ -127,34 +137,79 @@ async fn give_root_key(node: Node, given: Credentials) {
     }
 }
 
-/// Stores the access key of the environment if it is the cluster's first, or if an operator has changed the variables.
-/// Otherwise the stored keys count: this one may have been removed or rotated because it has leaked.
-async fn put_given(node: &Node, given: &Credentials) -> Result<(), ServerError> {
+/// What a start does with the access key of the environment.
+enum Plan {
+    /// The cluster has the key with this secret.
+    Keep,
+    Store(Box<PutKey>),
+    Ignore(&'static str),
+}
+
+/// The environment sets the cluster's first key, and replaces a secret that it has set itself. It never undoes a command, which
+/// may have removed or replaced a leaked secret after the variables were written.
+fn plan(node: &Node, given: &Credentials) -> Result<Plan, ServerError> {
+    let id = given.access_key();
+    let is_given = |sealed: &[u8]| node.open_secret(id, sealed).map(|secret| secret.expose() == given.secret_key());
+    let store = |replaces, previous| {
+        Plan::Store(Box::new(PutKey {
+            access_key: id.to_owned(),
+            replaces,
+            sealed: node.seal_secret(id, &Secret::new(given.secret_key().to_owned())),
+            description: FROM_ENVIRONMENT.to_owned(),
+            rights: Rights::administrator(),
+            expires_ms: None,
+            previous,
+            disabled: false,
+        }))
+    };
+    let Some(row) = node.access_key(id)? else {
+        // A removed key leaves no row, so it cannot be told from a new one.
+        let is_first = node.access_keys()?.is_empty();
+        return Ok(if is_first { store(None, None) } else { Plan::Ignore("the cluster has only other keys") });
+    };
+    let replaced = row.previous.as_ref().filter(|previous| previous.until_ms == REPLACED_BY_ENVIRONMENT_MS);
+    let is_as_added = row.created.is_none();
+    Ok(if !row.is_permanent_administrator() {
+        Plan::Ignore("the key is limited or disabled")
+    } else if is_given(&row.sealed)? {
+        Plan::Keep
+    } else if row.description != FROM_ENVIRONMENT || !(is_as_added || replaced.is_some()) {
+        Plan::Ignore("the key has another secret, and a command or an earlier release has changed it")
+    } else if replaced.map_or(Ok(false), |previous| is_given(&previous.sealed))? {
+        // Otherwise a member that still has the old value would bring it back at each start.
+        Plan::Ignore("this secret has been replaced by a newer value of ENTANGLE_SECRET_KEY")
+    } else if !node.has_identities() {
+        Plan::Ignore("the key has another secret, and the cluster version is below 5")
+    } else {
+        store(Some(row.order), Some(PreviousSecret { sealed: row.sealed, until_ms: REPLACED_BY_ENVIRONMENT_MS }))
+    })
+}
+
+async fn put_given(node: &Node, given: &Credentials) -> Result<RootKey, ServerError> {
     let access_key = given.access_key();
-    let has_keys = !node.access_keys()?.is_empty();
-    let is_first = !has_keys && node.group_id() == GroupId::ROOT;
-    // Storing it again would make it a permanent administrator.
-    if node.access_key(access_key)?.is_some_and(|row| !row.is_permanent_administrator()) {
-        tracing::warn!(access_key, "the access key from the environment is limited or disabled, and is left unchanged");
-    } else if node.secret(access_key)?.is_none_or(|secret| secret.expose() != given.secret_key()) {
-        if is_first || environment_key::has_changed(node, given) {
-            put_root_key(node, given, "from the environment").await?;
-        } else if has_keys {
+    match plan(node, given)? {
+        Plan::Keep => {}
+        // This command is refused if the key has changed since it was read.
+        Plan::Store(key) if node.has_identities() => {
+            let put = node.change_identity("", Vec::new(), IdentityChange::PutKey(*key)).await;
+            expect_stored(put, access_key, FROM_ENVIRONMENT)?;
+        }
+        Plan::Store(_) => put_root_key(node, given, FROM_ENVIRONMENT).await?,
+        Plan::Ignore(reason) => {
             tracing::warn!(
                 access_key,
-                "the access key from the environment is ignored, because the cluster does not have it with this secret; \
-                 unset ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or restart this node with a new secret"
+                "ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY are ignored: {reason}; unset them on this node, and use \
+                 `entangle keys add`, `keys rotate` or `keys recover`"
             );
+            return Ok(RootKey::Ignored(access_key.to_owned(), reason));
         }
     }
-    environment_key::record(node, given);
-    Ok(())
+    Ok(RootKey::Given(given.clone()))
 }
 
 async fn ensure_root_key(node: &Node, keys: &Path, given: Option<Credentials>) -> Result<RootKey, ServerError> {
     if let Some(given) = given {
-        put_given(node, &given).await?;
-        return Ok(RootKey::Given(given));
+        return put_given(node, &given).await;
     }
     let path = credentials::path_in(keys);
     let kept = credentials::read(&path)?;
@@ -189,10 +244,14 @@ async fn ensure_root_key(node: &Node, keys: &Path, given: Option<Credentials>) -
 pub(crate) async fn put_root_key(node: &Node, credentials: &Credentials, description: &str) -> Result<(), ServerError> {
     let secret = Secret::new(credentials.secret_key().to_owned());
     let put = node.put_access_key("", credentials.access_key(), &secret, description).await;
+    expect_stored(put, credentials.access_key(), description)
+}
+
+fn expect_stored(put: Result<Outcome, WriteError>, access_key: &str, description: &str) -> Result<(), ServerError> {
     match put.map_err(ServerError::RootKeyWrite)? {
         Outcome::Refused(refusal) => Err(ServerError::RootKeyRefused(refusal)),
         _ => {
-            tracing::info!(access_key = credentials.access_key(), "access key stored, {description}");
+            tracing::info!(access_key, "access key stored, {description}");
             Ok(())
         }
     }

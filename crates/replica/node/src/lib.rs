@@ -70,7 +70,6 @@ pub mod grant {
 
 pub use ::replica::usage::Usage;
 pub use api::InheritedLedger;
-pub use api::KeyUses;
 pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
 pub use api::hedges::Hedges;
@@ -84,6 +83,7 @@ pub use api::{
     ZoneState,
 };
 pub use api::{AutopilotError, RecordedDecision};
+pub use api::{FROM_ENVIRONMENT, KeyUses};
 pub use api::{JournalStatus, LedgerStatus, SpaceStatus};
 pub use api::{LogPage, LogQuery};
 pub use blobs::health::StorageCounters;
@@ -106,7 +106,6 @@ pub use group::write::ack::Written;
 pub use host::cluster_clock::ClockStatus;
 pub use host::data_keys::DataKeys;
 pub use host::first_start::{FirstStart, is_isolated};
-pub use host::folder::ENVIRONMENT_KEY;
 pub use host::job_board::{JobState, JobStatus};
 pub use host::key_seal::{SealState, SealStatus};
 pub use host::key_usage::LastUse;

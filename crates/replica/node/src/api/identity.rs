@@ -19,6 +19,9 @@ use crate::host::keys::{AuthorityHook, Secret};
 use crate::jobs::key_usage;
 use crate::jobs::rotation::{self, RotationError};
 
+/// The description of an access key that a node's environment has set. Stored data has this text.
+pub const FROM_ENVIRONMENT: &str = "from the environment";
+
 /// When access keys were last used, at any member.
 #[derive(Clone, Debug, Default)]
 pub struct KeyUses {

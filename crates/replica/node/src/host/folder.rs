@@ -41,8 +41,6 @@ pub const EVIDENCE: &str = "evidence";
 pub const HANDOVERS: &str = "handovers";
 /// The file with the cached map of the cluster, outside the root group.
 pub const MAP: &str = "map";
-/// The file that says which access key the node's environment has named.
-pub const ENVIRONMENT_KEY: &str = "environment-key";
 /// The file with the last use of each access key.
 pub(crate) const KEY_USAGE: &str = "key-usage";
 /// The file with the samples of the console's graphs.
@@ -72,9 +70,8 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 13] = [
+    const OTHERS: [&str; 12] = [
         CACHE,
-        ENVIRONMENT_KEY,
         ERASED,
         EVIDENCE,
         HANDOVERS,
