@@ -171,8 +171,8 @@ pub const RESERVE_LEN: u64 = 256 * 1024 * 1024;
 pub const CLOCK_AHEAD_NS_MAX: u64 = 500_000_000;
 /// How long members wait for a body in flight (ns): 400 ms, which leaves room below [`CLOCK_AHEAD_NS_MAX`] for clocks that differ.
 pub const BODY_WAIT_NS: u64 = 400_000_000;
-/// The [deadline](crate::Command::deadline) of a write's first attempt (ns): 5 s, far above the time that a working quorum needs.
-pub const WRITE_DEADLINE_NS: u64 = 5_000_000_000;
+/// The [deadline](crate::Command::deadline) of a client's write (ns): 10 s, far above the time that a working quorum needs.
+pub const WRITE_DEADLINE_NS: u64 = 10_000_000_000;
 /// The recently stored bodies that a consensus core remembers.
 pub const STORED_BODIES_MAX: usize = 4096;
 /// A proposal begins at most this far ahead of its coordinator's clock (ns): 250 ms, the longest way between two regions,

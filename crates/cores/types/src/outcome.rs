@@ -273,7 +273,7 @@ pub enum Refusal {
     /// again once the body is stored.
     #[n(33)]
     BodyLate,
-    /// The command was ordered after its [deadline](crate::Command::deadline). Its coordinator writes it again if the client still waits.
+    /// The command was ordered after its [deadline](crate::Command::deadline). The client may send it again.
     #[n(34)]
     Late,
     /// A key still reads from the base of a fork or a rollback: settle it, then send the command again.

@@ -22,6 +22,7 @@ use testkit::requests::{self, bytes, create_bucket, delete, put};
 use testkit::wait::{LIMIT, within};
 use tokio::runtime::Handle;
 use types::command::{Condition, CopyObject, Member, Source};
+use types::limits::WRITE_DEADLINE_NS;
 use types::sign::Signer as _;
 use types::state::{Table, Write};
 use types::{Op, Outcome, ReplicaId};
@@ -317,6 +318,31 @@ async fn damaged_bodies_are_named_and_all_intact_bytes_are_kept() {
     assert_eq!(chunks(&wanted.data, 1 << 20).len(), 1);
     let node = start(group.folder(), 3, 4);
     assert_eq!(requests::read(&node, "photos", "key 12").await, Some(bytes(12, 700)));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_write_does_not_replace_a_newer_one() {
+    let mut group = distant_group().await;
+    group.net.hold(1, 2, true);
+    group.net.hold(1, 3, true);
+    let node = group.node(1).clone();
+    let expired = tokio::spawn(async move { put(&node, "photos", "key", b"expired").await });
+    tokio::time::sleep(Duration::from_nanos(WRITE_DEADLINE_NS) + Duration::from_secs(2)).await;
+    expired.abort();
+    put(group.node(2), "photos", "key", b"newer").await;
+    group.have_one_ledger_of(&[2, 3]).await;
+    group.stop_node(3).await;
+    // The survivor votes for the expired write, and no decision follows.
+    group.net.hold(2, 1, true);
+    group.net.hold(1, 2, false);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for replica in [2, 1] {
+        group.stop_node(replica).await;
+    }
+    rescue(&of(&group, 2), &mut |_| {}).unwrap();
+    let node = start(group.folder(), 3, 4);
+    assert_eq!(requests::read(&node, "photos", "key").await.unwrap(), b"newer");
     node.shutdown().await;
 }
 

@@ -49,7 +49,7 @@ async fn a_retry_is_known_after_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delayed_write_takes_effect_only_while_its_client_waits() {
+async fn a_delayed_write_is_refused_and_does_not_replace_a_newer_one() {
     let mut group = Group::found(3, 1, Duration::ZERO);
     group.write_timeout = Duration::from_secs(120);
     (1..=3).for_each(|node| group.start_node(node));
@@ -57,27 +57,22 @@ async fn a_delayed_write_takes_effect_only_while_its_client_waits() {
         group.is_ready(node).await;
     }
     create_bucket(group.node(1), "photos").await;
+    group.node(1).change(node::Change::Upgrade).await.unwrap();
+    group.have_one_ledger().await;
     let hold = |is_held| [2, 3].map(|to| group.net.hold(1, to, is_held));
     hold(true);
-    let [abandoned, awaited] = ["abandoned", "awaited"].map(|key| {
-        let node = group.node(1).clone();
-        tokio::spawn(async move {
-            let op = put_op(&node, "photos", key, b"delayed", Condition::default()).await;
-            let principal = "tester".to_owned();
-            node.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged: Vec::new() }).await
-        })
+    let node = group.node(1).clone();
+    let delayed = tokio::spawn(async move {
+        let op = put_op(&node, "photos", "key", b"delayed", Condition::default()).await;
+        let principal = "tester".to_owned();
+        node.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged: Vec::new() }).await
     });
-    tokio::time::sleep(Duration::from_nanos(WRITE_DEADLINE_NS) + Duration::from_secs(3)).await;
-    abandoned.abort();
-    assert!(abandoned.await.is_err(), "the write has not reached a quorum");
-    for key in ["abandoned", "awaited"] {
-        put(group.node(2), "photos", key, b"newer").await;
-    }
+    tokio::time::sleep(Duration::from_nanos(WRITE_DEADLINE_NS) + Duration::from_secs(2)).await;
+    put(group.node(2), "photos", "key", b"newer").await;
     hold(false);
-    assert!(matches!(awaited.await.unwrap().unwrap().outcome, Outcome::Written(_)));
-    for (key, expected) in [("abandoned", &b"newer"[..]), ("awaited", b"delayed")] {
-        group.node(3).catch_up("photos", key).await.unwrap();
-        assert_eq!(read(group.node(3), "photos", key).await.as_deref(), Some(expected), "{key}");
-    }
+    let refused = delayed.await.unwrap();
+    assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{refused:?}");
+    group.node(3).catch_up("photos", "key").await.unwrap();
+    assert_eq!(read(group.node(3), "photos", "key").await.unwrap(), b"newer");
     group.stop().await;
 }

@@ -38,8 +38,7 @@ pub struct Executed {
     pub(super) old_values: OldValues,
     /// One per ledger entry.
     pub facts: Vec<Fact>,
-    /// The commands that were refused with [`Refusal::AccessChanged`], [`Refusal::Unsettled`] or [`Refusal::Late`], by item.
-    /// They are written again.
+    /// The commands that were refused with [`Refusal::AccessChanged`] or [`Refusal::Unsettled`], by item. They are written again.
     pub refused: Vec<(u32, Command)>,
     entries: OnceLock<Vec<(Entry, Bytes)>>,
     /// Its entries, until they are in the ledger.
@@ -139,7 +138,7 @@ impl Applier {
         overlay.forwards().executed(&forwarded, &execution.outcome, &execution.facts);
         refused.retain(|(item, _)| {
             let outcome = execution.outcome.of_item(*item as usize);
-            matches!(outcome, Outcome::Refused(Refusal::AccessChanged | Refusal::Unsettled | Refusal::Late))
+            matches!(outcome, Outcome::Refused(Refusal::AccessChanged | Refusal::Unsettled))
         });
         Ok(Arc::new(Executed {
             timestamp,

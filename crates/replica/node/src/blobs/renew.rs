@@ -235,6 +235,10 @@ impl<'a> Named<'a> {
         Self { blobs, bodies }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.bodies.is_empty()
+    }
+
     /// The only body, if it is still on its way to the present members.
     pub(crate) fn in_flight(&self) -> Option<BodyInFlight> {
         let [(_, body)] = &self.bodies[..] else { return None };

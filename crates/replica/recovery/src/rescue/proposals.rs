@@ -15,6 +15,8 @@ use types::{Command, CommandId, GroupId, Op, Timestamp};
 pub(super) struct Proposal {
     /// The timestamp that its coordinator proposed.
     pub(super) at: Timestamp,
+    /// The latest deadline of its parts.
+    pub(super) deadline: Option<Timestamp>,
     pub(super) in_flight: Option<BodyInFlight>,
     pub(super) bodies: Vec<Placement>,
     /// Objects as `s3://BUCKET/KEY`.
@@ -28,6 +30,7 @@ impl Proposal {
         let name = |(bucket, key): (&str, &str)| format!("s3://{bucket}/{key}");
         Self {
             at,
+            deadline: command.parts().iter().filter_map(|part| part.deadline).max(),
             in_flight: command.in_flight.as_deref().cloned(),
             bodies: ops().flat_map(placements).cloned().collect(),
             written: ops().flat_map(written_keys).map(name).collect(),

@@ -297,8 +297,12 @@ impl Survivor {
             };
             self.doubtful.extend((!verdict.is_certain).then_some(one.id));
             self.recovered.replica.overrule_deadline(one.id, verdict.is_in_time);
-        } else if recorded.is_none() {
-            // The group may have decided and acknowledged it at an earlier timestamp than the rescue gives it.
+        } else if let Some(deadline) = self.proposals.get(one.id).and_then(|proposal| proposal.deadline)
+            && recorded.is_none()
+            && end <= deadline
+        {
+            // The ledger does not prove it late, so the group may have acknowledged it at an earlier timestamp than it gets here.
+            self.doubtful.extend((one.at > deadline).then_some(one.id));
             self.recovered.replica.overrule_deadline(one.id, true);
         }
         self.stand_ins.decide(self.recovered.replica.consensus(), one)?;

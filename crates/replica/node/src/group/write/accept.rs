@@ -1,11 +1,12 @@
 //! Step *accept*: checks that the node can take the write, and turns it into a command within the limits.
 
+use std::time::Duration;
+
 use tokio::sync::oneshot;
 use types::attributes::BucketChange;
 use types::command::{AccessVersion, RequestToken};
 use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
-use types::limits::WRITE_DEADLINE_NS;
 use types::transaction::Operation;
 use types::versions::LOGIC_WITH_DEADLINES;
 use types::{Command, Op};
@@ -122,6 +123,8 @@ impl Writes {
         let (mut salt, mut journal_salt, drawn) = ([0; 32], [0; 32], random::<64>());
         salt.copy_from_slice(&drawn[..32]);
         journal_salt.copy_from_slice(&drawn[32..]);
+        // The node's own commands come from jobs that compare before they write.
+        let deadline = (!principal.is_empty() && self.has_deadlines(has)).then(|| self.host.cluster_clock.deadline());
         let command = Command {
             salt,
             principal,
@@ -130,7 +133,7 @@ impl Writes {
             judged,
             logic: catalog::logic_told(has),
             forwarded: None,
-            deadline: self.has_deadlines(has).then(|| self.host.cluster_clock.now().plus_ns(WRITE_DEADLINE_NS)),
+            deadline,
             in_flight: None,
         };
         self.prepare(command, journal_salt, counted)
@@ -153,6 +156,17 @@ impl Writes {
             Write::Alone(Box::new(Proposal { command, submission, answer }))
         };
         Ok(Accepted { write, answered })
+    }
+
+    /// Moves a write's deadline by the time that its body took, which can be long on a narrow link.
+    pub(super) fn postpone(&self, accepted: Accepted, by: Duration) -> Result<Accepted, WriteError> {
+        let command = accepted.write.command();
+        let Some(deadline) = command.deadline else { return Ok(accepted) };
+        let moved = deadline.plus_ns(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX));
+        let command = Command { deadline: Some(moved.min(self.host.cluster_clock.deadline())), ..command.clone() };
+        drop(accepted);
+        let counted = self.count(&command.op)?;
+        self.prepare(command, random(), counted)
     }
 
     /// A single member orders its writes as they arrive, so none can be overtaken.

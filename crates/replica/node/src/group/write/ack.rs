@@ -21,20 +21,19 @@ pub struct Written {
     /// The operation, where it was refused because who may do what has changed ([`types::Refusal::AccessChanged`]): it is to be
     /// judged and written again.
     pub refused: Option<Box<Op>>,
-    /// The command, if it was refused with [`Refusal::Unsettled`] or [`Refusal::Late`]. The write path repeats it, so no client sees
-    /// that refusal.
-    pub(super) repeated: Option<Box<Command>>,
+    /// The command, if it was refused with [`Refusal::Unsettled`]. The write path repeats it, so no client sees that refusal.
+    pub(super) unsettled: Option<Box<Command>>,
 }
 
 impl Written {
     /// `command` is needed only if the outcome is a refusal after which it is written again.
     pub(super) fn new(outcome: Outcome, order: OrderKey, receipt: Option<Vec<u8>>, command: Option<&Command>) -> Self {
-        let (refused, repeated) = match outcome {
+        let (refused, unsettled) = match outcome {
             Outcome::Refused(Refusal::AccessChanged) => (command.map(|command| Box::new(command.op.clone())), None),
-            Outcome::Refused(Refusal::Unsettled | Refusal::Late) => (None, command.cloned().map(Box::new)),
+            Outcome::Refused(Refusal::Unsettled) => (None, command.cloned().map(Box::new)),
             _ => (None, None),
         };
-        Self { outcome, order, receipt, refused, repeated }
+        Self { outcome, order, receipt, refused, unsettled }
     }
 }
 

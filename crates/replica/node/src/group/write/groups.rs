@@ -111,7 +111,7 @@ impl Writes {
             let _ = self.cluster.refresh_map().await;
         }
         let refused = matches!(outcome, Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(op));
-        Ok(Written { outcome, order, receipt: receipt.map(Vec::from), refused, repeated: None })
+        Ok(Written { outcome, order, receipt: receipt.map(Vec::from), refused, unsettled: None })
     }
 
     /// In the root: writes what a node of another group has submitted.

@@ -21,12 +21,12 @@ impl Writes {
         wait: Wait,
         began: Instant,
     ) -> Result<Option<Written>, WriteError> {
-        if self.home(command).is_some() {
+        // The deadline of the body replaces that of the command, so it must be the earlier one.
+        if self.home(command).is_some() || command.deadline.is_some_and(|deadline| deadline < body.deadline) {
             return Ok(None);
         }
         // The loop handles events before requests.
         self.inbox.tell(Event::Body(body.body));
-        // The deadline of the body is the earlier one.
         let command = Command { salt: random(), deadline: None, in_flight: Some(Box::new(body)), ..command.clone() };
         let attempt = async {
             let counted = self.count(&command.op)?;

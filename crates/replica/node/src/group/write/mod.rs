@@ -6,7 +6,6 @@
 //! propose   pass the command to the loop (forward: to the key range's preferred coordinator)
 //! commit    wait until it is decided, durable at its quorum and executed
 //! ack       build the response and its receipt
-//! late      if it was ordered after its deadline: propose it once more
 //! settle    if the keys are still inherited from a base: settle them, and begin again
 //! ```
 //!
@@ -20,7 +19,6 @@ mod commit;
 mod forward;
 mod groups;
 mod in_flight;
-mod late;
 mod propose;
 mod settle;
 
@@ -109,11 +107,17 @@ impl Writes {
             bodies.note_stored();
             written
         } else {
+            let storing = Instant::now();
             bodies.renew().await?;
+            let accepted = if bodies.is_empty() { accepted } else { self.postpone(accepted, storing.elapsed())? };
             self.write_accepted(accepted, wait, began).await?
         };
-        if let Some(command) = written.repeated.take() {
+        if let Some(command) = written.unsettled.take() {
             written = Box::pin(self.settle_and_retry(command, wait)).await?;
+        }
+        // Only the client can repeat it, because only its retry shows that it has not written newer data since.
+        if written.outcome == Outcome::Refused(Refusal::Late) {
+            return Err(WriteError::SlowDown("the write did not reach a quorum in time"));
         }
         bodies.renew().await.map_err(|error| {
             tracing::warn!(%error, "a large object was written, but not all new members have it");
@@ -130,15 +134,6 @@ impl Writes {
     }
 
     async fn write_accepted(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
-        let first_ns = clock::now().mono_ns;
-        let written = self.attempt(accepted, wait, began).await?;
-        if written.outcome != Outcome::Refused(Refusal::Late) {
-            return Ok(written);
-        }
-        Box::pin(self.repeat_late(written, first_ns, wait, began)).await
-    }
-
-    async fn attempt(&self, accepted: Accepted, wait: Wait, began: Instant) -> Result<Written, WriteError> {
         let proposed_ns = {
             let command = accepted.write.command();
             (is_timed(&command.op) && command.in_flight.is_none()).then(|| clock::now().mono_ns)
@@ -153,7 +148,7 @@ impl Writes {
             && let Some(written) = Box::pin(self.forward(home, accepted.write.command())).await?
         {
             accepted.write.command().op.first_key().into_iter().for_each(|(bucket, key)| time(bucket, key));
-            let wait = if written.repeated.is_some() { Wait::Commit } else { wait };
+            let wait = if written.unsettled.is_some() { Wait::Commit } else { wait };
             self.wait_for(wait, written.order).await?;
             // Who has waited for the log gets its word, and not that of the home.
             let has_waited = wait != Wait::Commit && self.host.config.receipts;

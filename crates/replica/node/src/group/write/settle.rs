@@ -28,7 +28,7 @@ impl Writes {
             let Command { principal, request, op, judged, .. } = *command;
             let accepted = self.accept(WriteRequest { principal, request, op, wait, judged })?;
             let mut written = self.write_accepted(accepted, wait, Instant::now()).await?;
-            match written.repeated.take() {
+            match written.unsettled.take() {
                 Some(refused) => command = refused,
                 None => return Ok(written),
             }
