@@ -55,8 +55,11 @@ pub(crate) fn update<W, R>(
     }
     let members = peers.by_id.iter().filter(|(id, _)| membership.has(**id));
     let reachable = members.clone().filter(|(_, peer)| peer.health.is_reachable());
+    // A commit waits for two flushes. Only the time that all disks need counts, so that one hung disk delays no recovery.
+    let flush_ns = reachable.clone().map(|(_, peer)| peer.measure.flush_ns).fold(peers.own.flush_ns, u64::min);
     let longest_ns = reachable.filter_map(|(_, peer)| peer.health.round_trip_ns).max();
-    consensus.set_timing_min(longest_ns.and_then(crate::tuning::timing_min));
+    let commit_ns = longest_ns.map(|trip_ns| trip_ns.saturating_add(flush_ns.saturating_mul(2)));
+    consensus.set_timing_min(commit_ns.and_then(crate::tuning::timing_min));
     let mut members: Vec<_> = members.collect();
     members.sort_by_key(|(id, peer)| (peer.measure.rank_ns.unwrap_or(u64::MAX), **id));
     let (round_trips_ns, mut nearest_first): (Vec<_>, Vec<ReplicaId>) =
