@@ -5,14 +5,14 @@ use crate::groups::{Groups, refusal};
 
 #[tokio::test]
 async fn every_member_has_the_same_s3_region() {
-    let mut cluster = Groups::start(&[("root", 2)]).await;
-    cluster.stop("root-2");
-    // The region of a node follows from this name.
-    "far".clone_into(&mut cluster.nodes.get_mut("root-2").unwrap().group);
-    cluster.restart("root-2", &[]).await;
+    let mut cluster = Groups::start(&[("root", 1)]).await;
+    let issued = cluster.json("root-1", &["group", "token", "root"]);
+    // A second member of the root. Its name and its region follow from this word.
+    cluster.join("far", issued["token"].as_str().unwrap());
+    cluster.ready("far-1").await;
     cluster.ready("root-1").await;
-    for node in ["root-2", "root-1"] {
-        cluster.json("root-2", &["location", "add", node, "--groups", "root"]);
+    for node in ["far-1", "root-1"] {
+        cluster.json("far-1", &["location", "add", node, "--groups", "root"]);
         let client = cluster.client(node);
         let refused = refusal(client.create_bucket_in("far", "far-region").await);
         assert!(refused.code == "InvalidLocationConstraint" && refused.message.contains("root-region"), "{refused}");
