@@ -214,6 +214,7 @@ async fn a_member_changes_the_secret_of_the_environment_but_adds_no_key() {
     let first = Serving::start(&place, &["--mesh", "127.0.0.1:0"], &old);
     let with = |secret| crate::support::client(first.endpoint(), Some(client::Credentials::new("AKGIVEN", secret)));
     with(old[1].1).create_bucket("photos").await.unwrap();
+    with(old[1].1).put_object("photos", "cat", "a cat").await.unwrap();
     // The commands below need a credentials file.
     place.run(&["keys", "recover", "--keys", "data-keys"]).succeeded().unwrap();
     let token = token_of(&place, "data");
