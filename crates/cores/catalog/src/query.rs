@@ -50,7 +50,7 @@ use types::{OrderKey, Timestamp};
 
 use crate::rows::{
     AccessKeyRow, EpochRow, ErasureRow, GenesisRow, KmsKeyRow, MaintenanceRow, NodeRow, PartRow, QkdRow,
-    RevokedTokenRow, RoleRow, RotationRow, Row, StrictRow, TokenRow, UploadRow, ZoneRow, key,
+    RetiredSecretRow, RevokedTokenRow, RoleRow, RotationRow, Row, StrictRow, TokenRow, UploadRow, ZoneRow, key,
 };
 use crate::{check, retry};
 use scan::all;
@@ -163,6 +163,16 @@ pub fn access_keys(state: &dyn StateRead) -> Result<Vec<(String, AccessKeyRow)>,
     keys.extend(all(state, &key::all_disabled_keys())?);
     keys.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(keys)
+}
+
+/// The sealed secrets that the access keys with this ID have lost since cluster version 8, oldest first.
+pub fn retired_secrets(state: &dyn StateRead, id: &str) -> Result<Vec<bytes::Bytes>, ReadError> {
+    let mut secrets = Vec::new();
+    visit_prefix(state, &key::retired_secrets(id), |_, value| {
+        secrets.push(RetiredSecretRow::from_value(value)?.sealed);
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(secrets)
 }
 
 /// A role.

@@ -31,7 +31,7 @@ pub(crate) use groups::{BackupsRow, DirectoryRow, FormerOwnersRow, OutboxRow, Re
 pub use groups::{CompleteBackup, GroupRow, Hosting, Outbox, ShardState, StandingRow, Task, TaskKind};
 pub use history::{Base, FormerWindow, History, Proof, Rollback, Seal, SnapshotRow, Window};
 pub(crate) use history::{HoldRow, MarkRow};
-pub use identity::{AccessKeyRow, KmsKeyRow, RoleRow, RotationRow};
+pub use identity::{AccessKeyRow, KmsKeyRow, RetiredSecretRow, RoleRow, RotationRow};
 pub use key::{BODY_KEY_LEN, body_key};
 pub use moves::{Gate, Holding, Incoming, KeptCopy, Outgoing};
 pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
@@ -52,6 +52,7 @@ row!(UploadRow, "upload");
 row!(PartRow, "part");
 row!(PartIndexRow, "part index");
 row!(AccessKeyRow, "access key");
+row!(RetiredSecretRow, "retired secret");
 row!(RoleRow, "role");
 row!(KmsKeyRow, "KMS key");
 row!(RetainedQuotaRow, "retained quota");

@@ -148,6 +148,8 @@ pub const LOGIC_WITH_SSE_KMS: u32 = 8;
 pub const LOGIC_WITH_HEIRS: u32 = 8;
 /// A command may seal the keys directory of a member.
 pub const LOGIC_WITH_SEALED_KEYS: u32 = 8;
+/// The version in which the catalog keeps the secrets that access keys no longer have.
+pub const LOGIC_WITH_RETIRED_SECRETS: u32 = 8;
 /// The version in which the root records the beginning and the completion of each backup.
 pub const LOGIC_WITH_BACKUP_RECORDS: u32 = 8;
 /// The version in which an operator can accept the loss of a locked version's bytes.

@@ -257,8 +257,7 @@ pub(super) async fn run_rotate_cluster(
         exposed = remaining;
         let rows: Vec<_> = rotated.iter().map(|(id, secret)| (id, escaped(secret))).collect();
         report += &format!(
-            "\nNew secrets, shown this once. Update clients and credentials files. Members now ignore ENTANGLE_ACCESS_KEY and\n\
-             ENTANGLE_SECRET_KEY, so unset both there:\n{}",
+            "\nNew secrets, shown this once. Update clients, credentials files and ENTANGLE_SECRET_KEY:\n{}",
             columns(console.style, &rows)
         );
     }

@@ -207,7 +207,7 @@ async fn a_token_is_used_once_in_the_whole_cluster() {
 }
 
 #[tokio::test]
-async fn a_member_changes_the_secret_of_the_environment_but_adds_no_key() {
+async fn a_member_changes_the_secret_of_the_environment_but_revives_no_key() {
     let place = Place::new();
     let old = [("ENTANGLE_ACCESS_KEY", "AKGIVEN"), ("ENTANGLE_SECRET_KEY", "the-secret-of-the-first-start")];
     place.run(&["cluster", "init", "--data", "data", "--name", "first", "--region", "us-east4"]).succeeded().unwrap();
@@ -217,6 +217,11 @@ async fn a_member_changes_the_secret_of_the_environment_but_adds_no_key() {
     with(old[1].1).put_object("photos", "cat", "a cat").await.unwrap();
     // The commands below need a credentials file.
     place.run(&["keys", "recover", "--keys", "data-keys"]).succeeded().unwrap();
+    std::fs::write(place.path("secret"), "a-secret-that-was-given").unwrap();
+    for command in [&["add", "AKREMOVED", "--admin", "--secret-file", "secret"][..], &["remove", "AKREMOVED"]] {
+        let caller = ["--endpoint", first.endpoint(), "--keys", "data-keys"];
+        place.run(&[&["keys"], command, &caller].concat()).succeeded().unwrap();
+    }
     let token = token_of(&place, "data");
     let mesh = free_address();
     let arguments = ["--data", "second", "--name", "second", "--mesh", &mesh];

@@ -155,10 +155,11 @@ async fn credentials_of_the_environment_count_and_may_change() {
     let serving = Serving::start(&place, &[], &[first[0], ("ENTANGLE_SECRET_KEY", "the-third-secret")]);
     with(serving.endpoint(), "the-third-secret").put_object("box", "k", "w").await.unwrap();
 
-    // A rotation ends the changes through the environment.
-    let rotate = "keys rotate operator --access-key=operator --secret-key=the-third-secret --endpoint";
-    let rotate: Vec<&str> = rotate.split(' ').chain([serving.endpoint()]).collect();
-    place.run(&rotate).succeeded().unwrap();
+    serving.stop();
+
+    // Nor does one that is two changes behind.
+    let serving = Serving::start(&place, &[], &first);
+    assert!(with(serving.endpoint(), "the-first-secret").put_object("box", "k", "w").await.is_err());
     serving.stop();
     let serving = Serving::start(&place, &[], &second);
     assert!(with(serving.endpoint(), "the-second-secret").put_object("box", "k", "w").await.is_err());
@@ -198,11 +199,16 @@ async fn a_restart_does_not_bring_back_a_key_of_the_environment_that_was_replace
     keys(&serving, &["remove", "operator"], "successor", successor);
     serving.stop();
 
-    // The variables neither add a removed key, nor change one that a command has added.
-    for id in ["operator", "successor"] {
-        let serving = Serving::start(&place, &[], &[("ENTANGLE_ACCESS_KEY", id), leaked[1]]);
-        assert!(!works(&serving, id, "the-leaked-secret").await);
-        assert!(works(&serving, "successor", successor).await);
+    for secret in [leaked[1].1, rotated, newest] {
+        let serving = Serving::start(&place, &[], &[leaked[0], ("ENTANGLE_SECRET_KEY", secret)]);
+        assert!(!works(&serving, "operator", secret).await);
+        serving.stop();
+    }
+    // With a new secret, the variables add a key, or replace the secret of one.
+    for id in ["operator", "newcomer", "successor"] {
+        let variables = [("ENTANGLE_ACCESS_KEY", id), ("ENTANGLE_SECRET_KEY", "a-fresh-secret")];
+        let serving = Serving::start(&place, &[], &variables);
+        assert!(works(&serving, id, "a-fresh-secret").await);
         serving.stop();
     }
 }

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::Credentials;
-use node::{FROM_ENVIRONMENT, Node, Secret, WriteError};
+use node::{Node, Secret, WriteError};
 use tokio::task::JoinSet;
-use types::identity::{IdentityChange, PreviousSecret, PutKey, Rights};
+use types::identity::{IdentityChange, PutKey, Rights};
 use types::{GroupId, Outcome, Refusal};
 
 use crate::cluster::{self, ClusterError};
@@ -17,9 +17,8 @@ use crate::error::ServerError;
 const GENERATED: &str = "made on the first start";
 /// An empty file in the keys directory of a node that has joined and has not written its credentials file yet.
 const PENDING: &str = "credentials.pending";
-/// The end of the grace period of a secret that the environment has replaced. No command writes this time, and a command that
-/// replaces the secret drops or replaces the previous one. So it shows that the present secret is from the environment.
-const REPLACED_BY_ENVIRONMENT_MS: u64 = 0;
+/// The description of a key that a node's environment has set.
+const FROM_ENVIRONMENT: &str = "from the environment";
 
 /// The first access key, and how it came about.
 #[derive(Clone, Debug)]
@@ -119,7 +118,7 @@ fn save_generated(node: &Node, path: &Path) -> Result<(), ServerError> {
 /// Offers the access key of the environment to the group, once this node is a member that has caught up.
 async fn give_root_key(node: Node, given: Credentials) {
     loop {
-        // A group outside the root has no keys until the root's arrive, which does not make this key the first.
+        // A group outside the root has no keys until the root's arrive.
         let lacks_keys = node.group_id() != GroupId::ROOT && node.access_keys().is_ok_and(|keys| keys.is_empty());
         if !lacks_keys && node.ready().is_ok() && node.read_caught_up(None).await.is_ok() {
             match put_given(&node, &given).await {
@@ -145,44 +144,35 @@ enum Plan {
     Ignore(&'static str),
 }
 
-/// The environment sets the cluster's first key, and replaces a secret that it has set itself. It never undoes a command, which
-/// may have removed or replaced a leaked secret after the variables were written.
+/// The environment adds a key or replaces its secret, but never with a secret that the key has had. That secret may have leaked
+/// and been replaced after the variables were written.
 fn plan(node: &Node, given: &Credentials) -> Result<Plan, ServerError> {
     let id = given.access_key();
     let is_given = |sealed: &[u8]| node.open_secret(id, sealed).map(|secret| secret.expose() == given.secret_key());
-    let store = |replaces, previous| {
-        Plan::Store(Box::new(PutKey {
-            access_key: id.to_owned(),
-            replaces,
-            sealed: node.seal_secret(id, &Secret::new(given.secret_key().to_owned())),
-            description: FROM_ENVIRONMENT.to_owned(),
-            rights: Rights::administrator(),
-            expires_ms: None,
-            previous,
-            disabled: false,
-        }))
-    };
-    let Some(row) = node.access_key(id)? else {
-        // A removed key leaves no row, so it cannot be told from a new one.
-        let is_first = node.access_keys()?.is_empty();
-        return Ok(if is_first { store(None, None) } else { Plan::Ignore("the cluster has only other keys") });
-    };
-    let replaced = row.previous.as_ref().filter(|previous| previous.until_ms == REPLACED_BY_ENVIRONMENT_MS);
-    let is_as_added = row.created.is_none();
-    Ok(if !row.is_permanent_administrator() {
-        Plan::Ignore("the key is limited or disabled")
-    } else if is_given(&row.sealed)? {
-        Plan::Keep
-    } else if row.description != FROM_ENVIRONMENT || !(is_as_added || replaced.is_some()) {
-        Plan::Ignore("the key has another secret, and a command or an earlier release has changed it")
-    } else if replaced.map_or(Ok(false), |previous| is_given(&previous.sealed))? {
-        // Otherwise a member that still has the old value would bring it back at each start.
-        Plan::Ignore("this secret has been replaced by a newer value of ENTANGLE_SECRET_KEY")
-    } else if !node.has_identities() {
-        Plan::Ignore("the key has another secret, and the cluster version is below 5")
-    } else {
-        store(Some(row.order), Some(PreviousSecret { sealed: row.sealed, until_ms: REPLACED_BY_ENVIRONMENT_MS }))
-    })
+    let row = node.access_key(id)?;
+    match &row {
+        Some(row) if !row.is_permanent_administrator() => return Ok(Plan::Ignore("the key is limited or disabled")),
+        Some(row) if is_given(&row.sealed)? => return Ok(Plan::Keep),
+        _ if node.group_id() != GroupId::ROOT => return Ok(Plan::Ignore("only members of the root group store a key")),
+        _ => {}
+    }
+    // A rotation before cluster version 8 left the old secret only in the key's row.
+    let previous = row.as_ref().and_then(|row| row.previous.as_ref()).map(|previous| previous.sealed.clone());
+    for sealed in node.retired_secrets(id)?.into_iter().chain(previous) {
+        if is_given(&sealed)? {
+            return Ok(Plan::Ignore("this secret has been replaced, or its key removed"));
+        }
+    }
+    Ok(Plan::Store(Box::new(PutKey {
+        access_key: id.to_owned(),
+        replaces: row.map(|row| row.order),
+        sealed: node.seal_secret(id, &Secret::new(given.secret_key().to_owned())),
+        description: FROM_ENVIRONMENT.to_owned(),
+        rights: Rights::administrator(),
+        expires_ms: None,
+        previous: None,
+        disabled: false,
+    })))
 }
 
 async fn put_given(node: &Node, given: &Credentials) -> Result<RootKey, ServerError> {

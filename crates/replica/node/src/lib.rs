@@ -70,6 +70,7 @@ pub mod grant {
 
 pub use ::replica::usage::Usage;
 pub use api::InheritedLedger;
+pub use api::KeyUses;
 pub use api::MemberHealth;
 pub use api::disks::{DiskAction, DiskChangeError, DiskStatus};
 pub use api::hedges::Hedges;
@@ -83,7 +84,6 @@ pub use api::{
     ZoneState,
 };
 pub use api::{AutopilotError, RecordedDecision};
-pub use api::{FROM_ENVIRONMENT, KeyUses};
 pub use api::{JournalStatus, LedgerStatus, SpaceStatus};
 pub use api::{LogPage, LogQuery};
 pub use blobs::health::StorageCounters;

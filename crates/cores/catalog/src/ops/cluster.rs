@@ -29,6 +29,7 @@ pub(crate) fn genesis(run: &mut Run<'_>, op: &Genesis) -> Result<Outcome, Stop> 
 /// Adds or replaces an access key, as an administrator.
 pub(crate) fn put_access_key(run: &mut Run<'_>, op: &PutAccessKey) -> Result<Outcome, Stop> {
     let before = query::access_key(&run.draft, &op.access_key)?;
+    identity::retire_secret(run, &op.access_key, Some(&op.sealed))?;
     match &before {
         None if identity::is_full(&run.draft)? => return Err(Refusal::TooManyAccessKeys.into()),
         Some(before) if !before.is_permanent_administrator() => identity::remove_key(&mut run.draft, &op.access_key)?,
@@ -45,6 +46,7 @@ pub(crate) fn put_access_key(run: &mut Run<'_>, op: &PutAccessKey) -> Result<Out
 
 /// Removes an access key.
 pub(crate) fn delete_access_key(run: &mut Run<'_>, op: &DeleteAccessKey) -> Result<Outcome, Stop> {
+    identity::retire_secret(run, &op.access_key, None)?;
     identity::remove_key(&mut run.draft, &op.access_key)?;
     Ok(Outcome::Done)
 }

@@ -16,9 +16,9 @@ use types::{Outcome, Refusal};
 use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::context::{Run, Stop};
 use crate::draft::Draft;
-use crate::logic::LOGIC_WITH_SEALED_KEYS;
+use crate::logic::{LOGIC_WITH_RETIRED_SECRETS, LOGIC_WITH_SEALED_KEYS};
 use crate::query;
-use crate::rows::{AccessKeyRow, KmsKeyRow, RoleRow, RotationRow, key};
+use crate::rows::{AccessKeyRow, KmsKeyRow, RetiredSecretRow, RoleRow, RotationRow, key};
 
 /// Checks and applies a change.
 pub(crate) fn change(run: &mut Run<'_>, change: &IdentityChange) -> Result<Outcome, Stop> {
@@ -56,6 +56,18 @@ pub(super) fn remove_key(draft: &mut Draft<'_>, id: &str) -> Result<(), Stop> {
     Ok(())
 }
 
+/// Keeps the secret that a key is about to lose, so that a node's environment cannot bring it back. `next` is its new secret.
+pub(super) fn retire_secret(run: &mut Run<'_>, id: &str, next: Option<&[u8]>) -> Result<(), ReadError> {
+    if run.command.logic >= LOGIC_WITH_RETIRED_SECRETS
+        && let Some(AccessKeyRow { sealed, .. }) = query::access_key(&run.draft, id)?
+        && next != Some(&sealed[..])
+    {
+        let place = key::retired_secret(id, run.order(0));
+        run.draft.put_row(place, &RetiredSecretRow { sealed });
+    }
+    Ok(())
+}
+
 fn row_key(id: &str, row: &AccessKeyRow) -> Vec<u8> {
     if row.disabled {
         key::disabled_key(id)
@@ -76,6 +88,7 @@ fn put_key(run: &mut Run<'_>, put: &PutKey) -> Result<(), Stop> {
     if before.as_ref().map(|row| row.order) != put.replaces {
         return Err(Refusal::AccessChanged.into());
     }
+    retire_secret(run, &put.access_key, Some(&put.sealed))?;
     let row = AccessKeyRow {
         order: run.order(0),
         sealed: put.sealed.clone(),

@@ -61,6 +61,14 @@ impl AccessKeyRow {
     }
 }
 
+/// A secret that an access key had before it was removed or got another (`J`). It authenticates nothing.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct RetiredSecretRow {
+    /// The secret, sealed under the cluster key.
+    #[cbor(n(0), with = "cbor_bytes")]
+    pub sealed: Bytes,
+}
+
 /// A role (`R`).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RoleRow {

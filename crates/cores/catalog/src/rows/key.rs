@@ -35,6 +35,7 @@ const LIFECYCLE: u8 = b'l';
 const ACCESS_KEY: u8 = b'k';
 const LIMITED_KEY: u8 = b'K';
 const DISABLED_KEY: u8 = b'd';
+const RETIRED_SECRET: u8 = b'J';
 const RETAINED_QUOTA: u8 = b'Q';
 const ROLE: u8 = b'R';
 const KMS_KEY: u8 = b'W';
@@ -193,6 +194,18 @@ pub(crate) fn disabled_key(id: &str) -> Vec<u8> {
 
 pub(crate) const fn all_disabled_keys() -> [u8; 1] {
     [DISABLED_KEY]
+}
+
+/// The prefix of the secrets that an access key no longer has. An ID holds no NUL.
+pub(crate) fn retired_secrets(id: &str) -> Vec<u8> {
+    in_bucket(RETIRED_SECRET, id, OrderKey::LEN)
+}
+
+/// The secret that the command `order` took from an access key.
+pub(crate) fn retired_secret(id: &str, order: OrderKey) -> Vec<u8> {
+    let mut key = retired_secrets(id);
+    key.extend(order.to_bytes());
+    key
 }
 
 /// The quota of a deleted bucket.

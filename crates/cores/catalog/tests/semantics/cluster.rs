@@ -1,7 +1,7 @@
 //! The first configuration, and access keys.
 
 use catalog::query;
-use types::command::{AdmitNode, BeginEpoch, Genesis, Member, PutNode};
+use types::command::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Member, PutAccessKey, PutNode};
 use types::fact::{FactKind, FactOutcome};
 use types::identity::{IdentityChange, Role, Rotation, RotationStage, TrustedClaim, WebIdentity};
 use types::{ClusterId, Command, Op, Outcome, Refusal, ReplicaId};
@@ -59,6 +59,23 @@ fn the_last_access_key_cannot_be_removed() {
     let ids: Vec<_> = query::access_keys(&world.state).unwrap().into_iter().map(|(id, _)| id).collect();
     assert_eq!(ids, ["two"]);
     assert_eq!(query::access_key(&world.state, "two").unwrap().unwrap().sealed, "sealed");
+}
+
+#[test]
+fn replaced_and_removed_secrets_are_kept_from_cluster_version_8() {
+    let put = |id: &str, sealed: &'static str| {
+        Op::PutAccessKey(PutAccessKey { access_key: id.to_owned(), sealed: sealed.into(), description: String::new() })
+    };
+    for (cluster_version, kept) in [(7, &[][..]), (8, &["first", "second"])] {
+        let mut world = World::new();
+        world.logic = cluster_version;
+        let remove = Op::DeleteAccessKey(DeleteAccessKey { access_key: "app".to_owned() });
+        for op in [put("app2", "other"), put("app", "first"), put("app", "first"), put("app", "second"), remove] {
+            assert_eq!(world.run(op), Outcome::Done);
+        }
+        assert_eq!(query::retired_secrets(&world.state, "app").unwrap(), kept);
+        assert!(query::retired_secrets(&world.state, "app2").unwrap().is_empty());
+    }
 }
 
 #[test]

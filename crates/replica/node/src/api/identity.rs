@@ -19,9 +19,6 @@ use crate::host::keys::{AuthorityHook, Secret};
 use crate::jobs::key_usage;
 use crate::jobs::rotation::{self, RotationError};
 
-/// The description of an access key that a node's environment has set. Stored data has this text.
-pub const FROM_ENVIRONMENT: &str = "from the environment";
-
 /// When access keys were last used, at any member.
 #[derive(Clone, Debug, Default)]
 pub struct KeyUses {
@@ -42,6 +39,11 @@ impl Node {
     /// An access key, with its secret sealed.
     pub fn access_key(&self, access_key: &str) -> Result<Option<AccessKeyRow>, ReadError> {
         self.group().state.read(|rows| query::access_key(rows, access_key))
+    }
+
+    /// The sealed secrets that the access keys with this ID no longer have. Only the root group keeps them.
+    pub fn retired_secrets(&self, access_key: &str) -> Result<Vec<Bytes>, ReadError> {
+        self.group().state.read(|rows| query::retired_secrets(rows, access_key))
     }
 
     /// The handle with which requests record the use of a key. Takes a lock, so keep the handle.

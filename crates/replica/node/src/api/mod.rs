@@ -70,7 +70,7 @@ pub use self::autopilot::{AutopilotError, RecordedDecision};
 pub use activity::MemberHealth;
 pub use archive::{ArchiveStatus, RestoreStatus};
 pub use audit::{LogPage, LogQuery};
-pub use identity::{FROM_ENVIRONMENT, KeyUses};
+pub use identity::KeyUses;
 pub use inherited::InheritedLedger;
 pub use membership::ZoneState;
 pub use peers::Peers;

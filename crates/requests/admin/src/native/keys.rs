@@ -236,9 +236,7 @@ impl NativeRoutes {
             let is_plain = key.rights == Rights::administrator() && key.expires_ms.is_none() && key.previous.is_none();
             let outcome = if is_plain && !key.disabled && !must_be_atomic && !node.has_identities() {
                 let secret = node.open_secret(id, &key.sealed).map_err(|error| error::read(&error))?;
-                // This command leaves no other sign that the environment must not replace the secret any more.
-                let description = if key.description == node::FROM_ENVIRONMENT { "" } else { &key.description };
-                let put = node.put_access_key(context.caller.name(), id, &secret, description).await;
+                let put = node.put_access_key(context.caller.name(), id, &secret, &key.description).await;
                 put.map_err(|error| error::write(&error))?
             } else {
                 self.change_identity(context, IdentityChange::PutKey(key)).await?
