@@ -3,7 +3,7 @@
 use sim::group::overload::{Outcome, Scenario, run};
 use sim::group::{Coverage, Options};
 
-/// Three times the capacity for 10 s. Writes may then still wait 10 s for admission.
+/// Three times the capacity for 10 s. Writes may then still wait 5 s for admission.
 const NARROW: Scenario = Scenario {
     seed: 1,
     group: (3, 1),
@@ -60,7 +60,7 @@ fn without_flow_control_a_group_does_not_recover_in_time() {
 #[test]
 fn small_writes_do_not_wait_behind_the_queue() {
     let outcome = holds(Scenario { kbit: 10_000, load_ms: 3_000, ..NARROW });
-    assert!(outcome.probe_ms_max <= 1_200 && outcome.recovery_ms >= 5_000, "{outcome:?}");
+    assert!(outcome.probe_ms_max <= 1_200 && outcome.recovery_ms >= 4_000, "{outcome:?}");
 }
 
 #[test]
@@ -76,10 +76,12 @@ fn a_wide_link_carries_a_heavy_load_without_a_queue() {
 }
 
 #[test]
-fn a_busy_cpu_sheds_nothing() {
-    let busy = Scenario { kbit: 1_000_000, one_way_ms: 5, cost_us: 1_500, load_percent: 2, load_ms: 3_000, ..NARROW };
-    let outcome = holds(Scenario { recovery_ms_max: 20_000, ..busy });
-    assert!(outcome.shed == 0 && outcome.probe_ms_max >= 1_000, "{outcome:?}");
+fn a_busy_cpu_sheds_only_under_a_lasting_load() {
+    let busy = Scenario { kbit: 1_000_000, one_way_ms: 5, cost_us: 1_500, load_percent: 2, load_ms: 5_000, ..NARROW };
+    let outcome = holds(Scenario { load_ms: 1_200, ..busy });
+    assert_eq!(outcome.shed, 0, "{outcome:?}");
+    let outcome = holds(busy);
+    assert!(outcome.shed > 0 && outcome.probe_ms_max >= 1_000, "{outcome:?}");
 }
 
 #[test]

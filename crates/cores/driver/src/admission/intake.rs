@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use types::limits::{IN_FLIGHT_LEN_MAX, SUBMIT_QUEUE_MAX};
+use types::limits::{IN_FLIGHT_LEN_MAX, SUBMIT_QUEUE_MAX, WRITE_DEADLINE_NS};
+use types::versions::LOGIC_WITH_DEADLINES;
 use types::{Command, CommandId, Epoch};
 
 use super::queue::{FairQueue, Flow};
@@ -17,7 +18,10 @@ use crate::tail::RECORD_OVERHEAD_LEN;
 
 /// Commands up to this length do not queue behind the larger ones of their access key.
 const EXPRESS_LEN_MAX: usize = 4 * 1024;
-/// How long a write waits for narrow links.
+/// How long a write waits in a group whose writes have deadlines. The queue serves its oldest write first, so with a limit near the
+/// deadline an overloaded member would fill its links with writes that are all refused as late.
+const DEADLINE_WAIT_NS_MAX: u64 = WRITE_DEADLINE_NS / 2;
+/// How long a write without a deadline waits for narrow links.
 const WAIT_NS_MAX: u64 = 10_000_000_000;
 /// How long it waits otherwise. Soon after, its client would be told that the outcome is unknown.
 const BUSY_WAIT_NS_MAX: u64 = 25_000_000_000;
@@ -91,7 +95,13 @@ impl<W> Intake<W> {
         {
             self.admit(context, ticket, write);
         }
-        let wait_ns = if are_links_the_limit { WAIT_NS_MAX } else { BUSY_WAIT_NS_MAX };
+        let wait_ns = if context.membership.logic >= LOGIC_WITH_DEADLINES && context.membership.members.len() > 1 {
+            DEADLINE_WAIT_NS_MAX
+        } else if are_links_the_limit {
+            WAIT_NS_MAX
+        } else {
+            BUSY_WAIT_NS_MAX
+        };
         while let Some((_, write)) = self.queue.pop_expired(now_ns.saturating_sub(wait_ns)) {
             context.emit(Effect::WriteRejected(write, Rejection::Overloaded));
         }

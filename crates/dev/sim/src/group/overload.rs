@@ -3,7 +3,8 @@
 //! There are no random faults. The group runs with the production timers, and all checks of the random runs apply.
 
 use driver::Timers;
-use types::Op;
+use types::limits::WRITE_DEADLINE_NS;
+use types::{Op, Refusal, Timestamp};
 
 use super::Options;
 use super::capacity::Capacity;
@@ -70,7 +71,8 @@ pub struct Outcome {
     pub false_alarms: u64,
 }
 
-/// Runs a scenario. It violates the check `overload` if the group does not recover in time.
+/// Runs a scenario. It violates the check `overload` if the group does not recover in time, or spends its capacity on writes that
+/// it then refuses as late.
 pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     let mut run = Run::new(scenario)?;
     let normal = run.probe_once()? * 3 / 2;
@@ -95,6 +97,8 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     ensure(is_normal && run.world.queue.now() <= limit, "overload", || {
         format!("{} writes are open {} ms after the load: {:?}", run.open.len(), scenario.recovery_ms_max, run.outcome)
     })?;
+    let late = run.late_writes();
+    ensure(late == 0, "overload", || format!("{late} writes were ordered after their deadlines: {:?}", run.outcome))?;
     run.world.judge.finish()?;
     Ok(run.outcome)
 }
@@ -193,6 +197,8 @@ impl Run {
         let mut ask = self.world.mix.write(principal, Op::PutObject(put));
         if let Ask::Write(command) = &mut ask {
             command.request = None;
+            let deadline = Timestamp(self.world.clock(at).wall_ns).plus_ns(WRITE_DEADLINE_NS);
+            command.deadline = self.scenario.has_flow_control.then_some(deadline);
         }
         self.open.push(Write { client: self.world.clients.len(), began: self.world.queue.now(), is_probe });
         self.world.visitor(at, ask).map(drop)
@@ -223,6 +229,15 @@ impl Run {
         ensure(!self.scenario.has_flow_control || (0..self.writers).all(is_ready), "readiness", || {
             format!("a member is not ready under load: {outcome:?}")
         })
+    }
+
+    fn late_writes(&self) -> usize {
+        let outcomes = self.world.judge.history.operations.iter().filter_map(|operation| operation.outcome.as_ref());
+        let parts = outcomes.flat_map(|(_, outcome)| match outcome {
+            types::Outcome::Batch(parts) => &parts[..],
+            single => core::slice::from_ref(single),
+        });
+        parts.filter(|outcome| **outcome == types::Outcome::Refused(Refusal::Late)).count()
     }
 
     fn alarms(&self) -> u64 {
