@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use ledger::Entry;
-use ledger::side::{Readable, SideRecord, names, opens};
+use ledger::side::{PRINCIPAL_LEN_MAX, Readable, SideRecord, names, opens};
 use store::log::LogFiles;
 use types::fact::FactKind;
 use types::identity::ROLE_PREFIX;
@@ -127,7 +127,13 @@ fn matching(
 
 /// Whether `principal` is `wanted` or one of its sessions. A key that assumes a role appears as `role/NAME/KEY/SESSION`.
 fn acts_for(principal: &str, wanted: &str) -> bool {
-    let is_below = |name: &str| name.strip_prefix(wanted).is_some_and(|rest| rest.starts_with('/'));
+    // The ledger keeps only the start of a long principal, which may end inside the wanted name.
+    let start = principal.rsplit_once('…').filter(|_| principal.len() > PRINCIPAL_LEN_MAX).map(|(start, _)| start);
+    let principal = start.unwrap_or(principal);
+    let is_below = |name: &str| {
+        name.strip_prefix(wanted).is_some_and(|rest| rest.starts_with('/'))
+            || (start.is_some() && wanted.starts_with(name))
+    };
     let subject = principal.strip_prefix(ROLE_PREFIX).and_then(|rest| rest.split_once('/'));
     principal == wanted || is_below(principal) || subject.is_some_and(|(_, subject)| is_below(subject))
 }

@@ -70,6 +70,23 @@ async fn a_quota_refuses_growth_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_search_of_the_ledger_finds_a_principal_that_was_shortened() {
+    let (server, admin) = Server::with_bucket().await;
+    let (key, role) = ("k".repeat(70), "r".repeat(64));
+    let app = add_key(&admin, &key, allow("write:s3://bkt")).await;
+    put_role(&admin, &role, json!({ "rights": allow("write:s3://bkt"), "trusted_keys": [key] })).await;
+    let job = session(&admin, assume(&app, &role, &[]).send().await);
+    job.put("/bkt/one").header("x-entangle-wait", "included").send().await.expect_status(200);
+    for (principal, count) in
+        [(key.clone(), 1), (format!("role/{role}"), 1), (format!("role/{role}/{key}/job"), 1), ("kkk".to_owned(), 0)]
+    {
+        let page = admin.get(&format!("/_entangle/v1/log?principal={principal}")).send().await.expect_status(200);
+        assert_eq!(parse(&page)["entries"].as_array().unwrap().len(), count, "{principal}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ledger_names_who_wrote_and_the_access_log_who_read_or_was_refused() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("access.log");
