@@ -1,18 +1,25 @@
 //! The ACL and the locks that a new version gets.
 
 use types::attributes::{Attributes, CannedAcl};
-use types::{Refusal, Timestamp};
+use types::{Refusal, Timestamp, kms};
 
-use crate::lock;
+use crate::context::{Run, Stop};
 use crate::rows::BucketRow;
+use crate::{check, lock, query};
 
 /// The attributes that a new version gets, of those that a client names now.
-pub(super) fn named_attributes(bucket: &BucketRow, given: &Attributes, now: Timestamp) -> Result<Attributes, Refusal> {
+pub(super) fn named_attributes(run: &Run<'_>, bucket: &BucketRow, given: &Attributes) -> Result<Attributes, Stop> {
+    // The member that chose the key may not have known of a change to its registration.
+    if let Some(scope) = given.kms_scope() {
+        let key = query::kms_key(&run.draft, &scope.name)?;
+        let is_registered = key.is_some_and(|key| kms::covers(&key.buckets, &scope.bucket));
+        check::ensure(is_registered, "the KMS key is no longer registered for the bucket")?;
+    }
     // An import keeps a retention that has ended.
     if given.imported.is_none() {
-        lock::is_ahead(given.retention, now)?;
+        lock::is_ahead(given.retention, run.timestamp)?;
     }
-    of_new(bucket, given, now)
+    Ok(of_new(bucket, given, run.timestamp)?)
 }
 
 /// The attributes that a new version gets. What a client named when it started an upload may be over by now.

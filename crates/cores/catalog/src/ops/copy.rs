@@ -52,7 +52,7 @@ pub(crate) fn copy(run: &mut Run<'_>, op: &CopyObject, fact: &mut Fact) -> Resul
     }
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
 
-    let mut attributes = named_attributes(&bucket, &op.attributes, run.timestamp)?;
+    let mut attributes = named_attributes(run, &bucket, &op.attributes)?;
     if !op.replaces_tags {
         attributes.tags.clone_from(&source.attributes.tags);
     }

@@ -29,7 +29,7 @@ pub(crate) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
     let source_version = check_source_read(op, current.as_ref())?;
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
     encrypted(bucket.encrypted, op.sealed_key.as_ref())?;
-    let attributes = named_attributes(&bucket, &op.attributes, run.timestamp)?;
+    let attributes = named_attributes(run, &bucket, &op.attributes)?;
     let order = fact.order;
     let mut row = ObjectRow {
         order,

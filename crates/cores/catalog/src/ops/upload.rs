@@ -17,7 +17,7 @@ use crate::{check, query};
 pub(crate) fn create(run: &mut Run<'_>, op: &CreateUpload) -> Result<Outcome, Stop> {
     let bucket = serving_row(&run.draft, &op.bucket, &op.key)?;
     // Refused now rather than when all is uploaded.
-    named_attributes(&bucket, &op.attributes, run.timestamp)?;
+    named_attributes(run, &bucket, &op.attributes)?;
     let upload = run.order(0);
     let row = UploadRow {
         principal: run.command.principal.clone(),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use testkit::cluster::Group;
 use testkit::kms::KeyServer;
 use testkit::wait::until;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::client::{Answer, Client, Request, hex, read_answer};
 use crate::encryption::md5;
@@ -194,6 +194,27 @@ async fn a_write_in_flight_does_not_get_a_replaced_default() {
     // The node may also have begun the write only after the change.
     let put = read_answer(&mut stream, "PUT").await;
     assert!(matches!((put.status, put.header(KEY)), (503, "") | (200, "blue")), "{}", put.text());
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_in_flight_does_not_get_a_key_that_its_bucket_has_lost() {
+    const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+    let (_service, server, client) = start(3600).await;
+    let narrow = client.put(&format!("{KEYS}/red")).body(json!({ "buckets": ["other"], "replace": true }).to_string());
+    for (key, change, status) in [("red", narrow, 200), ("blue", client.delete(&format!("{KEYS}/blue")), 204)] {
+        let wire = with_key(client.put("/bkt/k"), key).header("expect", "100-continue").body("x").into_wire();
+        let mut stream = tokio::net::TcpStream::connect(server.address).await.unwrap();
+        stream.write_all(&wire[..wire.len() - 1]).await.unwrap();
+        // The node asks for the body after it has chosen the key.
+        let mut interim = [0; CONTINUE.len()];
+        stream.read_exact(&mut interim).await.unwrap();
+        assert_eq!(interim, CONTINUE);
+        change.send().await.expect_status(status);
+        stream.write_all(b"x").await.unwrap();
+        read_answer(&mut stream, "PUT").await.expect_error(400, "InvalidArgument");
+        client.get("/bkt/k").send().await.expect_error(404, "NoSuchKey");
+    }
     server.stop().await;
 }
 
