@@ -12,6 +12,9 @@ pub const ANONYMOUS_DOCUMENT_LEN_MAX: usize = 64 * 1024;
 pub const ANONYMOUS_DOCUMENTS_LEN_MAX: usize = 16 * 1024 * 1024;
 /// Time after which a copy or a completion sends the status 200 and keeps its connection alive.
 pub const KEEP_ALIVE_AFTER: Duration = Duration::from_secs(10);
+/// How many times longer a client waits for that status if it may overlook an error after it. By default, a write has then timed out
+/// with its real status, and the usual read timeout of 60 s has not passed.
+pub const KEEP_ALIVE_DELAY_FACTOR: u32 = 5;
 /// Time between the spaces that keep such a connection alive.
 pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Estimated bytes of memory for each parsed tag of an XML document.

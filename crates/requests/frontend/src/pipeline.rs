@@ -35,7 +35,7 @@ use crate::access_log::AccessLog;
 use crate::cors::CorsHandler;
 use crate::documents::Documents;
 use crate::error_fields::Target;
-use crate::limits::KEEP_ALIVE_INTERVAL;
+use crate::limits::{KEEP_ALIVE_DELAY_FACTOR, KEEP_ALIVE_INTERVAL};
 use crate::response::{self, CountedBody};
 use crate::{health, hosts, keep_alive, minio_admin};
 
@@ -156,11 +156,13 @@ impl PipelineService {
     }
 
     async fn call_long(&self, head: Parts, context: &Arc<RequestContext>, target: &Target) -> Response<Body> {
+        let sends_error = keep_alive::reads_late_errors(&head.headers);
+        let delay = self.0.keep_alive_after.saturating_mul(if sends_error { 1 } else { KEEP_ALIVE_DELAY_FACTOR });
         let (pipeline, called) = (Arc::clone(&self.0), Arc::clone(context));
         let mut work: keep_alive::Work = Box::pin(async move { pipeline.call(head, &called).await });
         // A request can still be denied until its operation begins. Sending 200 before then would hide that status.
         loop {
-            match timeout(self.0.keep_alive_after, &mut work).await {
+            match timeout(delay, &mut work).await {
                 Ok(response) => return response,
                 Err(_) if context.permission().is_ok() => break,
                 Err(_) => {}
@@ -172,7 +174,7 @@ impl PipelineService {
             context.set_late_status(response.status());
             response
         };
-        keep_alive::respond(Box::pin(completed), KEEP_ALIVE_INTERVAL)
+        keep_alive::respond(Box::pin(completed), KEEP_ALIVE_INTERVAL, sends_error)
     }
 }
 

@@ -10,7 +10,7 @@ use s3s::s3_error;
 async fn spaces_are_sent_until_the_error_follows() {
     let (finish, finished) = tokio::sync::oneshot::channel();
     let work = Box::pin(async { s3wire::response::of_error(finished.await.unwrap()) });
-    let response = respond(work, Duration::from_millis(1));
+    let response = respond(work, Duration::from_millis(1), true);
     assert_eq!(response.status(), 200);
     let mut body = response.into_body();
     for expected in [DECLARATION, b" ", b" "] {

@@ -234,7 +234,15 @@ async fn long_operations_send_their_status_first() {
     let copied = copy("/bkt/copy").send().await.expect_status(200);
     assert_eq!((copied.header("transfer-encoding"), &*copied.element("ETag")), ("chunked", put.header("etag")));
     assert!(copied.text().starts_with("<?xml") && copied.text().matches("<?xml").count() == 1, "{}", copied.text());
-    copy("/bkt/copy").header("if-none-match", "*").send().await.expect_error(200, "PreconditionFailed");
+    let failing = || copy("/bkt/copy").header("if-none-match", "*");
+    for (name, value) in [("amz-sdk-invocation-id", "7f"), ("user-agent", "entangle/0.4.0")] {
+        failing().header(name, value).send().await.expect_error(200, "PreconditionFailed");
+    }
+    // `mc mv` would take the error document for a success, and delete the source.
+    let (mut stream, _) = failing().header("user-agent", "MinIO (linux; amd64) minio-go/v7.0.90").open().await;
+    let mut wire = String::new();
+    let _ = tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut wire).await;
+    assert!(!wire.contains("<Error>") && !wire.ends_with("\r\n0\r\n\r\n"), "{wire}");
     copy("/bkt/other").anonymous().send().await.expect_error(403, "AccessDenied");
     let native = copy("/_entangle/v1/o/bkt/copy").header("if-none-match", "*");
     native.send().await.expect_error(412, "PreconditionFailed");
