@@ -21,6 +21,13 @@ pub fn element(name: &str, text: &str) -> String {
     element + "</" + name + ">"
 }
 
+/// XML parsers turn a literal carriage return into a line feed, so a client would read another key than the stored one.
+pub fn escape_carriage_returns(response: &mut Response<Body>) {
+    let Some(document) = response.body().bytes().filter(|bytes| memchr::memchr(b'\r', bytes).is_some()) else { return };
+    *response.body_mut() = Body::from(String::from_utf8_lossy(&document).replace('\r', "&#13;"));
+    response.headers_mut().remove(header::CONTENT_LENGTH);
+}
+
 /// XML that is inserted into a response after s3s has written it. It travels among the response's extensions.
 #[derive(Clone, Debug, Default)]
 pub struct ExtraElements(Vec<(&'static str, Vec<String>)>);

@@ -147,3 +147,18 @@ async fn multi_delete_item_by_item() {
     client.post("/none?delete").body(quiet).send().await.expect_error(404, "NoSuchBucket");
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_carriage_return_in_a_key_is_escaped() {
+    let (server, client) = Server::with_bucket().await;
+    client.put("/bkt/Icon\r").body("<?xml\r").send().await.expect_status(200);
+    assert_eq!(client.get("/bkt/Icon\r").send().await.text(), "<?xml\r");
+    client.post("/bkt/Icon\r?uploads").send().await.expect_status(200);
+    let delete = client.post("/bkt?delete").body("<Delete><Object><Key>Icon&#13;</Key></Object></Delete>");
+    let listings = ["/bkt", "/bkt?list-type=2", "/bkt?versions", "/bkt?uploads"].map(|target| client.get(target));
+    for request in listings.into_iter().chain([delete]) {
+        let document = request.send().await.expect_status(200).text();
+        assert!(document.contains("<Key>Icon&#13;</Key>"), "{document}");
+    }
+    server.stop().await;
+}
