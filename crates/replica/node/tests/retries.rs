@@ -6,9 +6,9 @@ use node::{Node, Wait, WriteError, WriteRequest, Written};
 use testkit::cluster::Group;
 use testkit::requests::{create_bucket, if_absent, put, put_op, read};
 use testkit::wait::within;
-use types::Outcome;
-use types::command::{Condition, RequestToken};
+use types::command::{AccessVersion, Condition, RequestToken};
 use types::limits::WRITE_DEADLINE_NS;
+use types::{OrderKey, Outcome, Refusal};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -74,5 +74,42 @@ async fn a_delayed_write_is_refused_and_does_not_replace_a_newer_one() {
     assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{refused:?}");
     group.node(3).catch_up("photos", "key").await.unwrap();
     assert_eq!(read(group.node(3), "photos", "key").await.unwrap(), b"newer");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_whose_rules_have_changed_is_not_repeated_after_its_deadline() {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    group.write_timeout = Duration::from_secs(120);
+    (1..=3).for_each(|node| group.start_node(node));
+    for node in 1..=3 {
+        group.is_ready(node).await;
+    }
+    create_bucket(group.node(1), "photos").await;
+    group.node(1).change(node::Change::Upgrade).await.unwrap();
+    group.have_one_ledger().await;
+    let node = group.node(1).clone();
+    let op = put_op(&node, "photos", "key", b"delayed", Condition::default()).await;
+    let judged = vec![AccessVersion::new("photos".to_owned(), OrderKey::default())];
+    let outdated = WriteRequest { principal: "tester".to_owned(), request: None, op, wait: Wait::Commit, judged };
+    let repetition = WriteRequest { judged: Vec::new(), ..outdated.clone() };
+    let first = within(PATIENCE, async || node.write(outdated.clone()).await.ok()).await;
+    assert_eq!(first.outcome, Outcome::Refused(Refusal::AccessChanged));
+
+    // The others order this attempt in time, but its coordinator learns that late.
+    let hold = |is_held| [2, 3].map(|from| group.net.hold(from, 1, is_held));
+    hold(true);
+    let delayed = tokio::spawn(async move { node.write(outdated).await });
+    tokio::time::sleep(Duration::from_nanos(WRITE_DEADLINE_NS) + Duration::from_secs(2)).await;
+    hold(false);
+    let refused = delayed.await.unwrap();
+    assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{refused:?}");
+
+    let repeat = async || match group.node(2).write_until(repetition.clone(), first.deadline).await {
+        Err(WriteError::NoQuorum { .. } | WriteError::NotReady(_)) => None,
+        result => Some(result),
+    };
+    let refused = within(PATIENCE, repeat).await;
+    assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{refused:?}");
     group.stop().await;
 }

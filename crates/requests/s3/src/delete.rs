@@ -152,6 +152,7 @@ impl S3Api {
         mut items: Vec<DeleteItem>,
     ) -> S3Result<Deletions> {
         old_versions::resolve_items(&self.node, bucket, &mut items).await?;
+        let mut deadline = None;
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let (versions, granted) = self.authorize_deletions(call, bucket, &items).await?;
             let items: Vec<DeleteItem> =
@@ -160,7 +161,7 @@ impl S3Api {
                 return Ok((vec![None; granted.len()], HeaderMap::new()));
             }
             let mut op = Op::DeleteObjects(DeleteObjects { bucket: bucket.to_owned(), items });
-            let Ok(committed) = self.propose(call, &mut op, versions).await? else { continue };
+            let Ok(committed) = self.propose(call, &mut op, versions, &mut deadline).await? else { continue };
             let Committed { outcome, order, receipt } = committed;
             let headers = receipt_headers(order, receipt.as_deref());
             let Outcome::Deleted(results) = outcome else { return Err(unexpected(&outcome)) };

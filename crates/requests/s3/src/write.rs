@@ -10,7 +10,7 @@ use s3wire::error_fields::ErrorFields as _;
 use s3wire::outcome::{RESPONSE_HEADERS, add_receipt_headers, receipt_headers};
 use types::attributes::CannedAcl;
 use types::command::AccessVersion;
-use types::{Op, OrderKey, Outcome, Refusal};
+use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::call::Call;
 use crate::object_headers::{ObjectHeaders, VALUES_LEN};
@@ -45,13 +45,14 @@ impl S3Api {
         if call.acl.is_some_and(|acl| acl != CannedAcl::Private) {
             return Err(unimplemented::header("x-amz-acl"));
         }
+        let mut deadline = None;
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call, op).await?;
             self.expect_default_keys(call)?;
             if let Err(refusal) = call.expect_prepared().and_then(|()| self.check_quota(op)) {
                 return self.replay(call, op, refusal).await;
             }
-            if let Ok(committed) = self.propose(call, op, versions).await? {
+            if let Ok(committed) = self.propose(call, op, versions, &mut deadline).await? {
                 return Ok(committed);
             }
         }
@@ -67,12 +68,13 @@ impl S3Api {
     }
 
     /// Proposes a write that was authorized under the rules with these `versions`. Takes the operation out of `op`, and puts it back
-    /// if the rules have changed.
+    /// if the rules have changed. `deadline` is then set, and binds the next attempt.
     pub(crate) async fn propose(
         &self,
         call: &Call,
         op: &mut Op,
         versions: Vec<AccessVersion>,
+        deadline: &mut Option<Timestamp>,
     ) -> S3Result<Result<Committed, RulesChanged>> {
         let request = call.retry_token(op)?;
         let wait = headers::wait(&call.headers)?;
@@ -80,11 +82,11 @@ impl S3Api {
         let principal = call.principal().to_owned();
         let request =
             WriteRequest { principal, request, op: core::mem::replace(op, Op::Barrier), wait, judged: versions };
-        let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
+        let written = self.node.write_until(request, *deadline).await.map_err(|error| error::write(&error))?;
         if let Some(refused) = written.refused {
             // Another member may have coordinated the write, and executed the change before this node.
             Box::pin(reads::catch_up_shared(&self.node)).await?;
-            *op = *refused;
+            (*op, *deadline) = (*refused, written.deadline);
             return Ok(Err(RulesChanged));
         }
         match written.outcome {

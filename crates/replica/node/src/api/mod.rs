@@ -243,6 +243,16 @@ impl Node {
         self.group().writes.write(request)
     }
 
+    /// Repeats a write that was refused with [`types::Refusal::AccessChanged`]. `until` is the [deadline](Written::deadline) of that
+    /// attempt, after which the repetition could replace newer writes.
+    pub fn write_until(
+        &self,
+        request: WriteRequest,
+        until: Option<types::Timestamp>,
+    ) -> impl Future<Output = Result<Written, WriteError>> {
+        self.group().writes.write_until(request, until)
+    }
+
     /// Starts a body for the vault. Dropping the writer abandons it.
     pub fn place(&self) -> Result<BodyWriter, WriteError> {
         BodyWriter::new(self.group().blobs.clone(), false)

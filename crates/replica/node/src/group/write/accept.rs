@@ -9,7 +9,7 @@ use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
 use types::transaction::Operation;
 use types::versions::LOGIC_WITH_DEADLINES;
-use types::{Command, Op};
+use types::{Command, Op, Timestamp};
 
 use super::Writes;
 use crate::config::Engine;
@@ -93,7 +93,8 @@ fn frees_space(op: &Op) -> bool {
 }
 
 impl Writes {
-    pub(super) fn accept(&self, request: WriteRequest) -> Result<Accepted, WriteError> {
+    /// `until` is the deadline of an earlier attempt of the same request.
+    pub(super) fn accept(&self, request: WriteRequest, until: Option<Timestamp>) -> Result<Accepted, WriteError> {
         self.readiness.check()?;
         if request.wait == Wait::Witnessed
             && (!self.host.config.ledger || self.host.config.cosigning.witnesses.is_empty())
@@ -125,6 +126,7 @@ impl Writes {
         journal_salt.copy_from_slice(&drawn[32..]);
         // The node's own commands come from jobs that compare before they write.
         let deadline = (!principal.is_empty() && self.has_deadlines(has)).then(|| self.host.cluster_clock.deadline());
+        let deadline = deadline.map(|deadline| until.map_or(deadline, |until| until.min(deadline)));
         let command = Command {
             salt,
             principal,

@@ -1,6 +1,6 @@
 //! Step *ack*: waits for the proof that the client asked for, and builds the response.
 
-use types::{Command, Op, OrderKey, Outcome, Refusal};
+use types::{Command, Op, OrderKey, Outcome, Refusal, Timestamp};
 
 use super::Writes;
 use super::accept::Wait;
@@ -21,6 +21,8 @@ pub struct Written {
     /// The operation, where it was refused because who may do what has changed ([`types::Refusal::AccessChanged`]): it is to be
     /// judged and written again.
     pub refused: Option<Box<Op>>,
+    /// The write's deadline, which also binds its [repetition](crate::Node::write_until).
+    pub deadline: Option<Timestamp>,
     /// The command, if it was refused with [`Refusal::Unsettled`]. The write path repeats it, so no client sees that refusal.
     pub(super) unsettled: Option<Box<Command>>,
 }
@@ -33,7 +35,7 @@ impl Written {
             Outcome::Refused(Refusal::Unsettled) => (None, command.cloned().map(Box::new)),
             _ => (None, None),
         };
-        Self { outcome, order, receipt, refused, unsettled }
+        Self { outcome, order, receipt, refused, deadline: None, unsettled }
     }
 }
 

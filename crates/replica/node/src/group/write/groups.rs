@@ -65,7 +65,7 @@ impl Writes {
     async fn write_for_groups(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
         // Even without groups: one may be added before the command is executed.
         let op = request.op.clone();
-        let written = self.write_here(request).await?;
+        let written = self.write_here(request, None).await?;
         match written.outcome {
             Outcome::Pending(task) => Ok(Written { outcome: self.finish_task(task).await?, ..written }),
             // The caller checks the request again, and repeats it.
@@ -84,7 +84,7 @@ impl Writes {
         // A deletion that waited for a group would keep the bucket's other shards closed.
         let (principal, op) = (String::new(), GroupOp::Cancel(task).into());
         let cancel = WriteRequest { principal, request: None, op, wait: Wait::Commit, judged: Vec::new() };
-        self.write_here(Box::new(cancel)).await.map_err(|_| WriteError::TimedOut)?;
+        self.write_here(Box::new(cancel), None).await.map_err(|_| WriteError::TimedOut)?;
         let status = self.state.read_shared(|rows| catalog::groups::task(rows, task));
         match (status.map_err(|error| WriteError::Failed(error.0))?, silent.first()) {
             (TaskStatus::Finished(outcome), _) => Ok(outcome),
@@ -111,7 +111,7 @@ impl Writes {
             let _ = self.cluster.refresh_map().await;
         }
         let refused = matches!(outcome, Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(op));
-        Ok(Written { outcome, order, receipt: receipt.map(Vec::from), refused, unsettled: None })
+        Ok(Written { outcome, order, receipt: receipt.map(Vec::from), refused, deadline: None, unsettled: None })
     }
 
     /// In the root: writes what a node of another group has submitted.

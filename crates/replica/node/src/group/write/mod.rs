@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use async_recursion::async_recursion as boxed;
 use autopilot::{Access, Observer};
-use types::{Op, Outcome, Refusal};
+use types::{Op, Outcome, Refusal, Timestamp};
 
 use crate::blobs::Blobs;
 use crate::blobs::renew::Named;
@@ -69,12 +69,21 @@ impl Writes {
     /// One write, from request to receipt. `apply` runs in the core's loop between `propose` and `commit`,
     /// `seal` behind the answer.
     pub(crate) fn write(&self, request: WriteRequest) -> impl Future<Output = Result<Written, WriteError>> {
-        self.write_boxed(Box::new(request))
+        self.write_until(request, None)
+    }
+
+    /// `until` is the deadline of an earlier attempt of the same request.
+    pub(crate) fn write_until(
+        &self,
+        request: WriteRequest,
+        until: Option<Timestamp>,
+    ) -> impl Future<Output = Result<Written, WriteError>> {
+        self.write_boxed(Box::new(request), until)
     }
 
     /// A request is large, and each future in the call chain would hold a copy of it.
     #[boxed]
-    async fn write_boxed(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
+    async fn write_boxed(&self, request: Box<WriteRequest>, until: Option<Timestamp>) -> Result<Written, WriteError> {
         // Clients may reach a rescued copy at the address of an old member, and the real group would never see their writes.
         if self.cluster.standing.is_cut_off() && !request.principal.is_empty() && !matches!(request.op, Op::Group(_)) {
             let reason = "it is a read-only copy, rescued from a group that still has a quorum; if that group is gone for good, \
@@ -87,16 +96,17 @@ impl Writes {
         if self.cluster.has_groups() && self.holds_keys(&request.op).is_err() {
             Box::pin(self.holds_keys_now(&request.op)).await?;
         }
-        self.write_here(request).await
+        self.write_here(request, until).await
     }
 
     /// Writes to this group.
-    async fn write_here(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
+    async fn write_here(&self, request: Box<WriteRequest>, until: Option<Timestamp>) -> Result<Written, WriteError> {
         let (wait, began) = (request.wait, Instant::now());
         // The other members hear of the wait no later than of the write.
         let _hurry = (wait != Wait::Commit).then(|| self.ledger.demand.hurry());
         self.readiness.check_soon().await?;
-        let accepted = self.accept(*request)?;
+        let accepted = self.accept(*request, until)?;
+        let mut deadline = accepted.write.command().deadline;
         count_write(&self.observer, &accepted.write.command().op);
         let bodies = Named::of(&self.blobs, &accepted.write.command().op);
         let early = match bodies.in_flight() {
@@ -110,19 +120,29 @@ impl Writes {
             let storing = Instant::now();
             bodies.renew().await?;
             let accepted = if bodies.is_empty() { accepted } else { self.postpone(accepted, storing.elapsed())? };
+            deadline = accepted.write.command().deadline;
             self.write_accepted(accepted, wait, began).await?
         };
         if let Some(command) = written.unsettled.take() {
-            written = Box::pin(self.settle_and_retry(command, wait)).await?;
+            written = Box::pin(self.settle_and_retry(command, wait, deadline)).await?;
         }
         // Only the client can repeat it, because only its retry shows that it has not written newer data since.
-        if written.outcome == Outcome::Refused(Refusal::Late) {
+        let is_late = match written.outcome {
+            Outcome::Refused(Refusal::Late) => true,
+            // The caller would repeat it, although the refusal may have taken long to reach this member.
+            Outcome::Refused(Refusal::AccessChanged) => {
+                deadline.is_some_and(|deadline| deadline < self.host.cluster_clock.now())
+            }
+            _ => false,
+        };
+        if is_late {
             return Err(WriteError::SlowDown("the write did not reach a quorum in time"));
         }
         bodies.renew().await.map_err(|error| {
             tracing::warn!(%error, "a large object was written, but not all new members have it");
             WriteError::TimedOut
         })?;
+        written.deadline = deadline;
         Ok(written)
     }
 

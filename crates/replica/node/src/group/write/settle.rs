@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use types::history::{Change, HistoryOp};
-use types::{Command, Op, Outcome};
+use types::{Command, Op, Outcome, Timestamp};
 
 use super::Writes;
 use super::accept::{Wait, WriteRequest};
@@ -14,8 +14,13 @@ use crate::error::WriteError;
 const ATTEMPTS_MAX: usize = 5;
 
 impl Writes {
-    /// Settles the keys of a command that was refused as unsettled, and writes it again.
-    pub(super) async fn settle_and_retry(&self, mut command: Box<Command>, wait: Wait) -> Result<Written, WriteError> {
+    /// Settles the keys of a command that was refused as unsettled, and writes it again with the same deadline.
+    pub(super) async fn settle_and_retry(
+        &self,
+        mut command: Box<Command>,
+        wait: Wait,
+        deadline: Option<Timestamp>,
+    ) -> Result<Written, WriteError> {
         for attempt in 0..ATTEMPTS_MAX {
             if attempt > 0 {
                 // The key range's home may have executed a rollback that this member has not.
@@ -26,7 +31,7 @@ impl Writes {
                 self.settle(settle).await?;
             }
             let Command { principal, request, op, judged, .. } = *command;
-            let accepted = self.accept(WriteRequest { principal, request, op, wait, judged })?;
+            let accepted = self.accept(WriteRequest { principal, request, op, wait, judged }, deadline)?;
             let mut written = self.write_accepted(accepted, wait, Instant::now()).await?;
             match written.unsettled.take() {
                 Some(refused) => command = refused,
@@ -54,7 +59,7 @@ impl Writes {
         self.readiness.check_soon().await?;
         let wait = Wait::Commit;
         let accepted =
-            self.accept(WriteRequest { principal: String::new(), request: None, op, wait, judged: Vec::new() })?;
+            self.accept(WriteRequest { principal: String::new(), request: None, op, wait, judged: Vec::new() }, None)?;
         Ok(self.write_accepted(accepted, wait, Instant::now()).await?.outcome)
     }
 }
