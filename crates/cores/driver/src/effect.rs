@@ -167,6 +167,8 @@ pub enum Observation {
     StreamFailed { peer: ReplicaId, epoch: Epoch, error: StreamError },
     /// A peer's journal contradicts what is known here, or is malformed. The peer is suspected until it can be read.
     JournalUnreadable { peer: ReplicaId, error: StreamError },
+    /// A recovery has given up a timestamp that execution had passed. More members have failed than the group tolerates.
+    RecoveryOverruled,
     /// A peer began, or ceased, to describe an epoch with other members than are known here.
     Disagreement { peer: ReplicaId, is_resolved: bool },
     /// The replica is new, or too far behind to catch up from journals.

@@ -67,6 +67,8 @@ pub struct Driver<W, R> {
     /// The rest of the current turn. Each task runs once the core has no output left.
     agenda: VecDeque<Task>,
     preference_due_ns: u64,
+    /// The cores' [`dace::Counters::overruled`] when it was last read.
+    overruled: u64,
     zones_changed: bool,
     holder: Holder,
     /// As last given to [`Driver::pause_reading`].
@@ -120,6 +122,7 @@ impl<W, R> Driver<W, R> {
             progress: Progress::new(config.cut, config.executed),
             agenda: VecDeque::new(),
             preference_due_ns: 0,
+            overruled: 0,
             zones_changed: true,
             holder: Holder::default(),
             is_pause_requested: false,

@@ -153,6 +153,10 @@ impl<W, R> Driver<W, R> {
     }
 
     fn update_health(&mut self) {
+        let overruled = self.cores().map(|core| core.counters().overruled).sum();
+        if overruled > core::mem::replace(&mut self.overruled, overruled) {
+            self.context.observe(Observation::RecoveryOverruled);
+        }
         self.readiness.recount(&self.context, &self.peers);
         self.context.observe(Observation::HealthUpdated);
     }

@@ -137,6 +137,7 @@ impl World {
             Observation::ClockJumped { .. } => self.coverage.clock_jumps += 1,
             Observation::Trusted { .. }
             | Observation::JournalUnreadable { .. }
+            | Observation::RecoveryOverruled
             | Observation::HealthUpdated
             | Observation::ClockStepped { .. }
             | Observation::ClockStepRefused { .. }

@@ -55,6 +55,10 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
             "cannot read a peer's journal, so the peer counts as unreachable; a member may have been rolled back to \
              a disk image; see `entangle status`"
         ),
+        Observation::RecoveryOverruled => tracing::error!(
+            "a recovered write is ordered after newer ones, and may replace them; a member may have been rolled back \
+             to a disk image; see docs/troubleshooting.md#writes-that-only-one-member-has"
+        ),
         Observation::Disagreement { peer, is_resolved: false } => tracing::error!(
             %peer,
             "ignoring a peer that reports different members for an epoch than this node; one of the two has a \
