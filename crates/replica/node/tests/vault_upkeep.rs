@@ -234,9 +234,43 @@ async fn the_nearest_member_reads_a_vault_for_the_scrub() {
     })
     .await;
     clouds[0].state().objects.get_mut(&piece).unwrap()[99] ^= 1;
-    let report = scrub(group.node(1)).await.findings.report;
-    assert_eq!((report.damaged, report.repaired), (1, 1));
+    let found = scrub(group.node(1)).await.findings;
+    assert_eq!((found.report.damaged, found.report.repaired), (1, 1));
+    assert!(!found.problems.iter().any(|problem| problem.contains("other bytes")), "a repaired piece is no problem");
     group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_body_that_arrives_after_the_listing_of_a_scrub_is_not_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(requests::config(&folder)).unwrap();
+    for bucket in ["photos", "local"] {
+        create_bucket(&node, bucket).await;
+    }
+    let clouds = code_over_three(&node, &[&node.config().keys]).await;
+    for bucket in ["photos", "local"] {
+        put(&node, bucket, "o0", &bytes(0, LEN)).await;
+    }
+    has_pieces(&clouds, 1).await;
+    reports(&node, |_| true).await;
+    // To the scrub, both bodies are in the middle of a move by another pass.
+    let (copy, away) = (storage::stored(&node.config().data.join("vault")).remove(0), folder.path().join("away"));
+    std::fs::rename(&copy, &away).unwrap();
+    let pieces = clouds.each_ref().map(|cloud| {
+        let piece = cloud.pieces().remove(0);
+        cloud.state().objects.remove_entry(&piece)
+    });
+    clouds[0].state().holds = Some("LIST");
+    clouds.iter().for_each(|cloud| cloud.state().requests.clear());
+    within(TIMEOUT, async || node.start_scrub(None).await.ok()).await;
+    within(TIMEOUT, async || clouds.iter().all(|cloud| !cloud.seen("LIST", "").is_empty()).then_some(())).await;
+    std::fs::rename(&away, &copy).unwrap();
+    clouds.iter().zip(pieces).for_each(|(cloud, piece)| cloud.state().objects.extend(piece));
+    clouds[0].state().holds = None;
+
+    let found = within(TIMEOUT, async || node.scrub_status().filter(|scrub| scrub.done)).await.findings;
+    assert_eq!((found.report.bodies, found.report.lost, found.report.damaged), (2, 0, 0), "{found:?}");
+    node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

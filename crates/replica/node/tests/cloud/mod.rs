@@ -34,6 +34,8 @@ pub struct State {
     pub unreadable: Vec<String>,
     /// Requests of this kind are denied.
     pub denies: Option<&'static str>,
+    /// Requests of this kind wait.
+    pub holds: Option<&'static str>,
     pub requests: Vec<Seen>,
     /// It accepts connections, reads no body and sends nothing.
     pub is_hung: bool,
@@ -138,6 +140,9 @@ impl Cloud {
             if let Some(at) = passed_at {
                 sleep_until(at).await;
             }
+        }
+        while self.state().holds == Some(kind) {
+            sleep(Duration::from_millis(10)).await;
         }
         if is_far {
             sleep(Duration::from_secs(1)).await;

@@ -73,6 +73,13 @@ impl Found {
         !self.members.is_empty() || are_enough(&self.shards)
     }
 
+    /// Whether `other` has each of these copies, pieces and shards.
+    pub(super) fn is_within(&self, other: &Self) -> bool {
+        self.members.iter().all(|member| other.members.contains(member))
+            && self.pieces.iter().all(|piece| has(&other.pieces, piece))
+            && self.shards.iter().all(|shard| other.shards.contains(shard))
+    }
+
     pub(super) fn count(&self) -> usize {
         self.members.len() + self.pieces.len() + self.shards.len()
     }

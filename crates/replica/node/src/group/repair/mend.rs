@@ -19,7 +19,7 @@ use super::inventory::{Found, Inventory, Tracked};
 use super::reports::{self, Reports};
 use super::retire::{self, Surplus};
 use super::shards::ShardMender;
-use super::{Condition, Findings, Pacer, Purpose, peers};
+use super::{Condition, Findings, Pacer, Purpose, moved, peers};
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::shards::{Shard, layout};
 use crate::blobs::sites::{Sites, Spread};
@@ -115,7 +115,7 @@ impl<'a> Mender<'a> {
             let is_last_pair = matches!(self.purpose, Purpose::Members(..))
                 && (self.copies(body) == 1 || body.layouts.iter().any(|layout| layout.promised == 0))
                 && holders().any(|member| !self.members.contains(member));
-            let is_sure = self.verify(chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
+            let is_sure = self.verify(body, chunk, &mut found, is_suspect || is_leaving || is_last_pair).await;
             let wanted = body.wanted();
             if let Some(condition) = Box::pin(self.left_in_backup(body, chunk, &found, is_suspect)).await {
                 return condition;
@@ -125,17 +125,22 @@ impl<'a> Mender<'a> {
                 self.outcomes.lock().push((chunk, found));
                 return condition;
             }
-            let damaged_before = found.count() < body.found[index as usize].count();
+            let listed = &body.found[index as usize];
+            // Another pass has moved it under newer rules, and this pass must not move it back.
+            if is_sure && found.is_readable() && !found.is_within(listed) && self.has_old_rules() {
+                return Condition::Moving;
+            }
+            let damaged_before = found.count() < listed.count();
             let mut condition = self.place(body, chunk, &wanted, &mut found, is_sure).await;
             // A copy that is listed and not readable shows only when something has to be copied from it.
             if condition == Condition::UnderReplicated && self.still_suspect.lock().contains(&(chunk.placement, index)) {
-                let is_sure = self.verify(chunk, &mut found, true).await;
+                let is_sure = self.verify(body, chunk, &mut found, true).await;
                 condition = self.condition(body, chunk, &wanted, &found, is_sure);
             }
             if condition != Condition::Healthy && !self.is_referenced(chunk) {
                 return Condition::Healthy;
             }
-            if !self.is_settled(&body.found[index as usize], &found, &wanted) {
+            if !self.is_settled(listed, &found, &wanted) {
                 self.unsettled.lock().insert(chunk.placement);
             }
             // A scrub of one bucket publishes no report, so its findings reach the health only as suspects.
@@ -199,9 +204,11 @@ impl<'a> Mender<'a> {
     }
 
     /// Reads the copies that this pass has to read, and drops the bad ones. Returns whether all of them could be read.
-    async fn verify(&self, chunk: WireChunk, found: &mut Found, is_suspect: bool) -> bool {
+    async fn verify(&self, body: &Tracked, chunk: WireChunk, found: &mut Found, is_suspect: bool) -> bool {
         let reads_members = is_suspect || matches!(self.purpose, Purpose::Scrub(_));
         let (mut is_sure, mut damaged) = (true, 0);
+        // A member's response does not tell a damaged copy from a surplus one that another pass has removed.
+        let mut maybe_removed = 0;
         for member in found.members.clone().into_iter().filter(|_| reads_members) {
             self.pace(chunk).await;
             match peers::ask(self.group, member, &Request::confirm(chunk, None)).await {
@@ -209,6 +216,7 @@ impl<'a> Mender<'a> {
                     Box::pin(self.repair_pair(chunk)).await;
                     continue;
                 }
+                Ok(false) if !body.is_for_members => maybe_removed += 1,
                 Ok(false) => damaged += 1,
                 Err(error) => {
                     is_sure = false;
@@ -223,6 +231,7 @@ impl<'a> Mender<'a> {
             }
             match self.shards.is_good(chunk, shard).await {
                 Some(true) => continue,
+                Some(false) if !body.wanted_shards().contains(&shard) => maybe_removed += 1,
                 Some(false) => {
                     damaged += 1;
                     tracing::warn!(member = %shard.0, shard = %chunk.piece(shard.1), "found a damaged shard");
@@ -241,6 +250,10 @@ impl<'a> Mender<'a> {
             }
             let was_working = piece.0.trouble().is_none();
             let Err(failure) = reports::verify_at(self.group, reader, chunk, &piece).await else { continue };
+            // The condition of the chunk says whether these two remain a problem.
+            if !matches!(failure.source, ExternalError::Missing | ExternalError::Damaged) {
+                self.findings.lock().problem(&failure);
+            }
             match failure.source {
                 ExternalError::Missing => {}
                 ExternalError::Damaged => {
@@ -262,13 +275,43 @@ impl<'a> Mender<'a> {
                 }
                 _ => is_sure = false,
             }
-            self.findings.lock().problem(&failure);
             found.pieces.retain(|other| !has(std::slice::from_ref(other), &piece));
+        }
+        if is_sure && !found.is_readable() {
+            is_sure = Box::pin(self.search_again(body, chunk, found)).await;
+            damaged = if found.is_readable() { 0 } else { damaged + maybe_removed };
+        } else if maybe_removed > 0 {
+            let is_replaced = body.wanted().iter().all(|piece| has(&found.pieces, piece))
+                && body.wanted_shards().iter().all(|shard| found.shards.contains(shard));
+            damaged += if is_replaced { 0 } else { maybe_removed };
         }
         self.findings.lock().report.damaged += damaged;
         self.group.blobs.health.count(|counters| counters.damaged_copies += damaged);
         self.findings.lock().is_partial |= !is_sure;
         is_sure
+    }
+
+    /// Looks for a chunk that seems lost where another pass may have moved it since the listing. Returns whether every place responded.
+    async fn search_again(&self, body: &Tracked, chunk: WireChunk, found: &mut Found) -> bool {
+        let is_in_backup = self.inventory.vaults.backup.as_ref().is_some_and(|backup| backup.has(chunk));
+        let reports_losses = matches!(self.purpose, Purpose::Repair | Purpose::VerifyVaults(_) | Purpose::Scrub(_));
+        if is_in_backup || !reports_losses || !self.inventory.is_complete() {
+            return true;
+        }
+        let listed = &body.found[chunk.index as usize];
+        let mut searched = moved::search_members(self.group, chunk, listed, found).await;
+        // Background passes would pay for a listing of each lost body again and again, and have listed the vaults last.
+        if searched.is_ok() && matches!(self.purpose, Purpose::Scrub(_)) {
+            searched = moved::search_vaults(self.group, chunk, listed, found).await;
+        }
+        searched.map_err(|error| self.findings.lock().problem(&error)).is_ok()
+    }
+
+    /// Whether the placement rules or the members have changed since the inventory.
+    fn has_old_rules(&self) -> bool {
+        let Inventory { membership, vaults, .. } = self.inventory;
+        self.group.members.current().epoch != membership.epoch
+            || self.group.blobs.vaults().is_ok_and(|present| present.row.generation != vaults.row.generation)
     }
 
     /// A member confirms a chunk if any of its disks has a good copy, which would hide a damaged second copy.

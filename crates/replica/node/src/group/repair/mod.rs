@@ -8,6 +8,7 @@ pub(crate) mod census;
 mod inventory;
 mod mend;
 pub(crate) mod metadata;
+mod moved;
 pub(crate) mod peers;
 mod pieces;
 pub(crate) mod pulse;
