@@ -287,6 +287,17 @@ async fn a_group_that_goes_by_the_first_logic_knows_no_zones_before_it_is_upgrad
     group.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_the_tolerance_keeps_the_cluster_version() {
+    let group = Group::start(3, 1, Duration::ZERO).await;
+    create_bucket(group.node(1), "photos").await;
+    let before = group.node(1).membership();
+    let after = group.node(1).change(Change::Faults(1)).await.unwrap();
+    assert!(after.epoch > before.epoch && before.logic < catalog::LOGIC_VERSION);
+    assert_eq!(after.logic, before.logic);
+    group.stop().await;
+}
+
 /// What older builds do not know is proposed by nobody before all members go by it, whichever way it comes.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_new_waits_until_the_group_was_upgraded() {

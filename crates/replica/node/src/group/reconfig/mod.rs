@@ -229,6 +229,8 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     // A group of one may hold rows of a higher version than that of its epoch.
     let logic = group.cluster.logic();
     let (newest, silent) = logic_of(group, &next.members, logic, change == Change::Upgrade).await?;
+    // A higher version cannot be undone, so a change of the tolerance must not bring it along.
+    let newest = if let Change::Faults(_) = change { logic } else { newest };
     next.logic = limit_by_groups(group, newest, logic, change == Change::Upgrade).await?;
     if change == Change::Upgrade && next.logic == present.logic {
         return Err(ChangeError::Upgraded(present.logic));
