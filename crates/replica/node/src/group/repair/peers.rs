@@ -71,10 +71,14 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         Request::Shards(request) => Box::pin(blobs.serve_shards(request)).await?,
         Request::CheckMetadata(ticket, reply) => respond(reply, health.metadata.lock().check(ticket, true)),
         Request::InUse(mut bodies, reply) => {
-            // A member that lags may still find the body in its state. The order matters: a backup pauses collection,
-            // pins its snapshot and only then ends the pause.
+            // A member that lags may still find the body in its state. One that is not ready may never catch up, for example on a
+            // full disk, and must not stop collection everywhere: it executes the deletion before its next consistent read.
+            let is_ready = group.readiness.check().is_ok();
+            // The order matters: a backup pauses collection, pins its snapshot and only then ends the pause.
             bodies.retain(|body| {
-                super::inventory::is_referenced(group, *body) || blobs.pauses.is_paused() || blobs.pins.has(*body)
+                (is_ready && super::inventory::is_referenced(group, *body))
+                    || blobs.pauses.is_paused()
+                    || blobs.pins.has(*body)
             });
             respond(reply, bodies)
         }
@@ -195,4 +199,49 @@ async fn test_vault(group: &Group, spec: VaultSpec, token: PlacementId) -> Optio
         return Some(error.to_string());
     }
     vault.probe(Some(token.0)).await.err().map(|failure| failure.source.to_string())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use testkit::wait::until;
+    use types::Op;
+    use types::command::{CreateBucket, PutObject};
+    use types::object::Body;
+
+    use super::*;
+    use crate::host::stall::Decision;
+    use crate::{Node, NodeConfig};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_member_with_a_used_up_disk_keeps_only_the_bodies_that_it_is_reading() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        until(async || node.ready().is_ok()).await;
+        let (group, bucket) = (node.group(), "photos".to_owned());
+        let create = CreateBucket { bucket: bucket.clone(), ..CreateBucket::default() };
+        group.writes.execute("", Op::CreateBucket(create)).await.unwrap();
+        let mut writer = node.place().unwrap();
+        writer.write(vec![1; 200_000].into()).await.unwrap();
+        let placed = writer.finish().await.unwrap();
+        let Body::Placed(placement) = placed.body.clone() else { panic!("the body is inline") };
+        let (key, body, len, digest) = ("cat".to_owned(), placed.body, placed.len, placed.digest);
+        let put = PutObject { bucket, key, body, len, digest, ..PutObject::default() };
+        group.writes.execute("", Op::PutObject(put)).await.unwrap();
+
+        let request = Request::in_use(vec![placement.id]);
+        let is_used = async || !ask(group, group.identity.replica, &request).await.unwrap().is_empty();
+        // The job `stall-check` replaces the decision twice a second.
+        let stall = || group.host.stall.publish(Decision { refusal: Some("full".to_owned()), ..Decision::default() });
+        until(async || is_used().await).await;
+        until(async || {
+            stall();
+            !is_used().await
+        })
+        .await;
+        let _download = group.blobs.pins.pin(placement.id);
+        stall();
+        assert!(is_used().await);
+        node.shutdown().await;
+    }
 }
