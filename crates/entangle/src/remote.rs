@@ -244,7 +244,13 @@ impl Remote {
             (404, code @ ("NoSuchNode" | "NoSuchGroup" | "NoSuchLocation")) => {
                 Failure::new(Exit::NotFound, format!("{message} ({code})"))
             }
+            (404, code @ "NoSuchRoute") => Failure::new(
+                Exit::NotFound,
+                format!("the node does not know this request ({code}); it may run an older release than this command"),
+            ),
             (404, code) => Failure::new(Exit::NotFound, format!("{message} ({code}); check the name and the version")),
+            // The message names the remedy. Another attempt at this node would get the same response.
+            (503, code @ "NotForwarded") => Failure::new(Exit::Unavailable, format!("{message} ({code})")),
             (429 | 503, code) => Failure::new(Exit::Unavailable, format!("{message} ({code}); try again in a moment")),
             (_, code) => Failure::failed(format!("the node refuses: {message} ({code})")),
         }

@@ -79,6 +79,16 @@ async fn files_that_cannot_be_saved_after_a_join_are_reported_and_saved_later() 
 }
 
 #[tokio::test]
+async fn a_node_that_is_no_member_is_to_be_asked_at_its_own_address() {
+    let place = Place::new();
+    let first = founded(&place);
+    let _second = join(&place, "second", "data");
+    let words = ["jobs", "--node", "second", "--endpoint", first.endpoint(), "--keys", "data-keys"];
+    let refused = blocking(|| place.run(&words).provided(|ended| ended.err.contains("cannot forward")));
+    assert!(refused.code == 5 && refused.err.trim_end().ends_with("in --endpoint (NotForwarded)"), "{refused:?}");
+}
+
+#[tokio::test]
 async fn the_timeline_survives_a_restart() {
     let place = Place::new();
     let node = place.serve(&[]);

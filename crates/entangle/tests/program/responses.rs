@@ -83,6 +83,21 @@ async fn a_missing_field_is_an_error_and_an_unknown_one_is_passed_on() {
     assert_eq!(without_ok(run_against(&place, "scrub --json", &newer).json()), newer);
 }
 
+#[test]
+fn a_route_that_the_node_lacks_is_blamed_on_its_release() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for stream in listener.incoming() {
+            let mut stream = BufReader::new(stream.unwrap());
+            stream.by_ref().lines().map(Result::unwrap).find(String::is_empty);
+            write!(stream.get_mut(), "HTTP/1.1 404 Stub\r\nconnection: close\r\n\r\n<Code>NoSuchRoute</Code>").unwrap();
+        }
+    });
+    let ended = Place::new().run(&["jobs", "--endpoint", &endpoint]);
+    assert!(ended.code == 4 && ended.sentence().contains("older release"), "{ended:?}");
+}
+
 /// Removes every field that is not in `known`, a release's list of paths such as `.status.peers[].replica`.
 fn keep_known(value: &mut Value, path: &str, known: &[&str]) {
     match value {

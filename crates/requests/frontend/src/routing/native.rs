@@ -1,7 +1,7 @@
 //! Which group serves a native route. A route that is not named here is served by the group that gets the request.
 
 use http::request::Parts;
-use http::{HeaderMap, Method, Request};
+use http::{HeaderMap, Method, Request, StatusCode};
 use node::Node;
 use percent_encoding::percent_decode_str;
 use s3s::{S3Result, s3_error};
@@ -96,10 +96,10 @@ fn expect_forwardable(node: &Node, other: ReplicaId) -> S3Result<()> {
         return Ok(());
     };
     let (own, other) = (node.replica().0, other.0);
-    let mut error = s3_error!(
-        ServiceUnavailable,
+    let message = format!(
         "Node {own} cannot forward the request to node {other}: {reason}. Give the address of node {other} in --endpoint."
     );
+    let mut error = s3wire::error::custom("NotForwarded", StatusCode::SERVICE_UNAVAILABLE, message);
     error.set_headers(HeaderMap::from_iter([(MEMBER_HEADER, own.into())]));
     Err(error)
 }
