@@ -57,7 +57,11 @@ pub(super) async fn run(
         ("data", data.display().to_string()),
         ("keys", keys.display().to_string()),
     ];
-    let head = style.good("The new node has all data that remained in");
+    let head = if made.unreadable.is_empty() {
+        style.good("The new node has all data that remained in")
+    } else {
+        style.bad("The new node has only what could be read in")
+    };
     let ledger = if made.has_damaged_entries {
         "but ledger entries are damaged: run `entangle scrub` once the node serves"
     } else if made.missing_segments > 0 {
@@ -94,6 +98,14 @@ pub(super) async fn run(
         if made.missing.len() > NAMED_MAX {
             text.push_str("  … (--json names all)\n");
         }
+    }
+    if !made.unreadable.is_empty() {
+        text.push_str(&format!("\n{} bodies that the new node lacks may be intact.\n", style.bad("Not read:")));
+        text.extend(made.unreadable.iter().map(|reason| format!("  {}\n", escaped(reason))));
+        text.push_str(
+            "Unless those files are lost for good, make them readable or name a moved disk with --also, and rescue again \
+             into a new directory before you serve.\n",
+        );
     }
     text.extend(made.left_behind.iter().map(|left| describe_left_behind(left, style)));
     let place =

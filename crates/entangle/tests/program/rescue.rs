@@ -54,3 +54,23 @@ async fn what_one_of_three_has_left_becomes_a_cluster_that_grows_again() {
     let verified = place.run(&verify);
     assert_eq!(verified.code, 0, "{verified:?}");
 }
+
+#[tokio::test]
+async fn a_rescue_without_bodies_names_the_files_that_it_cannot_read() {
+    let place = Place::new();
+    let first = founded(&place);
+    first.client().create_bucket("photos").await.unwrap();
+    first.client().put_object("photos", "large", vec![7; 300_000]).await.unwrap();
+    let second = join(&place, "second", "data");
+    change(&place, &first, &["add", "second"]);
+    first.kill();
+    second.kill();
+    let mut bodies = testkit::disk::files(&place.path("data/vault"));
+    bodies.retain(|file| std::fs::metadata(file).unwrap().len() >= 300_000);
+    std::fs::remove_file(&bodies[0]).unwrap();
+    std::os::unix::fs::symlink(&bodies[0], &bodies[0]).unwrap();
+
+    let made = place.run(&["cluster", "rescue", "--from", "data", "--data", "new", "--without-bodies"]);
+    assert!(made.code == 0 && made.out.contains("photos/large"), "{made:?}");
+    assert!(made.out.contains("Not read:") && !made.out.contains("has all data"), "{made:?}");
+}

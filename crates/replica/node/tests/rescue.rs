@@ -405,6 +405,31 @@ async fn an_undecided_write_takes_effect_only_if_its_body_survives_and_no_holder
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_body_does_not_decide_a_write() {
+    let group = stopped_with_undecided_put(None).await;
+    let copies = group.folder().join("copies");
+    fs::create_dir(&copies).unwrap();
+    copy_folder(&group.folder().join("1/vault"), &copies.join("vault"));
+    let is_body = |file: &&std::path::PathBuf| fs::metadata(file).unwrap().len() >= in_flight::body().len() as u64;
+    for file in files(&copies).iter().filter(is_body) {
+        fs::remove_file(file).unwrap();
+        std::os::unix::fs::symlink(file, file).unwrap();
+    }
+    let mut refusals = 0;
+    for survivor in [2, 3] {
+        let wanted = Rescue { also: vec![copies.clone()], ..of(&group, survivor) };
+        if let Err(refused) = rescue(&wanted, &mut |_| {}) {
+            assert!(matches!(refused, RescueError::Unreadable(_)), "{refused}");
+            let made = rescue(&Rescue { without_bodies: true, ..wanted.clone() }, &mut |_| {}).unwrap();
+            assert!(made.unreadable.len() == 1 && made.doubtful_objects.iter().eq(["s3://photos/key"]), "{made:?}");
+            refusals += 1;
+        }
+        [&wanted.data, &wanted.keys].into_iter().for_each(|folder| fs::remove_dir_all(folder).unwrap());
+    }
+    assert_eq!(refusals, 1, "the other survivor knows that the write was late");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_waited_for_its_body_does_not_replace_a_later_one() {
     let group = stopped_with_undecided_put(Some(b"later")).await;
     for survivor in [2, 3] {

@@ -2,7 +2,7 @@
 
 use core::fmt;
 use core::ops::ControlFlow;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
 
 use bodies::chunk::WireChunk;
@@ -62,10 +62,8 @@ pub(super) struct Gathered {
     pub(super) missing_segments: u64,
     /// Bodies that are on none of the disks, and whose placement is in external vaults.
     pub(super) in_vaults: u64,
-    /// The disks of the old members that could not be read.
-    pub(super) outages: Vec<String>,
-    /// The first error of the operating system in reading a missing body.
-    pub(super) read_failure: Option<String>,
+    /// If a body is missing: the first error of the operating system in reading one, and the disks that are out of service.
+    pub(super) unreadable: BTreeSet<String>,
 }
 
 /// Copies every body that the state refers to into the vault of the new folder. Each chunk is compared with its digest.
@@ -78,10 +76,9 @@ pub(super) fn gather(
     report: Report<'_>,
 ) -> Result<Gathered, RescueError> {
     let storage = query::storage(state).map_err(|error| node::error::StartError::State(error.to_string()))?;
-    let (mut vaults, mut outages) = (Vec::new(), Vec::new());
+    let mut vaults = Vec::new();
     for path in core::iter::once(source.vault()).chain(also.iter().map(|data| data.join("vault"))) {
         let vault = Vault::existing(&path).map_err(|error| RescueError::Unusable(path.clone(), error.to_string()))?;
-        outages.extend(vault.outage());
         // The bodies in a directory that cannot be read must not be reported as lost.
         let listed = Chunks::new(vault.clone()).map_err(super::io_at(&path))?.list();
         listed.map_err(|error| RescueError::Unusable(path, error.to_string()))?;
@@ -118,7 +115,9 @@ pub(super) fn gather(
     }
     let missing = owners(state, &|body| matches!(body.at, BodyAt::Placed(placement) if lost.contains(&placement.id)))
         .map_err(|error| node::error::StartError::State(error.to_string()))?;
-    Ok(Gathered { missing, missing_segments, in_vaults, outages, read_failure })
+    let outages = vaults.iter().filter(|_| !missing.is_empty()).filter_map(Vault::outage);
+    let unreadable = outages.chain(read_failure).collect();
+    Ok(Gathered { missing, missing_segments, in_vaults, unreadable })
 }
 
 /// The bodies whose placement is in external vaults, and the bodies of the ledger's archive.

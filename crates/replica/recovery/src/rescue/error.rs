@@ -52,6 +52,12 @@ pub enum RescueError {
         /// The first.
         first: String,
     },
+    /// The outcome of a write depends on a body that may be intact.
+    #[error(
+        "the body of a write that may have been acknowledged cannot be read: {0}; correct this, name a moved disk with \
+         --also, or continue without that write with --without-bodies"
+    )]
+    Unreadable(String),
     /// Bodies of small objects are missing or damaged in the member's state.
     #[error(
         "the bytes of {count} small objects are missing or damaged in this member's state, the first is {first}: use the \

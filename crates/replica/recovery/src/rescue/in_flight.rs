@@ -2,6 +2,7 @@
 //!
 //! A rescue may execute a command at another timestamp than the lost members did, so the deadline alone cannot say that.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use ::bodies::chunk::WireChunk;
@@ -25,6 +26,8 @@ pub(super) struct Evidence {
     own: ReplicaId,
     vaults: Vec<Vault>,
     reader: Option<Chunks>,
+    /// Why the bodies of writes that were left out could not be read.
+    pub(super) unreadable: BTreeSet<String>,
 }
 
 impl Evidence {
@@ -32,12 +35,12 @@ impl Evidence {
     pub(super) fn new(own: ReplicaId, vaults: &[PathBuf]) -> Self {
         let vaults: Vec<Vault> = vaults.iter().filter_map(|path| Vault::existing(path).ok()).collect();
         let reader = vaults.first().and_then(|vault| Chunks::new(vault.clone()).ok());
-        Self { own, vaults, reader }
+        Self { own, vaults, reader, unreadable: BTreeSet::new() }
     }
 
     /// The verdict on a command that the survivor has attached at `attached`, without a recorded decision.
     pub(super) fn weigh(
-        &self,
+        &mut self,
         proposals: &Proposals,
         (proposal, in_flight): (&Proposal, &BodyInFlight),
         attached: Timestamp,
@@ -54,8 +57,12 @@ impl Evidence {
         Verdict { is_in_time, is_certain: is_in_time && is_holder }
     }
 
-    fn has_body(&self, proposal: &Proposal) -> bool {
+    fn has_body(&mut self, proposal: &Proposal) -> bool {
         let Some(reader) = &self.reader else { return false };
-        proposal.bodies.iter().flat_map(WireChunk::all_of).all(|chunk| reader.read_from(&self.vaults, chunk).is_some())
+        let mut chunks = proposal.bodies.iter().flat_map(WireChunk::all_of);
+        let Some(chunk) = chunks.find(|chunk| reader.read_from(&self.vaults, *chunk).is_none()) else { return true };
+        self.unreadable.extend(reader.read_failure(&self.vaults, chunk).map(|error| error.to_string()));
+        self.unreadable.extend(self.vaults.iter().filter_map(Vault::outage));
+        false
     }
 }

@@ -114,6 +114,8 @@ pub struct Rescued {
     pub missing: Vec<Missing>,
     /// How many of those are segments of the ledger's archive.
     pub missing_segments: u64,
+    /// Read errors, and disks that are out of service. Bodies that are missing, or those of doubtful writes, may be intact there.
+    pub unreadable: BTreeSet<String>,
     /// Whether entries in the ledger's files are damaged. A scrub of the new node names them.
     pub has_damaged_entries: bool,
     /// Bodies that are placed in external vaults, which a rescue does not read.
@@ -163,7 +165,7 @@ fn fill(
     };
     let Replay { recovered, begun, members_before, signed, stored_size } =
         replay((source, keys, &rescue.also), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
-    let Begun { replica, epoch, taken_up, doubtful, doubtful_objects } = begun;
+    let Begun { replica, epoch, taken_up, doubtful, doubtful_objects, mut unreadable } = begun;
     let head = recovered.sealer.head();
     let is_continuous = signed.is_none_or(|(size, signed_root)| {
         let root = (size <= head.size).then(|| root_at(&recovered, size)).flatten();
@@ -182,14 +184,16 @@ fn fill(
     let gathered = bodies::gather(&recovered.state, source, &rescue.also, target, report)?;
     let is_arbiter = recovered.membership.is_arbiter(recovered.group.replica);
     drop(recovered);
+    unreadable.extend(gathered.unreadable);
+    let reasons = unreadable.iter().cloned().reduce(|all, next| format!("{all}, {next}"));
     if let Some(first) = gathered.missing.first().filter(|_| !rescue.without_bodies) {
-        let outage = |outage: &String| format!("; {outage}, and its present path can be named with --also");
         let role = if is_arbiter { "; --from names an arbiter, which stores no large bodies" } else { "" };
-        let refused =
-            |error: &String| format!("; some cannot be read and may be intact, so correct this first: {error}");
-        let refused = gathered.read_failure.as_ref().map(refused).unwrap_or_default();
-        let first = format!("{first}{role}{refused}{}", gathered.outages.iter().map(outage).collect::<String>());
-        return Err(RescueError::Bodies { count: gathered.missing.len(), first });
+        let advice = "some cannot be read and may be intact, so first correct this, or name a moved disk with --also";
+        let refused = reasons.map(|reasons| format!("; {advice}: {reasons}")).unwrap_or_default();
+        return Err(RescueError::Bodies { count: gathered.missing.len(), first: format!("{first}{role}{refused}") });
+    }
+    if let Some(reasons) = reasons.filter(|_| !rescue.without_bodies) {
+        return Err(RescueError::Unreadable(reasons));
     }
     // The root's members may have changed since the old member joined. Without the map, the new node knows only those.
     if let Ok(map) = fs::read(source.root().join(MAP)) {
@@ -227,6 +231,7 @@ fn fill(
         body_bytes: verified.body_bytes,
         missing,
         missing_segments: gathered.missing_segments,
+        unreadable,
         has_damaged_entries,
         unchecked_in_vaults: gathered.in_vaults,
     })

@@ -81,6 +81,8 @@ pub(crate) struct Begun {
     pub(super) taken_up: u64,
     pub(super) doubtful: u64,
     pub(crate) doubtful_objects: BTreeSet<String>,
+    /// Why the bodies of some doubtful writes could not be read.
+    pub(super) unreadable: BTreeSet<String>,
 }
 
 impl Survivor {
@@ -136,7 +138,8 @@ impl Survivor {
         let began =
             if present.has(own) { self.propose_epoch(ops, &next)? } else { self.append_epoch(&present, ops, &next)? };
         let (doubtful, doubtful_objects) = (self.doubtful.len() as u64, self.proposals.objects_of(&self.doubtful));
-        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful, doubtful_objects })
+        let unreadable = core::mem::take(&mut self.evidence.unreadable);
+        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful, doubtful_objects, unreadable })
     }
 
     /// Orders `ops` and the change to `next` in this member's epoch.
