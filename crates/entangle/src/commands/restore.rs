@@ -197,7 +197,12 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
         "node",
         format!("{}, replica {replica}, the only member of epoch {epoch}, in {}", wanted.name, wanted.region),
     ));
-    let head = if missing.is_empty() && wanted.members.is_some() {
+    let head = if missing.is_empty() && restored.backup.lacks_data {
+        style.bad(
+            "The backup is restored, but it was incomplete when it was taken. Check `entangle status` once the node serves, \
+             or choose another from `entangle restore --list`.",
+        )
+    } else if missing.is_empty() && wanted.members.is_some() {
         style.good(&format!(
             "The metadata is restored, and {} of large objects wait in the repository.",
             bytes(restored.pending_bytes)

@@ -30,7 +30,8 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
         done(&cluster.place.run(&words(&line)))
     };
     assert!(run("status").to_string().contains("entangle group purge root plain"));
-    run("backup --to later --key-file backup.key");
+    let backup = format!("backup --to later --key-file backup.key --keys new-root-keys --endpoint {}", root.endpoint());
+    eventually(async || cluster.place.run(&words(&backup)).succeeded()).await;
     run("bucket restore s3://plain --orphan --location europe --from later --key-file backup.key");
     assert_eq!(client.read_object("plain-restored", "changed", 10).await.unwrap(), "old");
     // Only the bucket's group knows that versioning was enabled after the root's backup.
@@ -170,6 +171,11 @@ async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
     assert_eq!(restored["backups"].as_array().unwrap().len(), 2, "the only backup with the bucket must stay");
     let status = cluster.run("root-1", &words("--json status --group eu")).json();
     assert!(status["status"]["health"].to_string().contains("objects of plain"), "{status}");
+    save_token(&cluster, "root-1");
+    let line =
+        "restore --from repository --key-file backup.key --data unused --group eu --region eu-region --join @token";
+    let unused = cluster.place.run(&words(line));
+    assert!(unused.code == 0 && unused.out.contains("was incomplete"), "{unused:?}");
     assert_eq!(refusal(client.send_ok(Request::new(Method::DELETE, "/plain")).await.map(drop)).status, 503);
     eventually(async || cluster.run("root-1", &words("group purge eu plain")).succeeded()).await;
     assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).code, "NoSuchKey");
@@ -197,6 +203,9 @@ async fn a_restored_root_takes_no_write_while_the_bucket_may_be_in_a_silent_grou
     assert!(refused.status == 503 && refused.message.contains("moved to the group eu"), "{refused:?}");
     client.create_bucket("later").await.unwrap();
     client.put_object("later", "key", "body").await.unwrap();
+    let line = "--json backup --group root --to later --key-file backup.key --keys new-root-keys --endpoint";
+    let lacking = cluster.place.run(&words(&format!("{line} {}", root.endpoint())));
+    assert!(lacking.code == 3 && lacking.out.contains("the report of the group eu"), "{lacking:?}");
 
     cluster.restart("eu-1", &[]).await;
     assert_eq!(eventually(async || client.read_object("plain", "changed", 10).await).await, "new");

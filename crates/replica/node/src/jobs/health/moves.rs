@@ -40,8 +40,8 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<Problem>, ReadError> 
     }
     for name in moves::unheard_groups(rows)? {
         let problem = format!(
-            "restored objects are read-only until the group {name} has reported; start or restore it, or give it up \
-             with `entangle group remove {name} --lost`"
+            "restored objects are read-only until the group {name} has reported; start, upgrade or restore it, or \
+             give it up with `entangle group remove {name} --lost`"
         );
         problems.push(runbooks::LOST_GROUP.problem(Degraded, problem));
     }
