@@ -37,6 +37,7 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
             std::process::exit(128 + number);
         }
     };
+    let has_region_conflict = resolve_region(&mut settings)?;
     let mut config = settings.server_config(given);
     config.mesh.requests_membership = requests_membership;
     let starting = Box::pin(Server::start(config));
@@ -48,6 +49,9 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
             std::process::exit(128 + number);
         }
     };
+    if has_region_conflict {
+        server.node().report_region_conflict();
+    }
     announce(console, &settings, &server, &root_key, requests_membership);
     let failure = tokio::select! {
         (name, _) = shutdown.next() => {
@@ -75,24 +79,28 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     Ok(Report::done(Value::Null, ""))
 }
 
-/// See [`enter_cluster`]. A cluster node keeps the region with which it entered the cluster.
+/// See [`enter_cluster`].
 async fn prepare_cluster(settings: &mut Settings) -> anyhow::Result<bool> {
     server::seal::prepare(&settings.server_config(None)).await?;
-    let requests_membership = enter_cluster(settings).await?;
-    if let Some(region) = cluster::stored_region(&settings.keys)? {
-        // Placement and health use the recorded region, so copies that look spread could all be at one site.
-        if settings.region_given && settings.region != region {
-            return Err(Failure::usage(format!(
-                "this node entered its cluster in the region {region}, and cannot change it to {given}; set --region, \
-                 ENTANGLE_REGION or `region` to {region}, and if the machine is in {given}, replace this member with \
-                 a new node there (`entangle cluster replace`)",
-                given = settings.region
-            ))
-            .into());
-        }
-        settings.region = region;
+    Ok(enter_cluster(settings).await?)
+}
+
+/// Without the setting, a cluster node has the region with which it entered the cluster. Returns whether the setting names
+/// another. Placement uses the recorded region, so copies that look spread could then all be at one site.
+fn resolve_region(settings: &mut Settings) -> anyhow::Result<bool> {
+    let Some(recorded) = cluster::stored_region(&settings.keys)? else { return Ok(false) };
+    if !settings.region_given {
+        settings.region.clone_from(&recorded);
     }
-    Ok(requests_membership)
+    let (given, has_conflict) = (&settings.region, settings.region != recorded);
+    if has_conflict {
+        tracing::warn!(
+            "this node runs with the region {given}, but is recorded in {recorded}, which placement uses; if the machine \
+             is in {given}, replace this member with a new node there (`entangle cluster replace`); otherwise set \
+             --region, ENTANGLE_REGION or `region` to {recorded}"
+        );
+    }
+    Ok(has_conflict)
 }
 
 fn warn_of_measurements(settings: &Settings) {

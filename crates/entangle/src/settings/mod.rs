@@ -340,7 +340,7 @@ pub(crate) fn keys_folder(named: Option<PathBuf>, data: &Path) -> Result<PathBuf
 }
 
 /// The region of a node that a command other than `serve` creates: the flag, else the setting, else `inherited`, else the
-/// default. `serve` refuses a node whose region differs from the setting.
+/// default. A node whose region differs from the setting degrades its group.
 pub(crate) fn new_region(
     flag: Option<&str>,
     environment: &Environment,

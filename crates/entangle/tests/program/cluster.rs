@@ -90,9 +90,6 @@ async fn a_node_joins_once_and_comes_back_without_a_token() {
     }
     // Neither needs its token again, and one that is still given does not matter.
     joined.stop();
-    let moved =
-        place.run(&[&["serve", "--s3", "127.0.0.1:0", "--admin", "off", "--region", "us-east4"], &second[..]].concat());
-    assert!(moved.code == 2 && moved.err.contains("in the region europe-west2"), "{moved:?}");
     let again = place.serve(&second);
     linked(&first).await;
     first.stop();
@@ -272,6 +269,24 @@ fn a_token_is_for_one_node_one_cluster_and_its_time() {
     let ended = refused(&place, "fourth", &(token(&place) + "0"));
     assert_eq!(ended.code, 2, "{ended:?}");
     assert!(ended.sentence().contains("the join token is damaged"), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_node_starts_with_another_region_and_health_reports_it() {
+    let place = Place::new();
+    founded(&place).stop();
+    for (region, has_conflict) in [("madrid", true), ("us-east4", false)] {
+        let node = place.serve(&["--mesh", "127.0.0.1:0", "--region", region]);
+        let client = node.client();
+        eventually(async || {
+            let status = client.status().await.unwrap();
+            let health = status["health"]["cluster"].to_string();
+            let is_reported = health.contains("first runs with the region madrid, but is recorded in us-east4");
+            if status["region"] == region && is_reported == has_conflict { Ok(()) } else { Err(health) }
+        })
+        .await;
+        node.stop();
+    }
 }
 
 #[test]

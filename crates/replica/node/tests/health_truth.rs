@@ -152,6 +152,40 @@ async fn a_member_that_relays_between_others_may_not_fail_or_stop() {
     world.group.stop().await;
 }
 
+/// Node 1, in region 1, reaches both other members, and so finds nothing wrong by itself.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_may_not_fail_or_stop_while_the_others_have_no_link() {
+    let world = World::start(1, (3, 0), 0, (1, 0), false).await;
+    let intact = Tolerance { members: 1, regions: 1, disks: None, vaults: None };
+    world.expect(intact).await;
+
+    world.group.net.cut(2, 3);
+    world.group.net.cut(3, 2);
+    has_problem(world.node(), "cannot reach each other").await;
+    world.expect(Tolerance { members: 0, regions: 0, ..intact }).await;
+    assert_ne!(world.claim(1).serves, Some(true));
+    world.expect_refusal(1, |refusal| matches!(refusal, StopRefusal::Relay(_))).await;
+    assert!(may_stop(world.node(), 2, false).await);
+
+    world.group.net.mend(2, 3);
+    world.group.net.mend(3, 2);
+    world.expect(intact).await;
+    assert!(may_stop(world.node(), 1, false).await);
+    world.group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_region_may_fail_while_that_of_a_member_is_in_doubt() {
+    let world = World::start(1, (3, 0), 0, (1, 0), false).await;
+    world.group.node(2).report_region_conflict();
+    has_problem(world.node(), "runs with the region").await;
+    world.expect(Tolerance { members: 1, regions: 0, disks: None, vaults: None }).await;
+    assert!(world.node().health().cluster.region_losses().iter().all(|loss| !loss.answers().contains(&Some(true))));
+    // A rolling upgrade must not stop at such a member.
+    assert!(may_stop(world.node(), 2, false).await);
+    world.group.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn two_full_members_and_an_arbiter_choose_between_an_outage_and_a_single_copy() {
     let mut world = World::start(1, (3, 0), 0, (1, 0), false).await;

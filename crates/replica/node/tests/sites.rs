@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use node::{Change, ChangeError, MemberRole, StorageConfig, StorageError};
+use node::{Change, ChangeError, MemberRole, OperateError, StorageConfig, StorageError};
 use testkit::cluster::Group;
 use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;
@@ -142,6 +142,49 @@ async fn changes_keep_the_second_region_and_respect_the_permit() {
     }
     // The holder itself may become an arbiter.
     demote(&group, 2).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_that_another_has_overtaken_still_keeps_the_second_region() {
+    let group = start("aaabbaa", 5, eager()).await;
+    // The first replacement passes its guard, and then waits for its new node.
+    group.net.cut(1, 7);
+    let overtake = async {
+        change(&group, Change::Replace(ReplicaId(4), ReplicaId(6))).await;
+        group.net.mend(1, 7);
+    };
+    let (overtaken, ()) = tokio::join!(group.node(1).change(Change::Replace(ReplicaId(5), ReplicaId(7))), overtake);
+    assert!(overtaken.is_err() && group.node(1).membership().has(ReplicaId(5)), "{overtaken:?}");
+    group.stop().await;
+}
+
+/// Whichever comes first rules out the other. Each round delays the winner, so that the two requests meet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_permit_and_a_demotion_never_both_succeed() {
+    let group = start("abc", 3, eager()).await;
+    let (node, mut lead_ms) = (group.node(1), 0_i64);
+    let pause = |ms: i64| tokio::time::sleep(Duration::from_millis(ms.try_into().unwrap_or(0)));
+    for step_ms in [64, 32, 32, 16, 16, 8, 8, 8, 4, 4, 4, 4] {
+        let begin = async {
+            pause(lead_ms).await;
+            node.begin_maintenance("", ReplicaId(1), false).await
+        };
+        let demote = async {
+            pause(-lead_ms).await;
+            group.node(2).change(Change::SetRole(ReplicaId(3), MemberRole::Arbiter)).await
+        };
+        let (permit, demotion) = tokio::join!(begin, demote);
+        assert!(permit.is_err() || demotion.is_err(), "both succeeded with a lead of {lead_ms} ms");
+        if matches!(permit, Err(OperateError::Degraded(_))) {
+            assert_eq!(node.maintenance().unwrap(), None);
+        }
+        lead_ms += if permit.is_ok() { step_ms } else { -step_ms };
+        within(TIMEOUT, async || node.end_maintenance("", ReplicaId(1)).await.ok()).await;
+        within(TIMEOUT, async || group.node(2).change(Change::SetRole(ReplicaId(3), MemberRole::Full)).await.ok())
+            .await;
+        within(TIMEOUT, async || node.membership().arbiters.is_empty().then_some(())).await;
+    }
     group.stop().await;
 }
 

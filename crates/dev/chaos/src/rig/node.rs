@@ -290,18 +290,6 @@ impl Node {
         Ok(())
     }
 
-    /// Starts a stopped node in another region than its own, and waits for the refusal.
-    pub(crate) async fn refuses_other_region(&mut self) -> anyhow::Result<()> {
-        let (environment, is_lost) = (self.make.environment.clone(), self.is_lost);
-        self.make.environment.insert("ENTANGLE_REGION", "elsewhere".to_owned());
-        let started = self.start(None);
-        (self.make.environment, self.is_lost) = (environment, is_lost);
-        started?;
-        let status = self.ended_within(END_WITHIN).await?;
-        ensure!(status.code() == Some(2), "{} ended with {status}:\n{}", self.name(), self.last_words());
-        Ok(())
-    }
-
     pub(crate) fn is_running(&self) -> bool {
         self.child.is_some()
     }

@@ -1,6 +1,7 @@
 //! The readiness, free space, clock and recent traffic of every member, collected on request.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use async_recursion::async_recursion as boxed;
 use futures::future::join_all;
@@ -42,6 +43,11 @@ impl Node {
     #[boxed]
     pub async fn activity(&self) -> Vec<Value> {
         self.member_reports().await.into_iter().filter_map(|(_, report)| for_clients(report?)).collect()
+    }
+
+    /// Makes health report that this node's region is not the one with which it entered the cluster.
+    pub fn report_region_conflict(&self) {
+        self.group().blobs.health.observed.has_region_conflict.store(true, Ordering::Relaxed);
     }
 
     /// The health of every member, including those that do not respond. Needs no quorum.
@@ -104,6 +110,9 @@ pub(super) fn report(group: &Group) -> Value {
         "disk_wait_ms": pulse.disk_wait_ms,
         "degraded_writes": pulse.degraded_writes,
         "detours": pulse.detours,
+        "conflicting_region": pulse.conflicting_region,
+        "epoch": pulse.epoch,
+        "is_changing_members": pulse.is_changing_members,
         "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),
@@ -142,6 +151,9 @@ fn for_clients(mut report: Value) -> Option<Value> {
     fields.remove("disk_wait_ms");
     fields.remove("degraded_writes");
     fields.remove("detours");
+    fields.remove("conflicting_region");
+    fields.remove("epoch");
+    fields.remove("is_changing_members");
     if let Some(Value::String(path)) = fields.remove("stalled_disk")
         && let Some(Value::Object(states)) = fields.get_mut("disk_states")
     {

@@ -60,10 +60,15 @@ impl Node {
         if !membership.has(member) {
             return Err(OperateError::NoMember(member));
         }
-        Box::pin(permit::check(self.group(), member, force)).await?;
-        let left = self.departed()?;
-        let departed = self.permit_holder()?.filter(|holder| left.contains(holder));
-        self.operate(principal, Operate::BeginMaintenance { member, departed }).await
+        let basis = Box::pin(permit::check(self.group(), member, force)).await?;
+        let (left, holder) = (self.departed()?, self.permit_holder()?);
+        let departed = holder.filter(|holder| left.contains(holder));
+        self.operate(principal, Operate::BeginMaintenance { member, departed }).await?;
+        let confirmed = Box::pin(permit::confirm(self.group(), member, force, basis)).await;
+        if confirmed.is_err() && holder != Some(member) {
+            self.end_maintenance(principal, member).await?;
+        }
+        Ok(confirmed?)
     }
 
     /// Returns the permit of `member`. Does nothing if another member holds it.
@@ -133,18 +138,22 @@ impl Node {
 
     /// Changes the members. A removal holds the permit, so that no other member is stopped while the cluster shrinks.
     pub(super) async fn change_with_permit(&self, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
-        let refusal = match change {
-            Change::Remove(old) if !force => guards::removal(self.group(), old)?,
-            Change::Replace(old, new) if !force => guards::replacement(self.group(), old, new)?,
-            Change::SetRole(member, MemberRole::Arbiter) if !force => guards::demotion(self.group(), member)?,
-            _ => None,
+        let guard = || {
+            let refusal = match change {
+                Change::Remove(old) if !force => guards::removal(self.group(), old)?,
+                Change::Replace(old, new) if !force => guards::replacement(self.group(), old, new)?,
+                Change::SetRole(member, MemberRole::Arbiter) if !force => guards::demotion(self.group(), member)?,
+                _ => None,
+            };
+            refusal.map_or(Ok(()), |reason| Err(ChangeError::Redundancy(reason)))
         };
-        if let Some(reason) = refusal {
-            return Err(ChangeError::Redundancy(reason));
-        }
+        guard()?;
         let changing = async {
             Box::pin(permit::check_change(self.group(), change)).await?;
-            Box::pin(reconfig::change(self.group(), change, force)).await
+            // The change looks for a permit only after this: see `permit::confirm`.
+            let needs_announcement = matches!(change, Change::SetRole(_, MemberRole::Arbiter) | Change::Faults(_));
+            let _announcement = needs_announcement.then(|| self.group().members.announce_change());
+            Box::pin(reconfig::change(self.group(), change, force, &guard)).await
         };
         let Change::Remove(leaving) = change else { return changing.await };
         let is_taken = self.take_permit_to_remove(leaving).await?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -33,6 +34,8 @@ pub(crate) struct Observed {
     pub(crate) changing_disks: Mutex<()>,
     /// See [`Pulse::degraded_writes`].
     pub(crate) degraded_writes: Mutex<u64>,
+    /// Whether the node's settings name another region than the cluster has recorded for it.
+    pub(crate) has_region_conflict: AtomicBool,
     /// The disks that were out of service at the last look, and how often one has gone out of service.
     disk_losses: Mutex<(BTreeSet<PathBuf>, u32)>,
 }
@@ -92,15 +95,22 @@ pub(crate) struct Pulse {
     pub(crate) disk_wait_ms: u64,
     /// Its writes since its start that got fewer copies or regions than their placement wants.
     pub(crate) degraded_writes: u64,
-    /// The members that it reaches only through a relay. Absent before release 0.5.0.
+    /// The members that it reaches only through a relay, or not at all. Absent before release 0.5.0, like the next fields.
     pub(crate) detours: Vec<Detour>,
+    /// The region in its settings, if the cluster has recorded another.
+    pub(crate) conflicting_region: Option<String>,
+    /// The newest epoch that it knows.
+    pub(crate) epoch: u32,
+    /// Whether it is making a member an arbiter, or changing `f`.
+    pub(crate) is_changing_members: bool,
 }
 
-/// A link whose direct path is down. See [`crate::net::Link::detour`].
+/// A member to which the direct path is down. See [`crate::net::Link::detour`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) struct Detour {
     pub(crate) peer: u32,
-    pub(crate) relay: u32,
+    /// `None` if no relay works either.
+    pub(crate) relay: Option<u32>,
     pub(crate) age_ms: u64,
 }
 

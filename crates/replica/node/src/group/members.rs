@@ -23,11 +23,17 @@ pub(crate) struct Members {
     current: watch::Sender<Arc<Membership>>,
     /// Peers that the engine suspects to have failed.
     suspects: ArcSwap<BTreeSet<ReplicaId>>,
+    announcement: Announcement,
 }
+
+/// While a clone of this lives, the node tells the other members that it is changing the members.
+#[derive(Clone, Default)]
+pub(crate) struct Announcement(Arc<()>);
 
 impl Members {
     pub(crate) fn new(identity: Arc<Identity>, state: Arc<StateStore>, current: Membership) -> Self {
-        Self { identity, state, current: watch::Sender::new(Arc::new(current)), suspects: ArcSwap::default() }
+        let current = watch::Sender::new(Arc::new(current));
+        Self { identity, state, current, suspects: ArcSwap::default(), announcement: Announcement::default() }
     }
 
     /// The newest epoch that is known here.
@@ -43,6 +49,14 @@ impl Members {
     /// Publishes a newer epoch. Engines call `Group::set_membership`, which also tells the ledger.
     pub(super) fn set_current(&self, membership: Membership) {
         self.current.send_replace(Arc::new(membership));
+    }
+
+    pub(crate) fn announce_change(&self) -> Announcement {
+        self.announcement.clone()
+    }
+
+    pub(crate) fn is_change_announced(&self) -> bool {
+        Arc::strong_count(&self.announcement.0) > 1
     }
 
     pub(crate) fn is_suspected(&self, peer: ReplicaId) -> bool {

@@ -76,6 +76,11 @@ impl Links {
             && self.suspected_since.lock().get(&peer).is_none_or(|since| since.elapsed() < BRIEF_SUSPICION)
     }
 
+    /// For how long a peer has been down or suspected, if it is.
+    pub(crate) fn suspected_for(&self, peer: ReplicaId) -> Option<Duration> {
+        self.suspected_since.lock().get(&peer).map(Instant::elapsed)
+    }
+
     /// Returns once a peer has been down or suspected for a while.
     pub(crate) async fn lost(&self, peer: ReplicaId) {
         let mut since = Instant::now();

@@ -18,6 +18,8 @@ use crate::rig::relay::Rule;
 const WRITES_BLOCKED_FOR: Duration = Duration::from_millis(500);
 /// A clock that is ahead may have moved the cluster time by this much.
 const SKEW_MAX: Duration = Duration::from_millis(600);
+/// Health reports a broken path between two members after this long, if their route has just changed.
+const CUT_REPORTED_WITHIN: Duration = Duration::from_secs(45);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Fault {
@@ -237,9 +239,29 @@ impl Deployment {
         self.host.runtime.block_on(self.members[member].node.kill())
     }
 
-    /// Fails unless a killed member refuses to start in another region.
-    pub(crate) fn start_elsewhere(&mut self, member: usize) -> Result<()> {
-        self.host.runtime.block_on(self.members[member].node.refuses_other_region())
+    /// Runs a member in another region and without relaying, while the other two of its group have no link. Its health must
+    /// name both faults.
+    pub(crate) fn misconfigure(&mut self, member: usize) -> Result<()> {
+        let others = self.members.iter().enumerate();
+        let others = others.filter(|(at, other)| *at != member && other.group == self.members[member].group);
+        let [one, other] = others.map(|(_, other)| other.node.number).collect::<Vec<_>>()[..] else { return Ok(()) };
+        let settings = self.members[member].node.environment().clone();
+        let changed = [("ENTANGLE_REGION", "elsewhere"), ("ENTANGLE_MESH_RELAY_LIMIT", "0")];
+        self.members[member].node.environment().extend(changed.map(|(name, value)| (name, value.to_owned())));
+        self.restart(member)?;
+        self.await_ready()?;
+        self.network.set(one, other, Rule::CUT);
+        self.network.set(other, one, Rule::CUT);
+        let checked = self.wait_for(self.host.timeout + CUT_REPORTED_WITHIN, |this| {
+            let health = this.document_at(member, "status")?["health"]["cluster"].to_string();
+            let is_named = health.contains("the region elsewhere") && health.contains("restore the direct path");
+            Ok(Check::Outcome.that(is_named, "health misses a changed region or a broken link", health))
+        })?;
+        self.network.heal();
+        *self.members[member].node.environment() = settings;
+        self.restart(member)?;
+        self.await_ready()?;
+        Ok(checked?)
     }
 
     fn cut_off(&self, number: u32, except_from: &[u32]) {

@@ -127,9 +127,11 @@ pub(super) fn maintain(run: &mut Run, step: &Step) -> Result<()> {
     if run.live.size(&group) > 2 {
         run.live.inject(Fault { member, damage: Damage::Killed })?;
         audit::everything(run, Depth::Sample)?;
-        let moved = run.live.start_elsewhere(member);
-        Check::Outcome.that(moved.is_ok(), "a member starts in another region", moved)?;
+        let is_only_fault = run.live.faults.len() == 1;
         run.live.heal()?;
+        if is_only_fault && run.layout.has("regions") {
+            run.live.misconfigure(member)?;
+        }
     }
     insist(run, step, member, &format!("cluster maintenance end {name}"), |_, ran| Ok(ran.is_ok()))
 }

@@ -189,8 +189,13 @@ async fn start_autopilot(group: &Group) -> Result<(), ChangeError> {
 
 /// Changes the members. Returns when the new epoch has begun here, and as many of its members as must have all bodies of
 /// large objects. Whoever leaves has to run until then, unless it is lost.
-/// With `force`, objects that cannot be copied do not stop the change.
-pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
+/// With `force`, objects that cannot be copied do not stop the change. `guard` may refuse it for the members that it replaces.
+pub(crate) async fn change(
+    group: &Group,
+    change: Change,
+    force: bool,
+    guard: &(dyn Fn() -> Result<(), ChangeError> + Sync),
+) -> Result<Arc<Membership>, ChangeError> {
     group.readiness.check_soon().await?;
     let present = group.members.current();
     if is_done(&present, change) {
@@ -225,6 +230,7 @@ pub(crate) async fn change(group: &Group, change: Change, force: bool) -> Result
     }
     // Others may have changed the members meanwhile.
     let present = group.members.current();
+    guard()?;
     let mut next = next(&present, change)?;
     // A group of one may hold rows of a higher version than that of its epoch.
     let logic = group.cluster.logic();

@@ -1,6 +1,7 @@
 //! Asks the members whether they are ready and their disks work, and remembers the responses.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -33,6 +34,9 @@ pub(crate) fn own(group: &Group) -> Pulse {
     let impaired = disks.iter().filter(|disk| disk.condition != DiskCondition::Online).take(DISKS_NAMED_MAX);
     let suspect_chunks = (suspects(group) + blobs.health.metadata.lock().report.unrepaired.len()) as u32;
     let degraded_writes = *blobs.health.observed.degraded_writes.lock();
+    let has_region_conflict = blobs.health.observed.has_region_conflict.load(Ordering::Relaxed);
+    // In this order, so that a change that ends in between shows in one of the two.
+    let (is_changing_members, epoch) = (group.members.is_change_announced(), group.members.current().epoch.0);
     Pulse {
         started_ms: host.started_ms,
         reason: group.ready().err().map(|error| error.to_string()),
@@ -48,6 +52,9 @@ pub(crate) fn own(group: &Group) -> Pulse {
         disk_wait_ms: disk_waits(group).longest().1.as_millis() as u64,
         degraded_writes,
         detours: detours(group),
+        conflicting_region: has_region_conflict.then(|| host.config.region.clone()),
+        epoch,
+        is_changing_members,
         unreadable_journals: group.links.unreadable().iter().map(|peer| peer.0).collect(),
         seal: host.key_seal.status().state,
         kms_faults: host.data_keys.faults(),
@@ -57,8 +64,11 @@ pub(crate) fn own(group: &Group) -> Pulse {
 
 fn detours(group: &Group) -> Vec<Detour> {
     let to = |peer: &ReplicaId| {
-        let (relay, age) = group.links.link_to(*peer)?.detour()?;
-        Some(Detour { peer: peer.0, relay: relay.0, age_ms: age.as_millis() as u64 })
+        let (relay, age) = match group.links.link_to(*peer).and_then(|link| link.detour()) {
+            Some((relay, age)) => (Some(relay.0), age),
+            None => (None, group.links.suspected_for(*peer)?),
+        };
+        Some(Detour { peer: peer.0, relay, age_ms: age.as_millis() as u64 })
     };
     group.members.current().members.iter().filter_map(to).collect()
 }

@@ -107,7 +107,7 @@ fn is_running(group: &Group, member: ReplicaId) -> bool {
 }
 
 fn loss_of_relay(facts: &Facts, member: ReplicaId) -> Option<String> {
-    let path = relays::lasting(facts).find(|path| path.relay == member)?;
+    let path = relays::lasting(facts).find(|path| path.needs(facts, member))?;
     Some(format!("{}; restore the direct path first, or use --force", path.describe(facts)))
 }
 

@@ -8,7 +8,7 @@
 //! | `promise.rs` | what the placements guarantee |
 //! | `verdict.rs` | the state and the figures of this group |
 //! | `regions.rs` | what the loss of each region costs |
-//! | `relays.rs` | which members depend on a relay |
+//! | `relays.rs` | which members depend on a relay, or have no link |
 //! | `groups.rs` | the health of the other groups, and of the cluster |
 //! | `permit.rs` | whether a member may be stopped |
 //! | `moves.rs` | what restores and moves have left for an administrator |

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use types::ReplicaId;
 use types::state::ReadError;
 use types::versions::LOGIC_WITH_MEASURES;
+use types::{Epoch, ReplicaId};
 
 use super::relays;
 use super::verdict::Facts;
@@ -63,19 +63,28 @@ pub enum StopRefusal {
     /// The member would not come back.
     #[error("{0} could not open its sealed keys at its next start; see `entangle seal status`, or use --force")]
     Sealed(String),
-    /// Other members would lose their link.
+    /// Other members would lose their link, or have none.
     #[error("{0}; restore the direct path (`entangle mesh status` shows it), or use --force")]
     Relay(String),
     /// No listing is recent enough.
     #[error("it is not known yet whether all objects can be read without {0}; try again, or use --force")]
     Unknown(String),
+    /// The decision would be for an epoch that is about to end.
+    #[error("a member's role or the tolerance is being changed; try again when that has ended")]
+    Changing,
     /// The state could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
 }
 
+/// What a successful [`check`] has relied on.
+pub(crate) struct Basis {
+    epoch: Epoch,
+    responders: Vec<ReplicaId>,
+}
+
 /// With `force`, only the quorum is checked.
-pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
+pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) -> Result<Basis, StopRefusal> {
     let (deadline, mut report) = (tokio::time::Instant::now() + LISTING_WAIT, None);
     probe_disks(group, Some(member)).await;
     let began = Instant::now();
@@ -87,12 +96,15 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
         match check_disks(group, &facts, Some(member), waited, spare)
             .and_then(|()| decide(group, &facts, member, force))
         {
-            Err(StopRefusal::Stalled(_) | StopRefusal::Relay(_)) if !is_last => {
+            Err(StopRefusal::Stalled(_) | StopRefusal::Relay(_) | StopRefusal::Changing) if !is_last => {
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
             }
             Err(StopRefusal::Unknown(_)) if !is_last => {}
-            decision => return decision,
+            Err(refusal) => return Err(refusal),
+            Ok(()) => {
+                return Ok(Basis { epoch: facts.membership.epoch, responders: facts.pulses.into_keys().collect() });
+            }
         }
         // A task of its own, so that the listing of a large store outlives the request and serves the next one.
         let listing = async {
@@ -108,6 +120,28 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
             Err(_) if facts.has_suspects() => None,
             Err(_) => group.blobs.health.report.lock().clone(),
         };
+    }
+}
+
+/// Runs after the permit is recorded. A change of members announces itself before it looks for a permit, so it has either
+/// seen the permit, or shows here as an announcement or a new epoch.
+pub(crate) async fn confirm(
+    group: &Arc<Group>,
+    member: ReplicaId,
+    force: bool,
+    basis: Basis,
+) -> Result<(), StopRefusal> {
+    let began = Instant::now();
+    loop {
+        let (pulses, epoch) = (pulse::refresh(group).await, group.members.current().epoch);
+        if pulses.values().all(|pulse| !pulse.is_changing_members && pulse.epoch <= epoch.0) {
+            let is_current = epoch == basis.epoch && basis.responders.iter().all(|other| pulses.contains_key(other));
+            return if is_current { Ok(()) } else { Box::pin(check(group, member, force)).await.map(drop) };
+        }
+        if began.elapsed() >= LISTING_WAIT {
+            return Err(StopRefusal::Changing);
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
     }
 }
 
@@ -177,6 +211,9 @@ fn check_disks(
 }
 
 fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
+    if facts.pulses.values().any(|pulse| pulse.is_changing_members) {
+        return Err(StopRefusal::Changing);
+    }
     let is_reachable = |member: ReplicaId| member == group.identity.replica || group.links.is_up(member);
     let mut down = facts.down();
     let is_disabled = |member: &ReplicaId| facts.pulses.get(member).is_some_and(|pulse| pulse.is_disabled());
@@ -192,7 +229,7 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
         return Ok(());
     }
     // A new detour counts too: in a rolling restart, the links of the previous member have only just come up.
-    if let Some(path) = relays::present(facts).find(|path| path.relay == member) {
+    if let Some(path) = relays::present(facts).find(|path| path.needs(facts, member)) {
         return Err(StopRefusal::Relay(path.describe(facts)));
     }
     check_reads(facts, member)?;

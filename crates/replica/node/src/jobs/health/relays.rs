@@ -1,4 +1,4 @@
-//! The members that reach each other only through a relay, whose loss could split the group. No IO.
+//! The members that reach each other only through a relay, or not at all. One more failure could then split the group. No IO.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,32 +15,50 @@ use crate::net::health::RegionLoss;
 const LASTING: Duration = Duration::from_secs(15);
 
 /// A link between two members whose direct path is down.
-pub(super) struct RelayedPath {
+pub(super) struct BrokenPath {
     ends: [ReplicaId; 2],
-    pub(super) relay: ReplicaId,
+    relay: Option<ReplicaId>,
     age: Duration,
 }
 
-impl RelayedPath {
+impl BrokenPath {
     pub(super) fn describe(&self, facts: &Facts) -> String {
         let [from, to] = self.ends.map(|end| facts.label(end));
-        format!("{from} reaches {to} only through {}", facts.label(self.relay))
+        match self.relay {
+            Some(relay) => format!("{from} reaches {to} only through {}", facts.label(relay)),
+            None => format!("{from} and {to} cannot reach each other"),
+        }
+    }
+
+    /// Whether the ends may need this node: as their relay or, if they have none, for their quorums.
+    pub(super) fn needs(&self, facts: &Facts, node: ReplicaId) -> bool {
+        self.relay.map_or(!self.ends.contains(&node) && facts.pulses.contains_key(&node), |relay| relay == node)
     }
 }
 
 /// Each end selects its own relay, so a link may appear twice.
-pub(super) fn present(facts: &Facts) -> impl Iterator<Item = RelayedPath> {
-    let paths = facts.pulses.iter().flat_map(|(member, pulse)| {
-        pulse.detours.iter().map(|detour| RelayedPath {
-            ends: [*member, ReplicaId(detour.peer)],
-            relay: ReplicaId(detour.relay),
-            age: Duration::from_millis(detour.age_ms),
+pub(super) fn present(facts: &Facts) -> impl Iterator<Item = BrokenPath> {
+    let detours = facts.pulses.iter().flat_map(|(member, pulse)| pulse.detours.iter().map(|detour| (*member, detour)));
+    detours.filter_map(|(member, detour)| {
+        let (peer, relay) = (ReplicaId(detour.peer), detour.relay.map(ReplicaId));
+        // A member that is down counts as such. One that has just returned is still in the last reports of the others.
+        let unreachable_for = |from: ReplicaId, to: ReplicaId| {
+            let pulse = facts.pulses.get(&from).filter(|pulse| !pulse.is_down())?;
+            pulse.detours.iter().find(|detour| detour.peer == to.0).map(|detour| detour.age_ms)
+        };
+        let age_ms = match relay {
+            Some(_) => detour.age_ms,
+            None => unreachable_for(member, peer)?.min(unreachable_for(peer, member)?),
+        };
+        facts.membership.has(peer).then(|| BrokenPath {
+            ends: [member, peer],
+            relay,
+            age: Duration::from_millis(age_ms),
         })
-    });
-    paths.filter(|path| facts.membership.has(path.ends[1]))
+    })
 }
 
-pub(super) fn lasting(facts: &Facts) -> impl Iterator<Item = RelayedPath> {
+pub(super) fn lasting(facts: &Facts) -> impl Iterator<Item = BrokenPath> {
     present(facts).filter(|path| path.age >= LASTING)
 }
 
@@ -51,7 +69,7 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
         let [from, to] = path.ends;
         pairs.entry((from.min(to), from.max(to))).or_insert(path);
     }
-    let problem = |path: RelayedPath| {
+    let problem = |path: BrokenPath| {
         let ([from, to], fault) = (path.ends.map(|end| facts.label(end)), path.describe(facts));
         let text = format!("{fault} (restore the direct path; `entangle mesh explain {from} {to}` shows it)");
         runbooks::RELAYED.problem(Degraded, text)
@@ -62,7 +80,7 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
 /// Another relay may take over from one in the lost region, but no member reports whether there is one.
 pub(super) fn lower(facts: &Facts, loss: &mut RegionLoss) {
     let is_inside = |node: ReplicaId| facts.node(node).is_some_and(|node| node.region == loss.region);
-    let broken = lasting(facts).find(|path| is_inside(path.relay) && !path.ends.into_iter().any(is_inside));
+    let broken = lasting(facts).find(|path| path.relay.is_none_or(is_inside) && !path.ends.into_iter().any(is_inside));
     if let Some(path) = broken.filter(|_| loss.serves == Some(true)) {
         loss.lower([None, Some(true), Some(true)], [format!("unknown: {}", path.describe(facts))]);
     }

@@ -26,6 +26,7 @@ pub(super) const LOST_KEY_SERVICE: Runbook = Runbook("docs/runbooks/lost-key-ser
 pub(super) const LOST_QUORUM: Runbook = Runbook("docs/runbooks/lost-quorum.md");
 pub(super) const MOVING: Runbook = Runbook("docs/moves.md#move-a-bucket");
 pub(super) const NOT_READY: Runbook = Runbook("docs/troubleshooting.md#requests-fail-with-503");
+pub(super) const OTHER_REGION: Runbook = Runbook("docs/cluster.md#on-separate-machines");
 pub(super) const PLACEMENT: Runbook = Runbook("docs/storage.md#placement");
 pub(super) const REGION_LOSS: Runbook = Runbook("docs/health.md#the-loss-of-a-region");
 pub(super) const RELAYED: Runbook = Runbook("docs/health.md#members-that-depend-on-a-relay");

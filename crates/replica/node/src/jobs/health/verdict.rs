@@ -53,6 +53,7 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
                 kms_problems(&facts),
                 facts.seal_problems(),
                 relays::problems(&facts),
+                facts.region_problems(),
             ]
             .concat(),
             facts.tolerance(regions.as_deref()),
@@ -209,9 +210,29 @@ impl Facts {
         let without = |region| {
             let mut loss = situation.without(region, self.stored_without(region));
             relays::lower(self, &mut loss);
+            if let Some((member, given)) = self.region_conflicts().next() {
+                loss.lower([None; 3], [format!("unknown: {} may be in {given}", self.label(member))]);
+            }
             loss
         };
         Some(regions.into_iter().map(without).collect())
+    }
+
+    /// The members whose settings name another region than the recorded one, which placement uses.
+    fn region_conflicts(&self) -> impl Iterator<Item = (ReplicaId, &str)> {
+        self.pulses.iter().filter_map(|(member, pulse)| Some((*member, pulse.conflicting_region.as_deref()?)))
+    }
+
+    fn region_problems(&self) -> Vec<Problem> {
+        let problem = |(member, given): (ReplicaId, &str)| {
+            let (name, recorded) = (self.label(member), self.sites.region(member));
+            let text = format!(
+                "{name} runs with the region {given}, but is recorded in {recorded} (if it is in {given}, join a new node \
+                 there and run `entangle cluster replace {name} NEW`; otherwise restart it with `--region {recorded}`)"
+            );
+            runbooks::OTHER_REGION.problem(Degraded, text)
+        };
+        self.region_conflicts().map(problem).collect()
     }
 
     fn stored_without(&self, region: &str) -> Stored {
@@ -270,6 +291,7 @@ impl Facts {
         // A member that is not ready still serves its files, so the loss of its region counts.
         let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
         let regions = self.regions_within(&reachable, members).min(margins.vault_regions.unwrap_or(u32::MAX));
+        let regions = if self.region_conflicts().next().is_some() { 0 } else { regions };
         // Copies that span regions survive a region with more members than they survive elsewhere.
         let survives_each = losses.is_some_and(|losses| losses.iter().all(|loss| loss.answers() == [Some(true); 3]));
         let has_disks =
