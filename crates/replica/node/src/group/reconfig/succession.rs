@@ -17,7 +17,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// addition, with `role`.
 pub(crate) async fn promote(group: &Group, node: ReplicaId, role: MemberRole) -> Result<(), ChangeError> {
     let Some(old) = predecessor(group, node)? else {
-        return change(group, Change::add_as(node, role), false).await.map(drop);
+        return change(group, Change::add_as(node, role), false, &|| Ok(())).await.map(drop);
     };
     if old > node {
         return Err(WriteError::NotReady(format!("member {old} has the same name and joined later")).into());
@@ -30,7 +30,7 @@ pub(crate) async fn promote(group: &Group, node: ReplicaId, role: MemberRole) ->
     learner::await_learned(&group.host, &group.links, node).await?;
     check_down(group, old).await?;
     tracing::info!(%old, new = %node, "replacing a member with the node that has joined under its name");
-    change(group, Change::Replace(old, node), false).await.map(drop)
+    change(group, Change::Replace(old, node), false, &|| Ok(())).await.map(drop)
 }
 
 /// Only a response gives [`ChangeError::Running`], because the new node then stops asking.
