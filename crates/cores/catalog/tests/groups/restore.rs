@@ -1,7 +1,8 @@
 //! Groups and roots that go back in time.
 
-use types::attributes::ObjectChange;
+use types::attributes::{BucketChange, ObjectChange};
 use types::command::VersionSelector;
+use types::lifecycle::{Expiration, Lifecycle, LifecycleRule};
 
 use super::*;
 
@@ -128,6 +129,40 @@ fn a_restored_root_turns_neither_versioning_nor_object_lock_off() {
     assert_eq!(cluster.finish(ops::suspend(BUCKET)), Outcome::Refused(Refusal::VersioningLocked));
     assert_eq!(cluster.finish(ops::enable(BUCKET)), Outcome::Done);
     assert!(cluster.bucket(EU, BUCKET).unwrap().lock.is_some());
+}
+
+#[test]
+fn a_restored_root_brings_back_no_lifecycle_rule_that_was_withdrawn() {
+    let rules = |days: Option<u32>| {
+        let rule = LifecycleRule { id: "rule".to_owned(), enabled: true, ..LifecycleRule::default() };
+        Some(Lifecycle { rules: vec![LifecycleRule { expiration: Some(Expiration::Days(days?)), ..rule }] })
+    };
+    let set = |cluster: &mut Cluster, days| {
+        cluster.done(ROOT, ops::configure(BucketChange::Lifecycle(rules(days))));
+        cluster.sync_all();
+    };
+    let in_force = |cluster: &Cluster| query::lifecycle(cluster.state(EU), BUCKET).unwrap().map(|row| row.lifecycle);
+    for later in [None, Some(30)] {
+        let mut cluster = Cluster::with_bucket("eu");
+        let without_rules = cluster.state(EU).clone();
+        set(&mut cluster, Some(1));
+        let backup = cluster.state(ROOT).clone();
+        set(&mut cluster, later);
+
+        cluster.restore(ROOT, backup);
+        cluster.sync_all();
+        assert_eq!(in_force(&cluster), rules(later));
+        assert_eq!(cluster.finish(ops::enable(BUCKET)), Outcome::Done);
+        assert_eq!(in_force(&cluster), rules(later), "each change of the bucket sends all its rows");
+
+        cluster.restore(EU, without_rules);
+        cluster.sync_all();
+        assert_eq!(in_force(&cluster), rules(Some(1)), "a restored group knows no better than the root");
+        for days in [None, Some(2)] {
+            set(&mut cluster, days);
+            assert_eq!(in_force(&cluster), rules(days));
+        }
+    }
 }
 
 #[test]

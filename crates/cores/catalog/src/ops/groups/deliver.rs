@@ -6,7 +6,7 @@ use types::groups::{Delivery, GroupRefusal, Item, Page, Phase, Position, Subject
 use types::limits::{COMMAND_ROWS_MAX, INLINE_BODY_LEN_MAX};
 use types::notify::Cursor;
 use types::state::ReadError;
-use types::{GroupId, Refusal};
+use types::{GroupId, Refusal, Timestamp};
 
 use super::holding::Basis;
 use super::shard::{self, store};
@@ -34,9 +34,10 @@ pub(super) fn deliver(
     if delivery.follows != standing.step || !continues(&standing.position, delivery) {
         return Err(GroupRefusal::OutOfOrder.into());
     }
-    let is_restored = delivery.term.generation.is_some() && run.command.logic >= LOGIC_WITH_KEPT_COPIES;
-    let basis = if is_restored && delivery.page.is_some() { Basis::Backup } else { Basis::Decision };
-    let mut copier = Copier { run, group: standing.group, ledger_end, basis };
+    let generation = delivery.term.generation.filter(|_| run.command.logic >= LOGIC_WITH_KEPT_COPIES);
+    let basis = if generation.is_some() && delivery.page.is_some() { Basis::Backup } else { Basis::Decision };
+    let restored = generation.filter(|_| !standing.is_unsure).map(|generation| generation.since);
+    let mut copier = Copier { run, group: standing.group, ledger_end, basis, restored };
     if let Some(page) = &delivery.page {
         let phase = copier.page(page, &delivery.items)?;
         standing.is_stale &= phase != Phase::Complete;
@@ -91,6 +92,8 @@ struct Copier<'r, 'a> {
     group: GroupId,
     ledger_end: Cursor,
     basis: Basis,
+    /// When the root was restored, unless this group has just been restored too.
+    restored: Option<Timestamp>,
 }
 
 impl Copier<'_, '_> {
@@ -116,7 +119,7 @@ impl Copier<'_, '_> {
                 return Ok(index);
             }
             if let Subject::Bucket(name) = &item.subject {
-                shard::copy(self.run, self.group, name, item, self.basis)?;
+                shard::copy(self.run, self.group, name, item, (self.basis, self.restored))?;
                 continue;
             }
             for (place, value) in subject::places(&item.subject).into_iter().zip(&item.rows) {

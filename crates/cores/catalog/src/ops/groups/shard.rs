@@ -6,7 +6,7 @@ use types::command::Versioning;
 use types::groups::{GroupRefusal, Item, Route, Value, Verdict};
 use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
-use types::{GroupId, Outcome, Refusal};
+use types::{GroupId, Outcome, Refusal, Timestamp};
 
 use super::holding::{self, Basis};
 use crate::context::{Run, Stop, bucket_row};
@@ -17,10 +17,16 @@ use crate::ops::{bucket, configure, history, notify, retained};
 use crate::query;
 use crate::rows::key::{self, groups as place};
 use crate::rows::notify::RulesRow;
-use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind};
+use crate::rows::{BucketRow, LifecycleRow, Row, ShardState, Task, TaskKind};
 
 /// Applies the checked item of a bucket.
-pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item, basis: Basis) -> Result<(), Stop> {
+pub(super) fn copy(
+    run: &mut Run<'_>,
+    group: GroupId,
+    name: &str,
+    item: &Item,
+    (basis, restored): (Basis, Option<Timestamp>),
+) -> Result<(), Stop> {
     let value = item.rows.first().filter(|value| !value.0.is_empty());
     let sent = value.map(|value| BucketRow::from_value(&value.0)).transpose()?;
     let owned = sent.as_ref().filter(|row| row.route().is_some_and(|route| route.has(group)));
@@ -50,7 +56,7 @@ pub(super) fn copy(run: &mut Run<'_>, group: GroupId, name: &str, item: &Item, b
     let is_fork = matches!(task, Some(Task { kind: TaskKind::Fork { .. }, .. }));
     if !is_blocked && (accepted.is_some() || !is_fork) {
         let (is_new, before) = (local.is_none(), local.as_ref().and_then(BucketRow::route).cloned());
-        install(run, name, item, &merge(sent, local, group, accepted))?;
+        install(run, name, item, &merge(sent, local, group, accepted), restored.filter(|_| !is_new))?;
         holding::follow(run, name, before, basis)?;
         if let (Some(TaskKind::Fork { source, at, .. }), true) = (accepted, is_new) {
             outcome = Some(Outcome::Snapshot(history::attach_fork(run, name, source, at)?));
@@ -170,18 +176,40 @@ fn merge(mut sent: BucketRow, local: Option<BucketRow>, group: GroupId, accepted
     sent
 }
 
-fn install(run: &mut Run<'_>, name: &str, item: &Item, row: &BucketRow) -> Result<(), Stop> {
+/// `restored` is when the root was restored, if this group may know the bucket's settings better than the root's backup.
+fn install(
+    run: &mut Run<'_>,
+    name: &str,
+    item: &Item,
+    row: &BucketRow,
+    restored: Option<Timestamp>,
+) -> Result<(), Stop> {
     // A root that was restored from a later backup knows an orphan again.
     if run.draft.get(Table::Catalog, &place::orphan(name))?.is_some() {
         run.draft.delete(Table::Catalog, place::orphan(name));
     }
     run.draft.put_row(key::bucket(name), row);
-    let [_, copied @ .., rules] = &item.rows[..] else { return Ok(()) };
-    for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(copied) {
+    let [_, documents @ .., lifecycle, rules] = &item.rows[..] else { return Ok(()) };
+    for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(documents) {
         store(&mut run.draft, place, value)?;
+    }
+    if !is_withdrawn(run, name, lifecycle, restored)? {
+        store(&mut run.draft, key::lifecycle(name), lifecycle)?;
     }
     let rules = if rules.0.is_empty() { RulesRow::default() } else { RulesRow::from_value(&rules.0)? };
     notify::copy_rules(run, name, rules.current())
+}
+
+/// Whether lifecycle rules come from the root's backup, and were replaced or removed after it. They would delete live objects.
+fn is_withdrawn(
+    run: &Run<'_>,
+    name: &str,
+    Value(sent): &Value,
+    restored: Option<Timestamp>,
+) -> Result<bool, ReadError> {
+    let Some(restored) = restored.filter(|_| !sent.is_empty()) else { return Ok(false) };
+    let sent = LifecycleRow::from_value(sent)?.order;
+    Ok(sent.timestamp < restored && query::lifecycle(&run.draft, name)?.is_none_or(|own| own.order > sent))
 }
 
 /// Separates the refusal of a check from a failed read.
