@@ -129,6 +129,10 @@ fn name_facts(execution: &mut Execution, command: Command) -> Vec<(u32, Command)
         if *refusal == Refusal::WrongGroup && told.outcome == FactOutcome::Refused {
             told.key.clear();
         }
+        // The key may have been erased while the command waited.
+        if part.deadline.is_some_and(|deadline| told.order.timestamp > deadline) {
+            fact::conceal(told);
+        }
         refused.push((item, part));
     };
     match (command, &execution.outcome) {

@@ -138,10 +138,11 @@ fn of_plain(detail: &mut FactDetail, encrypted: bool, checksum: Option<&Checksum
     detail.checksum = checksum.filter(|_| encrypted).filter(fits).cloned();
 }
 
-/// Removes what a fact says about an object of another group. An erasure would not look for the object in this ledger.
+/// Removes what a fact says about its object, where an erasure would not look: in another group, or after the erasure.
 pub(crate) fn conceal(fact: &mut Fact) {
     fact.key.clear();
-    fact.detail = FactDetail { principal: core::mem::take(&mut fact.detail.principal), ..FactDetail::default() };
+    let FactDetail { principal, refusal, original, .. } = core::mem::take(&mut fact.detail);
+    fact.detail = FactDetail { principal, refusal, original, ..FactDetail::default() };
 }
 
 /// Marks a fact as refused.

@@ -166,6 +166,7 @@ fn a_command_after_its_deadline_changes_nothing_and_is_not_replayed() {
     assert!(matches!(world.run(put("key", "at the deadline")), Outcome::Written(_)));
     assert_eq!(world.call(put("key", "late"), token("call", 1)), Outcome::Refused(Refusal::Late));
     assert_eq!(world.last.as_ref().unwrap().writes, [], "neither the catalog nor the retry window changes");
+    assert_eq!(world.last.as_ref().unwrap().facts[0].key, "", "the key may have been erased meanwhile");
     world.deadline = None;
     assert!(matches!(world.call(put("key", "late"), token("call", 1)), Outcome::Written(_)));
 }
