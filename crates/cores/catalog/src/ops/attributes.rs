@@ -12,7 +12,8 @@ pub(super) fn named_attributes(run: &Run<'_>, bucket: &BucketRow, given: &Attrib
     // The member that chose the key may not have known of a change to its registration.
     if let Some(scope) = given.kms_scope() {
         let key = query::kms_key(&run.draft, &scope.name)?;
-        let is_registered = key.is_some_and(|key| kms::covers(&key.buckets, &scope.bucket));
+        let is_registered =
+            key.is_some_and(|key| key.service_key == scope.service_key() && kms::covers(&key.buckets, &scope.bucket));
         check::ensure(is_registered, "the KMS key is no longer registered for the bucket")?;
     }
     // An import keeps a retention that has ended.

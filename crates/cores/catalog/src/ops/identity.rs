@@ -58,10 +58,17 @@ pub(super) fn remove_key(draft: &mut Draft<'_>, id: &str) -> Result<(), Stop> {
 
 /// Keeps the secret that a key is about to lose, so that a node's environment cannot bring it back. `next` is its new secret.
 pub(super) fn retire_secret(run: &mut Run<'_>, id: &str, next: Option<&[u8]>) -> Result<(), ReadError> {
-    if run.command.logic >= LOGIC_WITH_RETIRED_SECRETS
-        && let Some(AccessKeyRow { sealed, .. }) = query::access_key(&run.draft, id)?
-        && next != Some(&sealed[..])
+    if run.command.logic < LOGIC_WITH_RETIRED_SECRETS {
+        return Ok(());
+    }
+    let Some(AccessKeyRow { order, sealed, previous, .. }) = query::access_key(&run.draft, id)? else { return Ok(()) };
+    // A rotation before cluster version 8 has left the old secret only in the key's row.
+    if let Some(previous) = previous
+        && !query::retired_secrets(&run.draft, id)?.contains(&previous.sealed)
     {
+        run.draft.put_row(key::retired_secret(id, order), &RetiredSecretRow { sealed: previous.sealed });
+    }
+    if next != Some(&sealed[..]) {
         let place = key::retired_secret(id, run.order(0));
         run.draft.put_row(place, &RetiredSecretRow { sealed });
     }

@@ -3,7 +3,9 @@
 use catalog::query;
 use types::command::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Member, PutAccessKey, PutNode};
 use types::fact::{FactKind, FactOutcome};
-use types::identity::{IdentityChange, Role, Rotation, RotationStage, TrustedClaim, WebIdentity};
+use types::identity::{
+    IdentityChange, PreviousSecret, PutKey, Rights, Role, Rotation, RotationStage, TrustedClaim, WebIdentity,
+};
 use types::{ClusterId, Command, Op, Outcome, Refusal, ReplicaId};
 
 use crate::common::World;
@@ -76,6 +78,27 @@ fn replaced_and_removed_secrets_are_kept_from_cluster_version_8() {
         assert_eq!(query::retired_secrets(&world.state, "app").unwrap(), kept);
         assert!(query::retired_secrets(&world.state, "app2").unwrap().is_empty());
     }
+}
+
+#[test]
+fn a_secret_that_was_rotated_before_cluster_version_8_is_kept_with_its_successor() {
+    let mut world = World::new();
+    world.logic = 7;
+    world.run(put_key("other"));
+    let rotated = PutKey {
+        access_key: "app".to_owned(),
+        replaces: None,
+        sealed: "second".into(),
+        description: String::new(),
+        rights: Rights::administrator(),
+        expires_ms: None,
+        previous: Some(PreviousSecret { sealed: "first".into(), until_ms: 1 }),
+        disabled: false,
+    };
+    assert_eq!(world.run(Op::ChangeIdentity(Box::new(IdentityChange::PutKey(rotated)))), Outcome::Done);
+    world.logic = 8;
+    assert_eq!(world.run(Op::DeleteAccessKey(DeleteAccessKey { access_key: "app".to_owned() })), Outcome::Done);
+    assert_eq!(query::retired_secrets(&world.state, "app").unwrap(), ["first", "second"]);
 }
 
 #[test]

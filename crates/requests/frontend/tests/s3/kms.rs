@@ -202,7 +202,11 @@ async fn a_write_in_flight_does_not_get_a_key_that_its_bucket_has_lost() {
     const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
     let (_service, server, client) = start(3600).await;
     let narrow = client.put(&format!("{KEYS}/red")).body(json!({ "buckets": ["other"], "replace": true }).to_string());
-    for (key, change, status) in [("red", narrow, 200), ("blue", client.delete(&format!("{KEYS}/blue")), 204)] {
+    register(&client, "moved", &json!({ "service_key": "green" })).await.expect_status(200);
+    let replace =
+        client.put(&format!("{KEYS}/moved")).body(json!({ "service_key": "blue", "replace": true }).to_string());
+    let remove = client.delete(&format!("{KEYS}/blue"));
+    for (key, change, status) in [("red", narrow, 200), ("moved", replace, 200), ("blue", remove, 204)] {
         let wire = with_key(client.put("/bkt/k"), key).header("expect", "100-continue").body("x").into_wire();
         let mut stream = tokio::net::TcpStream::connect(server.address).await.unwrap();
         stream.write_all(&wire[..wire.len() - 1]).await.unwrap();
