@@ -137,6 +137,10 @@ impl<'a> Mender<'a> {
                 let is_sure = self.verify(body, chunk, &mut found, true).await;
                 condition = self.condition(body, chunk, &wanted, &found, is_sure);
             }
+            // The other members collect deleted bodies without waiting for one that has stopped following them.
+            if condition == Condition::Lost && self.group.reads.catch_up_everywhere().await.is_err() {
+                condition = Condition::Unavailable;
+            }
             if condition != Condition::Healthy && !self.is_referenced(chunk) {
                 return Condition::Healthy;
             }

@@ -307,6 +307,10 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
             let work: Vec<_> = batch.iter().map(|(body, index)| mender.mend(body, *index)).collect();
             let conditions: Vec<Condition> =
                 stream::iter(work).buffered(CHUNKS_AT_ONCE).inspect(|_| progress::advance()).collect().await;
+            // Outdated metadata refers to bodies that are rightly gone.
+            if conditions.contains(&Condition::Unavailable) {
+                group.readiness.check_soon().await?;
+            }
             let (outcomes, repaired) = (mender.take_outcomes(), findings.lock().report.repaired);
             if let Some(tally) = &mut tally {
                 tally.add(outcomes, repaired).await;
