@@ -113,6 +113,7 @@ impl NativeRoutes {
         // Erasure deletes every version, so it needs the permission to delete versions.
         let permission = context.native_permission();
         let permission = permission.to(Action::DeleteObjectVersion, bucket, key);
+        let mut deadline = None;
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let mut judged = self.administrator_versions(context)?;
             // The key's owner evaluates the rules, which may test its tags. Other shards and former owners have only traces.
@@ -132,7 +133,8 @@ impl NativeRoutes {
                 wait: Wait::Commit,
                 judged,
             };
-            let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
+            let written = self.node.write_until(request, deadline).await.map_err(|error| error::write(&error))?;
+            deadline = written.deadline;
             match written.outcome {
                 Outcome::Refused(Refusal::AccessChanged) => reads::catch_up_shared(&self.node).await?,
                 Outcome::Refused(Refusal::Locked | Refusal::History(HistoryRefusal::KeyPreserved))

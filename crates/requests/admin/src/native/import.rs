@@ -117,6 +117,7 @@ impl NativeRoutes {
         };
         let change = ObjectChange::Import(Box::new(change));
         let op = Op::ChangeObject(ChangeObject { bucket: bucket.to_owned(), key, version: None, change });
+        let mut deadline = None;
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let mut judged = self.administrator_versions(context)?;
             judged.push(match addressed {
@@ -125,7 +126,8 @@ impl NativeRoutes {
             });
             let principal = context.caller.name().to_owned();
             let request = WriteRequest { principal, request: None, op: op.clone(), wait: Wait::Commit, judged };
-            let written = self.node.write(request).await.map_err(|error| error::write(&error))?;
+            let written = self.node.write_until(request, deadline).await.map_err(|error| error::write(&error))?;
+            deadline = written.deadline;
             match written.outcome {
                 Outcome::Refused(Refusal::AccessChanged) => reads::catch_up_shared(&self.node).await?,
                 Outcome::Refused(Refusal::Locked) => {

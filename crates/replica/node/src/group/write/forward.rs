@@ -128,6 +128,7 @@ impl Writes {
             };
             match attempt.await {
                 // The client cannot be told to slow down: that would promise that nothing was written.
+                Err(WriteError::SlowDown(_)) if self.has_passed(command.deadline) => return Err(WriteError::TimedOut),
                 Err(WriteError::SlowDown(_)) => tokio::time::sleep(RETRY_DELAY).await,
                 result => return result,
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use catalog::groups::TaskStatus;
 use types::groups::{GroupOp, GroupRefusal};
-use types::{GroupId, Op, OrderKey, Outcome, Refusal};
+use types::{GroupId, Op, OrderKey, Outcome, Refusal, Timestamp};
 
 use super::Writes;
 use super::accept::{Wait, WriteRequest};
@@ -43,9 +43,13 @@ impl Writes {
     }
 
     /// Writes a command that only the root executes, and returns when it is in effect in all groups that it concerns.
-    pub(super) async fn write_at_root(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
+    pub(super) async fn write_at_root(
+        &self,
+        request: Box<WriteRequest>,
+        until: Option<Timestamp>,
+    ) -> Result<Written, WriteError> {
         if !self.cluster.is_root() {
-            return self.submit_to_root(*request).await;
+            return self.submit_to_root(*request, until).await;
         }
         if !matches!(&request.op, Op::Group(op) if matches!(**op, GroupOp::Rejoin { .. })) {
             self.cluster.await_rejoin().await?;
@@ -53,19 +57,23 @@ impl Writes {
         if let Op::DeleteBucket(delete) = &request.op {
             self.cluster.ensure_unmoved(&delete.bucket)?;
             // The first attempt gives up the root's spare copy, whose rows may be too many for one command.
-            let written = Box::pin(self.write_for_groups(request.clone())).await?;
+            let written = Box::pin(self.write_for_groups(request.clone(), until)).await?;
             let is_busy = written.outcome == Outcome::Refused(GroupRefusal::Busy.into());
             if !is_busy || !self.cluster.await_cleared(&delete.bucket).await? {
                 return Ok(written);
             }
         }
-        self.write_for_groups(request).await
+        self.write_for_groups(request, until).await
     }
 
-    async fn write_for_groups(&self, request: Box<WriteRequest>) -> Result<Written, WriteError> {
+    async fn write_for_groups(
+        &self,
+        request: Box<WriteRequest>,
+        until: Option<Timestamp>,
+    ) -> Result<Written, WriteError> {
         // Even without groups: one may be added before the command is executed.
         let op = request.op.clone();
-        let written = self.write_here(request, None).await?;
+        let written = self.write_here(request, until).await?;
         match written.outcome {
             Outcome::Pending(task) => Ok(Written { outcome: self.finish_task(task).await?, ..written }),
             // The caller checks the request again, and repeats it.
@@ -99,8 +107,13 @@ impl Writes {
         }
     }
 
-    async fn submit_to_root(&self, request: WriteRequest) -> Result<Written, WriteError> {
+    async fn submit_to_root(&self, request: WriteRequest, until: Option<Timestamp>) -> Result<Written, WriteError> {
         self.host.running()?;
+        // The root gives each command a new deadline, so this node limits the repetitions.
+        let deadline = until.or_else(|| Some(self.host.cluster_clock.deadline()));
+        if self.has_passed(deadline) {
+            return Err(super::LATE);
+        }
         let WriteRequest { principal, request, op, wait, judged } = request;
         let wait = WAITS.iter().position(|known| *known == wait).unwrap_or(0) as u8;
         let call = Call::Submit(Box::new(Submit { principal, request, op: op.clone(), judged, wait }));
@@ -110,8 +123,9 @@ impl Writes {
             // The map is only a hint, and the next poll brings it too.
             let _ = self.cluster.refresh_map().await;
         }
+        self.refuse_if_late(&outcome, deadline)?;
         let refused = matches!(outcome, Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(op));
-        Ok(Written { outcome, order, receipt: receipt.map(Vec::from), refused, deadline: None, unsettled: None })
+        Ok(Written { outcome, order, receipt: receipt.map(Vec::from), refused, deadline, unsettled: None })
     }
 
     /// In the root: writes what a node of another group has submitted.
@@ -124,7 +138,7 @@ impl Writes {
         }
         let wait = WAITS.get(usize::from(wait)).copied().unwrap_or_default();
         let request = Box::new(WriteRequest { principal, request, op, wait, judged });
-        let Written { outcome, order, receipt, .. } = self.write_at_root(request).await?;
+        let Written { outcome, order, receipt, .. } = self.write_at_root(request, None).await?;
         Ok(Executed { outcome, order, receipt: receipt.map(Into::into) })
     }
 }

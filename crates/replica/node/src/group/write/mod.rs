@@ -48,6 +48,8 @@ use accept::{Accepted, Wait, WriteRequest};
 use ack::Written;
 use driver::leases::Leases;
 
+const LATE: WriteError = WriteError::SlowDown("the write did not reach a quorum in time");
+
 /// The write path of one group. It has no state of its own: each step works on the parts below.
 pub(crate) struct Writes {
     pub(super) host: Arc<Host>,
@@ -91,7 +93,7 @@ impl Writes {
             return Err(WriteError::NotReady(reason.to_owned()));
         }
         if catalog::groups::is_root_only(&request.op) {
-            return Box::pin(self.write_at_root(request)).await;
+            return Box::pin(self.write_at_root(request, until)).await;
         }
         if self.cluster.has_groups() && self.holds_keys(&request.op).is_err() {
             Box::pin(self.holds_keys_now(&request.op)).await?;
@@ -126,24 +128,28 @@ impl Writes {
         if let Some(command) = written.unsettled.take() {
             written = Box::pin(self.settle_and_retry(command, wait, deadline)).await?;
         }
-        // Only the client can repeat it, because only its retry shows that it has not written newer data since.
-        let is_late = match written.outcome {
-            Outcome::Refused(Refusal::Late) => true,
-            // The caller would repeat it, although the refusal may have taken long to reach this member.
-            Outcome::Refused(Refusal::AccessChanged) => {
-                deadline.is_some_and(|deadline| deadline < self.host.cluster_clock.now())
-            }
-            _ => false,
-        };
-        if is_late {
-            return Err(WriteError::SlowDown("the write did not reach a quorum in time"));
-        }
+        self.refuse_if_late(&written.outcome, deadline)?;
         bodies.renew().await.map_err(|error| {
             tracing::warn!(%error, "a large object was written, but not all new members have it");
             WriteError::TimedOut
         })?;
         written.deadline = deadline;
         Ok(written)
+    }
+
+    /// Only the client may repeat a late write, because only its retry shows that it has not written newer data since.
+    fn refuse_if_late(&self, outcome: &Outcome, deadline: Option<Timestamp>) -> Result<(), WriteError> {
+        let is_late = match outcome {
+            Outcome::Refused(Refusal::Late) => true,
+            // The caller would repeat it, although the refusal may have taken long to reach this member.
+            Outcome::Refused(Refusal::AccessChanged) => self.has_passed(deadline),
+            _ => false,
+        };
+        if is_late { Err(LATE) } else { Ok(()) }
+    }
+
+    fn has_passed(&self, deadline: Option<Timestamp>) -> bool {
+        deadline.is_some_and(|deadline| deadline < self.host.cluster_clock.now())
     }
 
     /// Writes an operation on behalf of the node or an administrator, and returns its outcome once it is durable.
