@@ -8,6 +8,26 @@ const SHOWN_LEN_MAX: usize = 16 * 1024;
 
 const REDACTED: &str = "REDACTED";
 
+/// How the headers begin whose values an error may show.
+const CLIENT_HEADERS: &[&str] = &[
+    "accept:",
+    "accept-encoding:",
+    "amz-sdk-",
+    "cache-control:",
+    "connection:",
+    "content-",
+    "date:",
+    "expect:",
+    "expires:",
+    "host:",
+    "if-",
+    "range:",
+    "transfer-encoding:",
+    "user-agent:",
+    "x-amz-",
+    "x-entangle-",
+];
+
 /// `SignatureDoesNotMatch` with the fields of AWS. Only SigV4 has a canonical request.
 pub(super) fn error(
     access_key: &str,
@@ -19,7 +39,7 @@ pub(super) fn error(
         s3_error!(SignatureDoesNotMatch).field("AWSAccessKeyId", access_key).field("SignatureProvided", provided);
     let error = with_text(error, "StringToSign", string_to_sign);
     match canonical_request {
-        Some(text) => with_text(error, "CanonicalRequest", text),
+        Some(text) => with_text(error, "CanonicalRequest", &without_unknown_headers(text)),
         None => error,
     }
 }
@@ -29,6 +49,19 @@ fn with_text(error: S3Error, name: &str, text: &[u8]) -> S3Error {
     text.truncate(SHOWN_LEN_MAX);
     let bytes: Vec<String> = text.iter().map(|byte| format!("{byte:02x}")).collect();
     error.field(name, String::from_utf8_lossy(&text)).field(&format!("{name}Bytes"), bytes.join(" "))
+}
+
+/// Hides the values of headers that S3 clients do not send. A proxy may have added them, and anyone can name them as signed.
+fn without_unknown_headers(canonical_request: &[u8]) -> Vec<u8> {
+    let shown = |(number, line): (usize, &[u8])| {
+        // The method, the path and the query come first.
+        let colon = line.iter().position(|byte| *byte == b':').filter(|_| number >= 3);
+        match colon.filter(|_| !CLIENT_HEADERS.iter().any(|start| line.starts_with(start.as_bytes()))) {
+            Some(at) => [&line[..=at], REDACTED.as_bytes()].concat(),
+            None => line.to_vec(),
+        }
+    };
+    canonical_request.split(|byte| *byte == b'\n').enumerate().map(shown).collect::<Vec<_>>().join(&b'\n')
 }
 
 /// A line without its secrets. Clients log error documents, and a web page could read the console's cookie by naming it as a signed

@@ -113,6 +113,7 @@ async fn a_signature_error_shows_what_was_signed_without_secrets() {
     );
 
     let wrong = client.with_credentials(ACCESS_KEY, "wrong").get("/bkt/k").header("cookie", "session=hunter2");
+    let wrong = wrong.header("x-origin-secret", "hunter2").header("x-amzn-oidc-accesstoken", "hunter2");
     let answer = wrong.header("x-amz-server-side-encryption-customer-key", "hunter2").send().await;
     let answer = answer.expect_error(403, "SignatureDoesNotMatch");
     assert!(answer.element("CanonicalRequest").contains("\ncookie:REDACTED\n"));
