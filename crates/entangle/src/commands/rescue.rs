@@ -57,10 +57,12 @@ pub(super) async fn run(
         ("data", data.display().to_string()),
         ("keys", keys.display().to_string()),
     ];
-    let head = if made.unreadable.is_empty() {
+    let head = if !made.unreadable.is_empty() {
+        style.bad("The new node has only what could be read in")
+    } else if made.left_behind.is_empty() {
         style.good("The new node has all data that remained in")
     } else {
-        style.bad("The new node has only what could be read in")
+        style.bad("The new node may lack writes of other survivors, and has only those in")
     };
     let ledger = if made.has_damaged_entries {
         "but ledger entries are damaged: run `entangle scrub` once the node serves"

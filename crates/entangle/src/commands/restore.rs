@@ -241,6 +241,12 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
             text.push_str("The repository cannot be locked. Suspend `backup --keep` there until the restore ends.\n");
         }
     }
+    if restored.group == GroupId::ROOT.0 {
+        text.push_str(
+            "\nAccess keys, roles and bucket settings are those of the backup. Repeat later revocations and \
+             changes before clients connect.\n",
+        );
+    }
     if restored.quarantined {
         text.push_str(&format!("\n{QUARANTINED}\n"));
     }

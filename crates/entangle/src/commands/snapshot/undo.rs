@@ -20,7 +20,10 @@ pub(super) async fn rollback(
     let (bucket, at) = (Bucket::open(&args.target, environment)?, parse_point(&args.point)?);
     let (name, point) = (bucket.name, describe_point(&at));
     let (what, flag) = if args.settings { ("object and setting", " --settings") } else { ("object", "") };
-    if !args.yes && !console.confirm(&format!("Make every {what} of s3://{name} what it was at {point}?")) {
+    let question = format!(
+        "Old tags return, and so do deleted objects that were public. Make every {what} of s3://{name} what it was at {point}?"
+    );
+    if !args.yes && !console.confirm(&question) {
         return Err(Failure::usage(format!(
             "nothing was changed; `entangle snapshot diff` shows what a rollback of s3://{name} would undo, and --yes \
              confirms it"
@@ -84,6 +87,11 @@ pub(super) async fn restore(args: &RestoreArgs, console: Console, environment: &
         (_, 0) => format!("Restored {} from {point}.", counted(written, "object", "objects")),
         _ => format!("Restored {} from {point}, and deleted {deleted}.", counted(written, "object", "objects")),
     };
+    if written > 0 {
+        console.remark(
+            "the objects have their old tags, and deleted ones are back with their ACLs, including public ones",
+        );
+    }
     Ok(Report::done(json!({ "bucket": bucket, "written": written, "deleted": deleted }), text))
 }
 
