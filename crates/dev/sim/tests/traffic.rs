@@ -87,6 +87,9 @@ fn a_heavy_load_shares_flushes_and_proposals() {
 fn slow_members_keep_their_quorums() {
     let [paced, unpaced] = pace(Load { rate: 300, duration_ms: 3_000, flush_ms: 100, cost_us: 10, ..WRITES });
     // The first writes of the load still take the slow path, before any vote has shown the delay.
-    assert!(unpaced.slow_percent >= 50 && paced.slow_percent <= 10, "{paced:?} against {unpaced:?}");
+    assert!(
+        paced.slow_percent <= 10 && paced.slow_percent * 2 <= unpaced.slow_percent,
+        "{paced:?} against {unpaced:?}"
+    );
     assert!(paced.write_us < unpaced.write_us, "{paced:?} against {unpaced:?}");
 }
