@@ -12,4 +12,4 @@ fi
 if ! command -v vault >/dev/null; then
     micromamba create --yes --quiet --prefix "$servers/env" --channel conda-forge vault=2.0.1 </dev/null
 fi
-exec python3 -B tests/kms/test_services.py "$@"
+exec "$servers/python/bin/python" -B tests/kms/test_services.py "$@"
