@@ -220,7 +220,14 @@ fn restore_into_live(
         line += " --location spare";
     }
     run.model.copied.extend(backup.states.iter().flat_map(|state| state.buckets[name].objects.keys().cloned()));
-    let ran = command(run, &line)?;
+    let mut ran = command(run, &line)?;
+    // CreateBucket sets the tags in a second write, so a crash can leave an empty bucket that lacks the restore's tag.
+    let is_untagged = ran.is_retry && ran.json.to_string().contains(&format!("the bucket {into} exists"));
+    if is_untagged && run.live.versions(&into, "")?.is_empty() {
+        run.live.send(ADMIN, &delete(&into))?;
+        let member = run.live.any_member();
+        ran = run.live.cli(member, &line)?;
+    }
     let skipped = texts(&ran.json["report"]["skipped_versions"], "reason");
     let is_done = ran.code == if skipped.is_empty() { 0 } else { UNVERIFIED };
     let is_whole = is_done && skipped.iter().all(|reason| reason == "customer_key");
