@@ -91,7 +91,7 @@ export async function list(bucket, { prefix, versions, flat, limit = PAGE, after
     marker: entry.tagName === "DeleteMarker",
   }));
   // Members up to release 0.4.0 list all delete markers of a page before its versions.
-  if (objects[0]?.marker && !objects.some((entry, at) => entry.marker && at > 0 && !objects[at - 1].marker)) {
+  if (objects[0]?.marker && !objects.some((entry, at) => entry.marker && at > 0 && !objects[at - 1]?.marker)) {
     objects.sort((a, b) => (a.key === b.key ? b.modified_ms - a.modified_ms : a.key < b.key ? -1 : 1));
   }
   /** @type {Record<string, string>} */
