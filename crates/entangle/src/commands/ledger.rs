@@ -72,7 +72,7 @@ struct Audit {
 impl Audit {
     async fn group(&self, remote: &Remote, id: Option<u32>) -> Result<Report, Failure> {
         // Another member may not have the tiles of this member's checkpoint yet.
-        let (remote, name) = remote.at_named_member().await;
+        let (remote, name) = remote.at_named_member().await?;
         let mut report = self.member(&remote, id).await?;
         if let Some(name) = name {
             report.text = format!("{}\n\nThis is the copy at node {name}.", report.text.trim_end());

@@ -31,7 +31,7 @@ pub(super) async fn run(
         to: args.to,
     };
     let group = server::cluster::stored_group(&wanted.from_keys)?;
-    let remote = Remote::open(&args.remote, environment)?.for_group(group.group().0)?.at_one_member().await;
+    let remote = Remote::open(&args.remote, environment)?.for_group(group.group().0)?.at_one_member().await?;
     let note = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
     let signed = SignedCheckpoint::from_bytes(&note).map_err(|error| {
         Failure::failed(format!("{} returned an invalid checkpoint: {error}", remote.client.endpoint()))

@@ -42,7 +42,7 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
     }
     let check = async |remote: &Remote| {
         // Only the member that runs the scrub knows its progress and its result.
-        let remote = remote.at_one_member().await;
+        let remote = remote.at_one_member().await?;
         let waiting = if args.accept_loss { targets_behind(&remote).await? } else { Vec::new() };
         // A loss is accepted only after the backups were searched.
         let (mut report, mut losses) =

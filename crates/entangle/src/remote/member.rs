@@ -13,19 +13,30 @@ use crate::exit::{Exit, Failure};
 
 /// Connections that must all reach one node before an endpoint counts as that node's own.
 const BALANCER_PROBES: usize = 12;
+const STATUS_ATTEMPTS: usize = 5;
+const STATUS_PAUSE: std::time::Duration = std::time::Duration::from_millis(300);
 
 impl Remote {
     /// The same connection, for requests that depend on each other. They all go to the member that responds first.
-    pub(crate) async fn at_one_member(&self) -> Self {
-        self.at_named_member().await.0
+    pub(crate) async fn at_one_member(&self) -> Result<Self, Failure> {
+        Ok(self.at_named_member().await?.0)
     }
 
     /// Like [`Remote::at_one_member`], with the member's name if it is known.
-    pub(crate) async fn at_named_member(&self) -> (Self, Option<String>) {
-        match self.client.api().status().await {
-            Ok(status) => (self.at_replica(status.replica), Some(node_name(&status))),
-            // A key or a gateway that is refused the status may still be allowed the requests themselves.
-            Err(_) => (Self { client: self.client.clone(), connection: self.connection.clone() }, None),
+    pub(crate) async fn at_named_member(&self) -> Result<(Self, Option<String>), Failure> {
+        let mut attempts = 1;
+        loop {
+            match self.client.api().status().await {
+                Ok(status) => return Ok((self.at_replica(status.replica), Some(node_name(&status)))),
+                // A key or a gateway that is refused the status may still be allowed the requests themselves.
+                Err(client::Error::Refused(refused)) if refused.status < 500 => {
+                    return Ok((Self { client: self.client.clone(), connection: self.connection.clone() }, None));
+                }
+                // A balancer may have another member that is ready.
+                Err(client::Error::Refused(_)) if attempts < STATUS_ATTEMPTS => tokio::time::sleep(STATUS_PAUSE).await,
+                Err(error) => return Err(self.failure(&error)),
+            }
+            attempts += 1;
         }
     }
 
