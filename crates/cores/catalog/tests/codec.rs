@@ -33,6 +33,7 @@ fn check_rows(state: &MemoryState) {
             b'g' => again::<GenesisRow>(value),
             b'b' => again::<BucketRow>(value),
             b'k' => again::<AccessKeyRow>(value),
+            b'J' => again::<RetiredSecretRow>(value),
             b'Q' => again::<RetainedQuotaRow>(value),
             b'S' => again::<SnapshotRow>(value),
             b'G' => again::<SettingsRow>(value),
