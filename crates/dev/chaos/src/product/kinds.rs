@@ -37,6 +37,8 @@ impl Kind {
 /// Without these features, a seed draws the same plan as if the table lacked them. That keeps the seeds valid that find the
 /// faults of earlier releases.
 pub(super) const LATER_FEATURES: [&str; 4] = ["customer-keys", "kms", "sealing", "slow-disks"];
+/// The same holds for these, which were added after those.
+pub(super) const LATEST_FEATURES: [&str; 4] = ["clients", "leaks", "restores", "stalls"];
 /// The same holds for these, which a layout with one member never has.
 pub(super) const SITE_FEATURES: [&str; 2] = ["regions", "arbiters"];
 
@@ -78,6 +80,9 @@ const VICTIM: Argument = ("victim", "kills", "no no no no no 0 1 2 3 4");
 const EXPOSED: Argument = ("with", "", "nothing segment segment segment upload snapshot spare-copy");
 /// Whether a backup has the buckets of the model before a loss.
 const BACKED_UP: Argument = ("backup", "backups", "no no yes");
+
+/// The seed of a step that draws its own requests.
+const ORDER: Argument = ("order", "", "0 1 2 3 4 5 6 7 8 9");
 
 /// Selects one of the regions whose loss is survived.
 const CHOICE: Argument = ("choice", "", "0 1 2");
@@ -139,6 +144,8 @@ pub(super) static KINDS: &[Kind] = {
         kind("recreate-bucket", Setting, "buckets", 3, &[BUCKET, ("as", "keys", "admin owner owner"), ("empty", "", "yes yes no")]),
         kind("read-events", Setting, "events", 3, &[]),
         kind("race-copies", Setting, "copies", 2, &[SIZE, ENCRYPT, ("by", "", "copy transaction")]),
+        kind("odd-keys", Setting, "clients", 1, &[ORDER]),
+        kind("mirror", Setting, "clients", 1, &[ORDER, ("versioning", "", "yes yes no")]),
         kind("skip-days", Setting, "lifecycle", 1, &[]),
 
         kind("snapshot", Operator, "snapshots", 10, &[BUCKET, RUN, MS, OVERLAP]),
@@ -150,9 +157,11 @@ pub(super) static KINDS: &[Kind] = {
         kind("fork", Operator, "snapshots", 4, &[BUCKET, POINT, RUN, MS, OUTAGE]),
         kind("detach", Operator, "snapshots", 2, &[("bucket", "", "fork fork fork side"), RUN, MS, ("drop", "", "no no yes")]),
         kind("erase", Operator, "erasure", 4, &[BUCKET, KEY, RUN, MS]),
+        kind("erase-unmounted", CalmOperator, "leaks", 1, &[]),
         kind("import", Operator, "import", 5, &[("bucket", "", "moved moved moved main side fork"), KEY, SIZE, RUN, MS, ("source", "", "0 0 1"), ("change", "", "put put delete"), ("public", "policies", "no yes"), ("delete", "", "no yes"), ("kms", "kms", "no yes"), OUTAGE]),
         kind("policy", Operator, "policies", 6, &[BUCKET, ("public", "", "no yes"), ("deny", "", "nothing tag tag prefix")]),
         kind("revoke", Operator, "keys", 3, &[RUN, MS, ("who", "", "reader writer owner"), ("how", "", "disable remove rotate")]),
+        kind("leak-key", CalmOperator, "leaks", 2, &[NODE, ("from", "", "command environment"), ("how", "", "disable disable remove remove rotate rotate rotate-back"), ("name", "", "short long")]),
         kind("sign-in", Operator, "sign-on", 3, &[BUCKET, RUN, MS, ("remove", "", "no yes")]),
         kind("rotate-keys", CalmOperator, "rotation", 2, &[RUN, MS, OVERLAP]),
         kind("seal-keys", CalmOperator, "sealing", 3, &[RUN, MS, OVERLAP]),
@@ -176,12 +185,15 @@ pub(super) static KINDS: &[Kind] = {
         kind("restore-bucket", Operator, "backups", 3, &[BUCKET, POINT, RUN, MS, OUTAGE]),
         kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS, OUTAGE]),
         kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes"), ("mounted", "rescues", "yes no"), OUTAGE]),
+        kind("restore-again", CalmOperator, "restores", 2, &[NODE, ("into", "", "copy merged-copy source"), ("locks", "", "no yes")]),
+        kind("restore-old-root", CalmOperator, "restores", 1, &[("rule", "", "removed replaced")]),
         kind("restore-after-move", CalmOperator, "rescues", 3, &[NODE, ("restore", "", "source target undone unheard returned")]),
         kind("overtake-backup", CalmOperator, "rescues", 1, &[]),
         kind("lose-bodies", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, ("how", "", "flip delete")]),
         kind("rot-journals", CalmOperator, "rescues", 1, &[NODE]),
         kind("lose-quorum", CalmOperator, "rescues", 2, &[NODE, EXPOSED, BACKED_UP, OUTAGE, SURVIVOR]),
         kind("rescue-copy", CalmOperator, "rescues", 1, &[NODE]),
+        kind("rescue-laggard", CalmOperator, "stalls", 1, &[NODE, ("bodies", "", "readable unreadable")]),
         kind("change-role", CalmOperator, "arbiters", 3, &[NODE, RUN, MS, OVERLAP, ("swap", "", "no yes yes"), ("wait", "", "no no yes")]),
         kind("inline-limit", CalmOperator, "arbiters", 2, &[RUN, MS, OVERLAP, ("to", "", "0 0 0 default")]),
         kind("set-copies", Operator, "regions", 3, &[BUCKET, RUN, MS, OVERLAP, ("copies", "", "3 3 2 4")]),
@@ -192,6 +204,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("kill", Fault, "kills", 3, &[NODE]),
         kind("reboot", Fault, "kills", 2, &[("disks", "", "same same reordered copied")]),
         kind("partition", Fault, "partitions", 3, &[NODE]),
+        kind("delay-writes", Fault, "stalls", 1, &[NODE, ("crash", "", "no yes")]),
         kind("wrong-clock", Fault, "clocks", 3, &[NODE, ("seconds", "", "5 -5 3600 -3600")]),
         kind("fill-disks", Fault, "disk-faults", 2, &[NODE]),
         kind("lose-disk", Fault, "disk-faults", 3, &[NODE, DISK]),

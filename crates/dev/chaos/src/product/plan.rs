@@ -7,7 +7,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, ensure};
 use bench::random::Random;
 
-use super::kinds::{KINDS, Kind, LATER_FEATURES, LAYOUT, SITE_FEATURES};
+use super::kinds::{KINDS, Kind, LATER_FEATURES, LATEST_FEATURES, LAYOUT, SITE_FEATURES};
 
 /// A layout and steps. A step names its bucket, snapshot or node by role, so every sublist is a valid plan too.
 #[derive(Clone, PartialEq, Debug)]
@@ -28,9 +28,12 @@ impl Plan {
         let percent = 45 + random.below(50);
         let mut features = all.clone();
         let (mut later, mut of_sites) = (Random::new(!seed), Random::new(seed ^ (1 << 62)));
+        let mut latest = Random::new(seed ^ (1 << 61));
         features.retain(|feature| {
             let source = if LATER_FEATURES.contains(feature) {
                 &mut later
+            } else if LATEST_FEATURES.contains(feature) {
+                &mut latest
             } else if SITE_FEATURES.contains(feature) {
                 &mut of_sites
             } else {

@@ -1,11 +1,13 @@
-//! A cluster of real processes, with the ways to reach it (`s3`, `cli`) and to break it (`faults`, `key_service`).
+//! A cluster of real processes, with the ways to reach it (`s3`, `sts`, `cli`, `console`) and to break it (`faults`, `key_service`).
 //!
 //! Calls block. The runtime only carries the relays and the connections.
 
 pub(super) mod cli;
+pub(super) mod console;
 pub(super) mod faults;
 pub(super) mod key_service;
 pub(super) mod s3;
+mod sts;
 
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;

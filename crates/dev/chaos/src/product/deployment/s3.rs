@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
@@ -12,6 +13,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use client::xml::Element;
 use client::{Client, Credentials, Cursor, List, ListedObject, Options, Request};
+use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use md5::{Digest as _, Md5};
 use serde_json::Value as Json;
@@ -35,7 +37,7 @@ const PAGE_LEN: usize = 7;
 /// The connections and secrets of the actors.
 #[derive(Default)]
 pub(crate) struct Clients {
-    secrets: BTreeMap<String, String>,
+    credentials: BTreeMap<String, Credentials>,
     open: BTreeMap<(String, String), Client>,
 }
 
@@ -77,7 +79,20 @@ impl Deployment {
     /// Sends the head and `len` bytes of the body, and closes the connection without reading the response.
     pub(crate) fn abandon(&mut self, actor: &str, request: &Request, len: usize) -> Result<()> {
         let endpoint = self.next_endpoint();
-        let head = self.clients.get(&endpoint, actor)?.sign(request.clone())?;
+        let _stream = self.begin(&endpoint, actor, request, len)?;
+        std::thread::sleep(Duration::from_micros(self.turn as u64 % 8 * 300));
+        self.trace(&format!("  {actor} abandons {} after {len} bytes", describe(request)));
+        Ok(())
+    }
+
+    /// Sends the head and `len` bytes of the body, and leaves the response unread. Unlike `send`, it keeps a `User-Agent`.
+    pub(crate) fn begin(&mut self, endpoint: &str, actor: &str, request: &Request, len: usize) -> Result<TcpStream> {
+        let mut unsigned = request.clone();
+        let agent = unsigned.headers.remove(USER_AGENT);
+        let mut head = self.clients.get(endpoint, actor)?.sign(unsigned)?;
+        if let Some(agent) = agent {
+            head.headers.insert(USER_AGENT, agent);
+        }
         let mut text = format!("{} {} HTTP/1.1\r\n", head.method, head.uri);
         for (name, value) in &head.headers {
             text += &format!("{name}: {}\r\n", value.to_str()?);
@@ -86,9 +101,7 @@ impl Deployment {
         stream.set_write_timeout(Some(ATTEMPT_TIMEOUT))?;
         // The node may refuse the request and close the connection first.
         let _ = stream.write_all(&[text.as_bytes(), b"\r\n", &request.body[..len]].concat());
-        std::thread::sleep(Duration::from_micros(self.turn as u64 % 8 * 300));
-        self.trace(&format!("  {actor} abandons {} after {len} bytes", describe(request)));
-        Ok(())
+        Ok(stream)
     }
 
     /// Checks that the present outage of the key service makes an administrator's request fail as the manual says.
@@ -184,7 +197,8 @@ impl Deployment {
         self.attempt(endpoint, ANONYMOUS, &get("minio/health/ready"), ATTEMPT_TIMEOUT).is_ok_and(|reply| reply.is_ok())
     }
 
-    fn send_to(&mut self, member: Option<usize>, actor: &str, request: &Request) -> Result<Reply> {
+    /// To one member, or else to each node in turn.
+    pub(crate) fn send_to(&mut self, member: Option<usize>, actor: &str, request: &Request) -> Result<Reply> {
         let (began, is_read) = (Instant::now(), request.method == Method::GET);
         loop {
             let endpoint = match member {
@@ -225,15 +239,20 @@ impl Deployment {
 
 impl Clients {
     pub(crate) fn set_secret(&mut self, actor: &str, secret: &str) {
-        self.secrets.insert(actor.to_owned(), secret.to_owned());
+        self.set_credentials(actor, Credentials::new(actor, secret));
+    }
+
+    /// For an actor that is not named after its access key, such as a session.
+    pub(crate) fn set_credentials(&mut self, actor: &str, credentials: Credentials) {
+        self.credentials.insert(actor.to_owned(), credentials);
         self.open.retain(|(_, other), _| other != actor);
     }
 
     pub(crate) fn get(&mut self, endpoint: &str, actor: &str) -> Result<Client> {
         let name = (endpoint.to_owned(), actor.to_owned());
         if !self.open.contains_key(&name) {
-            let secret = self.secrets.get(actor).map_or(FIRST_SECRET, String::as_str);
-            let credentials = (actor != ANONYMOUS).then(|| Credentials::new(actor, secret));
+            let first = || (actor != ANONYMOUS).then(|| Credentials::new(actor, FIRST_SECRET));
+            let credentials = self.credentials.get(actor).cloned().or_else(first);
             self.open.insert(name.clone(), Client::new(Options { credentials, ..Options::new(endpoint.parse()?) })?);
         }
         Ok(self.open[&name].clone())
@@ -305,6 +324,12 @@ pub(crate) fn put(path: &str, body: impl Into<Bytes>) -> Request {
     let request = Request::new(Method::PUT, format!("/{path}")).body(body);
     let (digest, has_body) = (BASE64.encode(Md5::digest(&request.body)), !request.body.is_empty());
     request.with_if(has_body, "content-md5", &digest)
+}
+
+/// With a new request ID, so that all attempts are one write.
+pub(crate) fn once(request: Request) -> Request {
+    static SENT: AtomicU64 = AtomicU64::new(0);
+    request.with("x-entangle-request-id", &format!("once-{}", SENT.fetch_add(1, Ordering::Relaxed)))
 }
 
 /// Sets headers from text.

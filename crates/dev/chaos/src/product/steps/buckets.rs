@@ -20,7 +20,7 @@ use crate::product::run::Run;
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 pub(super) const TARGET: &str = "hook";
 /// Release 0.3.0 looks at lifecycle rules this often, whatever its settings.
-const LIFECYCLE_PAUSE: Duration = Duration::from_secs(60);
+pub(super) const LIFECYCLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Creates a bucket that the model has. Only the administrator names its location; for an owner the name must keep it.
 pub(super) fn create(run: &mut Run, name: &str, actor: &str) -> Result<()> {
@@ -211,7 +211,7 @@ fn lifecycle(rule: Rule) -> String {
 }
 
 /// Puts a document, or deletes it.
-fn setting(name: &str, subresource: &str, document: Option<String>) -> Request {
+pub(super) fn setting(name: &str, subresource: &str, document: Option<String>) -> Request {
     document.map_or(delete(name), |document| put(name, document)).query(subresource, "")
 }
 

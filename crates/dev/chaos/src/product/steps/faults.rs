@@ -121,7 +121,7 @@ fn written_files(directory: &Path, found: &mut Vec<(PathBuf, usize)>) -> Result<
 }
 
 /// The figures of a group without faults. The scrub ends the time in which earlier damage may be undetected.
-fn tolerance(run: &mut Run, member: usize, group: &str) -> Result<Json> {
+pub(super) fn tolerance(run: &mut Run, member: usize, group: &str) -> Result<Json> {
     let flag = if run.live.groups().len() > 1 { format!("--group {group}") } else { String::new() };
     let scrubbed = run.live.cli(member, &format!("scrub {flag}"))?;
     run.note("", Check::Durability.that(scrubbed.is_ok(), "a scrub fails", scrubbed));

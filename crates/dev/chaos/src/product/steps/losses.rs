@@ -8,8 +8,9 @@ use anyhow::Result;
 use client::{MultipartUpload, Request};
 
 use super::advice::{self, Lost};
+use super::backups::REPOSITORY;
 use super::scratch::{LARGE, SMALL, Scratch};
-use super::{backups, end, moves, storage};
+use super::{backups, end, hidden_bodies, moves, storage};
 use crate::product::audit;
 use crate::product::deployment::cli::texts;
 use crate::product::deployment::s3::{content, put};
@@ -21,8 +22,6 @@ use crate::product::run::Run;
 
 /// Writes after a damaged journal record, so that the record is not taken for a torn end.
 const LATER_WRITES: usize = 8;
-/// The exit code of a scrub that has found data without a good copy.
-const EXIT_LOST: i32 = 3;
 
 /// What a group holds that no backup has.
 pub(super) struct Exposed {
@@ -39,7 +38,7 @@ pub(super) struct Exposed {
 pub(super) fn lose_bodies(run: &mut Run, step: &Step) -> Result<()> {
     let (member, group) = run.member(step);
     let exposed = Exposed::prepare(run, step, &group)?;
-    scrub_unmounted(run, member)?;
+    hidden_bodies::scrub(run, member)?;
     // The restart empties the caches, and no repair runs between the loss of one copy and the next.
     run.live.reboot(|live| {
         let damage = |file: &PathBuf| match step.get("how") {
@@ -52,7 +51,15 @@ pub(super) fn lose_bodies(run: &mut Run, step: &Step) -> Result<()> {
         let scrub = run.live.complete(run.live.command(member, "scrub"))?;
         run.note("", Check::Durability.that(!scrub.is_ok(), "a scrub passes lost bodies", scrub));
     }
+    let last_complete = back_up_without_bodies(run, member)?;
     let deleted = advice::follow(run, &group, "the loss of bodies", &["healthy"])?;
+    if let Some(id) = last_complete {
+        run.live.cli(member, &format!("backup --to {REPOSITORY} --keep 2"))?;
+        let listing = run.live.require(&format!("restore --list --from {REPOSITORY}"))?;
+        let (is_kept, what) =
+            (texts(&listing["backups"], "id").contains(&id), "a backup that lacks bodies displaces a complete one");
+        run.note(&id, Check::Backup.that(is_kept, what, listing.to_string()));
+    }
     exposed.conclude(run, step, &deleted)
 }
 
@@ -142,19 +149,12 @@ impl Exposed {
     }
 }
 
-/// Scrubs while the chunk stores of a member's group are empty mount points. Their bodies are intact, so none may be lost.
-fn scrub_unmounted(run: &mut Run, member: usize) -> Result<()> {
-    let members = run.live.members.iter().filter(|other| other.group == run.live.members[member].group);
-    let stores = members.map(|other| other.node.folder().join(other.node.name()).join("vault"));
-    let stores = Vec::from_iter(stores.filter(|store| store.is_dir()));
-    for store in &stores {
-        fs::rename(store, store.with_file_name("unmounted")).and_then(|()| fs::create_dir(store))?;
-    }
-    let scrub = run.live.complete(run.live.command(member, "scrub"));
-    stores.iter().try_for_each(|store| fs::rename(store.with_file_name("unmounted"), store))?;
-    let scrub = scrub?;
-    run.note("", Check::Durability.that(scrub.code != EXIT_LOST, "a scrub calls unmounted bodies lost", scrub));
-    Ok(())
+/// If the run has backups, takes one that lacks the lost bodies. Returns the ID of the last complete backup.
+fn back_up_without_bodies(run: &mut Run, member: usize) -> Result<Option<String>> {
+    let Some(last) = run.memory.backups.last().map(|backup| backup.id.clone()) else { return Ok(None) };
+    let line = format!("backup --to {REPOSITORY} --without-bodies --keep 2");
+    // It succeeds if only a spare copy has lost bodies.
+    Ok((!run.live.complete(run.live.command(member, &line))?.is_ok()).then_some(last))
 }
 
 /// Whether history or a lock may hold a large body. The model has no rule for giving those up, so they get a backup.

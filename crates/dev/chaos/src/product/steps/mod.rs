@@ -4,18 +4,24 @@ mod advice;
 mod arbiters;
 mod backups;
 mod buckets;
+mod delays;
 mod end;
 mod faults;
+mod hidden_bodies;
 mod history;
 mod imports;
 mod keys;
+mod leaks;
 mod losses;
 mod members;
+mod mirrors;
 mod moves;
 mod objects;
+mod odd_keys;
 mod operate;
 mod races;
 mod regions;
+mod repeated_restores;
 mod rescues;
 mod scratch;
 mod sealing;
@@ -128,6 +134,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
     }
     match step.kind.class {
         Class::Application => return objects::perform(run, step),
+        Class::Fault if step.kind.name == "delay-writes" => return delays::delay_writes(run, step),
         Class::Fault => return faults::perform(run, step),
         Class::CalmOperator => run.live.heal()?,
         Class::Setting | Class::Operator => {}
@@ -140,6 +147,8 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "recreate-bucket" => buckets::recreate(run, step),
         "read-events" => return audit::events(run),
         "race-copies" => return races::copies(run, step),
+        "odd-keys" => odd_keys::list_and_delete(run, step),
+        "mirror" => mirrors::follow(run, step),
         "skip-days" => buckets::skip_days(run),
         "snapshot" => history::snapshot(run, step),
         "delete-snapshot" => history::delete_snapshot(run, step),
@@ -150,8 +159,10 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "fork" => history::fork(run, step),
         "detach" => history::detach(run, step),
         "erase" => history::erase(run, step),
+        "erase-unmounted" => hidden_bodies::erase(run, step),
         "import" => imports::import(run, step),
         "revoke" => keys::revoke(run, step),
+        "leak-key" => leaks::leak(run, step),
         "sign-in" => sign_on::visit(run, step),
         "rotate-keys" => keys::rotate(run, step),
         "seal-keys" => sealing::seal(run, step),
@@ -175,12 +186,15 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "restore-bucket" => backups::restore_bucket(run, step),
         "restore-drill" => backups::drill(run, step),
         "restore-group" => backups::restore_group(run, step),
+        "restore-again" => repeated_restores::restore_again(run, step),
+        "restore-old-root" => stale_backups::restore_old_root(run, step),
         "restore-after-move" => stale_backups::restore_after_move(run, step),
         "overtake-backup" => stale_backups::overtake_backup(run, step),
         "lose-bodies" => losses::lose_bodies(run, step),
         "rot-journals" => losses::rot_journals(run, step),
         "lose-quorum" => rescues::lose_quorum(run, step),
         "rescue-copy" => rescues::serve_copy(run, step),
+        "rescue-laggard" => rescues::rescue_laggard(run, step),
         "change-role" => arbiters::change_role(run, step),
         "inline-limit" => arbiters::set_inline_limit(run, step),
         "set-copies" => storage::set_copies(run, step),

@@ -319,7 +319,7 @@ impl Call<'_> {
     }
 }
 
-fn legal_hold(path: &str, is_on: bool) -> Request {
+pub(super) fn legal_hold(path: &str, is_on: bool) -> Request {
     let status = if is_on { "ON" } else { "OFF" };
     s3::put(path, format!("<LegalHold><Status>{status}</Status></LegalHold>")).query("legal-hold", "")
 }

@@ -1,4 +1,4 @@
-//! Rescues: after the loss of a quorum, and of a copy while its group is alive.
+//! Rescues: after the loss of a quorum, of a copy while its group is alive, and of a member that has missed writes.
 
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
@@ -7,9 +7,12 @@ use anyhow::Result;
 
 use super::keys::write_private;
 use super::losses::Exposed;
-use super::{advice, storage};
+use super::scratch::{SMALL, Scratch};
+use super::{advice, faults, hidden_bodies, storage};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::Deployment;
+use crate::product::deployment::cli::{Ran, items};
+use crate::product::deployment::faults::{Damage, Fault};
 use crate::product::deployment::s3::{FIRST_SECRET, get};
 use crate::product::model::sites::{DEFAULT_REGION, Site, Sites};
 use crate::product::model::verdict::Check;
@@ -37,7 +40,7 @@ pub(super) fn lose_quorum(run: &mut Run, step: &Step) -> Result<()> {
     };
     run.live.members.retain(|member| member.group != group);
     // The new node is a full member, whichever role the survivor had.
-    let mut node = rescue(&mut run.live, &old.node.name(), &also, sites.0[0])?;
+    let (mut node, _) = rescue(&mut run.live, &old.node.name(), &also, sites.0[0])?;
     node.start(None)?;
     run.live.admit(node, &group, sites.0[0])?;
     let mut deleted = advice::follow(run, &group, "a rescue", &["healthy", "degraded"])?;
@@ -66,7 +69,7 @@ pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
     await_caught_up(&mut run.live, member, &group)?;
     run.live.kill(member)?;
     let name = run.live.members[member].node.name();
-    let mut copy = rescue(&mut run.live, &name, &[], sites.0[0])?;
+    let (mut copy, _) = rescue(&mut run.live, &name, &[], sites.0[0])?;
     run.live.members[member].node.start(None)?;
     run.live.await_ready()?;
     audit::everything(run, Depth::Sample)?;
@@ -89,6 +92,52 @@ pub(super) fn serve_copy(run: &mut Run, step: &Step) -> Result<()> {
     run.live.require(&format!("keys remove {key}"))?;
     run.operated.insert(step.kind.name);
     Ok(())
+}
+
+/// Rescues a member that has missed writes, with the directories of the others. The report must name all that the new node
+/// lacks. That node never starts, and the group resumes.
+pub(super) fn rescue_laggard(run: &mut Run, step: &Step) -> Result<()> {
+    let (laggard, group) = run.member(step);
+    if run.live.size(&group) < 3 || faults::tolerance(run, laggard, &group)?["members"].as_u64() < Some(1) {
+        return Ok(());
+    }
+    run.meet(step);
+    let mut scratch = Scratch::create(run, &group)?;
+    await_caught_up(&mut run.live, laggard, &group)?;
+    run.live.inject(Fault { member: laggard, damage: Damage::Killed })?;
+    scratch.put(&mut run.live, "missed", SMALL)?;
+    // The write has ended the fault if it needed the member.
+    if run.live.faults.is_empty() {
+        return scratch.finish(run, "an object is gone");
+    }
+    let had_gateway = run.live.gateway.take().is_some();
+    let others = run.live.serving().into_iter().filter(|other| run.live.members[*other].group == group);
+    let mut also = Vec::new();
+    for member in Vec::from_iter(others) {
+        run.live.kill(member)?;
+        run.live.faults.push(Fault { member, damage: Damage::Killed });
+        also.push(run.live.members[member].node.name());
+    }
+    let (from, site) = (run.live.members[laggard].node.name(), run.live.sites(&group).0[0]);
+    // A slow command would end the faults, and so start nodes on the directories that it reads.
+    let killed = std::mem::take(&mut run.live.faults);
+    let act = |live: &mut Deployment| Ok(rescue(live, &from, &also, site)?.1);
+    let ran = match step.get("bodies") {
+        "unreadable" => hidden_bodies::while_unreadable(&mut run.live, &group, act)?,
+        _ => act(&mut run.live)?,
+    };
+    let report = &ran.json["report"];
+    let is_named = report["left_behind"].to_string().contains(&scratch.path("missed"));
+    run.note("", Check::Durability.that(is_named, "a rescue drops a write silently", &ran));
+    let is_explained = items(&report["missing"]).is_empty() || !items(&report["unreadable"]).is_empty();
+    run.note("", Check::Durability.that(is_explained, "a rescue calls an intact body missing", &ran));
+    run.live.faults = killed;
+    run.live.heal()?;
+    if had_gateway {
+        run.live.start_gateway()?;
+    }
+    run.operated.insert(step.kind.name);
+    scratch.finish(run, "a rescue changes its survivors")
 }
 
 /// Waits until a member has executed every write so far, because the model cannot tell which ones a rescue would lose.
@@ -115,7 +164,7 @@ fn with_peer(live: &mut Deployment, group: &str) -> Result<Sites> {
 }
 
 /// Builds a new node from a stopped one. It adds `--without-bodies` only if the refusal names that flag.
-fn rescue(live: &mut Deployment, from: &str, also: &[String], site: Site) -> Result<Node> {
+fn rescue(live: &mut Deployment, from: &str, also: &[String], site: Site) -> Result<(Node, Ran)> {
     let node = live.new_node(site)?;
     let command = |flags: &[&str]| {
         let mut command = node.command();
@@ -132,6 +181,6 @@ fn rescue(live: &mut Deployment, from: &str, also: &[String], site: Site) -> Res
     if !ran.is_ok() && ran.json.to_string().contains("--without-bodies") {
         ran = live.complete(command(&["--without-bodies"]))?;
     }
-    Check::Recovery.that(ran.is_ok(), "an intact member cannot be rescued", ran)?;
-    Ok(node)
+    Check::Recovery.that(ran.is_ok(), "an intact member cannot be rescued", &ran)?;
+    Ok((node, ran))
 }

@@ -6,8 +6,9 @@ use anyhow::Result;
 
 use super::moves;
 use crate::product::deployment::Deployment;
-use crate::product::deployment::s3::{content, delete, get, put};
+use crate::product::deployment::s3::{content, delete, get, once, put};
 use crate::product::model::access::ADMIN;
+use crate::product::model::bucket::Versioning;
 use crate::product::model::verdict::{Check, Checked};
 use crate::product::run::{INLINE_LEN_MAX, Run};
 
@@ -48,13 +49,27 @@ impl Scratch {
         Ok(scratch)
     }
 
+    /// An empty bucket with versioning.
+    pub(super) fn versioned(run: &mut Run, group: &str) -> Result<Self> {
+        let serial = run.model.serial();
+        let scratch = Self::empty(run, group, serial)?;
+        run.live.must(&super::buckets::versioning(&scratch.name, Versioning::Enabled))?;
+        Ok(scratch)
+    }
+
     pub(super) fn path(&self, key: &str) -> String {
         format!("{}/{key}", self.name)
     }
 
     pub(super) fn put(&mut self, cluster: &mut Deployment, key: &str, size: u64) -> Result<()> {
-        cluster.must(&put(&self.path(key), content(size)))?;
+        cluster.must(&once(put(&self.path(key), content(size))))?;
         self.objects.insert(key.to_owned(), size);
+        Ok(())
+    }
+
+    pub(super) fn delete(&mut self, cluster: &mut Deployment, key: &str) -> Result<()> {
+        cluster.must(&once(delete(&self.path(key))))?;
+        self.objects.remove(key);
         Ok(())
     }
 

@@ -1,10 +1,12 @@
-//! Backups that a move has overtaken.
+//! Backups that a move or a change of settings has overtaken.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use client::Request;
 use rustix::process::Signal;
 
+use super::buckets::{self, nested};
 use super::scratch::{SMALL, Scratch};
 use super::{advice, backups, members, moves, storage};
 use crate::product::audit;
@@ -13,6 +15,7 @@ use crate::product::deployment::s3::{content, delete, put};
 use crate::product::deployment::{Deployment, ROOT};
 use crate::product::memory::Backup;
 use crate::product::model::access::ADMIN;
+use crate::product::model::bucket::Versioning;
 use crate::product::model::verdict::Check;
 use crate::product::plan::Step;
 use crate::product::run::Run;
@@ -66,6 +69,53 @@ pub(super) fn restore_after_move(run: &mut Run, step: &Step) -> Result<()> {
     advice::follow(run, ROOT, "a restore from before a move", &["healthy"])?;
     run.operated.insert(step.kind.name);
     scratch.finish(run, "a restore from before a move loses an object")
+}
+
+/// Restores the root from before a bucket of another group lost its lifecycle rule and got versioning. The old settings
+/// must delete nothing, neither in that bucket nor in its next backup.
+pub(super) fn restore_old_root(run: &mut Run, step: &Step) -> Result<()> {
+    let Some(group) = run.live.groups()[1..].last().cloned() else { return Ok(()) };
+    storage::end_all_drains(run)?;
+    audit::events(run)?;
+    // The control keeps its rule, and so shows when the rules have run.
+    let (mut scratch, mut control) = (Scratch::create(run, &group)?, Scratch::create(run, &group)?);
+    [&scratch, &control].iter().try_for_each(|bucket| run.live.must(&expiry(&bucket.name, Some(1))).map(drop))?;
+    let before = backups::fresh(run)?;
+    run.live.must(&expiry(&scratch.name, (step.get("rule") == "replaced").then_some(1000)))?;
+    run.live.must(&buckets::versioning(&scratch.name, Versioning::Enabled))?;
+    await_reports(&mut run.live)?;
+    scratch.put(&mut run.live, "small", SMALL + 1)?;
+    run.meet(step);
+    backups::replace_group(run, step, &before, ROOT)?;
+    await_reports(&mut run.live)?;
+    scratch.put(&mut run.live, "small", SMALL + 2)?;
+
+    let (copy, later) =
+        (Scratch { name: format!("{}-restored", scratch.name), ..scratch.clone() }, backups::fresh(run)?);
+    run.live.require(&format!(
+        "bucket restore s3://{} --from {} --backup {}",
+        scratch.name,
+        backups::REPOSITORY,
+        later.id
+    ))?;
+    for name in [&scratch.name, &copy.name] {
+        let listed = run.live.versions(name, "small")?.remove("small").unwrap_or_default();
+        run.note(
+            name,
+            Check::Durability.that(listed.len() == 3, "a restored root makes a bucket lose versions", listed),
+        );
+    }
+    copy.finish(run, "a restored root makes a backup lose an object")?;
+
+    buckets::skip_days(run)?;
+    run.live.wait_for(run.live.host.timeout + buckets::LIFECYCLE_PAUSE, |live| {
+        let left = live.objects(&control.name)?;
+        Ok(Check::Recovery.that(left.is_empty(), "a lifecycle rule does not remove what is due", left))
+    })??;
+    control.objects.clear();
+    control.finish(run, "")?;
+    run.operated.insert(step.kind.name);
+    scratch.finish(run, "a restored root revives a lifecycle rule")
 }
 
 /// Suspends `backup --keep 1` while a bucket moves to a new group. The repository must still restore that bucket.
@@ -137,6 +187,13 @@ fn restore_without(run: &mut Run, step: &Step, before: &Backup, mut scratch: Scr
     let checked = scratch.check(&mut copy, "a restored group acknowledges writes to a bucket that has left it")?;
     run.note("", checked);
     Ok(())
+}
+
+/// Lets all objects of a bucket expire after so many days, or removes the rule.
+fn expiry(bucket: &str, days: Option<u32>) -> Request {
+    let rule =
+        |days| format!("<ID>all</ID><Filter/><Status>Enabled</Status><Expiration><Days>{days}</Days></Expiration>");
+    buckets::setting(bucket, "lifecycle", days.map(|days| nested("LifecycleConfiguration Rule", &rule(days))))
 }
 
 /// Waits until the root knows the present members, and each group has confirmed what the root has made of its report.
