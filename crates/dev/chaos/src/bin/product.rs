@@ -13,6 +13,9 @@ use chaos::start;
 use clap::Parser;
 use parking_lot::Mutex;
 
+/// Makes `setpriv` drop the capabilities with which root ignores the permissions of files.
+const IGNORING_PERMISSIONS: &str = "-dac_override,-dac_read_search";
+
 /// Mixes applications, operators and faults on real nodes, and checks the results against a model of the manual.
 #[derive(Parser, Debug)]
 #[command(name = "product")]
@@ -161,6 +164,11 @@ fn shorten(campaign: &Campaign, plan: Plan, kind: &str, path: &Path) -> anyhow::
 
 fn run(campaign: &Campaign, plan: &Plan) -> anyhow::Result<Outcome> {
     let mut worker = Command::new(std::env::current_exe()?);
+    if plan.needs_permissions() && rustix::process::geteuid().is_root() {
+        worker = Command::new("setpriv");
+        worker.args(["--bounding-set", IGNORING_PERMISSIONS, "--inh-caps", IGNORING_PERMISSIONS]);
+        worker.arg(std::env::current_exe()?);
+    }
     worker.args(std::env::args_os().skip(1)).arg("--worker");
     campaign.run(plan, worker)
 }

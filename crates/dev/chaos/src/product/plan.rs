@@ -73,6 +73,12 @@ impl Plan {
         }
         Ok(Self { layout, steps })
     }
+
+    /// Whether a step makes files unreadable through their permissions, which root would ignore.
+    #[must_use]
+    pub fn needs_permissions(&self) -> bool {
+        self.steps.iter().any(|step| step.kind.name == "lose-bodies" || step.get("bodies") == "unreadable")
+    }
 }
 
 impl fmt::Display for Plan {

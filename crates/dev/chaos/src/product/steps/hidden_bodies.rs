@@ -1,7 +1,7 @@
 //! Bodies that are intact but out of reach. The product must call them neither lost nor deleted.
 
-use std::fs;
-use std::os::unix::fs::symlink;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -49,24 +49,18 @@ pub(super) fn erase(run: &mut Run, step: &Step) -> Result<()> {
     scratch.finish(run, "an erasure removes another object")
 }
 
-/// Acts while no file with a body of the group can be opened.
+/// Acts while no file with a body of the group can be opened. See [`Plan::needs_permissions`](crate::product::Plan::needs_permissions).
 pub(super) fn while_unreadable<T>(
     live: &mut Deployment,
     group: &str,
     act: impl FnOnce(&mut Deployment) -> Result<T>,
 ) -> Result<T> {
-    let (aside, mut hidden) = (tempfile::tempdir_in(&live.make.folder)?, Vec::new());
-    for (number, file) in end::bodies(live, group).into_iter().enumerate() {
-        let (kept, link) = (aside.path().join(number.to_string()), aside.path().join("link"));
-        // Garbage collection may have deleted the file meanwhile.
-        if fs::hard_link(&file, &kept).is_ok() {
-            // Permissions do not stop root, but a link to itself does. The rename leaves no moment without the name.
-            symlink(&file, &link).and_then(|()| fs::rename(&link, &file))?;
-            hidden.push((kept, file));
-        }
-    }
+    // Garbage collection may delete a file at any time. Its open handle then stays valid.
+    let files = Vec::from_iter(end::bodies(live, group).into_iter().filter_map(|path| File::open(path).ok()));
+    let modes = files.iter().map(|file| Ok(file.metadata()?.permissions())).collect::<Result<Vec<_>>>()?;
+    files.iter().try_for_each(|file| file.set_permissions(Permissions::from_mode(0)))?;
     let result = act(live);
-    hidden.iter().filter(|(_, file)| file.is_symlink()).try_for_each(|(kept, file)| fs::rename(kept, file))?;
+    files.iter().zip(modes).try_for_each(|(file, mode)| file.set_permissions(mode))?;
     result
 }
 

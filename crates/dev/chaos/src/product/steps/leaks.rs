@@ -1,5 +1,7 @@
 //! An access key leaks. The ledger must list all that it has written, and its revocation must last.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use client::Credentials;
 
@@ -16,6 +18,8 @@ use crate::product::run::Run;
 const SECRET: &str = "a-secret-that-leaks";
 /// The longest ID of an access key. The names of its sessions are then longer than the ledger keeps.
 const ID_LEN_MAX: usize = 128;
+/// A member of a cluster stores the key of its environment shortly after it is ready.
+const STORED_WITHIN: Duration = Duration::from_millis(1500);
 
 /// Writes with a new key and with each kind of its sessions, and revokes the key. Then tries what could revive them: a
 /// restart with the key in the environment, or else enabling the key or adding it again. After a rotation, only
@@ -34,7 +38,11 @@ pub(super) fn leak(run: &mut Run, step: &Step) -> Result<()> {
     run.live.clients.set_secret(&key, SECRET);
     if is_of_environment {
         restart_with(run, &key)?;
-        // Nothing acknowledges this key, so the other groups may learn of it later.
+        run.live.wait(|live| {
+            let is_stored = texts(&live.document("keys")?["keys"], "access_key").contains(&key);
+            Ok(Check::Outcome.that(is_stored, "the key of the environment is not stored", &key))
+        })??;
+        // Unlike the start, a command waits until all groups have the key.
         run.live.require(&format!("keys enable {key}"))?;
     } else {
         add(run)?;
@@ -57,6 +65,7 @@ pub(super) fn leak(run: &mut Run, step: &Step) -> Result<()> {
     // The sessions send nothing meanwhile, so no node can end them on first sight.
     if is_of_environment {
         restart_with(run, &key)?;
+        std::thread::sleep(STORED_WITHIN);
         check_refused(run, &scratch, &actors, "a restart revives a revoked key")?;
     } else {
         check_refused(run, &scratch, &actors[..1], "a revoked key works")?;
