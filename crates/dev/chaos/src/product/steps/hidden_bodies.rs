@@ -58,7 +58,7 @@ pub(super) fn while_unreadable<T>(
     // Garbage collection may delete a file at any time. Its open handle then stays valid.
     let files = Vec::from_iter(end::bodies(live, group).into_iter().filter_map(|path| File::open(path).ok()));
     let modes = files.iter().map(|file| Ok(file.metadata()?.permissions())).collect::<Result<Vec<_>>>()?;
-    files.iter().try_for_each(|file| file.set_permissions(Permissions::from_mode(0)))?;
+    files.iter().try_for_each(|file| file.set_permissions(Permissions::from_mode(0o000)))?;
     let result = act(live);
     files.iter().zip(modes).try_for_each(|(file, mode)| file.set_permissions(mode))?;
     result
