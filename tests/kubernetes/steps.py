@@ -173,7 +173,11 @@ def solo(tls="solo", **spec):
 
 def entangle(credentials, *arguments):
     command = ["entangle", "--json", *arguments, "--ca", "ca.crt"]
-    return json.loads(subprocess.run(command, env=os.environ | credentials, check=True, stdout=subprocess.PIPE).stdout)
+    try:
+        return json.loads(subprocess.run(command, env=os.environ | credentials, check=True, stdout=subprocess.PIPE).stdout)
+    except subprocess.CalledProcessError as error:
+        error.add_note(error.stdout.decode())
+        raise
 
 
 def kill(pod):

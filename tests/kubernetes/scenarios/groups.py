@@ -1,5 +1,7 @@
 """A store of several groups, each of them a resource."""
 
+import subprocess
+
 from api import call
 from steps import (
     CLUSTERS,
@@ -21,6 +23,18 @@ from workload import s3_client
 
 BUCKETS = resources("entanglebuckets")
 COMMON = {"pod": SMALL, "storage": {"deleteWithCluster": True}}
+UNAVAILABLE = 5
+
+
+def begin_drain(administrator):
+    """A member that has no link to the new group yet cannot check it, and asks for a retry."""
+    try:
+        return entangle(administrator, "group", "drain", "eu", "--location", "america", "--force", "--no-wait")
+    except subprocess.CalledProcessError as error:
+        if error.returncode != UNAVAILABLE:
+            raise
+        print(error.stdout.decode(), flush=True)
+        return None
 
 
 def second_group():
@@ -56,7 +70,7 @@ def second_group():
         call("DELETE", f"{CLUSTERS}/hub-eu")
         wait("the group is kept for its bucket", lambda: because(f"{CLUSTERS}/hub-eu", "Stalled", "DeletionRefused"))
         assert near.get_object(Bucket=bucket, Key="record")["Body"].read() == bytes(1 << 20)
-        entangle(administrator, "group", "drain", "eu", "--location", "america", "--force", "--no-wait")
+        wait("the drain has begun", lambda: begin_drain(administrator))
         wait("the drained group is deleted", lambda: not call("GET", f"{CLUSTERS}/hub-eu"))
         assert far.get_object(Bucket=bucket, Key="record")["Body"].read() == bytes(1 << 20)
     finally:
