@@ -108,8 +108,16 @@ impl Core {
             return Err(Refused { ends: Some(position), known, durable, ..Refused::stranger(from, last) });
         }
         journal.stream = Stream::Closed;
-        journal.over = journal.over.max(last.incarnation);
+        self.end_incarnation(from, last.incarnation);
         Ok(())
+    }
+
+    /// Refuses every later stream of this incarnation of a peer, and of those before it.
+    pub(crate) fn end_incarnation(&mut self, peer: ReplicaId, last: Incarnation) {
+        if let Some(member) = self.config.member(peer) {
+            let journal = &mut self.journals[member];
+            journal.over = journal.over.max(last);
+        }
     }
 
     /// The last incarnation in which a peer has proposed anything, as far as it is known here. That `Open` was durable at the peer: before,

@@ -1,6 +1,6 @@
 //! Starts that are vouched for in every epoch that is still served.
 
-use dace::{LeaseTiming, Vouched, Zone};
+use dace::{LeaseTiming, Vouch, Vouched, Zone};
 use types::journal::RecordKind;
 use types::{Epoch, ReplicaId, Slot, SlotSet};
 
@@ -131,9 +131,8 @@ fn the_journal_of_every_epoch_needs_its_own_vouchers() {
     assert_eq!(cluster.replica(2).vouched(), Vouched::Barely, "of the first epoch 3 is missing");
 }
 
-/// Who has not entered an epoch vouches for what is older, and for nothing else.
-#[test]
-fn an_answer_counts_for_the_epochs_that_it_names() {
+/// Members 1 and 2 have entered the second epoch. Member 3 is down, and has not heard of it.
+fn second_epoch_without_member_3() -> Cluster {
     let mut cluster = cluster(3, 3);
     cluster.crash(3, true);
     cluster.reconfigure(1, &of(&[1, 2, 3])).unwrap();
@@ -142,12 +141,48 @@ fn an_answer_counts_for_the_epochs_that_it_names() {
         cluster.exchange();
     }
     assert_eq!(cluster.replica(2).epochs().count(), 2);
-    cluster.start(3);
+    cluster
+}
+
+#[test]
+fn an_answer_counts_for_the_epochs_that_it_names() {
+    let mut cluster = second_epoch_without_member_3();
     cluster.crash(2, true);
     cluster.restore(2);
     assert_eq!(ask(&mut cluster, 2, 1), Ok(true));
-    assert_eq!(ask(&mut cluster, 2, 3), Ok(false), "it has not heard of the second");
+    cluster.replica(2).handle_vouch(ReplicaId(3), &Vouch { epochs: vec![Epoch(1)], over: Epoch(0) });
     assert_eq!(cluster.replica(2).vouched(), Vouched::Barely);
+}
+
+#[test]
+fn a_starting_member_confirms_an_epoch_that_it_has_not_entered() {
+    let mut cluster = second_epoch_without_member_3();
+    cluster.crash(1, true);
+    cluster.crash(2, true);
+    cluster.restore(2);
+    cluster.restore(3);
+    assert_eq!(ask(&mut cluster, 2, 3), Ok(true));
+    assert_eq!(cluster.replica(2).vouched(), Vouched::Barely);
+}
+
+/// A delayed stream of the old incarnation could hold votes that the confirmed journal has lost.
+#[test]
+fn an_incarnation_that_was_confirmed_before_entering_is_not_read_afterwards() {
+    let mut cluster = second_epoch_without_member_3();
+    let (entry, old) = cluster.replica(2).hello(Epoch(2)).unwrap();
+    cluster.crash(2, true);
+    cluster.restore(2);
+    cluster.start(3);
+    assert_eq!(ask(&mut cluster, 2, 3), Ok(true));
+    cluster.notify(1, 3);
+    assert!(cluster.replica(3).core(Epoch(2)).is_some());
+    let now = cluster.node(3).now;
+    assert!(cluster.replica(3).handle_hello(now, ReplicaId(2), Epoch(2), entry, old).is_err());
+
+    cluster.begin(2);
+    cluster.flush(2);
+    let (entry, new) = cluster.replica(2).hello(Epoch(2)).unwrap();
+    assert!(cluster.replica(3).handle_hello(now, ReplicaId(2), Epoch(2), entry, new).is_ok());
 }
 
 /// Of an epoch that it is no member of a replica has no journal, and none is missed.

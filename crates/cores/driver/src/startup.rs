@@ -51,7 +51,7 @@ impl RollbackCheck {
             return None;
         }
         context.consensus.handle_vouch(from, vouch);
-        // If all who know an epoch have restarted, they must tell its other members before their own start. A peer takes
+        // A peer of release 0.4.0 or older confirms only epochs that it has entered, so it must be told of the others. It takes
         // a notice as the sign of a running replica and puts that replica into its quorums, so this is the last resort.
         let is_stuck = !context.is_started && self.has_timed_out(context);
         let is_unknown = |of: &Membership| of.epoch > vouch.over && of.has(from) && !vouch.epochs.contains(&of.epoch);

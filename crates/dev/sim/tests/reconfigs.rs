@@ -37,7 +37,7 @@ const FOUND: &[(usize, usize, u64)] = &[
     (3, 1, 1048),
     // A snapshot for an old epoch leaves the request of the next epoch standing.
     (3, 1, 1078),
-    // A replica that is stuck in the rollback check tells its peers about its epochs.
+    // A member confirms the journal of an epoch that it has not entered.
     (3, 1, 1120),
 ];
 
@@ -48,6 +48,13 @@ fn seeds_that_found_something_hold() {
             panic!("n = {nodes}, f = {faults}, seed {seed}: {:?}", failure.violation);
         }
     }
+}
+
+/// One of four members is gone, and two of the others restart with the journals of different epochs.
+#[test]
+fn starting_members_that_lack_each_others_epoch_do_not_wait_for_ever() {
+    let options = Options { has_bodies: true, ..Options::new(949_522_869, 3, 1) };
+    run(options).unwrap_or_else(|failure| panic!("{:?}", failure.violation));
 }
 
 #[test]

@@ -146,6 +146,8 @@ pub struct Replica {
     told_over: Epoch,
     /// What else was told before the start.
     heard: BTreeMap<ReplicaId, Notice>,
+    /// The last incarnations in the claims that were confirmed for epochs not entered here. They must not be read after entering.
+    ended_incarnations: BTreeMap<(Epoch, ReplicaId), Incarnation>,
     /// The epoch that the state here is of; 0: there is none.
     state: Epoch,
     /// It was a member of an epoch: before that, it waits to be one.
@@ -179,6 +181,7 @@ impl Replica {
             over,
             told_over: over,
             heard: BTreeMap::new(),
+            ended_incarnations: BTreeMap::new(),
             state: stored.as_ref().map_or(Epoch(0), |stored| stored.membership.epoch),
             joined: stored.is_some() || !journals.is_empty(),
             removed: false,
@@ -353,6 +356,9 @@ impl Replica {
             let mut core = self.core_for(&membership, None).expect("a real epoch is one of a sound group");
             core.number_from(first);
             core.take_on_trust();
+            for ((_, peer), last) in self.ended_incarnations.iter().filter(|((of, _), _)| *of == membership.epoch) {
+                core.end_incarnation(*peer, *last);
+            }
             core.handle_start(self.now).expect("an empty journal contradicts no state");
             if let Some((_, before)) = self.served.range(..membership.epoch).next_back() {
                 core.inherit_readings(&before.core);

@@ -149,6 +149,7 @@ impl Replica {
         self.known.retain(|epoch, _| *epoch > over);
         self.haves.retain(|epoch, _| *epoch > over);
         self.enters.retain(|epoch, _| *epoch > over);
+        self.ended_incarnations.retain(|(epoch, _), _| *epoch > over);
         if leaves && self.served.is_empty() && !self.removed {
             self.removed = true;
             self.outputs.push_back(ReplicaOutput::Removed);

@@ -4,6 +4,9 @@
 //! The claims name all epochs that are not over and of which there are journals, so they also say of which there are none: a disk that was rolled
 //! back behind the beginning of an epoch has forgotten the votes that it gave there, and whoever counted one refuses it.
 //!
+//! A member that has not entered an epoch has counted nothing in it, and confirms every claim about it. It could enter only after
+//! its own start, so two starting members that each lack the other's epoch would otherwise wait for each other for ever.
+//!
 //! An epoch that is over is vouched for by nobody: those who could have may be gone. What is said in it is not needed either,
 //! so its core stays silent, and the state comes from the epoch after it.
 
@@ -65,8 +68,8 @@ impl Replica {
     }
 
     /// A replica that starts asks whether this one, whatever its own phase, vouches for its journals
-    /// ([`crate::Core::handle_claim`]). It does for those of epochs that both serve. Refused is whoever lacks what was counted
-    /// in any of them.
+    /// ([`crate::Core::handle_claim`]). It does for those of epochs that both serve, and of epochs that it has not entered.
+    /// Refused is whoever lacks what was counted in any of them.
     pub fn handle_claims(&mut self, from: ReplicaId, claims: &Claims) -> Result<Vouch, Refused> {
         let mut epochs = Vec::new();
         let judged = self.served.range_mut(Epoch(claims.over.0 + 1)..);
@@ -80,7 +83,23 @@ impl Replica {
                 epochs.push(*epoch);
             }
         }
+        for EpochClaim { epoch, entry, claim } in &claims.epochs {
+            if self.has_not_entered(*epoch, *entry) {
+                let ended = self.ended_incarnations.entry((*epoch, from)).or_default();
+                *ended = claim.last.incarnation.max(*ended);
+                epochs.push(*epoch);
+            }
+        }
         Ok(Vouch { epochs, over: self.over.max(self.told_over) })
+    }
+
+    /// Whether this replica may be a member of an epoch that is still needed, and has no journal of it. The claimant knows the
+    /// members, and ignores anybody else's confirmation. A member without a journal of the first epoch has lost its disk.
+    fn has_not_entered(&self, epoch: Epoch, entry: Option<Entry>) -> bool {
+        entry.is_some()
+            && epoch > self.over.max(self.told_over)
+            && !self.served.contains_key(&epoch)
+            && self.known.get(&epoch).is_none_or(|known| known.entry == entry && known.has(self.replica))
     }
 
     /// A peer answers the claims of this life. Answers to an earlier one must not be given.
