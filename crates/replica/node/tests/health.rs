@@ -102,13 +102,12 @@ async fn beside_a_full_member_no_other_may_be_stopped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_permit_sees_files_that_no_repair_pass_has_missed_yet() {
-    let group = shards::start(3, 3, StorageConfig::default()).await;
+    // At this rate a pass repairs one chunk and then waits, so it cannot undo the loss.
+    let group = shards::start(3, 3, StorageConfig { rate: 1, ..StorageConfig::default() }).await;
     set_code(group.node(1), "photos", 2, 1).await;
-    put_coded(&group, 2).await;
-    let lost = chunks(&group, 3);
-    lost.iter().for_each(|path| fs::remove_file(path).unwrap());
-    // A pass that was under way may have undone the loss.
-    assert!(!may_stop(group.node(2), 1, false).await || lost.iter().all(|path| path.exists()));
+    put_coded(&group, 4).await;
+    chunks(&group, 3).iter().for_each(|path| fs::remove_file(path).unwrap());
+    assert!(!may_stop(group.node(2), 1, false).await);
     group.stop().await;
 }
 
