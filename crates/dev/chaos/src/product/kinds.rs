@@ -161,7 +161,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("import", Operator, "import", 5, &[("bucket", "", "moved moved moved main side fork"), KEY, SIZE, RUN, MS, ("source", "", "0 0 1"), ("change", "", "put put delete"), ("public", "policies", "no yes"), ("delete", "", "no yes"), ("kms", "kms", "no yes"), OUTAGE]),
         kind("policy", Operator, "policies", 6, &[BUCKET, ("public", "", "no yes"), ("deny", "", "nothing tag tag prefix")]),
         kind("revoke", Operator, "keys", 3, &[RUN, MS, ("who", "", "reader writer owner"), ("how", "", "disable remove rotate")]),
-        kind("leak-key", CalmOperator, "leaks", 2, &[NODE, ("from", "", "command environment"), ("how", "", "disable disable remove remove rotate rotate rotate-back"), ("name", "", "short long")]),
+        kind("leak-key", CalmOperator, "leaks", 2, &[NODE, ("from", "", "command environment"), ("how", "", "disable remove rotate"), ("name", "", "short long")]),
         kind("sign-in", Operator, "sign-on", 3, &[BUCKET, RUN, MS, ("remove", "", "no yes")]),
         kind("rotate-keys", CalmOperator, "rotation", 2, &[RUN, MS, OVERLAP]),
         kind("seal-keys", CalmOperator, "sealing", 3, &[RUN, MS, OVERLAP]),

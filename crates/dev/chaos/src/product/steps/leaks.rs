@@ -22,8 +22,7 @@ const ID_LEN_MAX: usize = 128;
 const STORED_WITHIN: Duration = Duration::from_millis(1500);
 
 /// Writes with a new key and with each kind of its sessions, and revokes the key. Then tries what could revive them: a
-/// restart with the key in the environment, or else enabling the key or adding it again. After a rotation, only
-/// `rotate-back` gives the key its old secret again.
+/// restart with the key in the environment, or else enabling the key or adding it again.
 pub(super) fn leak(run: &mut Run, step: &Step) -> Result<()> {
     run.meet(step);
     let ((member, group), serial) = (run.member(step), run.model.serial());
@@ -58,7 +57,7 @@ pub(super) fn leak(run: &mut Run, step: &Step) -> Result<()> {
     let actors = [&key, &sessions[0], &sessions[1]];
     write_and_search(run, &scratch, &actors, &browser)?;
 
-    let how = step.get("how").trim_end_matches("-back");
+    let how = step.get("how");
     write_private(run, "secret", "the-secret-after-the-leak")?;
     let flags = if how == "rotate" { "--grace 0s --secret-file ../secret" } else { "" };
     run.live.require(&format!("keys {how} {key} {flags}"))?;
@@ -69,7 +68,7 @@ pub(super) fn leak(run: &mut Run, step: &Step) -> Result<()> {
         check_refused(run, &scratch, &actors, "a restart revives a revoked key")?;
     } else {
         check_refused(run, &scratch, &actors[..1], "a revoked key works")?;
-        match step.get("how") {
+        match how {
             "disable" => _ = run.live.require(&format!("keys enable {key}"))?,
             "rotate" => {}
             _ => _ = add(run)?,
