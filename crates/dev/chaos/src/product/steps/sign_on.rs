@@ -55,8 +55,15 @@ pub(super) fn visit(run: &mut Run, step: &Step) -> Result<()> {
     outage.map_or(Ok(()), |outage| run.live.begin_outage(outage))?;
     let line = if step.has("remove") { "roles remove people".to_owned() } else { trust("others") };
     let ran = operate(run, step, &line)?;
-    let reply = persist(&mut run.live, || browser.send("GET", &format!("api?/{name}?prefix={PERSON_PREFIX}"), ""))?;
-    conclude(run, step, &ran, Verdict::Accept, reply.status == 401);
+    let mut list =
+        || persist(&mut run.live, || browser.send("GET", &format!("api?/{name}?prefix={PERSON_PREFIX}"), ""));
+    // A member may learn of the change only while it orders the first read. It refuses that read, and signs out at the next.
+    let (first, next) = (list()?, list()?);
+    run.note(
+        &name,
+        Check::Access.that(first.status >= 400, "a person reads after the role's trust ended", &first.head),
+    );
+    conclude(run, step, &ran, Verdict::Accept, next.status == 401);
     try_addresses(run, issuer, member)
 }
 
