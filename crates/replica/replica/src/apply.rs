@@ -156,7 +156,7 @@ impl Applier {
     }
 }
 
-/// Executes one command with a new [`Applier`].
+/// Executes one command with a new `Applier`.
 pub fn apply<S: StateRead + ?Sized>(
     overlay: &super::overlay::Overlay,
     state: &S,

@@ -80,7 +80,7 @@ impl Meter {
         Ok(rows.into_iter().map(|(key, value)| Write { table: Table::Ledger, key, value }).collect())
     }
 
-    /// Whether the state has valid rows once those of [`Meter::take_rows`] are applied.
+    /// Whether the state has valid rows once those of `Meter::take_rows` are applied.
     pub fn is_stored(&self) -> bool {
         self.state.lock().is_stored
     }
