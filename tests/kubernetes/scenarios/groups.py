@@ -27,7 +27,7 @@ UNAVAILABLE = 5
 
 
 def begin_drain(administrator):
-    """A member that has no link to the new group yet cannot check it, and asks for a retry."""
+    """The command asks for a retry until the name of the new pod resolves."""
     try:
         return entangle(administrator, "group", "drain", "eu", "--location", "america", "--force", "--no-wait")
     except subprocess.CalledProcessError as error:
