@@ -69,7 +69,7 @@ impl Replica {
 
     /// A replica that starts asks whether this one, whatever its own phase, vouches for its journals
     /// ([`crate::Core::handle_claim`]). It does for those of epochs that both serve, and of epochs that it has not entered.
-    /// Refused is whoever lacks what was counted in any of them.
+    /// It refuses a replica that lacks records which were counted as durable here.
     pub fn handle_claims(&mut self, from: ReplicaId, claims: &Claims) -> Result<Vouch, Refused> {
         let mut epochs = Vec::new();
         let judged = self.served.range_mut(Epoch(claims.over.0 + 1)..);
