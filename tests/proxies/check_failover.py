@@ -23,6 +23,8 @@ from packaged import ip
 
 REQUEST_S_MAX = 10
 FAULT_S = 15
+# The keep-alive probes of the packaged file give up after 10 s.
+PROBES_S = 12
 # boto3's default, and the three attempts that most other SDKs make.
 RETRIES = (None, None, {"mode": "standard"}, {"mode": "standard"})
 
@@ -130,6 +132,22 @@ def survive(fault, member, clients):
     assert max(seconds) <= REQUEST_S_MAX
 
 
+def drop_idle_connections(member, s3):
+    """If a silent host has lost power, a request later fails on each connection that HAProxy has kept."""
+
+    def connections():
+        return subprocess.check_output(["ss", "--no-header", "--tcp", "state", "established", "dst", member.address], text=True)
+
+    for _ in range(2 * len(packaged.SERVERS)):
+        s3.head_bucket(Bucket="photos")
+    assert connections()
+    with silent(member):
+        time.sleep(PROBES_S)
+        assert not connections(), f"HAProxy keeps connections to a silent host:\n{connections()}"
+        ups = member.changes("UP")
+    until(f"HAProxy uses {member.name} again", lambda: member.changes("UP") > ups)
+
+
 def main():
     with processes.workspace() as directory:
         packaged.prepare(directory)
@@ -150,6 +168,7 @@ def main():
         clients = [session.client("s3", config=Config(retries=retries, proxies={}), **options) for retries in RETRIES]
         with packaged.haproxy(directory):
             clients[0].create_bucket(Bucket="photos")
+            drop_idle_connections(others[-1], clients[0])
             for fault, member in zip((killed, silent, cut_off_from_its_peers, frozen), itertools.cycle(members)):
                 survive(fault, member, clients)
         processes.kill(*(member.process for member in members))
