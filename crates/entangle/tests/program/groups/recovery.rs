@@ -257,8 +257,10 @@ async fn the_offline_tools_work_on_a_member_of_any_group() {
     let rescue_as =
         |name: &str| format!("--json cluster rescue --from eu-3 --also eu-1 --also eu-2 --data {name} --name {name}");
     let rescue = format!("{} --mesh {mesh}", rescue_as("new"));
-    assert_eq!(cluster.place.run(&words(&rescue)).code, 2, "the default region is not one of the group's");
-    let rescued = done(&cluster.place.run(&words(&format!("{rescue} --region eu-region"))));
+    let elsewhere = cluster.place.run(&words(&format!("{rescue} --region us-east-1")));
+    assert_eq!(elsewhere.code, 2, "that region is not one of the group's");
+    // Without the flag, the rescue keeps the survivor's region.
+    let rescued = done(&cluster.place.run(&words(&rescue)));
     assert_eq!(rescued["report"]["group"], cluster.id("eu"));
     let new = cluster.place.serve(&["--data", "new", "--mesh", &mesh]);
     check(&cluster.client("root-1"), "placed", "placed").await;
