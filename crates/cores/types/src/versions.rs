@@ -4,7 +4,7 @@
 //! older build would execute differently or could not read. docs/upgrading.md describes the versions for operators.
 
 /// The newest cluster version that this build supports.
-pub const LOGIC_VERSION: u32 = 8;
+pub const LOGIC_VERSION: u32 = 9;
 
 // Version 2
 
@@ -175,3 +175,8 @@ pub const LOGIC_WITH_SITES: u32 = 8;
 pub const LOGIC_WITH_BODIES_IN_FLIGHT: u32 = 8;
 /// The cluster version in which a batch can contain deletes.
 pub const LOGIC_WITH_BATCHED_DELETES: u32 = 8;
+
+// Version 9, release 0.6.0
+
+/// The cluster version whose members resume a journal from a retained base, and keep journals for a state transfer.
+pub const LOGIC_WITH_RESUMED_JOURNALS: u32 = 9;
