@@ -27,8 +27,16 @@ async fn killed_groups_of_0_3_0_recover_and_upgrade_with_every_feature() {
 
 #[tokio::test]
 async fn killed_groups_of_0_4_0_recover_upgrade_and_finish_their_move() {
-    let release = Groups::unpack("0.4.0");
-    let [root, eu] = recover_and_upgrade(&release).await;
+    finish_move(&Groups::unpack("0.4.0")).await;
+}
+
+#[tokio::test]
+async fn killed_groups_of_0_5_0_recover_upgrade_and_finish_their_move() {
+    finish_move(&Groups::unpack("0.5.0")).await;
+}
+
+async fn finish_move(release: &Groups) {
+    let [root, eu] = recover_and_upgrade(release).await;
     let archive = release.document(&root, "status").await["health"]["archive"].take();
     assert!(archive["entries"].as_u64() >= Some(256) && archive["retention_seconds"].is_u64(), "{archive}");
     release.run_at(&root, &["ledger", "verify"]).await;
@@ -50,6 +58,11 @@ async fn a_backup_of_the_groups_of_0_3_0_restores_with_every_object() {
 #[tokio::test]
 async fn a_backup_of_the_groups_of_0_4_0_restores_with_every_object() {
     restore_groups(&Groups::unpack("0.4.0")).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_the_groups_of_0_5_0_restores_with_every_object() {
+    restore_groups(&Groups::unpack("0.5.0")).await;
 }
 
 async fn recover_and_upgrade(release: &Groups) -> [Serving; 2] {

@@ -3,6 +3,7 @@
 //! `tests/releases/README.md` describes the data.
 
 mod groups;
+mod sites;
 mod stored;
 mod surface;
 
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 /// The releases in `tests/releases`.
-const VERSIONS: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const VERSIONS: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
 /// A file of a release. Cargo runs tests in the crate's directory.
 fn release_file(version: &str, name: &str) -> PathBuf {

@@ -37,6 +37,11 @@ async fn a_single_node_of_0_4_0_opens_with_every_object() {
     open_single_node(&Release::unpack("0.4.0", "single")).await;
 }
 
+#[tokio::test]
+async fn a_single_node_of_0_5_0_opens_with_every_object() {
+    open_single_node(&Release::unpack("0.5.0", "single")).await;
+}
+
 async fn open_single_node(release: &Release) {
     release.run(&["ledger", "verify", "--data", "data"]);
     let node = release.place.serve(&[]);
@@ -120,6 +125,11 @@ async fn a_backup_repository_of_0_4_0_restores_with_every_object() {
     restore_repository(Release::unpack("0.4.0", "single")).await;
 }
 
+#[tokio::test]
+async fn a_backup_repository_of_0_5_0_restores_with_every_object() {
+    restore_repository(Release::unpack("0.5.0", "single")).await;
+}
+
 async fn restore_repository(mut release: Release) {
     // The repository and its key must be enough.
     for directory in ["data", "data-keys"] {
@@ -185,6 +195,11 @@ async fn a_killed_cluster_of_0_3_0_recovers_with_every_object_at_every_member() 
 #[tokio::test]
 async fn a_killed_cluster_of_0_4_0_recovers_with_every_object_at_every_member() {
     recover_cluster(&Release::unpack("0.4.0", "cluster")).await;
+}
+
+#[tokio::test]
+async fn a_killed_cluster_of_0_5_0_recovers_with_every_object_at_every_member() {
+    recover_cluster(&Release::unpack("0.5.0", "cluster")).await;
 }
 
 async fn recover_cluster(release: &Release) {
