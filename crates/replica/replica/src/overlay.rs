@@ -4,6 +4,7 @@
 //! timestamps of its writes, so that a block takes exactly its own changes along. Readers look here first
 //! and then into the stored state; a row leaves only after the stored state has it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +20,9 @@ use super::forwards::Forwards;
 use super::gate::{Gate, Generation, SharedGeneration};
 use super::references::ReferenceChanges;
 use super::usage::Meter;
+
+/// The rows of the overlay that a scan copies first. Each further page is four times as long.
+const FIRST_PAGE_ROWS: usize = 16;
 
 /// Values of one row, oldest first; `None` is a removal.
 type Versions = SmallVec<[(Timestamp, Option<Bytes>); 1]>;
@@ -176,10 +180,11 @@ impl Overlay {
         rows.tables[index(table)].get(key).and_then(|versions| versions.last()).map(|(_, value)| value.clone())
     }
 
-    /// Copies the newest values of one table's range.
-    fn copy_range(&self, table: Table, start: &[u8], end: &[u8]) -> Vec<(Bytes, Option<Bytes>)> {
+    /// Copies the newest values of the first `count` rows in one table's range.
+    fn copy_range(&self, table: Table, (start, end): (&[u8], &[u8]), count: usize) -> Vec<(Bytes, Option<Bytes>)> {
         let rows = self.rows.read();
         range(&rows.tables[index(table)], start, end)
+            .take(count)
             .filter_map(|(key, versions)| versions.last().map(|(_, value)| (key.clone(), value.clone())))
             .collect()
     }
@@ -215,7 +220,17 @@ impl<S: StateRead + ?Sized> StateRead for Layered<'_, S> {
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {
-        merge(&self.overlay.copy_range(table, start, end), self.state, table, start, end, visit)
+        // Most scans want only their first row, so the overlay is copied in growing pages. Each page is copied before its part of
+        // the stored state is read, because a row that the sealer moves meanwhile would otherwise be in neither.
+        let (mut from, mut count) = (Cow::Borrowed(start), FIRST_PAGE_ROWS);
+        loop {
+            let page = self.overlay.copy_range(table, (&from, end), count);
+            let next = page.last().filter(|_| page.len() == count).map(|(last, _)| [last, &[0][..]].concat());
+            let newer = page.iter().map(|(key, value)| (key, value));
+            let flow = merge(newer, self.state, table, (&from, next.as_deref().unwrap_or(end)), visit)?;
+            let Some(next) = next.filter(|next| flow.is_continue() && next != end) else { return Ok(()) };
+            (from, count) = (Cow::Owned(next), count.saturating_mul(4));
+        }
     }
 }
 
@@ -252,24 +267,20 @@ impl StateRead for View {
             return Ok(());
         }
         let upper = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) };
-        let newer: Vec<(Bytes, Option<Bytes>)> = self.rows[index(table)]
-            .range::<[u8], _>((Bound::Included(start), upper))
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect();
-        merge(&newer, self.state.as_ref(), table, start, end, visit)
+        let newer = self.rows[index(table)].range::<[u8], _>((Bound::Included(start), upper));
+        merge(newer, self.state.as_ref(), table, (start, end), visit).map(drop)
     }
 }
 
-/// Visits the union of `newer` (sorted; wins) and the stored rows, in key order.
-fn merge<S: StateRead + ?Sized>(
-    newer: &[(Bytes, Option<Bytes>)],
+/// Visits the union of `newer` (sorted; wins) and the stored rows, in key order. Returns whether `visit` broke.
+fn merge<'a, S: StateRead + ?Sized>(
+    newer: impl Iterator<Item = (&'a Bytes, &'a Option<Bytes>)>,
     state: &S,
     table: Table,
-    start: &[u8],
-    end: &[u8],
+    (start, end): (&[u8], &[u8]),
     visit: &mut Visit<'_>,
-) -> Result<(), ReadError> {
-    let mut newer = newer.iter().peekable();
+) -> Result<ControlFlow<()>, ReadError> {
+    let mut newer = newer.peekable();
     let mut broken = false;
     state.scan(table, start, end, &mut |key, value| {
         while let Some((new_key, new_value)) = newer.next_if(|(new_key, _)| new_key.as_ref() < key) {
@@ -288,21 +299,17 @@ fn merge<S: StateRead + ?Sized>(
         broken = flow.is_break();
         flow
     })?;
-    if !broken {
-        for (key, value) in newer {
-            if let Some(value) = value
-                && visit(key, value).is_break()
-            {
-                break;
-            }
-        }
+    if broken {
+        return Ok(ControlFlow::Break(()));
     }
-    Ok(())
+    Ok(newer.try_for_each(|(key, value)| value.as_ref().map_or(ControlFlow::Continue(()), |value| visit(key, value))))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::cell::RefCell;
+
     use super::*;
     use store::state::MemState;
 
@@ -338,5 +345,42 @@ mod tests {
         assert_eq!(rows(&layered), []);
         overlay.sealed(Timestamp(20), &[write("a", None)]);
         assert!(overlay.is_empty());
+    }
+
+    /// A stored state that records where each of its scans ends.
+    struct Recording(catalog::testing::MemoryState, RefCell<Vec<Vec<u8>>>);
+
+    impl StateRead for Recording {
+        fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+            self.0.get(table, key)
+        }
+
+        fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {
+            self.1.borrow_mut().push(end.to_vec());
+            self.0.scan(table, start, end, visit)
+        }
+    }
+
+    #[test]
+    fn a_scan_copies_only_the_part_of_the_overlay_that_it_reaches() {
+        let key = |number: usize| Bytes::from(format!("{number:05}"));
+        let row = |number, value: Option<&'static str>| Write {
+            table: Table::Catalog,
+            key: key(number),
+            value: value.map(Bytes::from),
+        };
+        let (overlay, mut stored) = (Overlay::default(), catalog::testing::MemoryState::default());
+        stored.apply(&(0..3000).step_by(3).map(|number| row(number, Some("old"))).collect::<Vec<_>>());
+        let newer: Vec<_> =
+            (0..3000).step_by(2).map(|number| row(number, (number % 5 != 1).then_some("new"))).collect();
+        overlay.insert(Timestamp(10), &SlotSet::All, &newer);
+        let state = Recording(stored.clone(), RefCell::default());
+        let layered = Layered { overlay: &overlay, state: &state };
+        layered.scan(Table::Catalog, b"", b"", &mut |_, _| ControlFlow::Break(())).unwrap();
+        assert_eq!(state.1.take(), [[&key(2 * (FIRST_PAGE_ROWS - 1))[..], &[0]].concat()]);
+
+        stored.apply(&newer);
+        assert_eq!(rows(&layered), rows(&stored));
+        assert!(state.1.take().len() <= 5, "the pages grow");
     }
 }
