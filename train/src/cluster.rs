@@ -258,6 +258,7 @@ impl World<'_> {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         let submission = driver::submission(&command, [0; 32]).expect("a short command");
         self.members[at].driver.handle_write(clocks(self.now_ns), submission, waiter);

@@ -3,6 +3,7 @@
 mod checked;
 mod dispatch;
 mod forwarded;
+mod overtaken;
 mod seen_tags;
 mod validate;
 
@@ -21,6 +22,7 @@ use crate::retry::{Recall, Window, WindowItem};
 use crate::rows::LeavingRow;
 pub use checked::CheckedCommand;
 use forwarded::Arrival;
+use overtaken::Verdict;
 
 /// What a command gave.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,7 +43,8 @@ impl Execution {
     }
 }
 
-/// Executes the commands of one replica. Between commands it keeps buffers, and the shared rows that puts have read.
+/// Executes the commands of one replica. Between commands it keeps buffers, the shared rows that puts have read, and the key
+/// ranges that scans have found empty.
 ///
 /// Each command must get the state that the previous one left. If the state changes in any other way, use a new machine.
 #[derive(Default)]
@@ -95,9 +98,9 @@ impl StateMachine {
             let leaving = self.leaving.take().map_or_else(|| queue::leaving(state), Ok)?;
             queue::note(&mut run, &command.op, &outcome, self.leaving.insert(leaving))?;
         }
-        let (writes, buffers) = run.draft.finish();
+        let ((writes, buffers), facts) = (run.draft.finish(), run.facts);
         self.buffers = buffers;
-        Ok(Execution { outcome, writes, facts: run.facts })
+        Ok(Execution { outcome, writes, facts })
     }
 }
 
@@ -130,7 +133,7 @@ fn name_facts(execution: &mut Execution, command: Command) -> Vec<(u32, Command)
             told.key.clear();
         }
         // The key may have been erased while the command waited.
-        if part.deadline.is_some_and(|deadline| told.order.timestamp > deadline) {
+        if *refusal == Refusal::Overtaken || part.deadline.is_some_and(|deadline| told.order.timestamp > deadline) {
             fact::conceal(told);
         }
         refused.push((item, part));
@@ -216,12 +219,15 @@ fn outcome(run: &mut Run<'_>, invalid: Option<&Refusal>) -> Result<Outcome, Read
         Recall::Replay(item) => return Ok(replay(run, fact, *item)),
         Recall::Reused => return Ok(refuse(run, fact, Refusal::RequestIdReused)),
     }
+    // A late copy of a request that has been executed is a retry, so this comes after the window. The window must not keep the refusal.
+    let Verdict::Proceed(markers) = overtaken::check(run)? else { return Ok(refuse(run, fact, Refusal::Overtaken)) };
     let outcome = match dispatch::apply(run, &mut fact) {
         Ok(outcome) => {
             // A multi-delete and a transaction have told one fact per item already.
             if run.facts.is_empty() {
                 run.facts.push(fact);
             }
+            markers.write(run, &outcome);
             outcome
         }
         Err(Stop::Read(error)) => return Err(error),

@@ -74,6 +74,7 @@ fn small_state() -> MemoryState {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         let id = CommandId { counter, ..CommandId::default() };
         let done = execute(&state, Timestamp(counter), id, &command).expect("memory can be read");

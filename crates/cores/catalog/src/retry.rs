@@ -22,7 +22,7 @@ const TRANSACT: u8 = 20;
 /// The number of a copy.
 const COPY_OBJECT: u8 = 6;
 
-/// A row of [`Table::Retry`]: the window of a key, or the marker of a completed upload.
+/// A row of [`Table::Retry`]: the window of a key, or a marker.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct WindowRow {
     /// Oldest first.
@@ -31,6 +31,39 @@ pub(crate) struct WindowRow {
     /// The newest outcome that had to make room for others.
     #[n(1)]
     pub(crate) dropped: Option<OrderKey>,
+    /// Only in a change marker, which has nothing else. From cluster version 9 on.
+    #[n(2)]
+    pub(crate) change: Option<ChangeMarker>,
+}
+
+/// The newest change of a key, where the key's current version does not show it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct ChangeMarker {
+    /// The last entry of the command that wrote the marker. Its timestamp starts the marker's time.
+    #[n(0)]
+    pub(crate) order: OrderKey,
+    /// Of the changes up to `order`, the one that was accepted last.
+    #[n(1)]
+    pub(crate) newest: ChangeTimes,
+}
+
+impl ChangeMarker {
+    pub(crate) fn visible(&self, now: Timestamp) -> bool {
+        is_visible(self.order, now)
+    }
+
+    pub(crate) fn into_row(self) -> WindowRow {
+        WindowRow { change: Some(self), ..WindowRow::default() }
+    }
+}
+
+/// When a change was accepted, and when it was ordered. Changes compare by their acceptance.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+pub(crate) struct ChangeTimes {
+    #[n(0)]
+    pub(crate) accepted: Timestamp,
+    #[n(1)]
+    pub(crate) ordered: Timestamp,
 }
 
 impl Row for WindowRow {
@@ -86,7 +119,9 @@ fn is_visible(order: OrderKey, now: Timestamp) -> bool {
 /// row whenever it likes, once it has executed everything up to `now`. A row that cannot be read is kept.
 #[must_use]
 pub fn is_expired(value: &[u8], now: Timestamp) -> bool {
-    WindowRow::from_value(value).is_ok_and(|row| !row.items.iter().any(|item| item.visible(now)))
+    WindowRow::from_value(value).is_ok_and(|row| {
+        !row.items.iter().any(|item| item.visible(now)) && !row.change.is_some_and(|marker| marker.visible(now))
+    })
 }
 
 /// When the last item of a row of [`Table::Retry`] expires; `None` if it has none that can be read. This is cheaper than
@@ -97,6 +132,8 @@ pub fn expiry(value: &[u8]) -> Option<Timestamp> {
     struct Orders {
         #[n(0)]
         items: Vec<Item>,
+        #[n(2)]
+        change: Option<Item>,
     }
     #[derive(Decode)]
     struct Item {
@@ -104,7 +141,7 @@ pub fn expiry(value: &[u8]) -> Option<Timestamp> {
         order: OrderKey,
     }
     let row: Orders = minicbor::decode(value.get(1..)?).ok()?;
-    row.items.iter().map(|item| item.order.timestamp.plus_ns(RETRY_WINDOW_NS)).max()
+    row.items.iter().chain(&row.change).map(|item| item.order.timestamp.plus_ns(RETRY_WINDOW_NS)).max()
 }
 
 /// The requests in a row of [`Table::Retry`] whose digests may cover keys that the ledger of the group `here` does not list for them:
@@ -163,7 +200,7 @@ impl<'a> Window<'a> {
             return Ok(None);
         }
         let (operation, place) = address(&command.op);
-        let WindowRow { mut items, dropped } = read(draft, &place)?;
+        let WindowRow { mut items, dropped, .. } = read(draft, &place)?;
         items.retain(|item| item.visible(now));
         // What is past its time leaves no trace: another replica may have removed the row.
         let dropped = dropped.filter(|order| is_visible(*order, now));
@@ -205,7 +242,7 @@ impl<'a> Window<'a> {
             digest: self.token.digest,
             outcome: outcome.clone(),
         });
-        let mut row = WindowRow { items: self.items, dropped: self.dropped };
+        let mut row = WindowRow { items: self.items, dropped: self.dropped, change: None };
         while row.items.len() > RETRY_WINDOW_ITEMS {
             row.make_room(self.spares_effects);
         }
@@ -367,6 +404,7 @@ pub fn stored_outcomes(
 /// Removes what the windows hold of a key. What is past its time is not looked at: another replica may have removed it.
 pub(crate) fn forget(draft: &mut Draft<'_>, (bucket, object): (&str, &str), now: Timestamp) -> Result<(), ReadError> {
     draft.delete(Table::Retry, key::window(bucket, object));
+    draft.delete(Table::Retry, key::changed(bucket, object));
     let mut completed = Vec::new();
     draft.scan_prefix(Table::Retry, &key::completions_of(bucket, object), &mut |place, value| {
         if !is_expired(value, now) {
@@ -381,7 +419,7 @@ pub(crate) fn forget(draft: &mut Draft<'_>, (bucket, object): (&str, &str), now:
 /// Keeps, under the upload's own key, what completing it gave: S3 answers a repeated completion as the first,
 /// also without a request id. Bound to the parts that were listed.
 pub(crate) fn remember_completion(draft: &mut Draft<'_>, place: Vec<u8>, item: WindowItem) {
-    draft.put(Table::Retry, place, WindowRow { items: vec![item], dropped: None }.to_value());
+    draft.put(Table::Retry, place, WindowRow { items: vec![item], ..WindowRow::default() }.to_value());
 }
 
 /// The completion kept there, if it is of these parts and still visible.

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use types::groups::{Item, Subject};
 use types::state::{ReadError, StateRead, Table, Visit, Write};
+use types::{OrderKey, Timestamp};
 
 use crate::digest::StateDigest;
+use crate::retry::{ChangeMarker, ChangeTimes};
 use crate::rows::{BucketRow, Holding, Row, StandingRow, key};
 
 /// Rows in memory, and their digest.
@@ -63,6 +65,14 @@ pub fn standing_write(row: &StandingRow) -> Write {
 #[must_use]
 pub fn holding_write(name: &str, row: &Holding) -> Write {
     Write { table: Table::Catalog, key: key::moves::holding(name).into(), value: Some(row.to_value()) }
+}
+
+/// The write that stores a key's change marker as if the write at `order` were the key's only one.
+#[must_use]
+pub fn change_marker_write((bucket, object): (&str, &str), order: OrderKey, accepted: Timestamp) -> Write {
+    let marker = ChangeMarker { order, newest: ChangeTimes { accepted, ordered: order.timestamp } };
+    let key = Bytes::copy_from_slice(key::changed(bucket, object).as_ref());
+    Write { table: Table::Retry, key, value: Some(marker.into_row().to_value()) }
 }
 
 /// The digest of a body that has these chunks.

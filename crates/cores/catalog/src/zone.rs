@@ -158,6 +158,7 @@ mod tests {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         })
     }
 

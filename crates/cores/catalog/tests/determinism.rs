@@ -67,6 +67,7 @@ fn draw_bucket(op: Op) -> Command {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }
 }
 

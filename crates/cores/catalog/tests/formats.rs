@@ -36,6 +36,7 @@ fn command(op: Op) -> Command {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }
 }
 
@@ -312,6 +313,20 @@ fn computed(name: &str) -> Option<String> {
     Some(match name {
         "put-object" => encoded(Op::PutObject(put())),
         "named-logic" => hex(&Command { logic: 3, ..command(Op::Barrier) }.to_bytes().unwrap()),
+        "accepted" => {
+            let (deadline, accepted) = (Some(NOW.plus_ns(10_000_000_000)), Some(NOW));
+            hex(&Command { logic: 9, deadline, accepted, request: None, ..command(Op::Barrier) }.to_bytes().unwrap())
+        }
+        "change-marker" => {
+            let delete = Command {
+                accepted: Some(NOW),
+                request: None,
+                ..command(ops::delete(crate::common::BUCKET, "key", None))
+            };
+            let state = crate::common::World::new().state;
+            let done = execute(&state, NOW.plus_ns(700_000_000), crate::common::command_id(2), &delete).unwrap();
+            hex(&[done.writes[0].key.clone(), done.writes[0].value.clone()?].concat())
+        }
         "barrier" => encoded(Op::Barrier),
         "admit-node" => encoded(Op::AdmitNode(AdmitNode {
             token: [0x55; 32],

@@ -75,6 +75,7 @@ mod tests {
                 forwarded: None,
                 deadline: None,
                 in_flight: None,
+                accepted: None,
             };
             ((*key).to_owned(), command)
         };
@@ -115,6 +116,7 @@ mod tests {
                 forwarded: None,
                 deadline: None,
                 in_flight: None,
+                accepted: None,
             };
             small_write(&command, 100).is_some()
         };

@@ -45,6 +45,7 @@ pub(crate) fn propose_own<W, R>(context: &mut Context<W, R>, op: Op) -> Result<(
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     let submission = submission(&command, context.entropy.salt()).expect("a barrier and a genesis are short");
     let body = submission.body.clone();

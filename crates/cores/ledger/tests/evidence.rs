@@ -496,6 +496,7 @@ fn handover_by(node: Op, outcome: FactOutcome, by: &[u8]) -> Handover {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         let mut fact = fact(kind, order(at, at, 0), if kind == FactKind::NodePut { "4" } else { "" });
         fact.detail.configuration = Some(command.to_bytes().unwrap());

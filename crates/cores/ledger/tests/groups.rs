@@ -76,6 +76,7 @@ fn only_an_applied_founding_in_the_ledger_of_the_root_gives_a_policy() {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     let mut found = fact(FactKind::BucketConfigure, order(5, 1, 0), "group/3");
     found.detail.configuration = Some(command.to_bytes().unwrap());

@@ -173,6 +173,12 @@ pub const CLOCK_AHEAD_NS_MAX: u64 = 500_000_000;
 pub const BODY_WAIT_NS: u64 = 400_000_000;
 /// The [deadline](crate::Command::deadline) of a client's write (ns): 10 s, far above the time that a working quorum needs.
 pub const WRITE_DEADLINE_NS: u64 = 10_000_000_000;
+/// A write may replace a newer one only if it took at most this much longer from its [acceptance](crate::Command::accepted) to its
+/// timestamp (ns): 1 s, which covers [`CLOCK_AHEAD_NS_MAX`] and the one-way latency of a distant member.
+pub const OVERTAKE_NS_MAX: u64 = 1_000_000_000;
+/// A write that is ordered within this time of its acceptance counts as accepted at its timestamp (ns): 500 ms. Such a put needs no
+/// row for its time of acceptance.
+pub const PROMPT_WRITE_NS_MAX: u64 = 500_000_000;
 /// The recently stored bodies that a consensus core remembers.
 pub const STORED_BODIES_MAX: usize = 4096;
 /// A proposal begins at most this far ahead of its coordinator's clock (ns): 250 ms, the longest way between two regions,

@@ -276,6 +276,10 @@ pub enum Refusal {
     /// The command was ordered after its [deadline](crate::Command::deadline). The client may send it again.
     #[n(34)]
     Late,
+    /// The command was delayed after it was [accepted](crate::Command::accepted), and a newer write has changed one of its keys. The
+    /// client may send it again.
+    #[n(35)]
+    Overtaken,
     /// A key still reads from the base of a fork or a rollback: settle it, then send the command again.
     #[n(77)]
     Unsettled,

@@ -180,3 +180,5 @@ pub const LOGIC_WITH_BATCHED_DELETES: u32 = 8;
 
 /// The cluster version whose members resume a journal from a retained base, and keep journals for a state transfer.
 pub const LOGIC_WITH_RESUMED_JOURNALS: u32 = 9;
+/// The cluster version in which a write has its [time of acceptance](crate::Command::accepted).
+pub const LOGIC_WITH_ACCEPTANCE_TIMES: u32 = 9;

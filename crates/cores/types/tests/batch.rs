@@ -15,6 +15,7 @@ fn with(op: Op) -> Command {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }
 }
 

@@ -19,6 +19,7 @@ fn it_is_found_in_an_encoded_command_whatever_the_other_fields_are() {
                 judged: Vec::new(),
                 forwarded,
                 deadline: forwarded.map(|id| id.sent),
+                accepted: forwarded.map(|id| id.sent),
                 in_flight: in_flight.clone().map(Box::new),
             };
             assert_eq!(BodyInFlight::of(&command.to_bytes().unwrap()), in_flight);

@@ -234,6 +234,7 @@ impl Life {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         self.propose(&command, outside)?.map_err(|error| stopped("consensus")(&error))?;
         self.settle(outside)

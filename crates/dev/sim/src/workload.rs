@@ -94,6 +94,7 @@ impl Workload {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
     }
 

@@ -9,6 +9,7 @@ mod clones;
 mod exchange;
 mod group;
 mod holders;
+mod late;
 mod latency;
 mod leases;
 mod mutants;

@@ -101,7 +101,7 @@ pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Positio
 pub use group::reconfig::{Change, MemberRole};
 pub use group::repair::{Affected, Condition, Findings, MetadataTotals};
 pub use group::watch;
-pub use group::write::accept::{Wait, WriteRequest};
+pub use group::write::accept::{Deadline, Wait, WriteRequest};
 pub use group::write::ack::Written;
 pub use host::cluster_clock::ClockStatus;
 pub use host::data_keys::DataKeys;

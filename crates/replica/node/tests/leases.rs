@@ -242,6 +242,7 @@ async fn a_peer_has_nothing_proposed_that_would_stop_the_group() {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
         .to_bytes()
         .unwrap()
@@ -327,6 +328,7 @@ async fn what_is_new_waits_until_the_group_was_upgraded() {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     let answer =
         group.node(3).peers().request(ReplicaId(1), propose(&command.to_bytes().unwrap()).into()).await.unwrap();

@@ -6,9 +6,9 @@ use node::{Node, Wait, WriteError, WriteRequest, Written};
 use testkit::cluster::Group;
 use testkit::requests::{create_bucket, if_absent, put, put_op, read};
 use testkit::wait::within;
-use types::command::{AccessVersion, Condition, RequestToken};
-use types::limits::WRITE_DEADLINE_NS;
-use types::{OrderKey, Outcome, Refusal};
+use types::command::{AccessVersion, Condition, DeleteItem, DeleteObjects, RequestToken};
+use types::limits::{OVERTAKE_NS_MAX, WRITE_DEADLINE_NS};
+use types::{Op, OrderKey, Outcome, Refusal};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -50,15 +50,7 @@ async fn a_retry_is_known_after_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delayed_write_is_refused_and_does_not_replace_a_newer_one() {
-    let mut group = Group::found(3, 1, Duration::ZERO);
-    group.write_timeout = Duration::from_secs(120);
-    (1..=3).for_each(|node| group.start_node(node));
-    for node in 1..=3 {
-        group.is_ready(node).await;
-    }
-    create_bucket(group.node(1), "photos").await;
-    group.node(1).change(node::Change::Upgrade).await.unwrap();
-    group.have_one_ledger().await;
+    let group = upgraded_group().await;
     let hold = |is_held| [2, 3].map(|to| group.net.hold(1, to, is_held));
     hold(true);
     let node = group.node(1).clone();
@@ -67,7 +59,7 @@ async fn a_delayed_write_is_refused_and_does_not_replace_a_newer_one() {
         let principal = "tester".to_owned();
         node.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged: Vec::new() }).await
     });
-    tokio::time::sleep(Duration::from_nanos(WRITE_DEADLINE_NS) + Duration::from_secs(2)).await;
+    tokio::time::sleep(3 * Duration::from_nanos(OVERTAKE_NS_MAX)).await;
     put(group.node(2), "photos", "key", b"newer").await;
     hold(false);
     let refused = delayed.await.unwrap();
@@ -79,15 +71,7 @@ async fn a_delayed_write_is_refused_and_does_not_replace_a_newer_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_whose_rules_have_changed_is_not_repeated_after_its_deadline() {
-    let mut group = Group::found(3, 1, Duration::ZERO);
-    group.write_timeout = Duration::from_secs(120);
-    (1..=3).for_each(|node| group.start_node(node));
-    for node in 1..=3 {
-        group.is_ready(node).await;
-    }
-    create_bucket(group.node(1), "photos").await;
-    group.node(1).change(node::Change::Upgrade).await.unwrap();
-    group.have_one_ledger().await;
+    let group = upgraded_group().await;
     let node = group.node(1).clone();
     let op = put_op(&node, "photos", "key", b"delayed", Condition::default()).await;
     let judged = vec![AccessVersion::new("photos".to_owned(), OrderKey::default())];
@@ -111,5 +95,49 @@ async fn a_write_whose_rules_have_changed_is_not_repeated_after_its_deadline() {
     };
     let refused = within(PATIENCE, repeat).await;
     assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{refused:?}");
+    group.stop().await;
+}
+
+/// Three members at the newest cluster version, with the bucket `photos`.
+async fn upgraded_group() -> Group {
+    let mut group = Group::found(3, 1, Duration::ZERO);
+    group.write_timeout = Duration::from_secs(120);
+    (1..=3).for_each(|node| group.start_node(node));
+    for node in 1..=3 {
+        group.is_ready(node).await;
+    }
+    create_bucket(group.node(1), "photos").await;
+    group.node(1).change(node::Change::Upgrade).await.unwrap();
+    group.have_one_ledger().await;
+    group
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repetition_keeps_its_time_of_acceptance_and_fails_only_if_its_key_has_changed() {
+    let group = upgraded_group().await;
+    let node = group.node(1);
+    let request =
+        |op, judged| WriteRequest { principal: "tester".to_owned(), request: None, op, wait: Wait::Commit, judged };
+    let put_of = async |key, body: &[u8]| put_op(node, "photos", key, body, Condition::default()).await;
+    // A stall of the machine can make an attempt miss its deadline, which is another refusal.
+    within(PATIENCE, async || {
+        let outdated = vec![AccessVersion::new("photos".to_owned(), OrderKey::default())];
+        let first = node.write(request(put_of("changed", b"late").await, outdated)).await.ok()?;
+        assert_eq!(first.outcome, Outcome::Refused(Refusal::AccessChanged));
+        tokio::time::sleep(Duration::from_nanos(OVERTAKE_NS_MAX) * 3 / 2).await;
+        node.write(request(put_of("changed", b"newer").await, Vec::new())).await.ok()?;
+        let items = vec![DeleteItem { key: "deleted".to_owned(), ..DeleteItem::default() }];
+        let delete = Op::DeleteObjects(DeleteObjects { bucket: "photos".to_owned(), items });
+        node.write(request(delete, Vec::new())).await.ok()?;
+        let repeat =
+            async |key| node.write_until(request(put_of(key, b"late").await, Vec::new()), first.deadline).await;
+        for key in ["changed", "deleted"] {
+            let refused = repeat(key).await;
+            assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{key}: {refused:?}");
+        }
+        matches!(repeat("untouched").await.ok()?.outcome, Outcome::Written(_)).then_some(())
+    })
+    .await;
+    assert_eq!(read(node, "photos", "changed").await.unwrap(), b"newer");
     group.stop().await;
 }

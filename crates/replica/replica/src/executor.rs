@@ -157,6 +157,7 @@ pub fn resolve(
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     Ok((SlotSet::All, command, Some(made)))
 }

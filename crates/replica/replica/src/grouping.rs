@@ -128,6 +128,7 @@ mod tests {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
     }
 

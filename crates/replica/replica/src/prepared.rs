@@ -120,6 +120,7 @@ mod tests {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
     }
 

@@ -3,14 +3,14 @@
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::reads;
 use http::HeaderMap;
-use node::WriteRequest;
+use node::{Deadline, WriteRequest};
 use s3s::{S3Error, S3Result, s3_error};
 use s3wire::error;
 use s3wire::error_fields::ErrorFields as _;
 use s3wire::outcome::{RESPONSE_HEADERS, add_receipt_headers, receipt_headers};
 use types::attributes::CannedAcl;
 use types::command::AccessVersion;
-use types::{Op, OrderKey, Outcome, Refusal, Timestamp};
+use types::{Op, OrderKey, Outcome, Refusal};
 
 use crate::call::Call;
 use crate::object_headers::{ObjectHeaders, VALUES_LEN};
@@ -74,7 +74,7 @@ impl S3Api {
         call: &Call,
         op: &mut Op,
         versions: Vec<AccessVersion>,
-        deadline: &mut Option<Timestamp>,
+        deadline: &mut Option<Deadline>,
     ) -> S3Result<Result<Committed, RulesChanged>> {
         let request = call.retry_token(op)?;
         let wait = headers::wait(&call.headers)?;

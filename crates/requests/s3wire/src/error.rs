@@ -64,7 +64,7 @@ pub fn refusal(refusal: &Refusal) -> S3Error {
         Refusal::RequestIdReused => {
             s3_error!(InvalidRequest, "This request id was used before for another request; use a new one.")
         }
-        Refusal::Superseded | Refusal::BodyLate | Refusal::Late => s3_error!(ServiceUnavailable, "The write was delayed for too long. Please try again."),
+        Refusal::Superseded | Refusal::BodyLate | Refusal::Late | Refusal::Overtaken => s3_error!(ServiceUnavailable, "The write was delayed for too long. Please try again."),
         Refusal::PlacementTooOld => {
             s3_error!(ServiceUnavailable, "The body was received too long ago to be committed; send it again.")
         }

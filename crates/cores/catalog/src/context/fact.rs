@@ -479,6 +479,7 @@ fn refusal_words(refusal: &Refusal) -> String {
         Refusal::RequestIdReused => "the request id was used for something else".to_owned(),
         Refusal::BodyLate => "the body reached the other members too late".to_owned(),
         Refusal::Late => "it was ordered after its deadline".to_owned(),
+        Refusal::Overtaken => "it was delayed, and a newer write has changed its key".to_owned(),
         Refusal::Superseded => "a forwarded command was ordered too late".to_owned(),
         Refusal::PlacementTooOld => "the body was placed too long ago".to_owned(),
         Refusal::SourceChanged => "the source changed".to_owned(),

@@ -36,5 +36,9 @@ pub(super) fn arrival(draft: &Draft<'_>, id: ForwardId, now: Timestamp) -> Resul
 pub(super) fn remember(draft: &mut Draft<'_>, id: ForwardId, order: OrderKey) {
     let (principal, request, outcome) = (String::new(), String::new(), Outcome::Done);
     let item = WindowItem { order, principal, operation: 0, id: request, digest: [0; 32], outcome };
-    draft.put(Table::Retry, key::forwarded(&id.nonce), WindowRow { items: vec![item], dropped: None }.to_value());
+    draft.put(
+        Table::Retry,
+        key::forwarded(&id.nonce),
+        WindowRow { items: vec![item], ..WindowRow::default() }.to_value(),
+    );
 }

@@ -13,7 +13,7 @@ pub(crate) use names::{foreign, read_object, read_upload};
 use types::attributes::DocumentKind;
 use types::object::PlacementId;
 use types::state::ReadError;
-use types::{OrderKey, ReplicaId};
+use types::{OrderKey, ReplicaId, Slot};
 
 use names::{StackKey, escape_onto, escaped, in_bucket, read_escaped, text};
 
@@ -50,6 +50,8 @@ const WINDOW: u8 = b'w';
 const SHARED_WINDOW: u8 = b's';
 const FORWARDED: u8 = b'f';
 const COMPLETED: u8 = b'c';
+const CHANGED: u8 = b'm';
+const ERASED: u8 = b'e';
 
 /// Length of a key in [`types::state::Table::Bodies`]: the order key of the write, then the part number (0 for what is no
 /// part).
@@ -326,6 +328,17 @@ pub(crate) fn window(bucket: &str, object: &str) -> Vec<u8> {
     let mut key = in_bucket(WINDOW, bucket, object.len());
     key.extend_from_slice(object.as_bytes());
     key
+}
+
+/// The change marker of an object key.
+pub(crate) fn changed(bucket: &str, object: &str) -> impl AsRef<[u8]> + use<> {
+    StackKey::new(CHANGED, bucket, object)
+}
+
+/// The change marker of the erasures in a slot.
+pub(crate) fn erased(slot: Slot) -> [u8; 3] {
+    let [high, low] = slot.0.to_be_bytes();
+    [ERASED, high, low]
 }
 
 /// The retry window of what `*` commands name: a bucket or an access key.

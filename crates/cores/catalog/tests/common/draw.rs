@@ -352,6 +352,7 @@ impl Draw {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
     }
 

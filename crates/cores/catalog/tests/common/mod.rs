@@ -32,6 +32,8 @@ pub struct World {
     pub deadline: Option<Timestamp>,
     /// The body in flight of the next commands.
     pub in_flight: Option<BodyInFlight>,
+    /// When the next commands were accepted.
+    pub accepted: Option<Timestamp>,
     /// The last execution.
     pub last: Option<Execution>,
 }
@@ -53,6 +55,7 @@ impl World {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
             last: None,
         }
     }
@@ -80,7 +83,20 @@ impl World {
     pub fn call(&mut self, op: Op, request: Option<RequestToken>) -> Outcome {
         self.now = self.now.plus_ns(1_000_000_000);
         self.counter += 1;
-        let command = Command {
+        let command = self.command(op, request);
+        let done = execute(&self.state, self.now, command_id(self.counter), &command).unwrap();
+        assert!(!done.facts.is_empty(), "{command:?} told no fact");
+        assert!(done.writes.is_sorted_by(|a, b| (a.table, &a.key) < (b.table, &b.key)), "one change per row");
+        self.state.apply(&done.writes);
+        invariants::check(&self.state);
+        let outcome = done.outcome.clone();
+        self.last = Some(done);
+        outcome
+    }
+
+    /// The command that [`World::call`] executes.
+    pub fn command(&self, op: Op, request: Option<RequestToken>) -> Command {
+        Command {
             salt: [3; 32],
             principal: self.principal.clone(),
             request,
@@ -90,15 +106,8 @@ impl World {
             forwarded: self.forwarded,
             deadline: self.deadline,
             in_flight: self.in_flight.clone().map(Box::new),
-        };
-        let done = execute(&self.state, self.now, command_id(self.counter), &command).unwrap();
-        assert!(!done.facts.is_empty(), "{command:?} told no fact");
-        assert!(done.writes.is_sorted_by(|a, b| (a.table, &a.key) < (b.table, &b.key)), "one change per row");
-        self.state.apply(&done.writes);
-        invariants::check(&self.state);
-        let outcome = done.outcome.clone();
-        self.last = Some(done);
-        outcome
+            accepted: self.accepted,
+        }
     }
 
     /// Executes a write that succeeds.

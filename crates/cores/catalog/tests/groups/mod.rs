@@ -104,6 +104,7 @@ impl Cluster {
                 forwarded: None,
                 deadline: None,
                 in_flight: None,
+                accepted: None,
             };
             let done = execute(&world.state, world.now, command_id(world.counter), &command).unwrap();
             assert!(!matches!(done.outcome, Outcome::Refused(_)), "{:?}", done.outcome);

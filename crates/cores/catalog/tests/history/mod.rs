@@ -209,6 +209,7 @@ fn command(op: Op) -> Command {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }
 }
 

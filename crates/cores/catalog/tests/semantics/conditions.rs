@@ -49,6 +49,7 @@ fn a_put_in_a_batch_sees_the_puts_before_it() {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     });
     let Outcome::Batch(outcomes) = world.run(Batch::command(commands.into()).op) else { panic!("not a batch") };
     assert!(matches!(outcomes[..], [Outcome::Written(_), _, Outcome::Written(_)]), "{outcomes:?}");

@@ -171,6 +171,7 @@ fn each_put_of_a_batch_is_checked_against_its_own_bucket_and_access_version() {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     });
     let Outcome::Batch(outcomes) = world.run(Batch::command(commands.into()).op) else { panic!("not a batch") };
     let is_versioned = |outcome: &Outcome| match outcome {

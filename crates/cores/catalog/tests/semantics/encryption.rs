@@ -198,6 +198,7 @@ fn what_encryption_adds_to_commands_is_read_as_it_was_written() {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         assert_eq!(Command::from_bytes(&command.to_bytes().unwrap()).unwrap(), command);
     }
@@ -230,6 +231,7 @@ fn customer_keys_and_storage_classes_wait_for_version_5() {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         assert_eq!(Command::from_bytes(&command.to_bytes().unwrap()).unwrap(), command);
     }

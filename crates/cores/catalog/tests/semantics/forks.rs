@@ -177,6 +177,7 @@ fn a_rollback_and_an_erasure_with_forks_reach_every_lease_and_a_settle_those_of_
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         })
     };
     assert!(zone::touches(b"bucket/any", &summary(Change::Rollback(named("v1")).of(BUCKET))));

@@ -7,6 +7,7 @@ mod cluster;
 mod conditions;
 mod configuration;
 mod copies;
+mod delayed;
 mod encryption;
 mod erasure;
 mod facts;

@@ -142,6 +142,7 @@ fn a_multi_delete_stops_at_its_share_of_rows() {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     let done = catalog::execute(&state, world.now, crate::common::command_id(1 << 40), &command).unwrap();
     let Outcome::Deleted(results) = done.outcome else { panic!() };

@@ -200,6 +200,7 @@ fn a_window_of_large_outcomes_keeps_fewer() {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         let id = crate::common::command_id(world.counter);
         let done = catalog::execute(&world.state, world.now, id, &command).unwrap();

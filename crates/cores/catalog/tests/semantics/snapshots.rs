@@ -97,6 +97,7 @@ pub(super) fn cost(world: &mut World, op: Op) -> (usize, usize, usize) {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     let state = Counting(&world.state, Cell::new(0), Cell::new(0));
     let done = execute(&state, world.now, command_id(world.counter), &command).unwrap();

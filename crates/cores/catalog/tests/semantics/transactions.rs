@@ -237,6 +237,7 @@ fn it_touches_the_slots_of_all_that_it_names() {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     let slots = [(BUCKET, "compared"), (BUCKET, "a"), ("other", "from"), (BUCKET, "to")];
     let slots = SlotSet::of(slots.iter().map(|(bucket, key)| Slot::of(bucket, key)).collect());

@@ -49,6 +49,7 @@ impl Batch {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
     }
 

@@ -68,6 +68,10 @@ pub struct Command {
     /// Present if the command was proposed before its body had all its copies. From cluster version 8 on.
     #[n(8)]
     pub in_flight: Option<Box<BodyInFlight>>,
+    /// When a member accepted the client's request. Every copy and repetition of the command has the same time. A command that is
+    /// ordered much later does not replace a newer write ([`crate::Refusal::Overtaken`]). From cluster version 9 on.
+    #[n(9)]
+    pub accepted: Option<Timestamp>,
 }
 
 /// Identifies the copies of a forwarded command. Only the first one that is executed takes effect.

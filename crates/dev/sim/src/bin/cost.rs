@@ -155,6 +155,7 @@ impl Group {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         self.allocations.of("observe", || step_observe(&command, &self.observer));
         let submission = self.allocations.of("accept", || step_accept(&command));

@@ -71,6 +71,7 @@ impl Site {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         let done = read(catalog::execute(&self.state, order.timestamp, order.id, &command));
         done.writes.into_iter().for_each(|write| self.write(write));

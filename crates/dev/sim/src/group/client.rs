@@ -138,6 +138,7 @@ impl Mix {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
     }
 

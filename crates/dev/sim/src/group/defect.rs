@@ -6,9 +6,9 @@ use core::str::FromStr;
 use bytes::Bytes;
 use catalog::Execution;
 use types::command::{Command, Op};
-use types::limits::RETRY_WINDOW_ITEMS;
+use types::limits::{OVERTAKE_NS_MAX, RETRY_WINDOW_ITEMS};
 use types::state::{ReadError, StateRead, Table, Write};
-use types::{Outcome, Refusal};
+use types::{Outcome, Refusal, Timestamp};
 
 use super::state::Place;
 
@@ -45,6 +45,20 @@ pub enum Defect {
     ReadsExceptions,
     /// A prefix is listed under a lease although an exception lies inside it.
     ListsAcrossExceptions,
+    /// A write is never refused as overtaken.
+    IgnoresAcceptance,
+    /// A forwarded or repeated command gets a new time of acceptance.
+    RenewsAcceptance,
+    /// A deletion leaves no change marker.
+    UnmarkedDeletes,
+    /// A change of tags leaves no change marker.
+    UnmarkedTags,
+    /// A slow put's change marker has its own times, even if a newer write came before it.
+    SlowPutHidesNewer,
+    /// A slow put leaves no change marker, and so counts as accepted at its timestamp.
+    UnmarkedSlowPuts,
+    /// A put that is ordered over a second after its acceptance is refused even if its key has not changed.
+    RefusesSlowPuts,
 }
 
 impl Defect {
@@ -74,6 +88,17 @@ impl Defect {
         Self::ListsAcrossExceptions,
     ];
 
+    /// Those that only [delayed writes](super::late) show.
+    pub const OF_LATE_WRITES: [Self; 7] = [
+        Self::IgnoresAcceptance,
+        Self::RenewsAcceptance,
+        Self::UnmarkedDeletes,
+        Self::UnmarkedTags,
+        Self::SlowPutHidesNewer,
+        Self::UnmarkedSlowPuts,
+        Self::RefusesSlowPuts,
+    ];
+
     /// Its name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -92,6 +117,13 @@ impl Defect {
             Self::PublishesLate => "publishes_late",
             Self::ReadsExceptions => "reads_exceptions",
             Self::ListsAcrossExceptions => "lists_across_exceptions",
+            Self::IgnoresAcceptance => "ignores_acceptance",
+            Self::RenewsAcceptance => "renews_acceptance",
+            Self::UnmarkedDeletes => "unmarked_deletes",
+            Self::UnmarkedTags => "unmarked_tags",
+            Self::SlowPutHidesNewer => "slow_put_hides_newer",
+            Self::UnmarkedSlowPuts => "unmarked_slow_puts",
+            Self::RefusesSlowPuts => "refuses_slow_puts",
         }
     }
 
@@ -107,6 +139,13 @@ impl Defect {
             Self::QuotaAcrossSlots => &["outcome", "blocks", "model", "state"],
             Self::UnorderedListing | Self::ListingOfLastCut => &["listing"],
             Self::LeaseBeforePending => &[],
+            Self::IgnoresAcceptance
+            | Self::RenewsAcceptance
+            | Self::UnmarkedDeletes
+            | Self::UnmarkedTags
+            | Self::SlowPutHidesNewer => &["late write"],
+            Self::UnmarkedSlowPuts => &["hot key"],
+            Self::RefusesSlowPuts => &["needless refusal"],
             Self::ReadsExceptions | Self::ListsAcrossExceptions => {
                 &["serializability", "linearizability", "read", "listing"]
             }
@@ -163,7 +202,19 @@ pub(crate) fn execute(
         | Defect::DeadlineLookedAtOnce
         | Defect::ReadsExceptions
         | Defect::ListsAcrossExceptions
+        | Defect::RenewsAcceptance
         | Defect::PublishesLate => catalog::execute(state, timestamp, id, command),
+        Defect::IgnoresAcceptance => {
+            catalog::execute(state, timestamp, id, &Command { accepted: None, ..command.clone() })
+        }
+        Defect::UnmarkedDeletes
+        | Defect::UnmarkedTags
+        | Defect::UnmarkedSlowPuts
+        | Defect::SlowPutHidesNewer
+        | Defect::RefusesSlowPuts => {
+            let execution = catalog::execute(state, timestamp, id, command)?;
+            Ok(with_wrong_markers(defect, command, timestamp, execution))
+        }
         Defect::WindowAcrossSlots => {
             let execution = catalog::execute(state, timestamp, id, command)?;
             evict(state, execution, RETRY_WINDOW_ITEMS)
@@ -186,6 +237,28 @@ pub(crate) fn execute(
             Ok(execution)
         }
     }
+}
+
+/// Changes what the rules for delayed writes have done.
+fn with_wrong_markers(defect: Defect, command: &Command, timestamp: Timestamp, mut execution: Execution) -> Execution {
+    let Some(accepted) = command.accepted else { return execution };
+    let is_marker = |write: &Write| write.table == Table::Retry && write.key.starts_with(b"m");
+    match (defect, &command.op, &execution.outcome) {
+        (Defect::UnmarkedDeletes, Op::DeleteObjects(_), _)
+        | (Defect::UnmarkedTags, Op::ChangeObject(_), _)
+        | (Defect::UnmarkedSlowPuts, Op::PutObject(_), _) => execution.writes.retain(|write| !is_marker(write)),
+        (Defect::SlowPutHidesNewer, Op::PutObject(put), Outcome::Written(written)) => {
+            for write in execution.writes.iter_mut().filter(|write| is_marker(write)) {
+                *write = catalog::testing::change_marker_write((&put.bucket, &put.key), written.order, accepted);
+            }
+        }
+        (Defect::RefusesSlowPuts, Op::PutObject(_), _) if timestamp > accepted.plus_ns(OVERTAKE_NS_MAX) => {
+            execution.writes.clear();
+            execution.outcome = Outcome::Refused(Refusal::Overtaken);
+        }
+        _ => {}
+    }
+    execution
 }
 
 /// The row that names the windows in which an outcome was kept, in the order of execution: 2 bytes of length, and

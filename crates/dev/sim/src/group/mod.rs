@@ -21,6 +21,7 @@ mod execution;
 mod faults;
 mod heal;
 mod holder_scene;
+pub mod late;
 mod lease;
 mod links;
 mod loss;

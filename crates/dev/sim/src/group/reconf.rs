@@ -164,6 +164,7 @@ pub(crate) fn stand_in(id: u64) -> Command {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }
 }
 

@@ -2,6 +2,7 @@
 //! at rows, slots or blocks. Given the commands in their order it gives the outcomes, down to the last field.
 
 mod attributes;
+pub(crate) mod late;
 mod objects;
 mod transactions;
 mod uploads;
@@ -33,6 +34,8 @@ pub struct Model {
     windows: BTreeMap<String, Vec<Kept>>,
     /// Completions kept by bucket, key and upload.
     completed: BTreeMap<(String, String, OrderKey), Completion>,
+    /// By bucket and key: when the change that was accepted last was accepted, and when it was ordered.
+    changes: BTreeMap<(String, String), (Timestamp, Timestamp)>,
 }
 
 /// A bucket.
@@ -136,7 +139,10 @@ impl Model {
             Outcome::Refused(refusal) | Outcome::Aborted(Aborted { refusal, .. }) => Some(refusal),
             _ => None,
         };
-        if !matches!(refusal, Some(Refusal::NoSuchBucket | Refusal::PlacementTooOld | Refusal::Invalid(_))) {
+        if !matches!(
+            refusal,
+            Some(Refusal::NoSuchBucket | Refusal::Overtaken | Refusal::PlacementTooOld | Refusal::Invalid(_))
+        ) {
             let kept = Kept {
                 at: timestamp,
                 principal: command.principal.clone(),
@@ -157,6 +163,9 @@ impl Model {
     }
 
     fn apply(&mut self, place: Place<'_>) -> Outcome {
+        if self.is_overtaken(place) {
+            return Outcome::Refused(Refusal::Overtaken);
+        }
         let done = match &place.command.op {
             Op::Genesis(_) if self.founded => Err(Refusal::Invalid("the group has its first configuration".to_owned())),
             Op::Genesis(_) => {
@@ -193,7 +202,9 @@ impl Model {
             Op::History(_) => unreachable!("the workload takes no bucket snapshots"),
             Op::Erase(_) => unreachable!("the workload erases nothing"),
         };
-        done.unwrap_or_else(Outcome::Refused)
+        let outcome = done.unwrap_or_else(Outcome::Refused);
+        self.note_changes(place, &outcome);
+        outcome
     }
 
     /// Whether the body was placed recently enough that collection cannot have taken it.

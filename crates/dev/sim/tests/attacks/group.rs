@@ -197,6 +197,7 @@ impl Group {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         let slots = command.slots();
         let body = Bytes::from(encode_proposal(&slots, &command.to_bytes().unwrap()));

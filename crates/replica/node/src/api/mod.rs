@@ -248,7 +248,7 @@ impl Node {
     pub fn write_until(
         &self,
         request: WriteRequest,
-        until: Option<types::Timestamp>,
+        until: Option<crate::Deadline>,
     ) -> impl Future<Output = Result<Written, WriteError>> {
         self.group().writes.write_until(request, until)
     }

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use driver::{ClockFault, ClockReport};
 use parking_lot::Mutex;
 use serde::Serialize;
-use types::Timestamp;
-use types::limits::WRITE_DEADLINE_NS;
+use types::limits::{OVERTAKE_NS_MAX, WRITE_DEADLINE_NS};
+use types::{Now, Timestamp};
 
 use super::clock;
 use crate::error::WriteError;
@@ -14,6 +14,8 @@ use crate::error::WriteError;
 const NS_PER_MS: i64 = 1_000_000;
 /// How long a process takes after a pause to read the requests that have waited in its sockets.
 const BACKLOG_NS: u64 = 2_000_000_000;
+/// After a shorter pause, it takes at most the length of the pause divided by this.
+const BACKLOG_DIVISOR: u64 = WRITE_DEADLINE_NS / BACKLOG_NS;
 
 /// The clock of a node (`docs/monitoring.md`).
 #[derive(Clone, Debug, Serialize)]
@@ -31,6 +33,24 @@ pub(crate) struct ClusterClock {
     report: Mutex<ClockReport>,
     /// The monotonic time until which requests may be from before a long pause.
     backlog_until_ns: AtomicU64,
+    last_pause: Mutex<Pause>,
+}
+
+/// A time of more than [`OVERTAKE_NS_MAX`] in which the engine did not run.
+#[derive(Clone, Copy, Default)]
+struct Pause {
+    began: Timestamp,
+    /// The monotonic time until which requests may be from before its end.
+    backlog_until_ns: u64,
+}
+
+impl Pause {
+    /// The pause from the last publication until `now_ns`, if it is long enough to matter.
+    fn since(published: &ClockReport, now_ns: u64) -> Option<Self> {
+        let (began, at_ns) = published.time?;
+        let len_ns = now_ns.checked_sub(at_ns).filter(|len_ns| *len_ns > OVERTAKE_NS_MAX)?;
+        Some(Self { began, backlog_until_ns: now_ns + BACKLOG_NS.min(len_ns / BACKLOG_DIVISOR) })
+    }
 }
 
 impl ClusterClock {
@@ -40,7 +60,23 @@ impl ClusterClock {
         if let Some((_, now_ns)) = report.time.filter(|(_, now_ns)| is_after_pause(&published, *now_ns)) {
             self.backlog_until_ns.store(now_ns + BACKLOG_NS, Ordering::Relaxed);
         }
+        if let Some(pause) = report.time.and_then(|(_, now_ns)| Pause::since(&published, now_ns)) {
+            *self.last_pause.lock() = pause;
+        }
         published.clone_from(report);
+    }
+
+    /// The [time of acceptance](types::Command::accepted) of a request that is read now. It is not before `executed`, the
+    /// newest timestamp of this member's state, which a clock that is ahead may have given.
+    pub(crate) fn arrival(&self, executed: Timestamp) -> Timestamp {
+        self.arrival_at(clock::now(), executed)
+    }
+
+    /// A request that is read just after a pause may have arrived at its start.
+    fn arrival_at(&self, now: Now, executed: Timestamp) -> Timestamp {
+        let report = self.report.lock();
+        let pause = Pause::since(&report, now.mono_ns).unwrap_or_else(|| *self.last_pause.lock());
+        if now.mono_ns < pause.backlog_until_ns { pause.began } else { reading(report.time, now).max(executed) }
     }
 
     /// The [deadline](types::Command::deadline) of a write that is accepted now.
@@ -60,8 +96,8 @@ impl ClusterClock {
     /// About the timestamp that a command would get now. A time that the catalog compares with timestamps must come from
     /// here: after the wall clock was set back, the two differ for hours.
     pub(crate) fn now(&self) -> Timestamp {
-        let (time, now) = (self.report.lock().time, clock::now());
-        time.map_or(Timestamp(now.wall_ns), |(reading, at_ns)| reading.plus_ns(now.mono_ns.saturating_sub(at_ns)))
+        let time = self.report.lock().time;
+        reading(time, clock::now())
     }
 
     /// Fails while the clock keeps this node from serving writes.
@@ -88,6 +124,11 @@ impl ClusterClock {
             wrong: self.check().is_err(),
         }
     }
+}
+
+/// The published time, advanced by the monotonic clock.
+fn reading(published: Option<(Timestamp, u64)>, now: Now) -> Timestamp {
+    published.map_or(Timestamp(now.wall_ns), |(reading, at_ns)| reading.plus_ns(now.mono_ns.saturating_sub(at_ns)))
 }
 
 /// The median of the known wall clocks minus the local one. Of two middle values it takes the earlier, because the
@@ -121,5 +162,24 @@ mod tests {
         publish(resumed_ns);
         assert!(is_late(resumed_ns + 1));
         assert!(!is_late(resumed_ns + BACKLOG_NS));
+    }
+
+    #[test]
+    fn writes_that_may_have_waited_through_a_short_pause_date_from_its_start() {
+        const MS: u64 = 1_000_000;
+        let cluster_clock = ClusterClock::default();
+        let publish = |ms: u64| {
+            cluster_clock.publish(&ClockReport { time: Some((Timestamp(ms * MS), ms * MS)), ..ClockReport::default() });
+        };
+        let arrival_ms =
+            |ms: u64| cluster_clock.arrival_at(Now { mono_ns: ms * MS, wall_ns: 0 }, Timestamp(5200 * MS)).unix_ms();
+        publish(5000);
+        assert_eq!(arrival_ms(5100), 5200, "a write that has been executed here is not newer");
+        assert_eq!(arrival_ms(5900), 5900);
+        assert_eq!(arrival_ms(8000), 5000, "a request can be read before the engine runs");
+        publish(8000);
+        publish(8200);
+        assert_eq!(arrival_ms(8599), 5000);
+        assert_eq!(arrival_ms(8600), 8600);
     }
 }

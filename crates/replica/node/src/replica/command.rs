@@ -38,6 +38,7 @@ pub(crate) fn founding(genesis: &Genesis) -> Result<(Command, dace::Submission),
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     };
     let submission = submission(&command)?;
     Ok((command, submission))

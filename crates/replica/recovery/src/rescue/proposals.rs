@@ -189,6 +189,7 @@ mod tests {
                 forwarded: None,
                 deadline: None,
                 in_flight: None,
+                accepted: None,
             };
             proposals.insert(id(at), Proposal::new(Timestamp(at), &command));
         }

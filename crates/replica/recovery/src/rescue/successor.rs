@@ -75,6 +75,7 @@ pub(super) fn command_of(op: Op) -> Command {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }
 }
 

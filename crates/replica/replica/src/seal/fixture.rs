@@ -27,6 +27,7 @@ pub(super) fn command(salt: u8, op: Op) -> Command {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }
 }
 

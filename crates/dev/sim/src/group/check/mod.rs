@@ -11,6 +11,7 @@ fn payload(body: &[u8]) -> &[u8] {
 mod cross;
 mod graph;
 mod history;
+mod late;
 mod order;
 mod replay;
 mod search;
@@ -25,6 +26,7 @@ use super::state::{Place, Sealed};
 use super::world::EPOCH;
 use blocks::Blocks;
 pub(crate) use history::{Answer, Ask, History, Reading};
+pub use late::LateWrites;
 use order::Order;
 pub(crate) use search::Searched;
 use words::Words;
@@ -256,6 +258,7 @@ mod tests {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         };
         let id = CommandId { replica: ReplicaId(1), incarnation: Incarnation(1), counter: 1 };
         let operation = judge.history.begin(1, Ask::Write(Box::new(command)), SlotSet::All);

@@ -207,6 +207,7 @@ mod tests {
             forwarded: None,
             deadline: None,
             in_flight: None,
+            accepted: None,
         }
     }
 

@@ -8,7 +8,7 @@ use types::command::{AccessVersion, RequestToken};
 use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
 use types::transaction::Operation;
-use types::versions::LOGIC_WITH_DEADLINES;
+use types::versions::{LOGIC_WITH_ACCEPTANCE_TIMES, LOGIC_WITH_DEADLINES};
 use types::{Command, Op, Timestamp};
 
 use super::Writes;
@@ -45,6 +45,15 @@ pub struct WriteRequest {
     pub wait: Wait,
     /// By what a gateway judged that the asker may do it; empty for what needs no leave.
     pub judged: Vec<AccessVersion>,
+}
+
+/// The times that bind every attempt of one request. A repetition with new times could replace a write that began meanwhile.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Deadline {
+    /// See [`Command::accepted`].
+    pub(super) accepted: Timestamp,
+    /// See [`Command::deadline`]. `None` until an attempt has had one.
+    pub(super) at: Option<Timestamp>,
 }
 
 /// A command that may be proposed, and the channel for its answer.
@@ -93,8 +102,12 @@ fn frees_space(op: &Op) -> bool {
 }
 
 impl Writes {
-    /// `until` is the deadline of an earlier attempt of the same request.
-    pub(super) fn accept(&self, request: WriteRequest, until: Option<Timestamp>) -> Result<Accepted, WriteError> {
+    /// The times of a request that arrives now.
+    pub(super) fn begin(&self) -> Deadline {
+        Deadline { accepted: self.host.cluster_clock.arrival(self.overlay.newest_timestamp()), at: None }
+    }
+
+    pub(super) fn accept(&self, request: WriteRequest, until: Deadline) -> Result<Accepted, WriteError> {
         self.readiness.check()?;
         if request.wait == Wait::Witnessed
             && (!self.host.config.ledger || self.host.config.cosigning.witnesses.is_empty())
@@ -126,7 +139,11 @@ impl Writes {
         journal_salt.copy_from_slice(&drawn[32..]);
         // The node's own commands come from jobs that compare before they write.
         let deadline = (!principal.is_empty() && self.has_deadlines(has)).then(|| self.host.cluster_clock.deadline());
-        let deadline = deadline.map(|deadline| until.map_or(deadline, |until| until.min(deadline)));
+        let deadline = deadline.map(|deadline| until.at.map_or(deadline, |until| until.min(deadline)));
+        // Settling writes versions too, and the catalog must not take those for newer writes.
+        let settles = matches!(&op, Op::History(history) if matches!(history.change, Change::Settle { .. }));
+        let has_acceptance =
+            has >= LOGIC_WITH_ACCEPTANCE_TIMES && (deadline.is_some() || (settles && self.has_deadlines(has)));
         let command = Command {
             salt,
             principal,
@@ -137,6 +154,7 @@ impl Writes {
             forwarded: None,
             deadline,
             in_flight: None,
+            accepted: has_acceptance.then_some(until.accepted),
         };
         self.prepare(command, journal_salt, counted)
     }
@@ -160,7 +178,7 @@ impl Writes {
         Ok(Accepted { write, answered })
     }
 
-    /// Moves a write's deadline by the time that its body took, which can be long on a narrow link.
+    /// Moves a write's deadline by the time that its body took, which can be long on a narrow link. Its time of acceptance stays.
     pub(super) fn postpone(&self, accepted: Accepted, by: Duration) -> Result<Accepted, WriteError> {
         let command = accepted.write.command();
         let Some(deadline) = command.deadline else { return Ok(accepted) };

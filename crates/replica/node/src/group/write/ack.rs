@@ -1,9 +1,9 @@
 //! Step *ack*: waits for the proof that the client asked for, and builds the response.
 
-use types::{Command, Op, OrderKey, Outcome, Refusal, Timestamp};
+use types::{Command, Op, OrderKey, Outcome, Refusal};
 
 use super::Writes;
-use super::accept::Wait;
+use super::accept::{Deadline, Wait};
 use crate::config::Engine;
 use crate::error::WriteError;
 use crate::group::ledger::receipts::{Answer, inclusion_receipt};
@@ -22,7 +22,7 @@ pub struct Written {
     /// judged and written again.
     pub refused: Option<Box<Op>>,
     /// The write's deadline, which also binds its [repetition](crate::Node::write_until).
-    pub deadline: Option<Timestamp>,
+    pub deadline: Option<Deadline>,
     /// The command, if it was refused with [`Refusal::Unsettled`]. The write path repeats it, so no client sees that refusal.
     pub(super) unsettled: Option<Box<Command>>,
 }
@@ -42,7 +42,10 @@ impl Written {
 impl Writes {
     pub(super) async fn ack(&self, answer: Answer, wait: Wait) -> Result<Written, WriteError> {
         let order = answer.order();
-        if matches!(answer.outcome(), Outcome::Refused(Refusal::Unsettled | Refusal::BodyLate | Refusal::Late)) {
+        if matches!(
+            answer.outcome(),
+            Outcome::Refused(Refusal::Unsettled | Refusal::BodyLate | Refusal::Late | Refusal::Overtaken)
+        ) {
             return Ok(Written::new(answer.outcome().clone(), order, None, answer.refused()));
         }
         let first_attempt = answer.first_attempt();

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use catalog::groups::TaskStatus;
 use types::groups::{GroupOp, GroupRefusal};
-use types::{GroupId, Op, OrderKey, Outcome, Refusal, Timestamp};
+use types::{GroupId, Op, OrderKey, Outcome, Refusal};
 
 use super::Writes;
-use super::accept::{Wait, WriteRequest};
+use super::accept::{Deadline, Wait, WriteRequest};
 use super::ack::Written;
 use crate::error::WriteError;
 use crate::group::cluster::{error_of, unconfirmed};
@@ -46,7 +46,7 @@ impl Writes {
     pub(super) async fn write_at_root(
         &self,
         request: Box<WriteRequest>,
-        until: Option<Timestamp>,
+        until: Option<Deadline>,
     ) -> Result<Written, WriteError> {
         if !self.cluster.is_root() {
             return self.submit_to_root(*request, until).await;
@@ -69,7 +69,7 @@ impl Writes {
     async fn write_for_groups(
         &self,
         request: Box<WriteRequest>,
-        until: Option<Timestamp>,
+        until: Option<Deadline>,
     ) -> Result<Written, WriteError> {
         // Even without groups: one may be added before the command is executed.
         let op = request.op.clone();
@@ -107,11 +107,12 @@ impl Writes {
         }
     }
 
-    async fn submit_to_root(&self, request: WriteRequest, until: Option<Timestamp>) -> Result<Written, WriteError> {
+    async fn submit_to_root(&self, request: WriteRequest, until: Option<Deadline>) -> Result<Written, WriteError> {
         self.host.running()?;
         // The root gives each command a new deadline, so this node limits the repetitions.
-        let deadline = until.or_else(|| Some(self.host.cluster_clock.deadline()));
-        if self.has_passed(deadline) {
+        let until = until.unwrap_or_else(|| self.begin());
+        let deadline = Deadline { at: until.at.or_else(|| Some(self.host.cluster_clock.deadline())), ..until };
+        if self.has_passed(deadline.at) {
             return Err(super::LATE);
         }
         let WriteRequest { principal, request, op, wait, judged } = request;
@@ -125,7 +126,14 @@ impl Writes {
         }
         self.refuse_if_late(&outcome, deadline)?;
         let refused = matches!(outcome, Outcome::Refused(Refusal::AccessChanged)).then(|| Box::new(op));
-        Ok(Written { outcome, order, receipt: receipt.map(Vec::from), refused, deadline, unsettled: None })
+        Ok(Written {
+            outcome,
+            order,
+            receipt: receipt.map(Vec::from),
+            refused,
+            deadline: Some(deadline),
+            unsettled: None,
+        })
     }
 
     /// In the root: writes what a node of another group has submitted.

@@ -27,6 +27,7 @@ use std::time::Instant;
 
 use async_recursion::async_recursion as boxed;
 use autopilot::{Access, Observer};
+use types::limits::OVERTAKE_NS_MAX;
 use types::{Op, Outcome, Refusal, Timestamp};
 
 use crate::blobs::Blobs;
@@ -44,11 +45,12 @@ use crate::group::state::StateStore;
 use crate::host::{Host, clock};
 use crate::net::Links;
 use crate::replica::overlay::Overlay;
-use accept::{Accepted, Wait, WriteRequest};
+use accept::{Accepted, Deadline, Wait, WriteRequest};
 use ack::Written;
 use driver::leases::Leases;
 
 const LATE: WriteError = WriteError::SlowDown("the write did not reach a quorum in time");
+const OVERTAKEN: WriteError = WriteError::SlowDown("the write was delayed, and a newer write has changed its key");
 
 /// The write path of one group. It has no state of its own: each step works on the parts below.
 pub(crate) struct Writes {
@@ -78,14 +80,14 @@ impl Writes {
     pub(crate) fn write_until(
         &self,
         request: WriteRequest,
-        until: Option<Timestamp>,
+        until: Option<Deadline>,
     ) -> impl Future<Output = Result<Written, WriteError>> {
         self.write_boxed(Box::new(request), until)
     }
 
     /// A request is large, and each future in the call chain would hold a copy of it.
     #[boxed]
-    async fn write_boxed(&self, request: Box<WriteRequest>, until: Option<Timestamp>) -> Result<Written, WriteError> {
+    async fn write_boxed(&self, request: Box<WriteRequest>, until: Option<Deadline>) -> Result<Written, WriteError> {
         // Clients may reach a rescued copy at the address of an old member, and the real group would never see their writes.
         if self.cluster.standing.is_cut_off() && !request.principal.is_empty() && !matches!(request.op, Op::Group(_)) {
             let reason = "it is a read-only copy, rescued from a group that still has a quorum; if that group is gone for good, \
@@ -95,6 +97,7 @@ impl Writes {
         if catalog::groups::is_root_only(&request.op) {
             return Box::pin(self.write_at_root(request, until)).await;
         }
+        let until = until.or_else(|| Some(self.begin()));
         if self.cluster.has_groups() && self.holds_keys(&request.op).is_err() {
             Box::pin(self.holds_keys_now(&request.op)).await?;
         }
@@ -102,8 +105,9 @@ impl Writes {
     }
 
     /// Writes to this group.
-    async fn write_here(&self, request: Box<WriteRequest>, until: Option<Timestamp>) -> Result<Written, WriteError> {
+    async fn write_here(&self, request: Box<WriteRequest>, until: Option<Deadline>) -> Result<Written, WriteError> {
         let (wait, began) = (request.wait, Instant::now());
+        let until = until.unwrap_or_else(|| self.begin());
         // The other members hear of the wait no later than of the write.
         let _hurry = (wait != Wait::Commit).then(|| self.ledger.demand.hurry());
         self.readiness.check_soon().await?;
@@ -125,6 +129,7 @@ impl Writes {
             deadline = accepted.write.command().deadline;
             self.write_accepted(accepted, wait, began).await?
         };
+        let deadline = Deadline { at: deadline, ..until };
         if let Some(command) = written.unsettled.take() {
             written = Box::pin(self.settle_and_retry(command, wait, deadline)).await?;
         }
@@ -133,16 +138,21 @@ impl Writes {
             tracing::warn!(%error, "a large object was written, but not all new members have it");
             WriteError::TimedOut
         })?;
-        written.deadline = deadline;
+        written.deadline = Some(deadline);
         Ok(written)
     }
 
     /// Only the client may repeat a late write, because only its retry shows that it has not written newer data since.
-    fn refuse_if_late(&self, outcome: &Outcome, deadline: Option<Timestamp>) -> Result<(), WriteError> {
+    fn refuse_if_late(&self, outcome: &Outcome, deadline: Deadline) -> Result<(), WriteError> {
         let is_late = match outcome {
+            Outcome::Refused(Refusal::Overtaken) => return Err(OVERTAKEN),
             Outcome::Refused(Refusal::Late) => true,
             // The caller would repeat it, although the refusal may have taken long to reach this member.
-            Outcome::Refused(Refusal::AccessChanged) => self.has_passed(deadline),
+            Outcome::Refused(Refusal::AccessChanged) => self.has_passed(deadline.at),
+            // The request would be sent on to the key's new group, which would give it a new time of acceptance.
+            Outcome::Refused(Refusal::WrongGroup) => {
+                deadline.at.is_some() && self.has_passed(Some(deadline.accepted.plus_ns(OVERTAKE_NS_MAX)))
+            }
             _ => false,
         };
         if is_late { Err(LATE) } else { Ok(()) }

@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use types::history::{Change, HistoryOp};
-use types::{Command, Op, Outcome, Timestamp};
+use types::{Command, Op, Outcome};
 
 use super::Writes;
-use super::accept::{Wait, WriteRequest};
+use super::accept::{Deadline, Wait, WriteRequest};
 use super::ack::Written;
 use crate::error::WriteError;
 
@@ -19,7 +19,7 @@ impl Writes {
         &self,
         mut command: Box<Command>,
         wait: Wait,
-        deadline: Option<Timestamp>,
+        deadline: Deadline,
     ) -> Result<Written, WriteError> {
         for attempt in 0..ATTEMPTS_MAX {
             if attempt > 0 {
@@ -58,8 +58,10 @@ impl Writes {
     async fn write_own(&self, op: Op) -> Result<Outcome, WriteError> {
         self.readiness.check_soon().await?;
         let wait = Wait::Commit;
-        let accepted =
-            self.accept(WriteRequest { principal: String::new(), request: None, op, wait, judged: Vec::new() }, None)?;
+        let accepted = self.accept(
+            WriteRequest { principal: String::new(), request: None, op, wait, judged: Vec::new() },
+            self.begin(),
+        )?;
         Ok(self.write_accepted(accepted, wait, Instant::now()).await?.outcome)
     }
 }

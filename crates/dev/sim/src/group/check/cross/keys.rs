@@ -166,6 +166,7 @@ fn ask(step: Step) -> Ask {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }))
 }
 

@@ -164,6 +164,7 @@ fn write() -> Ask {
         forwarded: None,
         deadline: None,
         in_flight: None,
+        accepted: None,
     }))
 }
 
