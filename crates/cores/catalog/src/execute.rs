@@ -15,6 +15,7 @@ use types::{CommandId, OrderKey, Outcome, Refusal, Timestamp};
 
 use crate::context::{Run, SharedRows, Stop, fact};
 use crate::draft::{Draft, DraftBuffers};
+use crate::empty_ranges::EmptyRanges;
 use crate::groups::{self, TaskStatus};
 use crate::logic::LOGIC_WITH_ERASURE;
 use crate::ops::groups::queue;
@@ -53,6 +54,7 @@ pub struct StateMachine {
     /// `None` until it is read.
     leaving: Option<LeavingRow>,
     buffers: DraftBuffers,
+    empty_ranges: EmptyRanges,
 }
 
 impl StateMachine {
@@ -86,7 +88,8 @@ impl StateMachine {
         if !keeps_shared_rows {
             self.shared = SharedRows::default();
         }
-        let draft = Draft::reusing(state, core::mem::take(&mut self.buffers));
+        let skipping = self.empty_ranges.skipped_in(state);
+        let draft = Draft::reusing(&skipping, core::mem::take(&mut self.buffers));
         let mut run = Run::new(draft, first, command, keeps_shared_rows.then_some(&mut self.shared));
         let outcome = match command.op {
             Op::Batch(_) => execute_batch(&mut run, checked)?,
@@ -100,6 +103,7 @@ impl StateMachine {
         }
         let ((writes, buffers), facts) = (run.draft.finish(), run.facts);
         self.buffers = buffers;
+        self.empty_ranges.apply(&writes);
         Ok(Execution { outcome, writes, facts })
     }
 }

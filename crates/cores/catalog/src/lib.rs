@@ -13,6 +13,7 @@ mod content;
 mod context;
 pub mod digest;
 mod draft;
+mod empty_ranges;
 mod execute;
 #[doc(hidden)]
 pub mod fuzz;

@@ -8,6 +8,7 @@ mod documented;
 
 // Tests.
 mod codec;
+mod costs;
 mod determinism;
 mod formats;
 mod groups;

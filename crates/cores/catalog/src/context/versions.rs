@@ -10,7 +10,7 @@ use core::ops::ControlFlow;
 
 use types::OrderKey;
 use types::command::Versioning;
-use types::state::{ReadError, Table};
+use types::state::{ReadError, StateRead, Table};
 
 use super::bodies::remove_bytes;
 use super::record;
@@ -87,7 +87,7 @@ pub(crate) fn remove(
     note_removal(draft, name, &current)?;
     record::change(draft, name, &current)?;
     retire(draft, name, &current)?;
-    match newest_below(draft, name)? {
+    match newest_below(draft, name, current.order)? {
         None => draft.delete(Table::Catalog, key::object(name.bucket, name.key)),
         Some(mut next) => {
             draft.delete(Table::Catalog, key::version(name.bucket, name.key, next.order));
@@ -116,9 +116,12 @@ fn demote(draft: &mut Draft<'_>, name: Name<'_>, mut row: ObjectRow) {
     draft.put_row(key::version(name.bucket, name.key, row.order), &row);
 }
 
-fn newest_below(draft: &Draft<'_>, name: Name<'_>) -> Result<Option<ObjectRow>, ReadError> {
+/// Seeks from the current version. From the start of the key, the scan would pass every newer version that has been removed.
+fn newest_below(draft: &Draft<'_>, name: Name<'_>, current: OrderKey) -> Result<Option<ObjectRow>, ReadError> {
+    let start = key::version(name.bucket, name.key, current);
+    let end = key::successor(&key::versions_of(name.bucket, name.key));
     let mut found = None;
-    draft.scan_prefix(Table::Catalog, &key::versions_of(name.bucket, name.key), &mut |_, value| {
+    draft.scan(Table::Catalog, &start, &end, &mut |_, value| {
         found = Some(ObjectRow::from_value(value));
         ControlFlow::Break(())
     })?;

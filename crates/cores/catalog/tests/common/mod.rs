@@ -4,6 +4,7 @@
 
 pub mod draw;
 pub mod invariants;
+pub mod metered;
 pub mod ops;
 
 use bytes::Bytes;

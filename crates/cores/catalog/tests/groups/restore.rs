@@ -182,3 +182,20 @@ fn an_erasure_reaches_the_group_of_an_orphan() {
     cluster.sync_all();
     assert_eq!(groups::erasure_groups(cluster.state(ROOT), BUCKET).unwrap(), [EU, US]);
 }
+
+#[test]
+fn each_step_of_a_purge_costs_the_same() {
+    let mut cluster = Cluster::with_bucket("eu");
+    let empty = cluster.state(EU).clone();
+    cluster.bulk(EU, (0..5000).map(|number| ops::put(&format!("key-{number}"), "")));
+    let backup = core::mem::replace(&mut cluster.at(EU).state, empty);
+    assert_eq!(cluster.finish(ops::delete_bucket(BUCKET)), Outcome::Done);
+    cluster.restore(EU, backup);
+    cluster.sync(EU);
+    let mut machine = crate::common::metered::Metered::new(cluster.at(EU));
+    let mut steps = Vec::new();
+    while let Outcome::Progress(_) = machine.run(GroupOp::Purge(BUCKET.into()).into()) {
+        steps.push(machine.take_steps());
+    }
+    assert!(steps.len() >= 4 && steps.iter().all(|later| *later <= steps[0] * 5 / 4), "{steps:?}");
+}

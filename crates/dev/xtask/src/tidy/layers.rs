@@ -52,7 +52,7 @@ const CATALOG_LAYERS: &[&str] = &[
     "context",
     // Queries.
     "autopilot", "digest", "groups", "history", "import", "lifecycle", "notify", "usage", "query",
-    "retry", "draft",
+    "retry", "draft", "empty_ranges",
     // Rules that read no state.
     "condition", "lock", "check", "content", "logic", "zone",
     "rows",
