@@ -55,6 +55,9 @@ pub fn logic_needed(op: &Op) -> u32 {
     let is_old = match op {
         Op::AdmitNode(admit) if admit.succeeds.is_some() => return LOGIC_WITH_REUSED_NAMES,
         Op::PutZone(_) | Op::AdmitNode(_) | Op::Barrier => return 2,
+        Op::ChangeIdentity(change) if matches!(&**change, IdentityChange::PutKey(put) if put.implies_rights) => {
+            return LOGIC_WITH_STRICT_EXECUTION;
+        }
         Op::Operate(Operate::SetStrict(_)) => return LOGIC_WITH_STRICT_MODE,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
         Op::Batch(batch) if batch.puts().count() < batch.commands().len() => {

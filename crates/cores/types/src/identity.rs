@@ -161,6 +161,10 @@ pub struct PutKey {
     /// Whether the key is refused for now. From cluster version 6 on.
     #[cbor(n(7), skip_if = "is_default")]
     pub disabled: bool,
+    /// The key is new, and is an administrator only because the request stated no rights. In strict mode, the command is refused
+    /// with [`crate::Refusal::AccessChanged`]. From cluster version 9 on.
+    #[cbor(n(8), skip_if = "is_default")]
+    pub implies_rights: bool,
 }
 
 /// A replaced secret that stays valid for a grace period.

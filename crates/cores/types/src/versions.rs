@@ -182,3 +182,5 @@ pub const LOGIC_WITH_BATCHED_DELETES: u32 = 8;
 pub const LOGIC_WITH_RESUMED_JOURNALS: u32 = 9;
 /// The cluster version in which a write has its [time of acceptance](crate::Command::accepted).
 pub const LOGIC_WITH_ACCEPTANCE_TIMES: u32 = 9;
+/// The cluster version in which the root checks strict mode when it executes the command that adds an access key.
+pub const LOGIC_WITH_STRICT_EXECUTION: u32 = 9;

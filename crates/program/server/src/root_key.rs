@@ -172,6 +172,7 @@ fn plan(node: &Node, given: &Credentials) -> Result<Plan, ServerError> {
         expires_ms: None,
         previous: None,
         disabled: false,
+        implies_rights: false,
     })))
 }
 

@@ -92,7 +92,7 @@ fn put_key(run: &mut Run<'_>, put: &PutKey) -> Result<(), Stop> {
     ensure(put.description.len() <= TEXT_LEN_MAX, "the description is too long")?;
     check_rights(&put.rights)?;
     let before = query::access_key(&run.draft, &put.access_key)?;
-    if before.as_ref().map(|row| row.order) != put.replaces {
+    if before.as_ref().map(|row| row.order) != put.replaces || (put.implies_rights && query::is_strict(&run.draft)?) {
         return Err(Refusal::AccessChanged.into());
     }
     retire_secret(run, &put.access_key, Some(&put.sealed))?;

@@ -94,6 +94,7 @@ fn a_secret_that_was_rotated_before_cluster_version_8_is_kept_with_its_successor
         expires_ms: None,
         previous: Some(PreviousSecret { sealed: "first".into(), until_ms: 1 }),
         disabled: false,
+        implies_rights: false,
     };
     assert_eq!(world.run(Op::ChangeIdentity(Box::new(IdentityChange::PutKey(rotated)))), Outcome::Done);
     world.logic = 8;
@@ -210,4 +211,30 @@ fn only_a_role_with_claims_needs_cluster_version_7() {
     assert_eq!((needed(trust(None)), needed(trust(Some(claims)))), (5, 7));
     // Members of every build must store the same bytes for a role without claims.
     assert_eq!(minicbor::to_vec(trust(None)).unwrap(), b"\x83\x61i\x61a\x80");
+}
+
+#[test]
+fn strict_mode_refuses_implied_rights_when_the_command_is_executed() {
+    let mut world = World::new();
+    world.logic = types::versions::LOGIC_WITH_STRICT_EXECUTION;
+    let add = |id: &str, implies_rights| {
+        let put = PutKey {
+            access_key: id.to_owned(),
+            replaces: None,
+            sealed: "secret".into(),
+            description: String::new(),
+            rights: Rights::administrator(),
+            expires_ms: None,
+            previous: None,
+            disabled: false,
+            implies_rights,
+        };
+        Op::ChangeIdentity(Box::new(IdentityChange::PutKey(put)))
+    };
+    assert_eq!(catalog::logic_needed(&add("early", true)), world.logic);
+    assert_eq!(world.run(add("early", true)), Outcome::Done);
+    assert_eq!(world.run(Op::Operate(types::command::Operate::SetStrict(true))), Outcome::Done);
+    assert_eq!(world.run(add("late", true)), Outcome::Refused(types::Refusal::AccessChanged));
+    assert!(query::access_key(&world.state, "late").unwrap().is_none());
+    assert_eq!(world.run(add("stated", false)), Outcome::Done);
 }

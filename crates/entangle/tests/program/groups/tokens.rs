@@ -69,8 +69,10 @@ async fn a_data_only_token_and_strict_mode_hold_in_every_group() {
     cluster.json("eu-1", &["cluster", "strict", "on", "--group", "eu"]);
     for node in ["root-1", "eu-1"] {
         assert_eq!(cluster.json(node, &["cluster", "strict"])["strict"], true);
-        let ended = cluster.run(node, &["keys", "add", "implied"]);
-        assert!(ended.code == 1 && ended.err.contains("--admin"), "{ended:?}");
+        for group in [&[][..], &["--group", "eu"], &["--group", "root"]] {
+            let ended = cluster.run(node, &[&["keys", "add", "implied"], group].concat());
+            assert!(ended.code == 1 && ended.err.contains("--admin"), "{ended:?}");
+        }
     }
     for arguments in [&["keys", "add", "before"][..], &["keys", "add", "stated", "--admin"]] {
         let ended = cluster.run("eu-1", arguments);
@@ -78,6 +80,7 @@ async fn a_data_only_token_and_strict_mode_hold_in_every_group() {
     }
     cluster.json("root-1", &["cluster", "strict", "off"]);
     cluster.json("eu-1", &["keys", "add", "implied", "--if-absent"]);
+    cluster.json("eu-1", &["cluster", "rotate-keys", "--group", "eu"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,7 @@ use s3wire::request::dates;
 use types::command::{AccessVersion, DeleteAccessKey};
 use types::identity::{IdentityChange, KEY_ID_RULE, PreviousSecret, PutKey, Rights, SECRET_RULE, is_key_id, is_secret};
 use types::limits::TEXT_LEN_MAX;
+use types::versions::LOGIC_WITH_STRICT_EXECUTION;
 use types::{Op, Outcome, Refusal};
 
 use super::others::{Others, trouble};
@@ -70,14 +71,19 @@ impl NativeRoutes {
         if is_generated && !new.if_absent {
             self.expect_groups_for_secret(context, &id).await?;
         }
-        let must_exist = rights.is_none() && self.is_strict().await?;
+        if rights.is_none() {
+            // Another member may have acknowledged a change of strict mode a moment ago.
+            reads::catch_up_shared(&self.node).await?;
+        }
         let sealed = self.node.seal_secret(&id, &secret);
         let change = |before: Option<PutKey>| {
             if new.if_absent && before.is_some() {
                 let message = format!("The access key {id} exists already.");
                 return Err(error::custom(ACCESS_KEY_EXISTS, StatusCode::CONFLICT, message));
             }
-            if must_exist && before.is_none() {
+            // If the mode is turned on after this check, the root refuses the command, and the next attempt ends here.
+            let implies_rights = rights.is_none() && before.is_none();
+            if implies_rights && self.node.is_strict().map_err(|error| error::read(&error))? {
                 return Err(super::strict::rights_required());
             }
             let mut key = before.unwrap_or_else(|| PutKey {
@@ -89,6 +95,7 @@ impl NativeRoutes {
                 expires_ms: None,
                 previous: None,
                 disabled: false,
+                implies_rights: implies_rights && self.node.cluster_version() >= LOGIC_WITH_STRICT_EXECUTION,
             });
             (key.sealed, key.previous, key.expires_ms) = (sealed.clone(), None, new.expires_ms.or(key.expires_ms));
             key.rights = rights.clone().unwrap_or(key.rights);
@@ -157,7 +164,7 @@ impl NativeRoutes {
     /// Refuses to generate a secret for an existing key while a group is away. The change would take effect, but its response
     /// would be a 503 without the secret.
     async fn expect_groups_for_secret(&self, context: &RequestContext, id: &str) -> S3Result<()> {
-        let Some(others) = Others::of(&self.node, context, &http::HeaderMap::new()) else { return Ok(()) };
+        let Some(others) = Others::all(&self.node, context) else { return Ok(()) };
         if self.node.access_key(id).map_err(|error| error::read(&error))?.is_none() {
             return Ok(());
         }
@@ -230,6 +237,7 @@ impl NativeRoutes {
                 expires_ms: row.expires_ms,
                 previous: row.previous,
                 disabled: row.disabled,
+                implies_rights: false,
             });
             let key = change(before)?;
             let existed = key.replaces.is_some();

@@ -105,7 +105,14 @@ impl NativeRoutes {
         if let Some(group) = self.retired_group(route, &request.headers).filter(|_| request.method == Method::GET) {
             return Box::pin(self.read_inherited(group, request.uri.clone())).await;
         }
-        let others = Others::of(&self.node, &context, &request.headers);
+        let is_for_cluster = path
+            .strip_prefix("/_entangle/v1/")
+            .is_some_and(|route| s3wire::groups::is_root_write(&request.method, route));
+        let others = if is_for_cluster {
+            Others::all(&self.node, &context)
+        } else {
+            Others::of(&self.node, &context, &request.headers)
+        };
         let others = others.as_ref();
         if request.method == Method::GET && route.reads_local_settings() && self.node.ready().is_ok() {
             // Behind a load balancer, another member has made the caller's last change. Without a quorum the local state must do.

@@ -27,8 +27,12 @@ pub(super) struct Others<'a> {
 impl<'a> Others<'a> {
     /// `None` in a cluster of one group, and for a request that names a group, which gets only that group's part.
     pub(super) fn of(node: &Node, context: &'a RequestContext, headers: &HeaderMap) -> Option<Self> {
-        let spans_groups = node.has_groups() && !headers.contains_key(GROUP_HEADER);
-        spans_groups.then(|| Self { context, map: node.map(), own: node.group_id() })
+        if headers.contains_key(GROUP_HEADER) { None } else { Self::all(node, context) }
+    }
+
+    /// For a change of the whole cluster, whatever group its request names. `None` in a cluster of one group.
+    pub(super) fn all(node: &Node, context: &'a RequestContext) -> Option<Self> {
+        node.has_groups().then(|| Self { context, map: node.map(), own: node.group_id() })
     }
 
     /// Reads a route in every other group that has a node, all at once.

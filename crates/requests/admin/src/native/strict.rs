@@ -12,7 +12,7 @@ use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 
 impl NativeRoutes {
     /// Linearizable, because another member may have acknowledged a change a moment ago.
-    pub(super) async fn is_strict(&self) -> S3Result<bool> {
+    async fn is_strict(&self) -> S3Result<bool> {
         reads::catch_up_shared(&self.node).await?;
         self.node.is_strict().map_err(|error| error::read(&error))
     }

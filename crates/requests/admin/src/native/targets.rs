@@ -32,8 +32,11 @@ impl NativeRoutes {
         let (node, principal) = (&self.node, context.caller.name());
         let change: TargetChange = document(context, ("change of a target", SMALL_DOCUMENT_LEN_MAX))?;
         let is_per_group = matches!(change, TargetChange::Test(_) | TargetChange::Skip(_));
-        if let (Some(others), TargetChange::Remove(TargetRemoval { name, force: false })) = (others, &change) {
-            self.expect_delivered(others, name).await?;
+        // A removal takes effect in every group, also if the request names one.
+        if let TargetChange::Remove(TargetRemoval { name, force: false }) = &change
+            && let Some(others) = Others::all(node, context)
+        {
+            self.expect_delivered(&others, name).await?;
         }
         let changed = match change {
             TargetChange::Add(new) => targets::add(node, principal, *new).await,

@@ -5,7 +5,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use node::Node;
 use percent_encoding::percent_decode_str;
 use s3s::{S3Result, s3_error};
-use s3wire::groups::{GROUP_HEADER, INTERNAL_PREFIX, MEMBER_HEADER, no_such_group};
+use s3wire::groups::{GROUP_HEADER, INTERNAL_PREFIX, MEMBER_HEADER, is_root_write, no_such_group};
 use s3wire::names::is_bucket_name;
 use s3wire::request::Query;
 use types::versions::LOGIC_WITH_MEMBER_FORWARDING;
@@ -36,8 +36,8 @@ pub(super) fn of(node: &Node, head: &Parts, query: &Query, is_trusted: bool) -> 
         ));
     }
     // In another group, a transaction would be refused only after its keys and bodies had reached that group's journal.
-    // Only the root knows the S3 region that a new location must keep, and strict mode.
-    let is_fixed = matches!(route, "txn" | "strict") || (route == "locations" && plan.need == Need::Root);
+    // Only the root knows whether strict mode is on.
+    let is_fixed = matches!(route, "txn" | "strict") || is_root_write(&head.method, route);
     if head.headers.contains_key(MEMBER_HEADER) && !head.headers.contains_key(GROUP_HEADER) {
         return Err(s3_error!(InvalidArgument, "x-entangle-member needs x-entangle-group."));
     }

@@ -3,7 +3,7 @@
 use frontend::routing::native::by_route;
 use frontend::routing::need::{Need, of_bucket};
 use http::Method;
-use s3wire::groups::Addressed;
+use s3wire::groups::{Addressed, is_root_write};
 use s3wire::host::Domains;
 use s3wire::request::Query;
 use types::{CommandId, GroupId, OrderKey};
@@ -31,6 +31,19 @@ fn routes_go_to_the_root_to_an_owner_or_nowhere() {
     ] {
         let uri: http::Uri = format!("/{target}").parse().unwrap();
         assert_eq!(by_route(&method, &uri.path()[1..], &Query::of(&uri)).need, expected, "{method} {target}");
+    }
+}
+
+#[test]
+fn the_root_serves_its_writes_whatever_group_they_name() {
+    for route in
+        ["keys", "keys/app/secret", "roles/ci", "rotation", "quotas/bkt", "moves/bkt", "groups/eu/drain", "kms-keys/k"]
+    {
+        assert!(is_root_write(&Method::POST, route) && !is_root_write(&Method::GET, route), "{route}");
+        assert_eq!(by_route(&Method::POST, route, &Query::default()).need, Need::Root, "{route}");
+    }
+    for route in ["groups/2/purge", "groups/2/adopt", "targets", "members", "tokens", "access-check"] {
+        assert!(!is_root_write(&Method::POST, route), "{route}");
     }
 }
 

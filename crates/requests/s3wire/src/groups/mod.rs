@@ -69,6 +69,22 @@ pub fn no_such_group() -> S3Error {
     error::custom("NoSuchGroup", StatusCode::NOT_FOUND, "There is no such group; `entangle group list` shows them.")
 }
 
+/// Whether a native request changes what the root orders for the whole cluster. The root serves such a request whatever group it
+/// names, because only the root has all the rules that apply to it. `route` is the path after `/_entangle/v1/`.
+#[must_use]
+pub fn is_root_write(method: &Method, route: &str) -> bool {
+    let (name, rest) = route.split_once('/').unwrap_or((route, ""));
+    match name {
+        _ if method.is_safe() => false,
+        "keys" | "roles" | "kms-keys" | "strict" | "rotation" | "last-backup" | "moves" | "locations" => true,
+        "quotas" | "inline-limits" | "leading-slashes" => true,
+        "tokens" => method == Method::DELETE,
+        // The root passes these two on to the group whose copy they concern.
+        "groups" => !matches!(rest.split_once('/'), Some((_, "adopt" | "purge"))),
+        _ => false,
+    }
+}
+
 /// The header `entangle-forwarded` with a further word, which older members ignore.
 pub fn with_origin(forwarded: Forwarded, origin: &Origin<&str>) -> HeaderValue {
     match origin {
