@@ -272,6 +272,26 @@ pub struct Metadata {
 }
 
 impl Metadata {
+    /// The headers as MinIO names them in listings and events: content headers in lower case, and `X-Amz-Meta-Colour`.
+    pub fn as_in_minio(&self) -> impl Iterator<Item = (String, &str)> {
+        let system = [
+            ("content-type", Some(self.content_type.as_deref().unwrap_or("binary/octet-stream"))),
+            ("content-encoding", self.content_encoding.as_deref()),
+            ("content-disposition", self.content_disposition.as_deref()),
+            ("content-language", self.content_language.as_deref()),
+            ("cache-control", self.cache_control.as_deref()),
+            ("expires", self.expires.as_deref()),
+        ];
+        let user = self.user.iter().map(|(name, value)| {
+            let mut spelled = String::from("X-Amz-Meta-");
+            for character in name.chars() {
+                spelled.push(if spelled.ends_with('-') { character.to_ascii_uppercase() } else { character });
+            }
+            (spelled, value.as_str())
+        });
+        system.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).chain(user)
+    }
+
     /// The values of all headers but those of the user: at most [`crate::limits::SYSTEM_METADATA_LEN_MAX`] bytes.
     pub fn system(&self) -> impl Iterator<Item = &String> {
         let values = [

@@ -21,4 +21,4 @@ pub mod targets;
 
 pub use dispatch::dispatch;
 pub use name::{Dialect, Kind, Support, support};
-pub use record::{Event, Source};
+pub use record::{Event, Source, is_changed_version};

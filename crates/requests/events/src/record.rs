@@ -2,7 +2,7 @@
 
 use catalog::rows::ObjectRow;
 use node::Node;
-use node::watch::Change;
+use node::watch::{Change, ChangeKind};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use time::UtcDateTime;
@@ -39,7 +39,7 @@ pub struct Event<'a> {
     pub kind: Kind,
     /// The ID of the rule.
     pub rule: &'a str,
-    /// The changed version, if it still exists. The ledger has no size or ETag for a change of tags or locks.
+    /// The changed version, if it still exists. The ledger has no metadata, and no size or ETag for a change of tags or locks.
     pub row: Option<&'a ObjectRow>,
 }
 
@@ -49,7 +49,10 @@ impl Event<'_> {
     pub fn message(&self, source: &Source, dialect: Dialect) -> String {
         let Change { bucket, key, .. } = self.change;
         let escapes = if dialect == Dialect::S3 { S3_ESCAPES } else { MINIO_ESCAPES };
-        let record = self.record(source, dialect, &utf8_percent_encode(key, escapes).to_string().replace(' ', "+"));
+        let mut record = self.record(source, dialect, &utf8_percent_encode(key, escapes).to_string().replace(' ', "+"));
+        if let Some(row) = self.row.filter(|_| dialect == Dialect::Minio) {
+            add_metadata(&mut record["s3"]["object"], row);
+        }
         match dialect {
             Dialect::S3 => json!({ "Records": [record] }),
             Dialect::Minio => {
@@ -60,12 +63,16 @@ impl Event<'_> {
     }
 
     /// The line for MinIO's listening call. Its key is not encoded. `source_time` is the object's `x-amz-meta-mm-source-mtime`.
+    /// A mirror gets no other metadata.
     #[must_use]
-    pub fn line(&self, source: &Source, source_time: Option<&str>) -> String {
+    pub fn line(&self, source: &Source, source_time: Option<&str>, is_for_mirror: bool) -> String {
         let mut record = self.record(source, Dialect::Minio, &self.change.key);
+        if let Some(row) = self.row.filter(|_| !is_for_mirror) {
+            add_metadata(&mut record["s3"]["object"], row);
+        }
         // By these two fields `mc mirror` recognizes the uploads and deletions that it must not send back.
         if let Some(time) = source_time {
-            record["s3"]["object"]["userMetadata"] = json!({ "X-Amz-Meta-Mm-Source-Mtime": time });
+            record["s3"]["object"]["userMetadata"]["X-Amz-Meta-Mm-Source-Mtime"] = time.into();
         }
         if let Some(mirror) = &self.change.mirror {
             record["source"] = json!({ "host": "", "port": "", "userAgent": mirror });
@@ -111,6 +118,22 @@ impl Event<'_> {
             },
         })
     }
+}
+
+/// Whether `row` is the version that a change has written or changed, and not one that has taken its place since.
+#[must_use]
+pub fn is_changed_version(change: &Change, row: &ObjectRow) -> bool {
+    row.order == change.order || (change.kind == ChangeKind::Attributes && row.order < change.order)
+}
+
+/// Adds MinIO's `contentType` and `userMetadata`. The metadata of an SSE-C object is only for callers with its key.
+fn add_metadata(object: &mut Value, row: &ObjectRow) {
+    if row.marker || row.attributes.customer_key.is_some() {
+        return;
+    }
+    let headers = row.metadata.as_in_minio();
+    object["userMetadata"] = headers.map(|(name, value)| (name, Value::from(value))).collect();
+    object["contentType"] = object["userMetadata"]["content-type"].clone();
 }
 
 /// ISO 8601, in UTC and with milliseconds.

@@ -20,7 +20,7 @@ use types::notify::{NOTE_LEN_MAX, Notify, Progress, Rule, Target};
 use types::state::ReadError;
 
 use crate::name::{Dialect, Kind};
-use crate::record::{Event, Source};
+use crate::record::{Event, Source, is_changed_version};
 use crate::sink::{Message, Sink};
 use crate::targets::{self, TargetError};
 
@@ -144,10 +144,11 @@ impl Sender {
         let Some(rule) = rules.as_ref().and_then(|rules| rules.0.at(*order).iter().find(selects)) else {
             return Ok(None);
         };
-        let needs_row = dialect == Dialect::Minio && change.kind == ChangeKind::Attributes;
-        // An object that cannot be read must not hold back all later events, so its event has no size.
+        let is_deletion = matches!(change.kind, ChangeKind::Delete | ChangeKind::DeleteMarker | ChangeKind::Remove);
+        let needs_row = dialect == Dialect::Minio && !is_deletion;
+        // An object that cannot be read must not hold back all later events, so its event has only what the ledger has.
         let object = if needs_row { node.object(bucket, key, change.version).ok().flatten() } else { None };
-        let row = object.as_ref().map(|object| &object.row).filter(|row| row.order <= *order);
+        let row = object.as_ref().map(|object| &object.row).filter(|row| is_changed_version(change, row));
         Ok(Some(Message {
             // Two targets may publish the same event to one stream, which would drop the second under the same ID.
             id: format!("{}-{}", order.to_hex(), self.target.name),

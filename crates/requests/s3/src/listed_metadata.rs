@@ -63,35 +63,13 @@ pub(crate) fn asks_for_metadata(uri: &Uri) -> bool {
 
 /// The name of each header is the name of its element.
 fn metadata(row: &ObjectRow) -> String {
-    let stored = &row.metadata;
-    let system = [
-        ("content-type", Some(stored.content_type.as_deref().unwrap_or("binary/octet-stream"))),
-        ("content-encoding", stored.content_encoding.as_deref()),
-        ("content-disposition", stored.content_disposition.as_deref()),
-        ("content-language", stored.content_language.as_deref()),
-        ("cache-control", stored.cache_control.as_deref()),
-        ("expires", stored.expires.as_deref()),
-    ];
-    let system = system.into_iter().filter_map(|(name, value)| Some(element(name, value?)));
     let is_xml_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    let user = stored.user.iter().filter(|(name, _)| is_xml_name(name));
-    let user = user.map(|(name, value)| element(&capitalized(&format!("x-amz-meta-{name}")), value));
-    format!("<UserMetadata>{}</UserMetadata>", system.chain(user).collect::<String>())
+    let headers = row.metadata.as_in_minio().filter(|(name, _)| is_xml_name(name));
+    format!("<UserMetadata>{}</UserMetadata>", headers.map(|(name, value)| element(&name, value)).collect::<String>())
 }
 
 fn tags(row: &ObjectRow) -> String {
     let encode = |text| utf8_percent_encode(text, QUERY_ESCAPES);
     let pairs = row.attributes.tags.iter().map(|(key, value)| format!("{}={}", encode(key), encode(value)));
     element("UserTags", &pairs.collect::<Vec<_>>().join("&"))
-}
-
-/// A header name as Go spells it, which MinIO's clients look up: `X-Amz-Meta-Colour`.
-fn capitalized(name: &str) -> String {
-    let mut starts_word = true;
-    let spell = |character: char| {
-        let spelled = if starts_word { character.to_ascii_uppercase() } else { character };
-        starts_word = character == '-';
-        spelled
-    };
-    name.chars().map(spell).collect()
 }

@@ -230,7 +230,7 @@ impl Listener {
         let is_mirror = self.selection.is_mirror;
         if matches!(change.kind, ChangeKind::Delete | ChangeKind::DeleteMarker | ChangeKind::Remove) {
             let is_withheld = is_mirror && mirror::keeps_current_object(change);
-            return Ok((!is_withheld).then(|| event.line(&self.source, None)));
+            return Ok((!is_withheld).then(|| event.line(&self.source, None, is_mirror)));
         }
         let version = change.version.filter(|_| !is_mirror);
         let found = self.node.object(&change.bucket, &change.key, version).map_err(|error| error::read(&error))?;
@@ -239,10 +239,13 @@ impl Listener {
             .map(|object| &object.row)
             .filter(|row| row.order <= change.order && change.version.is_none_or(|changed| changed == row.selector()));
         Ok(match row {
-            Some(object) => Some(Event { row, ..event }.line(&self.source, mirror::source_time(object))),
+            Some(object) => {
+                let row = row.filter(|row| is_mirror || events::is_changed_version(change, row));
+                Some(Event { row, ..event }.line(&self.source, mirror::source_time(object), is_mirror))
+            }
             // A mirror would copy the version's successor, cut to this version's size, and even if a mirror has written it.
             None if is_mirror => None,
-            None => Some(event.line(&self.source, None)),
+            None => Some(event.line(&self.source, None, is_mirror)),
         })
     }
 

@@ -52,7 +52,11 @@ async fn a_listener_gets_the_selected_changes_in_order() {
     let put = client.put("/bkt/in/a ü.txt").body("hello").send().await.expect_status(200);
     let record = &listener.message().await.unwrap()["Records"][0];
     let (etag, sequencer) = (put.header("etag").trim_matches('"'), put.header("x-entangle-order").to_uppercase());
-    assert_eq!(record["s3"]["object"], json!({ "key": "in/a ü.txt", "size": 5, "eTag": etag, "sequencer": sequencer }));
+    let object = json!({
+        "key": "in/a ü.txt", "size": 5, "eTag": etag, "sequencer": sequencer,
+        "contentType": "binary/octet-stream", "userMetadata": { "content-type": "binary/octet-stream" },
+    });
+    assert_eq!(record["s3"]["object"], object);
     assert_eq!(record["userIdentity"]["principalId"], ACCESS_KEY);
     for other in ["/bkt/out/a.txt", "/bkt/in/a.bin"] {
         client.put(other).send().await.expect_status(200);

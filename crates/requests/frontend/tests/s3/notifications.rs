@@ -120,7 +120,8 @@ async fn a_webhook_gets_what_the_rules_select() {
     // A replaced target continues at its cursor, so the event above does not come again.
     sending.abort();
     add(&client, json!({ "url": receiver.url, "format": "minio" })).await.expect_status(200);
-    client.put("/bkt/in/b.jpg").body("hello").send().await.expect_status(200);
+    let put = client.put("/bkt/in/b.jpg").header("content-type", "image/jpeg").header("x-amz-meta-job-id", "7");
+    put.body("hello").send().await.expect_status(200);
     let sending = tokio::spawn(events::dispatch(server.node.clone()));
     let (_, message) = receiver.confirmed.recv().await.unwrap();
     assert_eq!((&message["EventName"], &message["Key"]), (&json!("s3:ObjectCreated:Put"), &json!("bkt/in/b.jpg")));
@@ -129,6 +130,10 @@ async fn a_webhook_gets_what_the_rules_select() {
     assert_eq!(untagged["EventName"], "s3:ObjectCreated:DeleteTagging");
     let [written, untagged] = [&message, &untagged].map(|message| &message["Records"][0]["s3"]["object"]);
     assert_eq!((&untagged["size"], &untagged["eTag"]), (&json!(5), &written["eTag"]));
+    for object in [written, untagged] {
+        assert_eq!(object["contentType"], "image/jpeg");
+        assert_eq!(object["userMetadata"], json!({ "content-type": "image/jpeg", "X-Amz-Meta-Job-Id": "7" }));
+    }
     assert!(!client.get("/_entangle/v1/targets").send().await.text().contains("secret-path"));
     sending.abort();
     server.stop().await;
