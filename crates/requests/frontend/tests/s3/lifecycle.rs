@@ -142,3 +142,22 @@ async fn where_versions_are_kept_a_marker_is_laid_and_goes_when_it_is_alone() {
     client.delete("/bkt").send().await.expect_status(204);
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_error_for_an_action_of_minio_names_it() {
+    let (server, client) = Server::with_bucket().await;
+    for (name, action) in [
+        ("DelMarkerExpiration", "<DelMarkerExpiration><Days>7</Days></DelMarkerExpiration>"),
+        (
+            "ExpiredObjectAllVersions",
+            "<Expiration><Days>7</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration>",
+        ),
+    ] {
+        let rules = format!(
+            "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>{action}</Rule></LifecycleConfiguration>"
+        );
+        let refused = client.put("/bkt?lifecycle").body(rules).send().await.expect_error(400, "MalformedXML");
+        assert!(refused.element("Message").contains(name), "{}", refused.text());
+    }
+    server.stop().await;
+}

@@ -51,6 +51,10 @@ const CHILDREN: [(&str, &[&str]); 23] = [
     ("WebsiteConfiguration", &["ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"]),
 ];
 
+/// Elements of AWS and of MinIO that s3s refuses too, but without naming them.
+const UNSUPPORTED: [&str; 4] =
+    ["AllVersionsExpiration", "BlockedEncryptionTypes", "DelMarkerExpiration", "ExpiredObjectAllVersions"];
+
 /// s3s refuses the elements of the checksum algorithms that it does not know. They become this element, with `ALGORITHM:` before the value.
 const CHECKSUM_CARRIER: &str = "ChecksumSHA256";
 const CARRIED_ALGORITHMS: [&str; 5] = ["SHA512", "MD5", "XXHASH64", "XXHASH3", "XXHASH128"];
@@ -134,8 +138,7 @@ fn element(open: &[String], name: &[u8]) -> Result<String, XmlError> {
     };
     // The API reference spells it in both ways.
     let name = if name == "MFADelete" { "MfaDelete" } else { name };
-    // s3s refuses `BlockedEncryptionTypes` too, but without naming it.
-    if children(parent).is_some_and(|known| !known.contains(&name)) || name == "BlockedEncryptionTypes" {
+    if children(parent).is_some_and(|known| !known.contains(&name)) || UNSUPPORTED.contains(&name) {
         return Err(XmlError::UnknownElement { parent: parent.clone(), child: name.chars().take(64).collect() });
     }
     Ok(name.to_owned())
