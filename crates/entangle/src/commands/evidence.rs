@@ -39,8 +39,11 @@ pub(super) async fn run_prove(args: &LedgerProveArgs, environment: &Environment)
     };
     write_file(path, text.as_bytes())?;
     let path = path.display().to_string();
-    let sentence =
-        format!("The proof for {} is in {path}; check it with: entangle receipt verify {path}", escaped(&args.what));
+    let sentence = format!(
+        "The proof for {} is in {path}; check it with: entangle receipt verify {}",
+        escaped(&args.what),
+        super::serve::quoted(&path)
+    );
     Ok(Report::done(json!({ "what": args.what, "file": path }), sentence))
 }
 
@@ -189,7 +192,11 @@ pub(super) fn run_evidence(
     };
     write_file(path, text.as_bytes())?;
     let path = path.display().to_string();
-    let told = format!("{}\nAnybody can check that with: entangle receipt verify {path}", told(&convicted));
+    let told = format!(
+        "{}\nAnybody can check that with: entangle receipt verify {}",
+        told(&convicted),
+        super::serve::quoted(&path)
+    );
     json["file"] = json!(path);
     Ok(Report::done(json, told))
 }

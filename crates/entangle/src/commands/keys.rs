@@ -71,7 +71,12 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         confirm_replacement(&remote, id, console).await?;
     }
     let backup = LastBackup::read(&remote).await;
+    let before = match request.access_key.as_deref().filter(|_| request.rights.is_some()) {
+        Some(id) => present_rights(&remote, id).await,
+        None => None,
+    };
     let added = remote.request(|api| api.add_key(&request)).await?;
+    rights::warn_of_dropped_policy(before.as_ref(), request.rights.as_ref(), console);
     let note = match (added.replaced == Some(true), request.rights.is_some()) {
         (true, true) => {
             "This key existed: its secret and its rights were replaced, and the old secret no longer works.\n"
@@ -88,6 +93,11 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
     }
     rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
     Ok(report)
+}
+
+/// `None` if the key cannot be read. That must not prevent the change, which may be an urgent restriction.
+async fn present_rights(remote: &Remote, id: &str) -> Option<api::identity::Rights> {
+    remote.client.api().key(id).await.ok()?.into_inner().rights
 }
 
 /// A mistyped or forgotten name would cut off the clients of an existing key.
@@ -173,7 +183,9 @@ async fn update(args: &KeysUpdateArgs, console: Console, environment: &Environme
     }
     let remote = Remote::open(&args.key.remote, environment)?;
     let backup = LastBackup::read(&remote).await;
+    let before = if request.rights.is_some() { present_rights(&remote, id).await } else { None };
     let key = remote.request(|api| api.update_key(id, &request)).await?;
+    rights::warn_of_dropped_policy(before.as_ref(), request.rights.as_ref(), console);
     rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
     let text = describe(&key, None, console);
     let is_restricted = request.rights.is_some_and(|rights| !rights.admin) || request.expires_ms.flatten().is_some();

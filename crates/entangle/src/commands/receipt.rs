@@ -35,8 +35,11 @@ pub(super) async fn run_get(args: &ReceiptGetArgs, environment: &Environment) ->
     };
     write_file(path, text.as_bytes())?;
     let path = path.display().to_string();
-    let sentence =
-        format!("The receipt of {} is in {path}; check it with: entangle receipt verify {path}", escaped(&args.object));
+    let sentence = format!(
+        "The receipt of {} is in {path}; check it with: entangle receipt verify {}",
+        escaped(&args.object),
+        super::serve::quoted(&path)
+    );
     Ok(Report::done(json!({ "object": args.object, "file": path }), sentence))
 }
 

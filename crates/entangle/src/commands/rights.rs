@@ -38,6 +38,22 @@ pub(super) async fn warn_of_missing_buckets(remote: &Remote, args: &RightsArgs, 
     }
 }
 
+/// New rights replace all old ones. Without its policy a key or role may do more than before, because the denials go with it.
+pub(super) fn warn_of_dropped_policy(before: Option<&Rights>, new: Option<&NewRights>, console: Console) {
+    let is_dropped = new.is_some_and(|new| new.policy.is_none());
+    let Some(policy) = before.and_then(|before| before.policy.as_deref()).filter(|_| is_dropped) else { return };
+    let policy = serde_json::from_str::<Value>(policy).unwrap_or_default();
+    let statements = match &policy["Statement"] {
+        Value::Array(statements) => &statements[..],
+        statement => std::slice::from_ref(statement),
+    };
+    let denies = statements.iter().any(|statement| statement["Effect"] == "Deny");
+    let effect = if denies { ", so its Deny statements no longer apply" } else { "" };
+    console.remark(&format!(
+        "warning: the new rights have removed the policy{effect}; to keep it, repeat the command with --policy FILE. It was: {policy}"
+    ));
+}
+
 /// Turns `LEVEL:BUCKET` into `LEVEL:s3://BUCKET`. The node explains what is wrong with any other text.
 fn with_scheme(grant: &str) -> String {
     let parts = grant.split_once(':').and_then(|(level, rest)| Some((level, bucket_path::path(rest).ok()?)));

@@ -17,7 +17,10 @@ pub(super) async fn run(command: &RolesCommand, console: Console, environment: &
         RolesCommand::Add(args) => {
             let request = request(args)?;
             let remote = Remote::open(&args.role.remote, environment)?;
+            // A new role cannot be read, and has no policy to lose.
+            let before = remote.client.api().role(&args.role.name).await.ok();
             let role = remote.request(|api| api.define_role(&args.role.name, &request)).await?;
+            rights::warn_of_dropped_policy(before.as_ref().map(|role| &role.rights), Some(&request.rights), console);
             rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
             let mut text = describe(&role, console);
             if role.replaced == Some(true) {

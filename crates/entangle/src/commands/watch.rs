@@ -10,6 +10,7 @@ use node::pacing::Backoff;
 use serde_json::{Value, json};
 use types::Timestamp;
 
+use super::serve::quoted;
 use crate::bucket_path::bucket_and_prefix;
 use crate::cli::{RemoteArgs, WatchArgs};
 use crate::console::{self, Console, Report, Style};
@@ -40,7 +41,7 @@ pub(super) async fn run(args: &WatchArgs, console: Console, environment: &Enviro
     };
     // Whoever has closed the pipe has read enough.
     let Some(position) = watcher.position.filter(|_| is_interrupted) else { return Ok(Report::done(Value::Null, "")) };
-    console.remark(&format!("to resume: entangle watch {} --after {position}", args.objects));
+    console.remark(&format!("to resume: entangle watch {} --after {position}", quoted(&args.objects)));
     Ok(Report::done(json!({ "position": position }), ""))
 }
 

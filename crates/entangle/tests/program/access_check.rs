@@ -29,3 +29,30 @@ async fn a_check_explains_its_result_and_sets_the_exit_code() {
     assert_eq!(run(&["check", "ada", "GetObject", "http://box/k"]).code, 2);
     assert_eq!(run(&["check", "nobody", "GetObject", "s3://box/k"]).code, 4);
 }
+
+#[tokio::test]
+async fn new_rights_that_remove_a_policy_say_so() {
+    let place = Place::new();
+    let serving = place.serve(&[]);
+    let run = |line: &str| {
+        let ended = place.run(
+            &[&line.split(' ').collect::<Vec<_>>()[..], &["--endpoint", serving.endpoint(), "--keys", "data-keys"]]
+                .concat(),
+        );
+        assert_eq!(ended.code, 0, "{ended:?}");
+        ended.err
+    };
+    let policy = r#"{"Statement": {"Sid": "Keep", "Effect": "Deny", "Action": "s3:DeleteObject", "Resource": "*"}}"#;
+    std::fs::write(place.path("policy.json"), policy).unwrap();
+    for (create, change) in [
+        ("keys add ada", "keys update ada"),
+        ("keys add ada", "keys add ada"),
+        ("roles add ci --trust-key ada", "roles add ci --trust-key ada"),
+    ] {
+        run(&format!("{create} --policy policy.json"));
+        assert!(!run(&format!("{change} --allow read:s3://box --policy policy.json")).contains("removed the policy"));
+        let warning = run(&format!("{change} --allow write:s3://box"));
+        assert!(warning.contains("Deny statements no longer apply") && warning.contains("Keep"), "{change}: {warning}");
+        assert!(!run(&format!("{change} --allow read:s3://box")).contains("removed the policy"));
+    }
+}

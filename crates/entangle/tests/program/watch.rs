@@ -73,3 +73,21 @@ async fn what_cannot_be_watched_is_said_at_once() {
     assert_eq!(run(&["watch", "http://box"]).code, 2);
     serving.stop();
 }
+
+#[tokio::test]
+async fn the_command_to_resume_is_quoted_for_a_shell() {
+    let place = Place::new();
+    let serving = place.serve(&[]);
+    serving.client().create_bucket("box").await.unwrap();
+    serving.client().put_object("box", "a b;$c", "").await.unwrap();
+    let mut command = place.command(&["watch", "s3://box/a b;$", "--keys", "data-keys", "--after", "beginning"]);
+    command.args(["--endpoint", serving.endpoint()]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    lines.next().unwrap().unwrap();
+    interrupt(&child);
+    let remarks = std::io::read_to_string(child.stderr.take().unwrap()).unwrap();
+    assert!(remarks.contains("entangle watch 's3://box/a b;$' --after "), "{remarks}");
+    assert_eq!(ended_in_time(&mut child).code(), Some(0));
+    serving.stop();
+}

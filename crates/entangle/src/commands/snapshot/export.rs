@@ -76,6 +76,7 @@ pub(super) async fn run(args: &ExportArgs, console: Console, environment: &Envir
             text.push_str(&format!("{keys} cannot be used as a path; see {PROOF_DIRECTORY}/objects.\n"));
         }
     }
+    let directory = crate::commands::serve::quoted(&directory);
     text.push_str(&format!("Check it offline with: entangle snapshot verify {directory} --policy POLICY"));
     Ok(Report::done(json, text))
 }
