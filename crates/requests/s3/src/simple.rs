@@ -77,7 +77,7 @@ fn is_everyday(name: &str, value: &HeaderValue) -> bool {
         Some(rest) if rest.starts_with("meta-") => {
             name != USER_METADATA && is_printable(value) && !value.windows(2).any(|pair| pair == b"=?")
         }
-        Some(_) => false,
+        Some(_) => s3wire::request::is_added_by_cdn(name),
         None if matches!(name, "host" | "content-md5") => is_printable(value),
         None => !name.starts_with("if-") && !name.starts_with("x-minio-") && name != "content-range",
     }

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use http::HeaderValue;
 use http::request::Parts;
+use http::{HeaderValue, Method};
 use s3s::auth::Credentials;
 use s3s::{S3Result, s3_error};
-use s3wire::request::Query;
+use s3wire::request::{Query, is_added_by_cdn};
 
 use super::{Location, Signer, Version, expired, mismatch, requires_v4, signatures_match, signed_at};
 
 /// The query parameters that a signature covers, beside `response-*`. Every parameter that selects an operation is here, including
-/// those newer than SigV2: otherwise the holder of an upload URL could append `?legal-hold` to it.
+/// those newer than SigV2. Besides these, a request may have only what [`unsigned_parameters`] lists.
 const SUBRESOURCES: [&str; 40] = [
     "accelerate",
     "acl",
@@ -112,9 +112,17 @@ impl<'a> Claimed<'a> {
                 "Signature Version 2 cannot sign this value of {name:?}; use Version 4."
             ));
         }
-        let (start, end) = (self.signed_headers(head, query), subresources(query));
-        let text = |path: &str| [&start, path.as_bytes(), end.as_bytes()].concat();
-        let covers = |path: &str| signatures_match(&sign(credentials.secret_key.expose(), &text(path)), self.signature);
+        // A CDN adds its headers after the client has signed, but a client that repeats them has signed them too.
+        let has_cdn_headers = head.headers.keys().any(|name| is_added_by_cdn(name.as_str()));
+        let (start, end) = (self.signed_headers(head, query, false), subresources(query));
+        let with_cdn = has_cdn_headers.then(|| self.signed_headers(head, query, true));
+        let text = |start: &[u8], path: &str| [start, path.as_bytes(), end.as_bytes()].concat();
+        let covers = |path: &str| {
+            let mut starts = [&start].into_iter().chain(&with_cdn);
+            starts.any(|start| {
+                signatures_match(&sign(credentials.secret_key.expose(), &text(start, path)), self.signature)
+            })
+        };
         let path = match host_bucket {
             Some(bucket) => format!("/{bucket}{}", head.uri.path()),
             None => head.uri.path().to_owned(),
@@ -126,15 +134,35 @@ impl<'a> Claimed<'a> {
         } else if path.contains('+') && covers(&path.replace('+', "%20")) {
             true
         } else {
-            return Err(mismatch::error(self.access_key, self.signature, &text(&path), None));
+            return Err(mismatch::error(self.access_key, self.signature, &text(&start, &path), None));
         };
+        self.expect_signed_parameters(&head.method, &path, query)?;
         Ok(Signer { credentials, version: Version::V2, location: self.location, scope: None, plus_is_space })
     }
 
+    /// Refuses a parameter that the signature does not cover, unless AWS defines it for this operation. Otherwise the holder of a
+    /// URL could append `events` or `metadata`, or whatever is added later, and get more than the signer has offered.
+    fn expect_signed_parameters(&self, method: &Method, path: &str, query: &Query) -> S3Result<()> {
+        let unsigned = unsigned_parameters(method, path, query);
+        let is_admitted = |name: &str| {
+            is_subresource(name)
+                || is_signed_header(&name.to_ascii_lowercase())
+                || unsigned.contains(&name)
+                || (self.location == Location::Query && matches!(name, "AWSAccessKeyId" | "Expires" | "Signature"))
+        };
+        let Some((name, _)) = query.pairs().find(|(name, _)| !is_admitted(name)) else { return Ok(()) };
+        let shown: String = name.escape_default().take(64).collect();
+        Err(s3_error!(
+            AccessDenied,
+            "Signature Version 2 does not cover the parameter {shown}; remove it, or use Version 4."
+        ))
+    }
+
     /// The string to sign up to the resource. A parameter that stands for a header is signed like that header.
-    fn signed_headers(&self, head: &Parts, query: &Query) -> Vec<u8> {
+    fn signed_headers(&self, head: &Parts, query: &Query, with_cdn: bool) -> Vec<u8> {
         let mut values: BTreeMap<String, Vec<&[u8]>> = BTreeMap::new();
-        for (name, value) in head.headers.iter().filter(|(name, _)| is_signed_header(name.as_str())) {
+        let is_signed = |name: &str| is_signed_header(name) && (with_cdn || !is_added_by_cdn(name));
+        for (name, value) in head.headers.iter().filter(|(name, _)| is_signed(name.as_str())) {
             values.entry(name.as_str().to_owned()).or_default().push(value.as_bytes().trim_ascii());
         }
         for (name, value) in query.pairs() {
@@ -155,6 +183,36 @@ impl<'a> Claimed<'a> {
 
 pub(super) fn sign(secret: &str, text: &[u8]) -> String {
     BASE64.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes()), text))
+}
+
+/// The parameters that AWS defines for an operation and leaves out of its signature. The signed subresources name the operation.
+fn unsigned_parameters(method: &Method, path: &str, query: &Query) -> &'static [&'static str] {
+    let path = path.strip_prefix('/').unwrap_or(path);
+    let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
+    let subresource = query.pairs().map(|(name, _)| name).find(|name| SUBRESOURCES.contains(name));
+    match subresource {
+        Some("analytics" | "intelligent-tiering" | "inventory" | "metrics") if key.is_empty() => {
+            &["continuation-token", "id"]
+        }
+        _ if method != Method::GET => &[],
+        Some("uploadId") => &["encoding-type", "max-parts", "part-number-marker"],
+        _ if !key.is_empty() => &[],
+        None if bucket.is_empty() => &["bucket-region", "continuation-token", "max-buckets", "prefix"],
+        None => &[
+            "continuation-token",
+            "delimiter",
+            "encoding-type",
+            "fetch-owner",
+            "list-type",
+            "marker",
+            "max-keys",
+            "prefix",
+            "start-after",
+        ],
+        Some("versions") => &["delimiter", "encoding-type", "key-marker", "max-keys", "prefix", "version-id-marker"],
+        Some("uploads") => &["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker"],
+        Some(_) => &[],
+    }
 }
 
 fn is_signed_header(name: &str) -> bool {

@@ -203,6 +203,10 @@ impl<'a> Claimed<'a> {
             if name == "host" && !head.headers.contains_key(http::header::HOST) {
                 write(host(head).unwrap_or_default().as_bytes());
             }
+            // The header belongs to one hop. HTTP/2 has none, and a proxy that has the whole body may state its length instead.
+            if name == "transfer-encoding" && !head.headers.contains_key(http::header::TRANSFER_ENCODING) {
+                write(b"chunked");
+            }
             for (index, value) in header(head, name).enumerate() {
                 if index > 0 {
                     write(b",");
@@ -272,7 +276,7 @@ pub(super) fn sign(secret: &str, scope: &str, text: &str) -> String {
 }
 
 /// The sorted names of the signed headers. They must include `host`, every `x-amz-*` header and those that select a snapshot; otherwise
-/// the holder of a presigned URL could turn it into another request.
+/// the holder of a presigned URL could turn it into another request. No client can sign what a CDN adds later.
 fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a str) -> S3Result<HeaderNames<'a>> {
     if !is_for(scope, service) {
         return Err(s3_error!(
@@ -295,7 +299,7 @@ fn signed_headers<'a>(head: &Parts, (scope, service): (&str, &str), list: &'a st
         (name.starts_with("x-amz-") && *name != "x-amz-content-sha256") || s3wire::alias::selects_history(name)
     };
     let mut sent = head.headers.keys().map(http::HeaderName::as_str).filter(must_be_signed);
-    match sent.find(|name| names.binary_search(name).is_err()) {
+    match sent.find(|name| names.binary_search(name).is_err() && !s3wire::request::is_added_by_cdn(name)) {
         Some(name) => {
             Err(s3_error!(AccessDenied, "There were headers present in the request which were not signed: {name}")
                 .field("HeadersNotSigned", name))

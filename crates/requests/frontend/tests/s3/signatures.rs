@@ -123,3 +123,51 @@ async fn a_plus_in_a_path_means_what_was_signed() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn version_2_admits_only_the_unsigned_parameters_of_its_operation() {
+    let (server, client) = Server::with_bucket().await;
+    client.put("/bkt/k").send().await.expect_status(200);
+    let upload = format!("/bkt/k?uploadId={}", client.post("/bkt/k?uploads").send().await.element("UploadId"));
+    for (signed, own, foreign) in [
+        ("/", "max-buckets=1&prefix=b", "delimiter=/"),
+        ("/bkt", "list-type=2&prefix=k&start-after=a&encoding-type=url", "key-marker=a"),
+        ("/bkt?versions", "key-marker=a&max-keys=1", "list-type=2"),
+        ("/bkt?uploads", "max-uploads=1", "max-keys=1"),
+        ("/bkt?location", "", "prefix=a"),
+        ("/bkt/k", "", "max-keys=1"),
+        (&upload, "max-parts=1", "prefix=a"),
+    ] {
+        let link = |added: &str| {
+            let separator = if signed.contains('?') { '&' } else { '?' };
+            presigned(client.get(&format!("{signed}{separator}{added}")), "GET", signed, 600)
+        };
+        link(own).send().await.expect_status(200);
+        for added in [foreign, "events=s3:ObjectCreated:*", "metadata=true", "of-the-future=1"] {
+            let refused = link(added).send().await.expect_error(403, "AccessDenied");
+            assert!(refused.element("Message").contains(added.split('=').next().unwrap()), "{signed} {added}");
+        }
+    }
+    with_header(&client, "GET", "/bkt", 0).query("metadata", "true").send().await.expect_error(403, "AccessDenied");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_headers_of_cdns_break_no_signature_and_are_not_stored() {
+    let (server, client) = Server::with_bucket().await;
+    let added =
+        ["x-amz-cf-id", "x-amz-cf-pop", "x-amzn-trace-id", "cf-ray", "cdn-loop", "fastly-ff", "akamai-origin-hop"];
+    let behind_cdn =
+        |request| added.iter().fold(request, |request: Request, name| request.unsigned_header(name, "edge"));
+    for (method, target) in [("PUT", "/bkt/k"), ("GET", "/bkt/k"), ("GET", "/bkt?location")] {
+        let request = behind_cdn(client.request(method, target));
+        request.clone().send().await.expect_status(200);
+        request.clone().send_presigned(600, &[]).await.expect_status(200);
+        presigned(request.clone(), method, target, 600).send().await.expect_status(200);
+        let signed = format!("x-amz-cf-id:edge\nx-amz-cf-pop:edge\n{target}");
+        presigned(request.clone(), method, &signed, 600).send().await.expect_status(200);
+        request.send_presigned(600, &[("x-amz-acl", "public-read")]).await.expect_error(403, "AccessDenied");
+    }
+    assert!(client.head("/bkt/k").send().await.headers.values().all(|value| value != "edge"));
+    server.stop().await;
+}

@@ -10,6 +10,7 @@ use http::header::CONTENT_RANGE;
 use s3s::{S3Result, s3_error};
 use s3wire::body::algorithm_of;
 use s3wire::error_fields::ErrorFields as _;
+use s3wire::request::is_added_by_cdn;
 
 use crate::headers::ownership;
 use crate::{storage_class, unimplemented};
@@ -32,7 +33,9 @@ pub(crate) fn check(operation: &str, headers: &HeaderMap, context: &RequestConte
 /// Refuses a header, or a field of a form, that is not understood. `name` is in lower case.
 pub(crate) fn check_one(operation: &str, name: &str, value: &[u8]) -> S3Result<()> {
     let is_understood = match (name.strip_prefix("x-amz-"), name.strip_prefix("x-minio-")) {
-        (Some(rest), _) => is_served(operation, rest, value) || is_harmless(operation, rest, value),
+        (Some(rest), _) => {
+            is_served(operation, rest, value) || is_harmless(operation, rest, value) || is_added_by_cdn(name)
+        }
         (_, Some("extract")) => value != b"true",
         // The deletions evaluate the first. The second is about MinIO's replication targets, and there are none.
         (_, Some(rest)) => matches!(rest, "force-delete" | "source-proxy-request"),
@@ -102,7 +105,7 @@ fn is_served(operation: &str, name: &str, value: &[u8]) -> bool {
 fn is_harmless(operation: &str, name: &str, value: &[u8]) -> bool {
     match name {
         // SDKs and CloudFront describe themselves.
-        "api-version" | "cf-id" | "source-account" | "source-arn" | "user-agent" => true,
+        "api-version" | "source-account" | "source-arn" | "user-agent" => true,
         // Parts of a signature, which forms have as fields and some signers repeat as headers.
         "algorithm" | "credential" | "expires" | "region" | "region-set" | "signature" | "signedheaders" => true,
         // The Java SDK offers to read a checksum after the body, and does so only if the response announces one.

@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 
 use crate::host::Domains;
 use crate::names::NATIVE_SEGMENT;
-pub use grants::ALL_USERS;
+pub use grants::{ALL_USERS, grants_to_canned};
 pub use id::{RequestId, RequestIds};
 pub use normalize::{RemovedHeaders, normalize};
 
@@ -128,6 +128,12 @@ impl Address {
 pub fn find<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a HeaderValue> {
     // Most headers that are looked up are absent, and iterating over the names alone is cheaper.
     headers.get(headers.keys().find(|sent| sent.as_str() == name)?)
+}
+
+/// Whether CloudFront adds this header on the way to its origin, after the client has signed. Nothing evaluates such a header. The
+/// headers of other CDNs do not start with `x-amz-`, and so need no signature anyway.
+pub fn is_added_by_cdn(name: &str) -> bool {
+    name.starts_with("x-amz-cf-")
 }
 
 /// A header value as text. Invalid UTF-8 is replaced.

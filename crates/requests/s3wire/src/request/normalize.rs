@@ -53,6 +53,8 @@ pub struct RemovedHeaders {
     pub stored: SmallVec<[(HeaderName, HeaderValue); 2]>,
     /// The SSE-C headers, marked as sensitive.
     pub customer_keys: HeaderMap,
+    /// The `x-amz-grant-*` headers that `x-amz-acl` has replaced.
+    pub grants: Vec<(HeaderName, HeaderValue)>,
     /// The `response-expires` parameter: any text.
     pub response_expires: Option<HeaderValue>,
 }
@@ -109,7 +111,7 @@ pub fn normalize(head: &mut Parts, query: &Query, signer: Option<&Signer>, owner
             headers.extend(lines.into_iter().map(|line| (name.clone(), line)));
         }
     }
-    grants::to_canned(headers, owner);
+    removed_headers.grants = grants::grants_to_canned(headers, owner);
     Ok(removed_headers)
 }
 
