@@ -142,6 +142,11 @@ impl Action {
         !matches!(self.target(), Target::Bucket | Target::Object)
     }
 
+    /// Whether the action lists keys, and so takes a prefix.
+    pub(crate) fn is_listing(self) -> bool {
+        self.target() == Target::Bucket && self != Self::GetBucketLocation
+    }
+
     /// The action that is needed besides this one when it addresses a snapshot or a time.
     pub(crate) fn on_versions(self) -> Option<Self> {
         Some(match self {

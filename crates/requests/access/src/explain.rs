@@ -2,6 +2,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::{S3Result, s3_error};
+use s3wire::request::{grants_to_canned, header_text};
 use types::command::VersionSelector;
 
 use crate::action::{Action, Actions, Target};
@@ -9,9 +10,9 @@ use crate::authorize::{Context, Resource, authorize};
 use crate::authorizer::Authorizer;
 use crate::decision::{Decision, PolicySource, Verdict};
 use crate::operation::{Operation, action_of};
-use crate::permission::Permission;
+use crate::permission::{Permission, canonicalize};
 use crate::policy::{ConditionValues, Effect, Observed, Policy, PolicyQuery};
-use crate::principal::{HEAD_BUCKET, Principal};
+use crate::principal::{HEAD_BUCKET, Principal, owner_id};
 use crate::rules::{Rules, acl_lets_read};
 
 /// A request to explain.
@@ -84,9 +85,9 @@ pub enum Reason {
 impl Authorizer {
     /// Evaluates a request as the operation would, against the current rules.
     pub async fn explain(&self, principal: &Principal, question: Question<'_>) -> S3Result<Explanation> {
-        let (permission, is_open) = permission_of(question)?;
-        let (bucket, key) = (permission.bucket.as_str(), permission.object.as_deref());
         let mut warnings = Vec::new();
+        let (permission, is_open) = permission_of(question, &owner_id(self.node()), &mut warnings)?;
+        let (bucket, key) = (permission.bucket.as_str(), permission.object.as_deref());
         let (mut rules, mut object) = (None, None);
         if permission.is_in_bucket() {
             self.catch_up(&permission).await?;
@@ -125,7 +126,7 @@ impl Authorizer {
 }
 
 /// The permission that the described request needs, and whether anonymous clients can make such a request.
-fn permission_of(question: Question<'_>) -> S3Result<(Permission, bool)> {
+fn permission_of(question: Question<'_>, owner: &str, warnings: &mut Vec<String>) -> S3Result<(Permission, bool)> {
     let Question { action: text, bucket, key, version, defaults, context } = question;
     let name =
         text.split_once(':').filter(|(service, _)| service.eq_ignore_ascii_case("s3")).map_or(text, |split| split.1);
@@ -136,7 +137,7 @@ fn permission_of(question: Question<'_>) -> S3Result<(Permission, bool)> {
     let operation = Operation::named(name).or_else(|| Operation::named(action.name()));
     let is_open = name != "DeleteObjects" && operation.as_ref().is_none_or(|operation| operation.open);
     let action = operation.filter(|_| version.is_some()).map_or(action, |operation| operation.versioned);
-    let is_listing = action.target() == Target::Bucket && action != Action::GetBucketLocation;
+    let is_listing = action.is_listing();
     let is_of_object = matches!(action.target(), Target::Object | Target::Keyed);
     if bucket.is_empty() != (action == Action::ListAllMyBuckets) {
         let needs = if bucket.is_empty() { "needs a bucket" } else { "takes no bucket" };
@@ -152,19 +153,38 @@ fn permission_of(question: Question<'_>) -> S3Result<(Permission, bool)> {
     permission.reads = matches!(action, Action::GetObject | Action::GetObjectVersion);
     let values = &mut permission.condition_values;
     values.prefix = (is_listing && !key.is_empty()).then(|| key.to_owned());
-    values.set(HEAD_BUCKET, (name == "HeadBucket").then_some(""));
     if matches!(name, "CreateMultipartUpload" | "UploadPart" | "UploadPartCopy") {
         values.set("creates-object", Some("false"));
     }
     for (name, value) in context {
-        values.assume(name, value).map_err(|reason| s3_error!(InvalidArgument, "Cannot set {name:?}: {reason}."))?;
+        let applies = values.assume(name, value, action);
+        if !applies.map_err(|reason| s3_error!(InvalidArgument, "Cannot set {name:?}: {reason}."))? {
+            warnings.push(format!("The condition key {name:?} does not apply to {action}, so its value is ignored."));
+        }
     }
+    let mut headers = headers_of(values);
+    // Parts and completions have the tags of their upload, and set none.
+    if matches!(name, "UploadPart" | "UploadPartCopy" | "CompleteMultipartUpload") {
+        headers.remove("x-amz-tagging");
+    }
+    if !grants_to_canned(&mut headers, owner).is_empty() {
+        values.set("x-amz-acl", headers.get("x-amz-acl").map(header_text));
+    }
+    canonicalize(values);
+    if action == Action::PutObject {
+        values.keep_for(action);
+    }
+    values.set(HEAD_BUCKET, (name == "HeadBucket").then_some(""));
+    permission.add_implied(action, &headers);
+    Ok((permission, is_open))
+}
+
+/// The headers of a request with these values.
+fn headers_of(values: &ConditionValues) -> HeaderMap {
     let tagging = (!values.request_tags.is_empty()).then_some(("x-amz-tagging", ""));
     let sent = values.values.iter().map(|(name, value)| (*name, &**value)).chain(tagging);
     let header = |(name, value): (&str, &str)| HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
-    let headers: HeaderMap = sent.filter_map(header).collect();
-    permission.add_implied(action, &headers);
-    Ok((permission, is_open))
+    sent.filter_map(header).collect()
 }
 
 /// The caller and the bucket that an explanation is about.

@@ -42,6 +42,6 @@ pub use explain::{Explanation, Finding, Question, Reason};
 pub use exposure::Exposure;
 pub use permission::{ObjectTags, Permission, RoutedHead, has_policy_action, head_condition_values};
 pub use policy::{CallerFacts, ConditionValues, Effect, Observed, Policy, PolicyError, PolicyQuery};
-pub use principal::{Identity, Principal, SessionFacts, account};
+pub use principal::{Identity, Principal, SessionFacts, account, owner_id};
 pub use rules::{Block, Rules};
 pub use watchers::WatcherPermit;

@@ -94,7 +94,7 @@ impl Permission {
         permission.bucket = request.bucket.unwrap_or_default().to_owned();
         permission.object = request.key.map(str::to_owned);
         // A parameter that the operation ignores must not satisfy a condition.
-        let is_listing = operation.action.target() == Target::Bucket && operation.action != Action::GetBucketLocation;
+        let is_listing = operation.action.is_listing();
         let takes_version = permission.object.is_some()
             && !matches!(
                 operation.action,
@@ -113,10 +113,17 @@ impl Permission {
                 _ => {}
             }
         }
+        let action = if versioned { operation.versioned } else { operation.action };
+        // Nor must such a header. The source of a copy in another group sees the values of the copy, as a local one does.
+        if !permission.condition_values.is_relayed {
+            if matches!(request.operation, "CreateMultipartUpload" | "CompleteMultipartUpload") {
+                permission.condition_values.set_constant("x-amz-copy-source", None);
+            }
+            permission.condition_values.keep_for(action);
+        }
         if request.operation == "HeadBucket" {
             permission.condition_values.set(HEAD_BUCKET, Some(""));
         }
-        let action = if versioned { operation.versioned } else { operation.action };
         permission.actions.push(action);
         permission.add_implied(action, request.headers);
         (!permission.caller.is_anonymous() || !permission.actions.iter().any(|action| action.needs_credentials()))
@@ -274,7 +281,7 @@ pub fn head_condition_values(
     removed_headers: &RemovedHeaders,
     signer: Option<&Signer>,
 ) -> ConditionValues {
-    let stored = removed_headers.stored.iter().map(|header| (&header.0, &header.1));
+    let stored = removed_headers.stored.iter().chain(&removed_headers.grants).map(|header| (&header.0, &header.1));
     let sent = headers.iter().chain(stored).chain(&removed_headers.customer_keys);
     let known = |name: &str| HEADER_KEYS.into_iter().find(|known| *known == name);
     let mut condition_values = ConditionValues {
@@ -283,6 +290,18 @@ pub fn head_condition_values(
         values: sent.filter_map(|(name, value)| Some((known(name.as_str())?, condition_value(value)))).collect(),
         ..ConditionValues::of_signer(signer)
     };
+    canonicalize(&mut condition_values);
+    condition_values
+}
+
+/// Brings values that come from headers into the form that conditions see.
+pub(crate) fn canonicalize(condition_values: &mut ConditionValues) {
+    // A presigned URL has no such header. As in AWS, a policy that forbids unsigned payloads forbids these URLs too.
+    if condition_values.auth_type == Some("REST-QUERY-STRING")
+        && condition_values.signature_version == Some("AWS4-HMAC-SHA256")
+    {
+        condition_values.set_constant("x-amz-content-sha256", Some("UNSIGNED-PAYLOAD"));
+    }
     // Only `*` prevents an overwrite. With an entity tag, a write would pass a policy that demands the header, and replace the object.
     if let Some(value) = condition_values.value("if-none-match") {
         let is_wildcard = matches!(value, "*" | "\"*\"");
@@ -295,7 +314,6 @@ pub fn head_condition_values(
         let bucket = Alias::parse(&bucket).map_or_else(|| bucket.into_string(), |alias| alias.bucket);
         condition_values.set("x-amz-copy-source", Some(format!("{bucket}/{key}")));
     }
-    condition_values
 }
 
 /// The text of a header for conditions. The values of `x-amz-content-sha256` that most requests have are not copied.

@@ -12,6 +12,7 @@ mod key;
 mod principals;
 mod public;
 mod resources;
+mod scope;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -113,6 +114,8 @@ pub struct ConditionValues {
     pub values: SmallVec<[(&'static str, Cow<'static, str>); 2]>,
     /// The tags that the request gives to an object.
     pub request_tags: Vec<(String, String)>,
+    /// The values are those of a client's request, on whose behalf another node has made this one.
+    pub is_relayed: bool,
 }
 
 impl ConditionValues {

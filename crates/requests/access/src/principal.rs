@@ -49,6 +49,12 @@ pub fn account(node: &Node) -> u64 {
     (u128::from_be_bytes(node.cluster().0) % 1_000_000_000_000) as u64
 }
 
+/// The canonical ID of the cluster, which owns all buckets and objects.
+#[must_use]
+pub fn owner_id(node: &Node) -> String {
+    hex::encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, node.cluster().to_string().as_bytes()))
+}
+
 impl Principal {
     /// An access key that signs with its own secret.
     pub fn of(identity: Arc<Identity>) -> Self {

@@ -1,6 +1,6 @@
 //! Access control lists: canned ACLs, and grants that equal one.
 
-use access::{RequestContext, reads};
+use access::{ConditionValues, RequestContext, reads};
 use http::HeaderMap;
 use s3s::dto::{
     AccessControlPolicy, GetBucketAclInput, GetBucketAclOutput, GetObjectAclInput, GetObjectAclOutput, Grant, Grantee,
@@ -104,6 +104,23 @@ impl S3Api {
         };
         call.publishes = Publishes::Acl(acl);
         Ok(acl)
+    }
+
+    /// Gives conditions the values of the headers that say the same as an ACL document. Otherwise a policy that forbids public ACLs
+    /// would not bind a client that sends them in the body.
+    pub(crate) fn describe_acl(&self, document: &AccessControlPolicy, values: &mut ConditionValues) {
+        let Ok(acl) = self.canned_by_grants(document) else { return };
+        let (name, readers, writers) = match acl {
+            CannedAcl::Private => ("private", None, None),
+            CannedAcl::AuthenticatedRead => ("authenticated-read", Some(AUTHENTICATED_USERS), None),
+            CannedAcl::PublicRead => ("public-read", Some(ALL_USERS), None),
+            CannedAcl::PublicReadWrite | CannedAcl::ObjectPublicReadWrite => {
+                ("public-read-write", Some(ALL_USERS), Some(ALL_USERS))
+            }
+        };
+        values.set_constant("x-amz-acl", Some(name));
+        values.set("x-amz-grant-read", readers.map(|uri| format!("uri=\"{uri}\"")));
+        values.set("x-amz-grant-write", writers.map(|uri| format!("uri=\"{uri}\"")));
     }
 
     /// The grants that GetBucketAcl and GetObjectAcl return for an ACL.

@@ -9,7 +9,7 @@ use s3s::{S3Result, s3_error};
 use s3wire::alias::COPY_SOURCE_SNAPSHOT_HEADER;
 use s3wire::error;
 use types::attributes::CannedAcl;
-use types::command::{AccessVersion, DeleteItem, SeenTags, Source};
+use types::command::{AccessVersion, DeleteItem, EtagMatch, SeenTags, Source};
 use types::history::Point;
 use types::{Op, OrderKey};
 
@@ -203,6 +203,12 @@ impl S3Api {
         for item in items {
             let action = if item.version.is_some() { Action::DeleteObjectVersion } else { Action::DeleteObject };
             let mut permission = base.to(action, bucket, &item.key).of_version(item.version);
+            permission.condition_values.keep_for(action);
+            let if_match = item.condition.if_match.as_ref().map(|wanted| match wanted {
+                EtagMatch::Any => "*".to_owned(),
+                EtagMatch::OneOf(tags) => format!("\"{}\"", tags.join("\", \"")),
+            });
+            permission.condition_values.set("if-match", if_match);
             permission.actions.extend(item.bypass.then_some(Action::BypassGovernanceRetention));
             if item.condition.tells_content() && !crate::mirror::is_name(&item.condition) {
                 permission.add_reading();

@@ -1,4 +1,4 @@
-//! What policy conditions see of a request beyond its head: the tags that it writes, and the settings of the upload that it continues.
+//! What policy conditions see of a request beyond its head: the tags and the ACL that it writes, and the settings of the upload that it continues.
 
 use access::{Action, Permission, RequestContext, RoutedHead, documents};
 use s3s::S3Result;
@@ -33,6 +33,12 @@ impl S3Api {
             "PutObjectTagging" => {
                 let tag_set = documents::read::<Tagging>(&context.document()).map(|tagging| tagging.tag_set);
                 (None, tag_set.into_iter().flatten().filter_map(|tag| tag.key.zip(tag.value)).collect())
+            }
+            "PutBucketAcl" | "PutObjectAcl" => {
+                if let Ok(document) = documents::read(&context.document()) {
+                    self.describe_acl(&document, &mut permission.condition_values);
+                }
+                return Ok(());
             }
             "CreateBucket" => {
                 let has_tags = tags::of_bucket_configuration(&context.document()).is_ok_and(|tags| !tags.is_empty());

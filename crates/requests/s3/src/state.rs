@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Authorizer;
-use aws_lc_rs::digest;
 use node::{BucketCache, Kept, Node, WriteError};
 use s3s::S3Result;
 use s3s::dto::Owner;
@@ -49,8 +48,7 @@ pub struct S3Api {
 impl S3Api {
     /// Creates the API of `node`. Its caches and transfer limits follow the node's memory budget.
     pub fn new(node: Node, authorizer: Authorizer, config: &S3Config) -> Self {
-        let owner = digest::digest(&digest::SHA256, node.cluster().to_string().as_bytes());
-        let owner: String = owner.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let owner = access::owner_id(&node);
         let plan = *node.memory().plan();
         let lifecycle_cache = Arc::new(BucketCache::new(LIFECYCLE_CACHE_LEN_MAX.min(plan.rules_len)));
         Self {

@@ -111,7 +111,14 @@ impl Authenticator {
             };
             let user_agent = user_agent.map(Arc::<str>::from);
             let values = headers.into_iter().filter_map(known).collect();
-            ConditionValues { referer, user_agent, values, request_tags, ..ConditionValues::of_signer(signer) }
+            ConditionValues {
+                referer,
+                user_agent,
+                values,
+                request_tags,
+                is_relayed: true,
+                ..ConditionValues::of_signer(signer)
+            }
         });
         Ok(Relayed { signed_in, condition_values })
     }

@@ -10,6 +10,7 @@ use super::json::Json;
 use super::key::{ANONYMOUS, CallerKey, Key, Kind};
 use super::template::{Comparison, Template};
 use super::{Effect, PolicyQuery};
+use crate::action::Actions;
 use crate::network::Network;
 
 /// One operator applied to one key.
@@ -18,6 +19,8 @@ pub(super) struct Condition {
     /// The operator and the key, as the policy writes them.
     pub(super) label: String,
     key: Key,
+    /// The effect of the statement. Where a request can be read in several ways, the reading that allows less counts.
+    effect: Effect,
     test: Test,
     /// A request value passes if it matches none of the policy's values, instead of one.
     negated: bool,
@@ -47,13 +50,25 @@ enum Test {
 
 impl Condition {
     pub(super) fn holds(&self, query: &PolicyQuery<'_>) -> bool {
-        let values = self.key.values(query);
+        let spellings = self.key.tag_values(query);
+        if spellings.len() < 2 {
+            return self.holds_for(&self.key.values(query), query);
+        }
+        // A second tag of the same name must neither lift a denial nor earn an allowance.
+        let holds = |value: &str| self.holds_for(&[value.into()], query);
+        if self.effect == Effect::Deny { spellings.into_iter().any(holds) } else { spellings.into_iter().all(holds) }
+    }
+
+    fn holds_for(&self, values: &[Cow<'_, str>], query: &PolicyQuery<'_>) -> bool {
         if let Test::Null(wanted) = &self.test {
             return wanted.contains(&values.is_empty());
         }
+        // A grantee that a policy excludes must not get in beside another one, or without its quotes.
+        let excludes = (self.effect == Effect::Deny) != self.negated;
         let matches = |value: &str| {
             self.test.matches(value, query)
                 || self.key.other_spelling(value, query).is_some_and(|other| self.test.matches(&other, query))
+                || (excludes && self.key.grantees(value).iter().any(|grantee| self.test.matches(grantee, query)))
         };
         let passes = |value: &Cow<'_, str>| matches(value) != self.negated;
         match self.quantifier {
@@ -143,13 +158,28 @@ fn is_caller_name(key: CallerKey, template: &Template) -> bool {
     start != ANONYMOUS && (!has_wildcard || (key == CallerKey::UserId && start.contains(':')))
 }
 
+/// What conditions need to know of their statement.
+#[derive(Clone, Copy)]
+pub(super) struct Setting {
+    pub(super) effect: Effect,
+    pub(super) actions: Actions,
+    pub(super) is_in_bucket_policy: bool,
+}
+
 /// Reads the element `Condition`.
-pub(super) fn read(node: Node<'_, '_>, notes: &mut Notes) -> Read<Vec<Condition>> {
+pub(super) fn read(node: Node<'_, '_>, setting: Setting, notes: &mut Notes) -> Read<Vec<Condition>> {
     let mut conditions = Vec::new();
     for (operator, place, value) in node.fields()? {
         for (key, place, value) in (Node { value, place: &place }).fields()? {
             let node = Node { value, place: &place };
-            let condition = read_one(operator, key, node, notes)?;
+            let condition = read_one((operator, key), setting.effect, node, notes)?;
+            if matches!(&condition.key, Key::ExistingTag(name) | Key::RequestTag(name) if name.is_empty()) {
+                notes.warn(&place, "this key never has a value: it lacks the name of a tag");
+            } else if !setting.actions.is_empty()
+                && !condition.key.applies_to_any(setting.actions, !setting.is_in_bucket_policy)
+            {
+                notes.warn(&place, "this key does not apply to any action of the statement, so it has no value");
+            }
             notes.needs_version(cluster_version(operator, &condition.key, node));
             conditions.push(condition);
         }
@@ -174,7 +204,7 @@ fn cluster_version(operator: &str, key: &Key, values: Node<'_, '_>) -> u32 {
     if is_basic { 0 } else { 5 }
 }
 
-fn read_one(operator: &str, name: &str, node: Node<'_, '_>, notes: &mut Notes) -> Read<Condition> {
+fn read_one((operator, name): (&str, &str), effect: Effect, node: Node<'_, '_>, notes: &mut Notes) -> Read<Condition> {
     let label = format!("{operator} {name}");
     let key = Key::named(name).ok_or_else(|| node.wrong("this condition key is not supported"))?;
     let (quantifier, operator) = match operator.split_once(':') {
@@ -213,7 +243,7 @@ fn read_one(operator: &str, name: &str, node: Node<'_, '_>, notes: &mut Notes) -
         }
         _ => return Err(unsupported()),
     };
-    Ok(Condition { label, key, test, negated: operator.contains("Not"), if_exists, quantifier })
+    Ok(Condition { label, key, effect, test, negated: operator.contains("Not"), if_exists, quantifier })
 }
 
 fn texts(node: Node<'_, '_>, key: &Key, comparison: Comparison, notes: &mut Notes) -> Read<Test> {

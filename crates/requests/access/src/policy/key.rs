@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use types::identity::ROLE_PREFIX;
 
 use super::{ConditionValues, PolicyQuery};
+use crate::action::Action;
 
 /// Condition keys whose value is the request header of the same name, after `s3:`.
 pub(crate) const HEADER_KEYS: [&str; 17] = [
@@ -81,7 +82,7 @@ impl Key {
         matches!(self, Self::ExistingTag(_))
     }
 
-    /// Names are case-insensitive, except for the key of a tag.
+    /// Names are case-insensitive. As in IAM, so is the name of a tag: see [`Key::tag_values`].
     pub(super) fn named(name: &str) -> Option<Self> {
         let (name, tag) = name.split_once('/').map_or((name, None), |(name, tag)| (name, Some(tag.to_owned())));
         Some(match (name.to_ascii_lowercase().as_str(), tag) {
@@ -135,10 +136,34 @@ impl Key {
         }
     }
 
+    /// For the key of a tag: the values of all tags with that name. An object can have `Scan` beside `scan`.
+    pub(super) fn tag_values<'a>(&self, query: &PolicyQuery<'a>) -> Vec<&'a str> {
+        let (tags, name) = match self {
+            Self::ExistingTag(name) => (query.observed.object_tags, name),
+            Self::RequestTag(name) => (&query.condition_values.request_tags[..], name),
+            _ => return Vec::new(),
+        };
+        tags.iter().filter(|tag| is_same_name(&tag.0, name)).map(|tag| &*tag.1).collect()
+    }
+
+    /// For the key of a grant header: each grantee of its value, with and without quotes.
+    pub(super) fn grantees(&self, value: &str) -> Vec<String> {
+        if !matches!(self, Self::Named(name, _) if name.starts_with("x-amz-grant-")) {
+            return Vec::new();
+        }
+        let pairs = value.split(',').filter_map(|grantee| grantee.trim().split_once('='));
+        let pairs = pairs.map(|(kind, name)| (kind, name.trim_matches('"')));
+        pairs.flat_map(|(kind, name)| [format!("{kind}={name}"), format!("{kind}=\"{name}\"")]).collect()
+    }
+
     /// The value of a key that has at most one.
     pub(super) fn value<'a>(&self, query: &PolicyQuery<'a>) -> Option<Cow<'a, str>> {
         let condition_values = query.condition_values;
-        let tag = |tags: &'a [(String, String)], key: &str| tags.iter().find(|tag| tag.0 == key).map(|tag| &*tag.1);
+        // A variable can have only one value, and prefers the policy's own spelling.
+        let tag = |tags: &'a [(String, String)], key: &str| {
+            let exact = tags.iter().find(|tag| tag.0 == key);
+            exact.or_else(|| tags.iter().find(|tag| is_same_name(&tag.0, key))).map(|tag| &*tag.1)
+        };
         let text = match self {
             Self::SourceIp => return condition_values.source.map(|address| address.to_string().into()),
             Self::Time => return Some(query.observed.now_secs.to_string().into()),
@@ -195,6 +220,10 @@ impl CallerKey {
     }
 }
 
+fn is_same_name(one: &str, other: &str) -> bool {
+    one.chars().flat_map(char::to_lowercase).eq(other.chars().flat_map(char::to_lowercase))
+}
+
 fn account(query: &PolicyQuery<'_>) -> String {
     format!("{:012}", query.observed.account)
 }
@@ -205,13 +234,20 @@ fn arn(account: &str, name: &str) -> String {
 }
 
 impl ConditionValues {
-    /// Gives a condition key a value, for a request that is only described. Returns the reason if that is not possible.
-    pub(crate) fn assume(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
+    /// Gives a condition key a value, for a request that is only described. Returns whether the key applies to `action`, the
+    /// request's main one, or the reason why it cannot be set.
+    pub(crate) fn assume(&mut self, name: &str, value: &str, action: Action) -> Result<bool, &'static str> {
         let one_of = |known: &[&'static str]| {
             known.iter().copied().find(|known| *known == value).ok_or("no request has this value")
         };
         let text = Some(value.to_owned());
-        match Key::named(name).ok_or("there is no such condition key")? {
+        let key = Key::named(name).ok_or("there is no such condition key")?;
+        // The source of a copy is checked as a read, which sees where the copy comes from.
+        let is_source = matches!(key, Key::Named("x-amz-copy-source", _)) && action.reads_objects();
+        if !key.applies_to(action) && !is_source {
+            return Ok(false);
+        }
+        match key {
             Key::SourceIp => self.source = Some(value.parse().map_err(|_| "the value is not an IP address")?),
             Key::SecureTransport => self.secure = value.parse().map_err(|_| "the value is neither true nor false")?,
             Key::Referer => self.referer = text,
@@ -220,11 +256,10 @@ impl ConditionValues {
             Key::Delimiter => self.delimiter = text,
             Key::SignatureVersion => self.signature_version = Some(one_of(&["AWS", "AWS4-HMAC-SHA256"])?),
             Key::AuthType => self.auth_type = Some(one_of(&["REST-HEADER", "REST-QUERY-STRING", "POST"])?),
-            Key::Named("if-none-match", _) => self.set("if-none-match", text.filter(|text| text == "*")),
             Key::Named(name, _) => self.set(name, text),
             Key::RequestTag(key) => self.request_tags.push((key, value.to_owned())),
             _ => return Err("its value follows from the caller, the object, the time or other keys"),
         }
-        Ok(())
+        Ok(true)
     }
 }

@@ -5,7 +5,7 @@ use node::{Node as ClusterNode, WriteError};
 use s3s::{S3Result, s3_error};
 use s3wire::error;
 
-use super::condition::{self, Condition};
+use super::condition::{self, Condition, Setting};
 use super::document::{Node, Notes, Read};
 use super::json::Json;
 use super::principals::Principals;
@@ -164,7 +164,8 @@ fn statement(node: Node<'_, '_>, bucket: Option<&str>, notes: &mut Notes) -> Rea
     }
     let read_scope = |notes: &mut Notes| -> Read<_> {
         let resources = Resources::read(resource_node, is_not_resource, bucket, notes)?;
-        let conditions = elements.get("Condition").map(|node| condition::read(node, notes)).transpose()?;
+        let setting = Setting { effect, actions, is_in_bucket_policy: bucket.is_some() };
+        let conditions = elements.get("Condition").map(|node| condition::read(node, setting, notes)).transpose()?;
         Ok((resources, conditions.unwrap_or_default()))
     };
     let (resources, conditions) = if actions.is_empty() {

@@ -11,6 +11,8 @@ mod bodies;
 mod buckets;
 mod checksums;
 mod client;
+mod condition_keys;
+mod condition_spellings;
 mod console;
 mod cors;
 mod customer_keys;
