@@ -86,6 +86,8 @@ class Test:
         with self.running(timeout="3s"):
             status = self.proxied("POST", "/_entangle/v1/members", b'{"upgrade": false}', {"x-delay": "5"})
             assert status == 200, f"a command that outlasts the usual timeout got {status}"
+            status = self.proxied("DELETE", "/_entangle/v1/keys/absent", b"", {"x-delay": "5"})
+            assert status == 404, f"a DELETE that outlasts the usual timeout, as `group remove` does, got {status}"
 
     def unchanged_requests(self, bucket):
         # nginx refuses a path that leads above its root.

@@ -38,7 +38,7 @@ async fn an_upload_that_began_before_a_removal_succeeds() {
     });
     assert_eq!(remove.await.members.len(), 2);
     let response = finish.await.unwrap();
-    assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"), "{response}");
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("Connection: close"), "{response}");
     assert_eq!(leaving.ended(), 0);
     assert_eq!(staying.read_object("photos", "slow", 4).await.unwrap(), "body");
 }

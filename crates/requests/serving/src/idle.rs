@@ -35,11 +35,18 @@ struct Inner {
     in_flight: AtomicUsize,
     /// Milliseconds from `opened` to the last end of a request or the last bytes sent.
     last_ms: AtomicU64,
+    /// hyper has an HTTP/1 response whose head it has not yet offered to the stream.
+    has_new_head: AtomicBool,
 }
 
 impl Activity {
     pub(crate) fn new() -> Self {
-        let inner = Inner { opened: Instant::now(), in_flight: AtomicUsize::new(0), last_ms: AtomicU64::new(0) };
+        let inner = Inner {
+            opened: Instant::now(),
+            in_flight: AtomicUsize::new(0),
+            last_ms: AtomicU64::new(0),
+            has_new_head: AtomicBool::new(false),
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -48,6 +55,16 @@ impl Activity {
         while let Some(left) = self.left(timeout) {
             sleep(left).await;
         }
+    }
+
+    /// Tells [`crate::spelling`] that the next write has a new head. One task runs both the service and the stream of HTTP/1.
+    pub(crate) fn announce_head(&self) {
+        self.inner.has_new_head.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a head was announced since the last call.
+    pub(crate) fn take_announcement(&self) -> bool {
+        self.inner.has_new_head.swap(false, Ordering::Relaxed)
     }
 
     fn left(&self, timeout: Duration) -> Option<Duration> {
@@ -120,9 +137,9 @@ where
         // hyper sends no `100 Continue` for an empty body. botocore then mistakes the next response on that connection for a repeat of
         // this one, and waits for its read timeout.
         let skips_continue = request.body().is_end_stream() && request.headers().contains_key(header::EXPECT);
-        let is_last =
-            (skips_continue || self.is_closing.load(Ordering::Relaxed)) && request.version() <= Version::HTTP_11;
-        WatchedResponse { response: self.service.call(request), in_flight, is_last }
+        let is_http1 = request.version() <= Version::HTTP_11;
+        let is_last = is_http1 && (skips_continue || self.is_closing.load(Ordering::Relaxed));
+        WatchedResponse { response: self.service.call(request), in_flight, is_http1, is_last }
     }
 }
 
@@ -132,6 +149,7 @@ pin_project! {
         #[pin]
         response: F,
         in_flight: Option<InFlight>,
+        is_http1: bool,
         is_last: bool,
     }
 }
@@ -145,6 +163,9 @@ impl<F: Future<Output = Result<Response<B>, Infallible>>, B> Future for WatchedR
         let mut in_flight = this.in_flight.take().expect("a finished future is not polled again");
         if *this.is_last {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        if *this.is_http1 {
+            in_flight.activity.announce_head();
         }
         // HTTP/2 does not poll the body until the client's flow-control window is open.
         in_flight.wait_for_client(true);

@@ -1,6 +1,6 @@
 //! HTTP serving: a bounded number of HTTP/1.1 and HTTP/2 connections on a port, with TLS, idle timeouts, draining and metrics.
 //!
-//! This crate knows nothing of S3 or of a node. Members, stateless gateways and witnesses all serve their ports with it.
+//! This crate knows nothing of S3 requests or of a node. Members, stateless gateways and witnesses all serve their ports with it.
 
 mod bind;
 mod idle;
@@ -11,6 +11,7 @@ mod port;
 mod process_metrics;
 mod proxies;
 mod response;
+mod spelling;
 mod tls;
 
 pub use bind::{BindError, listen};

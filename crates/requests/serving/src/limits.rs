@@ -8,6 +8,14 @@ pub const CONNECTIONS_MAX: usize = 4096;
 pub const ADMIN_CONNECTIONS_MAX: usize = 256;
 /// Streams of one HTTP/2 connection.
 pub const HTTP2_STREAMS_MAX: u32 = 256;
+/// Bytes of the largest HTTP/2 request head, as for HTTP/1.1.
+pub const HTTP2_HEAD_LEN_MAX: u32 = 128 * 1024;
+/// Unread bytes of one HTTP/2 request body. This is less than the connection's window, so that an upload which waits does not
+/// stall the others.
+pub const HTTP2_STREAM_WINDOW_LEN: u32 = 2 * 1024 * 1024;
+/// Unread bytes of all bodies on one HTTP/2 connection. The crate `h2` derives its limit on unread small frames from the initial
+/// window: with an adaptive one, a client that writes a body line by line loses its connection after about 130 lines.
+pub const HTTP2_CONNECTION_WINDOW_LEN: u32 = 8 * 1024 * 1024;
 /// Bytes that an HTTP/1.1 connection buffers: the largest head of a request, and reads of a body.
 pub const HTTP1_BUF_LEN_MAX: usize = 128 * 1024;
 /// Time a client may take to send the head of a request; also how long a connection without a request is kept.

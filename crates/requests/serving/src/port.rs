@@ -19,9 +19,13 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::idle::{Activity, Watched, WatchedStream};
-use crate::limits::{HTTP1_BUF_LEN_MAX, HTTP2_STREAMS_MAX, LINGER, TLS_HANDSHAKE_TIMEOUT};
+use crate::limits::{
+    HTTP1_BUF_LEN_MAX, HTTP2_CONNECTION_WINDOW_LEN, HTTP2_HEAD_LEN_MAX, HTTP2_STREAM_WINDOW_LEN, HTTP2_STREAMS_MAX,
+    LINGER, TLS_HANDSHAKE_TIMEOUT,
+};
 use crate::metrics::Metrics;
 use crate::peer::{Peer, WithPeer};
+use crate::spelling::Spelled;
 use crate::tls::Tls;
 
 /// How long to wait when no connection can be accepted (too many open files, above all).
@@ -128,7 +132,7 @@ async fn accept(
     Ok((stream, Peer(address.ip().to_canonical()), permit))
 }
 
-async fn serve_connection<T, S, B>(stream: T, service: Watched<S>, watcher: Watcher, idle: Duration)
+pub(crate) async fn serve_connection<T, S, B>(stream: T, service: Watched<S>, watcher: Watcher, idle: Duration)
 where
     T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible> + Send + 'static,
@@ -137,10 +141,19 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let activity = service.activity.clone();
-    let stream = WatchedStream { stream, activity: activity.clone() };
+    let stream = Spelled::new(WatchedStream { stream, activity: activity.clone() }, activity.clone());
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().header_read_timeout(None).max_buf_size(HTTP1_BUF_LEN_MAX);
-    builder.http2().timer(TokioTimer::new()).max_concurrent_streams(HTTP2_STREAMS_MAX).adaptive_window(true);
+    // `Spelled` needs vectored writes, which keep heads apart from bodies.
+    builder.http1().header_read_timeout(None).max_buf_size(HTTP1_BUF_LEN_MAX).writev(true);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        // A client may cancel all its requests at once. By default, the 21st cancellation can end the connection.
+        .max_pending_accept_reset_streams(HTTP2_STREAMS_MAX as usize)
+        .max_header_list_size(HTTP2_HEAD_LEN_MAX)
+        .initial_stream_window_size(HTTP2_STREAM_WINDOW_LEN)
+        .initial_connection_window_size(HTTP2_CONNECTION_WINDOW_LEN);
     let connection = builder.serve_connection(TokioIo::new(stream), service).into_owned();
     tokio::select! {
         ended = watcher.watch(connection) => {

@@ -118,7 +118,8 @@ fn server_config(files: &TlsConfig) -> Result<Loaded, (PathBuf, String)> {
         .with_no_client_auth()
         .with_single_cert(chain, key)
         .map_err(|error| wrong(&files.key, &error))?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // Amazon S3 speaks only HTTP/1.1, so clients are tested with little else. Some sign headers that HTTP/2 does not have.
+    config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     Ok(Loaded { config: Arc::new(config), expires_s })
 }
 

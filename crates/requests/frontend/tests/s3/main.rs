@@ -70,3 +70,4 @@ mod transactions;
 mod versions;
 mod watch;
 mod website;
+mod wire;

@@ -1,0 +1,233 @@
+//! Spells the names of HTTP/1 response headers as Amazon S3 does.
+//!
+//! HTTP allows any case, but htslib, HDF5, libs3 and Fluent Bit look for `ETag` or `Content-Length` byte by byte. hyper writes names
+//! in lower case, or in title case, which gives `Etag`. So [`Spelled`] corrects each head on its way to the socket.
+//!
+//! The stream never searches for a head, because an object can contain one. The service announces each response instead. With
+//! vectored writes, hyper asks for a response only when the stream has accepted all earlier bodies. After an announcement, only
+//! the rest of earlier heads can therefore precede the new one, in the first slice. The tests check that with pipelined requests.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::idle::Activity;
+
+/// Pairs of a name as hyper writes it and as Amazon S3 does, the most frequent first. Other names, such as `x-amz-*`, stay in lower
+/// case. `deploy/haproxy.cfg` has the same list.
+const NAMES: [(&str, &str); 25] = [
+    ("date", "Date"),
+    ("etag", "ETag"),
+    ("content-length", "Content-Length"),
+    ("content-type", "Content-Type"),
+    ("last-modified", "Last-Modified"),
+    ("accept-ranges", "Accept-Ranges"),
+    ("server", "Server"),
+    ("content-range", "Content-Range"),
+    ("connection", "Connection"),
+    ("transfer-encoding", "Transfer-Encoding"),
+    ("vary", "Vary"),
+    ("cache-control", "Cache-Control"),
+    ("content-disposition", "Content-Disposition"),
+    ("content-encoding", "Content-Encoding"),
+    ("content-language", "Content-Language"),
+    ("expires", "Expires"),
+    ("location", "Location"),
+    ("allow", "Allow"),
+    ("retry-after", "Retry-After"),
+    ("access-control-allow-credentials", "Access-Control-Allow-Credentials"),
+    ("access-control-allow-headers", "Access-Control-Allow-Headers"),
+    ("access-control-allow-methods", "Access-Control-Allow-Methods"),
+    ("access-control-allow-origin", "Access-Control-Allow-Origin"),
+    ("access-control-expose-headers", "Access-Control-Expose-Headers"),
+    ("access-control-max-age", "Access-Control-Max-Age"),
+];
+
+/// Capacity that a connection keeps between responses. A head with a long receipt needs more, and frees it.
+const KEPT_LEN_MAX: usize = 8 * 1024;
+/// Slices in a write that begins with a head. A whole chunked response has five.
+const SLICES_MAX: usize = 6;
+
+/// A stream that corrects the heads which [`Activity::announce_head`] announces.
+pub(crate) struct Spelled<T> {
+    stream: T,
+    activity: Activity,
+    /// The corrected copy of the next bytes that hyper writes. A correction never changes a length.
+    unsent: Vec<u8>,
+}
+
+impl<T> Spelled<T> {
+    pub(crate) fn new(stream: T, activity: Activity) -> Self {
+        Self { stream, activity, unsent: Vec::new() }
+    }
+}
+
+impl<T: AsyncWrite + Unpin> AsyncWrite for Spelled<T> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let Self { stream, activity, unsent } = &mut *self;
+        let Some((first, others)) = slices.split_first() else { return Poll::Ready(Ok(0)) };
+        if activity.take_announcement() {
+            let start = unsent.len();
+            unsent.extend_from_slice(first.get(start..).unwrap_or_default());
+            let len = correct(&mut unsent[start..]);
+            unsent.truncate(start + len);
+        }
+        if unsent.is_empty() {
+            return Pin::new(stream).poll_write_vectored(context, slices);
+        }
+        let mut corrected = [IoSlice::new(&unsent[..unsent.len().min(first.len())]); SLICES_MAX];
+        // Whatever else the first slice has must be sent before the other slices.
+        let more = if unsent.len() == first.len() { others.len().min(SLICES_MAX - 1) } else { 0 };
+        corrected[1..=more].copy_from_slice(&others[..more]);
+        let sent = ready!(Pin::new(stream).poll_write_vectored(context, &corrected[..=more]))?;
+        if sent < unsent.len() {
+            unsent.drain(..sent);
+        } else {
+            unsent.clear();
+            unsent.shrink_to(KEPT_LEN_MAX);
+        }
+        Poll::Ready(Ok(sent))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for Spelled<T> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+/// Corrects the names in one head, and returns where it ends. A `100 Continue`, or the rest of one, may precede the head.
+fn correct(head: &mut [u8]) -> usize {
+    let (mut start, mut has_headers) = (0, false);
+    while let Some(len) = memchr::memchr(b'\n', &head[start..]) {
+        let line = &mut head[start..start + len];
+        start += len + 1;
+        match line.first() {
+            Some(b'\r') if has_headers => return start,
+            Some(b'x') => has_headers = true,
+            Some(b'a'..=b'z') => has_headers |= correct_name(line),
+            _ => {}
+        }
+    }
+    start
+}
+
+/// Returns whether the line is a header.
+fn correct_name(line: &mut [u8]) -> bool {
+    for (written, spelled) in &NAMES {
+        if line.get(written.len()) == Some(&b':') && line.starts_with(written.as_bytes()) {
+            line[..spelled.len()].copy_from_slice(spelled.as_bytes());
+            return true;
+        }
+    }
+    line.contains(&b':')
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use bytes::Bytes;
+    use http::{Request, Response};
+    use http_body_util::{BodyExt as _, Full};
+    use hyper::body::Incoming;
+    use hyper_util::server::graceful::GracefulShutdown;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+    use crate::idle::Watched;
+
+    /// A body that looks like a response, and must arrive unchanged.
+    const BODY: &str = "HTTP/1.1 200 OK\r\netag: inner\r\ncontent-length: 0\r\n\r\n";
+
+    async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+        let repeats: usize = request.uri().path()[1..].parse().unwrap();
+        if request.headers().contains_key("expect") {
+            request.into_body().collect().await.unwrap();
+        }
+        let response =
+            Response::builder().header("date", "now").header("etag", "etag: a").header("x-amz-meta-etag", "b");
+        Ok(response.body(Full::from(BODY.repeat(repeats))).unwrap())
+    }
+
+    /// Everything that a connection sends for `requests`, through a pipe that holds `capacity` bytes.
+    async fn exchange(requests: String, capacity: usize) -> String {
+        let ((received, mut client_writer), (mut client_reader, sent)) =
+            (tokio::io::duplex(1 << 16), tokio::io::duplex(capacity));
+        client_writer.write_all(requests.as_bytes()).await.unwrap();
+        let service = hyper::service::service_fn(respond);
+        let service = Watched { service, activity: Activity::new(), is_closing: std::sync::Arc::default() };
+        let (stream, graceful) = (tokio::io::join(received, sent), GracefulShutdown::new());
+        tokio::spawn(crate::port::serve_connection(stream, service, graceful.watcher(), Duration::from_secs(600)));
+        let mut text = String::new();
+        client_reader.read_to_string(&mut text).await.unwrap();
+        text
+    }
+
+    #[tokio::test]
+    async fn every_head_and_no_body_changes_however_the_writes_are_cut() {
+        let head = "HTTP/1.1 200 OK\r\nDate: now\r\nETag: etag: a\r\nx-amz-meta-etag: b\r\n";
+        let whole = |count: usize| format!("{head}Content-Length: {}\r\n\r\n", BODY.len() * count);
+        let with_body = |count: usize| whole(count) + &BODY.repeat(count);
+        // The bodies of the last three requests are not read, so hyper turns to the next request before its response is sent.
+        let steps = [
+            ("GET /1 HTTP/1.1\r\n\r\n", with_body(1)),
+            ("HEAD /3 HTTP/1.1\r\n\r\n", whole(3)),
+            ("GET /0 HTTP/1.1\r\n\r\n", whole(0)),
+            ("GET /100 HTTP/1.1\r\n\r\n", with_body(100)),
+            (
+                "PUT /1 HTTP/1.1\r\nexpect: 100-continue\r\ncontent-length: 1\r\n\r\nx",
+                format!("HTTP/1.1 100 Continue\r\n\r\n{}", with_body(1)),
+            ),
+            ("PUT /0 HTTP/1.1\r\ncontent-length: 1\r\n\r\nx", whole(0)),
+            ("PUT /2 HTTP/1.1\r\ncontent-length: 1\r\n\r\nx", with_body(2)),
+            ("PUT /0 HTTP/1.1\r\ncontent-length: 1\r\n\r\nx", whole(0)),
+        ];
+        for (first, second) in steps.iter().flat_map(|first| steps.iter().map(move |second| (first, second))) {
+            let requests = format!("{}{}GET /0 HTTP/1.1\r\nconnection: close\r\n\r\n", first.0, second.0);
+            let expected = format!("{}{}{head}Connection: close\r\nContent-Length: 0\r\n\r\n", first.1, second.1);
+            for capacity in [3, 11, 24, 64, 1 << 16] {
+                assert_eq!(exchange(requests.clone(), capacity).await, expected, "{requests:?} through {capacity}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_packaged_haproxy_restores_the_same_spellings() {
+        let packaged = include_str!("../../../../deploy/haproxy.cfg");
+        let rules = packaged.lines().filter_map(|line| line.trim().strip_prefix("h1-case-adjust ")?.split_once(' '));
+        let (mut rules, mut names) = (rules.collect::<Vec<_>>(), NAMES);
+        rules.sort_unstable();
+        names.sort_unstable();
+        assert_eq!(rules, names);
+        assert!(names.iter().all(|(written, spelled)| *written == spelled.to_ascii_lowercase()));
+    }
+}
