@@ -69,6 +69,15 @@ curl_checked() {
     curl --silent --show-error --max-time 60 ${S3_CA:+--cacert "$S3_CA"} "$@"
 }
 
+# with_system_ca COMMAND...: for a program that trusts only the system's certificates. The test's CA replaces them in a private mount namespace.
+with_system_ca() {
+    if [[ -z "$S3_CA" ]]; then
+        "$@"
+    else
+        unshare --map-root-user --mount sh -c 'mount --bind "$0" /etc/ssl/certs/ca-certificates.crt && exec "$@"' "$S3_CA" "$@"
+    fi
+}
+
 # limited_key BUCKET [LEVEL]: creates the bucket, and replaces the administrator's key in AWS_* with one that can use only that bucket.
 limited_key() {
     signed_curl --fail --request PUT "$S3_ENDPOINT/$1" >/dev/null

@@ -2,10 +2,10 @@
 # Installs the S3 clients that run.sh and tables.sh drive, outside the checkout:
 #
 #   virtual environments   boto3, aws-cli, s3cmd (requirements.txt); minio-py, mountpoint (sdks/); tables (tables/); model (model/)
-#   conda-forge            mc, s5cmd, restic, s3fs, nginx, terraform (OpenTofu and the AWS provider), kubernetes; needs micromamba
+#   conda-forge            mc, s5cmd, restic, s3fs, nginx, pyarrow, terraform (OpenTofu and the AWS provider), kubernetes; needs micromamba
 #   built from source      kopia, thanos; needs Go
 #   npm                    javascript; needs Node.js 20
-#   the system's packages  rclone; haproxy, only if it is named
+#   the system's packages  rclone, haproxy, samtools, hdf5, libs3
 #
 #   install.sh [CLIENT...]    all of them without arguments
 set -euo pipefail
@@ -14,7 +14,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 venv=${CLIENTS_DIR:-$HOME/.cache/entangle-clients}
 clients=("$@")
 if ((!$#)); then
-    clients=(boto3 aws-cli s3cmd rclone mc s5cmd restic javascript minio-py mountpoint kopia thanos s3fs nginx model terraform tables kubernetes)
+    clients=(boto3 aws-cli s3cmd rclone mc s5cmd restic javascript minio-py mountpoint kopia thanos s3fs nginx haproxy samtools hdf5 libs3 pyarrow model terraform tables kubernetes)
 fi
 
 # install_python FOLDER REQUIREMENTS [PACKAGE]. The stamp is what was installed: the same requirements and the same Python need no second one.
@@ -80,6 +80,16 @@ install_terraform() {
     ln -sfn "$provider/plugins" "$venv/programs/terraform-plugins"
 }
 
+# The wheels on PyPI have another release of the AWS SDK.
+install_pyarrow() {
+    local prefix=$venv/conda/pyarrow-19.0.1
+    if [[ ! -x "$prefix/bin/python" ]]; then
+        require micromamba pyarrow
+        micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge pyarrow-core=19.0.1 aws-sdk-cpp=1.11.489 </dev/null >/dev/null
+    fi
+    echo "pyarrow 19.0.1"
+}
+
 install_javascript() {
     local prefix=$venv/javascript
     require npm "the JavaScript SDK"
@@ -117,6 +127,16 @@ for client in "${clients[@]}"; do
         command -v haproxy >/dev/null || install_package haproxy
         haproxy -v | sed -n 1p
         ;;
+    samtools)
+        command -v samtools >/dev/null || install_package samtools
+        samtools version | sed -n 1p
+        ;;
+    hdf5)
+        command -v h5ls >/dev/null || install_package hdf5-tools
+        h5ls --version
+        ;;
+    libs3) command -v s3 >/dev/null || install_package libs3-2 ;;
+    pyarrow) install_pyarrow ;;
     model)
         install_python "$venv/model" "$here/model/requirements.txt"
         versions "$venv/model" botocore

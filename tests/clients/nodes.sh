@@ -2,7 +2,8 @@
 #
 #   work_with_cluster       makes the folder $work and starts a cluster there. When the script ends, the cluster is stopped; the folder is
 #                           kept if something went wrong
-#   start_cluster FOLDER    sets NODES (the S3 endpoints) and exports AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+#   start_cluster FOLDER    sets NODES (the S3 endpoints) and exports AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Further arguments are
+#                           TLS flags for the second node, which then serves HTTPS
 #   stop_cluster            SIGTERM; says so when a node ends with something else than 0
 #   NODE_BINARY             the binary; default: target/release/entangle
 
@@ -43,7 +44,8 @@ start_cluster() {
     export AWS_ACCESS_KEY_ID=CLIENTTESTKEY AWS_SECRET_ACCESS_KEY=client-test-secret-0123456789
     NODES=()
     for at in 0 1 2; do
-        local data=$folder/n$at options=(--s3 "127.0.0.1:${ports[at]}" --admin off)
+        local data=$folder/n$at options=(--s3 "127.0.0.1:${ports[at]}" --admin off) scheme=http
+        if ((at == 1 && $# > 1)); then options+=("${@:2}") scheme=https; fi
         if ((at == 0)); then
             "$cluster_binary" cluster init --data "$data" --name n0 --mesh "127.0.0.1:${ports[3]}" >/dev/null
         else
@@ -53,7 +55,7 @@ start_cluster() {
         ENTANGLE_ACCESS_KEY=$AWS_ACCESS_KEY_ID ENTANGLE_SECRET_KEY=$AWS_SECRET_ACCESS_KEY "$cluster_binary" serve \
             --data "$data" "${options[@]}" >"$folder/n$at.log" 2>&1 </dev/null &
         cluster_pids+=($!)
-        NODES+=("http://127.0.0.1:${ports[at]}")
+        NODES+=("$scheme://127.0.0.1:${ports[at]}")
         if ((at > 0)); then
             cluster_retry "$cluster_binary" cluster add "n$at" --endpoint "${NODES[0]}"
         else

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# What depends on the proxy: the client's address and scheme, virtual hosts, CORS, and signed paths. Only for the scheme `nginx`.
+# What depends on the proxy: the client's address and scheme, virtual hosts, CORS, and signed paths. Only for the schemes with a proxy.
 source "$(dirname "${BASH_SOURCE[0]}")/assertions.sh"
 
 url=$S3_ENDPOINT/proxied
-# expect STATUS WHAT COMMAND...: nginx alternates between a member and a gateway, so the request is sent twice.
+# expect STATUS WHAT COMMAND...: the proxy alternates between a member and a gateway, so the request is sent twice.
 expect() {
     local status=$1 what=$2
     shift 2
@@ -16,7 +16,10 @@ expect 200 "a key with slashes and metadata with a dot" signed_curl --upload-fil
 expect 200 "reading it" signed_curl "$url/a//b"
 same file response "a download"
 grep --quiet '^x-amz-meta-a.b_c: 1' headers || fail "the metadata was lost"
-passed "signed paths and headers"
+for name in ETag Content-Length Content-Type Last-Modified Accept-Ranges x-amz-request-id; do
+    grep --quiet "^$name: " headers || fail "no header is spelled $name in $(cat headers)"
+done
+passed "signed paths and headers, and the spelling of the response"
 
 key=$(head -c 32 /dev/zero | base64)
 key_md5=$(head -c 32 /dev/zero | openssl md5 -binary | base64)
@@ -45,5 +48,5 @@ passed "virtual hosts"
 preflight=(--request OPTIONS --header 'Access-Control-Request-Method: PUT' "$url/a//b")
 expect 403 "another origin" curl_checked --header 'Origin: https://other.test' "${preflight[@]}"
 expect 200 "a preflight" curl_checked --header 'Origin: https://app.test' "${preflight[@]}"
-grep --quiet '^access-control-allow-origin: https://app.test' headers || fail "no CORS headers in $(cat headers)"
+grep --quiet '^Access-Control-Allow-Origin: https://app.test' headers || fail "no CORS headers in $(cat headers)"
 passed "the default CORS rule"

@@ -6,12 +6,13 @@
 #   groups        the same with three groups of one node, and every bucket sharded across them
 #   gateway       a gateway with HTTPS in front of three nodes, whose large bodies are in three vaults
 #   nginx         deploy/nginx.conf with HTTPS, in front of a member and a gateway
+#   haproxy       deploy/haproxy.cfg with HTTPS on both sides, in front of a member and a gateway
 #
 # First: tests/clients/install.sh, and a built binary.
 #
 #   run.sh [CLIENT...]   the names in `clients_for` below; without arguments, each scheme runs its usual clients
 #   NODE_BINARY          the binary; default: target/release/entangle
-#   CLIENT_SCHEMES       default: "http https cluster groups gateway nginx"
+#   CLIENT_SCHEMES       default: "http https cluster groups gateway nginx haproxy"
 #   CLIENT_JOBS          clients that run at once; default: 3
 #   OTHER_SERVER=URL     runs the clients against another S3 server instead (credentials from AWS_*): tests the tests
 set -euo pipefail
@@ -30,16 +31,19 @@ named=("$@")
 # scheme, so two schemes are enough for them.
 clients_for() {
     local sdks="aws-cli s3cmd boto3 rclone mc s5cmd restic javascript minio-py" applications="thanos kopia s3fs"
+    # These depend on how a response is spelled, or on the choice of protocol.
+    local particular="samtools hdf5 libs3 pyarrow"
     if ((${#named[@]})); then
         echo "${named[@]}"
     else
         case $1 in
-        http) echo "$sdks mountpoint" ;;
+        http) echo "$sdks mountpoint $particular" ;;
         cluster) echo "terraform $sdks $applications mountpoint snapshots" ;;
         groups) echo boto3 ;;
-        gateway) echo "$sdks $applications mountpoint snapshots" ;;
-        nginx) echo "proxied boto3 mc javascript minio-py" ;;
-        *) echo "$sdks" ;;
+        gateway) echo "$sdks $applications mountpoint snapshots $particular" ;;
+        nginx) echo "proxied mixed-sync boto3 mc javascript minio-py $particular" ;;
+        haproxy) echo "proxied mixed-sync $sdks $particular" ;;
+        *) echo "$sdks $particular" ;;
         esac
     fi
 }
@@ -54,14 +58,14 @@ stop_node() {
     fi
 }
 proxy=
-stop_nginx() {
+stop_proxy() {
     if [[ -n "$proxy" ]]; then
         kill -TERM "$proxy" 2>/dev/null || true
         wait "$proxy" 2>/dev/null || true
         proxy=
     fi
 }
-trap 'stop_node; stop_nginx; stop_spread; stop_cluster || true; rm -rf "$work"' EXIT
+trap 'stop_node; stop_proxy; stop_spread; stop_cluster || true; rm -rf "$work"' EXIT
 
 free_ports() {
     python3 - <<'END'
@@ -167,8 +171,37 @@ run_at_nginx() {
     start_nginx "${NODES[1]}" "${GATEWAY/localhost/127.0.0.1}"
     export S3_ADMIN_ENDPOINT=${NODES[0]}
     run_clients nginx
-    stop_nginx
+    stop_proxy
     stop_cluster || failed+=("a node or the gateway behind nginx")
+}
+
+# start_haproxy UPSTREAM UPSTREAM: runs the packaged file, with only its addresses, files and user replaced.
+start_haproxy() {
+    local at=$work/haproxy port
+    read -r port _ < <(free_ports)
+    mkdir "$at"
+    cat "$work/tls/node.pem" "$work/tls/node.key" >"$at/s3.pem"
+    cp "$work/tls/ca.pem" "$at/ca.crt"
+    sed -e "s|10.0.0.1:9000|${1#*://}|; s|10.0.0.2:9000|${2#*://}|; /10.0.0.3:9000/d; s|bind :443|bind 127.0.0.1:$port|" \
+        -e "s|/etc/haproxy|$at|; s|verifyhost s3.example.org|verifyhost localhost|; /^ *\(user\|group\) haproxy/d" \
+        "$here/../../deploy/haproxy.cfg" >"$at/haproxy.cfg"
+    haproxy -db -f "$at/haproxy.cfg" </dev/null &
+    proxy=$!
+    export S3_ENDPOINT=https://127.0.0.1:$port S3_CA=$work/tls/ca.pem S3_UPSTREAMS="$*"
+    cluster_retry curl --silent --show-error --fail --cacert "$S3_CA" "$S3_ENDPOINT/minio/health/ready"
+}
+
+run_at_haproxy() {
+    make_certificates
+    local tls=(--s3-tls-cert "$work/tls/node.pem" --s3-tls-key "$work/tls/node.key")
+    ENTANGLE_S3_TRUSTED_PROXIES=127.0.0.1 ENTANGLE_S3_DOMAINS=s3.test ENTANGLE_S3_CORS_ORIGINS=https://app.test \
+        start_cluster "$work/behind-haproxy" "${tls[@]}"
+    start_gateway --s3-trusted-proxy 127.0.0.1 "${tls[@]}"
+    start_haproxy "${NODES[1]}" "${GATEWAY/localhost/127.0.0.1}"
+    export S3_ADMIN_ENDPOINT=${NODES[0]}
+    run_clients haproxy
+    stop_proxy
+    stop_cluster || failed+=("a node or the gateway behind HAProxy")
 }
 
 failed=()
@@ -188,8 +221,8 @@ run_clients() {
     for client in $(clients_for "$1"); do
         run_client "$client" "$1" &
         running+=($!)
-        # `proxied` relies on the order in which nginx picks its upstreams.
-        while ((${#running[@]} >= ${CLIENT_JOBS:-3})) || [[ $client == proxied && ${#running[@]} != 0 ]]; do
+        # `proxied` relies on the order in which the proxy picks its upstreams, and `mixed-sync` compares times.
+        while ((${#running[@]} >= ${CLIENT_JOBS:-3})) || [[ $client =~ ^(proxied|mixed-sync)$ && ${#running[@]} != 0 ]]; do
             sleep 0.1
             left=()
             for pid in "${running[@]}"; do if kill -0 "$pid" 2>/dev/null; then left+=("$pid"); fi; done
@@ -205,7 +238,7 @@ if [[ -n "${OTHER_SERVER:-}" ]]; then
     run_clients other
 else
     export AWS_ACCESS_KEY_ID=CLIENTTESTKEY AWS_SECRET_ACCESS_KEY=client-test-secret-0123456789
-    for scheme in ${CLIENT_SCHEMES:-http https cluster groups gateway nginx}; do
+    for scheme in ${CLIENT_SCHEMES:-http https cluster groups gateway nginx haproxy}; do
         if [[ $scheme != http* ]]; then
             "run_at_$scheme"
             continue
