@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::sleep;
 
 /// Up to this length, a response head and its body are copied into one `send`, which costs the kernel less than a `writev`.
-const JOINED_WRITE_LEN_MAX: usize = 4096;
+pub(crate) const JOINED_WRITE_LEN_MAX: usize = 4096;
 
 /// The activity of one connection. Clones share it.
 #[derive(Clone)]

@@ -13,37 +13,60 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::idle::Activity;
+use crate::idle::{Activity, JOINED_WRITE_LEN_MAX};
 
-/// Pairs of a name as hyper writes it and as Amazon S3 does, the most frequent first. Other names, such as `x-amz-*`, stay in lower
-/// case. `deploy/haproxy.cfg` has the same list.
-const NAMES: [(&str, &str); 25] = [
-    ("date", "Date"),
-    ("etag", "ETag"),
-    ("content-length", "Content-Length"),
-    ("content-type", "Content-Type"),
-    ("last-modified", "Last-Modified"),
-    ("accept-ranges", "Accept-Ranges"),
-    ("server", "Server"),
-    ("content-range", "Content-Range"),
-    ("connection", "Connection"),
-    ("transfer-encoding", "Transfer-Encoding"),
-    ("vary", "Vary"),
-    ("cache-control", "Cache-Control"),
-    ("content-disposition", "Content-Disposition"),
-    ("content-encoding", "Content-Encoding"),
-    ("content-language", "Content-Language"),
-    ("expires", "Expires"),
-    ("location", "Location"),
-    ("allow", "Allow"),
-    ("retry-after", "Retry-After"),
-    ("access-control-allow-credentials", "Access-Control-Allow-Credentials"),
-    ("access-control-allow-headers", "Access-Control-Allow-Headers"),
-    ("access-control-allow-methods", "Access-Control-Allow-Methods"),
-    ("access-control-allow-origin", "Access-Control-Allow-Origin"),
-    ("access-control-expose-headers", "Access-Control-Expose-Headers"),
-    ("access-control-max-age", "Access-Control-Max-Age"),
-];
+/// Defines the names that are corrected. A comparison with each constant is several times cheaper than a loop over a table.
+macro_rules! spellings {
+    ($($name:literal,)*) => {
+        #[cfg(test)]
+        const NAMES: &[&str] = &[$($name),*];
+
+        /// Corrects the name at the start of `text`, if it is listed, and returns its length.
+        fn correct_name(text: &mut [u8]) -> Option<usize> {
+            let initial = *text.first()?;
+            $(
+                let (written, spelled) = const { both_cases::<{ $name.len() + 1 }>($name) };
+                if initial == written[0]
+                    && let Some(start) = text.first_chunk_mut()
+                    && *start == written
+                {
+                    *start = spelled;
+                    return Some($name.len());
+                }
+            )*
+            None
+        }
+    };
+}
+
+// The most frequent come first. Other names, such as `x-amz-*`, stay in lower case. `deploy/haproxy.cfg` has the same list.
+spellings! {
+    "Date",
+    "ETag",
+    "Content-Length",
+    "Content-Type",
+    "Last-Modified",
+    "Accept-Ranges",
+    "Server",
+    "Content-Range",
+    "Connection",
+    "Transfer-Encoding",
+    "Vary",
+    "Cache-Control",
+    "Content-Disposition",
+    "Content-Encoding",
+    "Content-Language",
+    "Expires",
+    "Location",
+    "Allow",
+    "Retry-After",
+    "Access-Control-Allow-Credentials",
+    "Access-Control-Allow-Headers",
+    "Access-Control-Allow-Methods",
+    "Access-Control-Allow-Origin",
+    "Access-Control-Expose-Headers",
+    "Access-Control-Max-Age",
+}
 
 /// Capacity that a connection keeps between responses. A head with a long receipt needs more, and frees it.
 const KEPT_LEN_MAX: usize = 8 * 1024;
@@ -85,11 +108,20 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Spelled<T> {
         if unsent.is_empty() {
             return Pin::new(stream).poll_write_vectored(context, slices);
         }
-        let mut corrected = [IoSlice::new(&unsent[..unsent.len().min(first.len())]); SLICES_MAX];
         // Whatever else the first slice has must be sent before the other slices.
-        let more = if unsent.len() == first.len() { others.len().min(SLICES_MAX - 1) } else { 0 };
-        corrected[1..=more].copy_from_slice(&others[..more]);
-        let sent = ready!(Pin::new(stream).poll_write_vectored(context, &corrected[..=more]))?;
+        let others = if unsent.len() == first.len() { &others[..others.len().min(SLICES_MAX - 1)] } else { &[] };
+        let heads_len = unsent.len();
+        let sent = if heads_len + others.iter().map(|slice| slice.len()).sum::<usize>() <= JOINED_WRITE_LEN_MAX {
+            others.iter().for_each(|slice| unsent.extend_from_slice(slice));
+            let sent = Pin::new(stream).poll_write(context, unsent);
+            unsent.truncate(heads_len);
+            sent
+        } else {
+            let mut corrected = [IoSlice::new(unsent); SLICES_MAX];
+            corrected[1..=others.len()].copy_from_slice(others);
+            Pin::new(stream).poll_write_vectored(context, &corrected[..=others.len()])
+        };
+        let sent = ready!(sent)?;
         if sent < unsent.len() {
             unsent.drain(..sent);
         } else {
@@ -124,29 +156,48 @@ impl<T: AsyncRead + Unpin> AsyncRead for Spelled<T> {
 
 /// Corrects the names in one head, and returns where it ends. A `100 Continue`, or the rest of one, may precede the head.
 fn correct(head: &mut [u8]) -> usize {
-    let (mut start, mut has_headers) = (0, false);
-    while let Some(len) = memchr::memchr(b'\n', &head[start..]) {
-        let line = &mut head[start..start + len];
-        start += len + 1;
+    // Every final response has a `Date`, so an empty line before any listed name belongs to a `100 Continue`.
+    let (mut at, mut is_final) = (0, false);
+    while let Some(line) = head.get_mut(at..) {
         match line.first() {
-            Some(b'\r') if has_headers => return start,
-            Some(b'x') => has_headers = true,
-            Some(b'a'..=b'z') => has_headers |= correct_name(line),
+            Some(b'\r') if is_final => return head.len().min(at + 2),
+            Some(b'a'..=b'w') => {
+                let len = correct_name(line);
+                is_final |= len.is_some();
+                at += len.unwrap_or_default();
+            }
             _ => {}
         }
+        at = line_end(head, at) + 1;
     }
-    start
+    head.len()
 }
 
-/// Returns whether the line is a header.
-fn correct_name(line: &mut [u8]) -> bool {
-    for (written, spelled) in &NAMES {
-        if line.get(written.len()) == Some(&b':') && line.starts_with(written.as_bytes()) {
-            line[..spelled.len()].copy_from_slice(spelled.as_bytes());
-            return true;
+/// The position of the next line feed from `at` on, or the length of `text`. Lines are so short that calling `memchr` would cost
+/// more than the search.
+fn line_end(text: &[u8], at: usize) -> usize {
+    const ONES: u128 = u128::from_ne_bytes([1; 16]);
+    let mut rest = text.get(at..).unwrap_or_default();
+    while let Some((block, after)) = rest.split_first_chunk::<16>() {
+        // Without an early exit, this compiles to one vector comparison.
+        if block.iter().fold(false, |found, byte| found | (*byte == b'\n')) {
+            // Line feeds become zero bytes, and the lowest bit that is set in `found` is in the first of them.
+            let word = u128::from_le_bytes(*block) ^ (ONES * u128::from(b'\n'));
+            let found = word.wrapping_sub(ONES) & !word & (ONES << 7);
+            return text.len() - rest.len() + found.trailing_zeros() as usize / 8;
         }
+        rest = after;
     }
-    line.contains(&b':')
+    text.len() - rest.len() + rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len())
+}
+
+/// A name with its colon: as hyper writes it, and as given.
+const fn both_cases<const LEN: usize>(name: &str) -> ([u8; LEN], [u8; LEN]) {
+    let mut spelled = [b':'; LEN];
+    spelled.split_at_mut(name.len()).0.copy_from_slice(name.as_bytes());
+    let mut written = spelled;
+    written.make_ascii_lowercase();
+    (written, spelled)
 }
 
 #[cfg(test)]
@@ -223,11 +274,11 @@ mod tests {
     #[test]
     fn the_packaged_haproxy_restores_the_same_spellings() {
         let packaged = include_str!("../../../../deploy/haproxy.cfg");
-        let rules = packaged.lines().filter_map(|line| line.trim().strip_prefix("h1-case-adjust ")?.split_once(' '));
-        let (mut rules, mut names) = (rules.collect::<Vec<_>>(), NAMES);
+        let mut rules: Vec<_> =
+            packaged.lines().filter_map(|line| line.trim().strip_prefix("h1-case-adjust ")).collect();
+        let mut expected: Vec<_> = NAMES.iter().map(|name| format!("{} {name}", name.to_ascii_lowercase())).collect();
         rules.sort_unstable();
-        names.sort_unstable();
-        assert_eq!(rules, names);
-        assert!(names.iter().all(|(written, spelled)| *written == spelled.to_ascii_lowercase()));
+        expected.sort_unstable();
+        assert_eq!(rules, expected);
     }
 }
