@@ -74,7 +74,8 @@ with_system_ca() {
     if [[ -z "$S3_CA" ]]; then
         "$@"
     else
-        unshare --map-root-user --mount sh -c 'mount --bind "$0" /etc/ssl/certs/ca-certificates.crt && exec "$@"' "$S3_CA" "$@"
+        install -D "$S3_CA" "$S3_WORK/certs/ca-certificates.crt"
+        unshare --map-root-user --mount sh -c 'mount --bind "$0" /etc/ssl/certs && exec "$@"' "$S3_WORK/certs" "$@"
     fi
 }
 

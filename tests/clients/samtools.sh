@@ -4,7 +4,6 @@ source "$(dirname "${BASH_SOURCE[0]}")/assertions.sh"
 
 limited_key samtools
 export HTS_S3_HOST=${S3_ENDPOINT#*://} HTS_S3_ADDRESS_STYLE=path AWS_DEFAULT_REGION=us-east-1
-if [[ -n "$S3_CA" ]]; then export CURL_CA_BUNDLE=$S3_CA; fi
 url=s3+${S3_ENDPOINT%%:*}://samtools/reads.bam
 
 # Without compression, these reads fill two parts.
@@ -13,12 +12,12 @@ url=s3+${S3_ENDPOINT%%:*}://samtools/reads.bam
     awk 'BEGIN { bases = sprintf("%200s", ""); gsub(/ /, "A", bases)
                  for (at = 1; at <= 20000; at++) printf "r%d\t0\tchr1\t%d\t60\t200M\t*\t0\t0\t%s\t*\n", at, 40 * at, bases }'
 } >reads.sam
-samtools view --no-PG --uncompressed --output "$url" reads.sam
+with_system_ca samtools view --no-PG --uncompressed --output "$url" reads.sam
 [[ $(signed_curl --fail --head "$S3_ENDPOINT/samtools/reads.bam") == *'-2"'* ]] || fail "the file does not have two parts"
-samtools view --no-PG --with-header "$url" >read-again.sam
+with_system_ca samtools view --no-PG --with-header "$url" >read-again.sam
 same reads.sam read-again.sam "write and read"
 passed "write a BAM file in parts, and read it"
 
-samtools index "$url"
-equal "$(samtools view --count "$url" chr1:400001-400400)" 15 "the reads of a region"
+with_system_ca samtools index "$url"
+equal "$(with_system_ca samtools view --count "$url" chr1:400001-400400)" 15 "the reads of a region"
 passed "write an index, and read a region"
