@@ -234,7 +234,7 @@ fn strict_mode_refuses_implied_rights_when_the_command_is_executed() {
     assert_eq!(catalog::logic_needed(&add("early", true)), world.logic);
     assert_eq!(world.run(add("early", true)), Outcome::Done);
     assert_eq!(world.run(Op::Operate(types::command::Operate::SetStrict(true))), Outcome::Done);
-    assert_eq!(world.run(add("late", true)), Outcome::Refused(types::Refusal::AccessChanged));
+    assert_eq!(world.run(add("late", true)), Outcome::Refused(Refusal::AccessChanged));
     assert!(query::access_key(&world.state, "late").unwrap().is_none());
     assert_eq!(world.run(add("stated", false)), Outcome::Done);
 }

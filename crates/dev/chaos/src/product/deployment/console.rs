@@ -92,5 +92,7 @@ impl Reply {
 }
 
 fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
-    head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    head.lines()
+        .find_map(|line| line.split_once(": ").filter(|(sent, _)| sent.eq_ignore_ascii_case(name)))
+        .map(|(_, value)| value)
 }
