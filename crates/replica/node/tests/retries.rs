@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use node::{Node, Wait, WriteError, WriteRequest, Written};
 use testkit::cluster::Group;
-use testkit::requests::{create_bucket, if_absent, put, put_op, read};
+use testkit::requests::{bytes, create_bucket, if_absent, put, put_op, read};
 use testkit::wait::within;
 use types::command::{AccessVersion, Condition, DeleteItem, DeleteObjects, RequestToken};
 use types::limits::{OVERTAKE_NS_MAX, WRITE_DEADLINE_NS};
@@ -138,6 +138,34 @@ async fn a_repetition_keeps_its_time_of_acceptance_and_fails_only_if_its_key_has
         matches!(repeat("untouched").await.ok()?.outcome, Outcome::Written(_)).then_some(())
     })
     .await;
+    assert_eq!(read(node, "photos", "changed").await.unwrap(), b"newer");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_body_that_spans_an_outage_does_not_replace_a_newer_write() {
+    let group = upgraded_group().await;
+    let (node, body) = (group.node(1), bytes(1, 5 << 20));
+    let changed = put_op(node, "photos", "changed", &body, Condition::default()).await;
+    let untouched = put_op(node, "photos", "untouched", &body, Condition::default()).await;
+    let links = [(1, 2), (2, 1), (1, 3), (3, 1)];
+    links.into_iter().for_each(|(from, to)| group.net.cut(from, to));
+    let has_no_quorum = async || matches!(node.ready(), Err(WriteError::NoQuorum { .. })).then_some(());
+    within(PATIENCE, has_no_quorum).await;
+    tokio::time::sleep(Duration::from_nanos(OVERTAKE_NS_MAX) * 3 / 2).await;
+    put(group.node(2), "photos", "changed", b"newer").await;
+    links.into_iter().for_each(|(from, to)| group.net.mend(from, to));
+    let write = async |op: &Op| {
+        let (principal, op) = ("tester".to_owned(), op.clone());
+        match node.write(WriteRequest { principal, request: None, op, wait: Wait::Commit, judged: Vec::new() }).await {
+            Err(WriteError::NoQuorum { .. } | WriteError::NotReady(_)) => None,
+            result => Some(result),
+        }
+    };
+    let refused = within(PATIENCE, async || write(&changed).await).await;
+    assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{refused:?}");
+    let written = within(PATIENCE, async || write(&untouched).await).await;
+    assert!(matches!(written.unwrap().outcome, Outcome::Written(_)));
     assert_eq!(read(node, "photos", "changed").await.unwrap(), b"newer");
     group.stop().await;
 }

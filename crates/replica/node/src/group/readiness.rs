@@ -70,6 +70,11 @@ impl PublishedReadiness {
         }
     }
 
+    /// How long ago this replica last lost its quorum.
+    pub(crate) fn since_quorum_loss_ns(&self) -> Option<u64> {
+        self.load().1.map(|lost_ns| clock::now().mono_ns.saturating_sub(lost_ns))
+    }
+
     fn load(&self) -> (Readiness, Option<u64>) {
         unpack(self.word.load(Ordering::Acquire))
     }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use driver::{ClockFault, ClockReport};
+use driver::{ClockFault, ClockReport, Timers};
 use parking_lot::Mutex;
 use serde::Serialize;
 use types::limits::{OVERTAKE_NS_MAX, WRITE_DEADLINE_NS};
@@ -47,7 +47,9 @@ struct Pause {
 impl Pause {
     /// The pause from the last publication until `now_ns`, if it is long enough to matter.
     fn since(published: &ClockReport, now_ns: u64) -> Option<Self> {
-        let (began, at_ns) = published.time?;
+        let (published, at_ns) = published.time?;
+        // The engine ran on until its next publication at the latest. What it executed until then is not newer.
+        let began = published.plus_ns(Timers::DEFAULT.preference_ns);
         let len_ns = now_ns.checked_sub(at_ns).filter(|len_ns| *len_ns > OVERTAKE_NS_MAX)?;
         Some(Self { began, backlog_until_ns: now_ns + BACKLOG_NS.min(len_ns / BACKLOG_DIVISOR) })
     }
@@ -176,10 +178,10 @@ mod tests {
         publish(5000);
         assert_eq!(arrival_ms(5100), 5200, "a write that has been executed here is not newer");
         assert_eq!(arrival_ms(5900), 5900);
-        assert_eq!(arrival_ms(8000), 5000, "a request can be read before the engine runs");
+        assert_eq!(arrival_ms(8000), 5100, "a request can be read before the engine runs");
         publish(8000);
         publish(8200);
-        assert_eq!(arrival_ms(8599), 5000);
+        assert_eq!(arrival_ms(8599), 5100);
         assert_eq!(arrival_ms(8600), 8600);
     }
 }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use types::attributes::BucketChange;
-use types::command::{AccessVersion, RequestToken};
+use types::command::{AccessVersion, CopyObject, RequestToken};
 use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
+use types::object::Body;
 use types::transaction::Operation;
 use types::versions::{LOGIC_WITH_ACCEPTANCE_TIMES, LOGIC_WITH_DEADLINES};
 use types::{Command, Op, Timestamp};
@@ -19,6 +20,9 @@ use crate::group::ledger::receipts::Answer;
 use crate::host::keys::random;
 use crate::replica::backlog::Counted;
 use crate::replica::command::encode;
+
+/// For how long a loss of the quorum counts against large bodies. Later uploads of hot keys would be refused without need.
+const BODY_OUTAGE_NS_MAX: u64 = 60_000_000_000;
 
 /// When a write is answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -101,10 +105,40 @@ fn frees_space(op: &Op) -> bool {
     }
 }
 
+/// When the first of an operation's large bodies began to be stored.
+fn placed_at(op: &Op) -> Option<Timestamp> {
+    let of_body = |body: &Body| if let Body::Placed(placement) = body { Some(placement.placed_at) } else { None };
+    let of_copy = |copy: &CopyObject| of_body(&copy.anew.as_ref()?.body);
+    let of_operation = |operation: &Operation| match operation {
+        Operation::Put(put) => of_body(&put.body),
+        Operation::Copy(copy) => of_copy(copy),
+        Operation::Delete { .. } => None,
+    };
+    match op {
+        Op::PutObject(put) => of_body(&put.body),
+        Op::UploadPart(part) => of_body(&part.body),
+        Op::CopyObject(copy) => of_copy(copy),
+        Op::Transact(transact) => transact.operations.iter().filter_map(of_operation).min(),
+        _ => None,
+    }
+}
+
 impl Writes {
     /// The times of a request that arrives now.
     pub(super) fn begin(&self) -> Deadline {
         Deadline { accepted: self.host.cluster_clock.arrival(self.overlay.newest_timestamp()), at: None }
+    }
+
+    /// The same for a request whose large bodies are stored already. If the quorum was lost meanwhile, they may have waited for the
+    /// other members while the client gave up, so the request dates from that loss.
+    pub(super) fn begin_after_bodies(&self, op: &Op) -> Deadline {
+        let mut times = self.begin();
+        if let Some(placed_at) = placed_at(op)
+            && let Some(since_ns) = self.readiness.since_quorum_loss_ns().filter(|ns| *ns < BODY_OUTAGE_NS_MAX)
+        {
+            times.accepted = times.accepted.min(placed_at.max(times.accepted.minus_ns(since_ns)));
+        }
+        times
     }
 
     pub(super) fn accept(&self, request: WriteRequest, until: Deadline) -> Result<Accepted, WriteError> {

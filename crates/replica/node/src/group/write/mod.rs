@@ -97,7 +97,7 @@ impl Writes {
         if catalog::groups::is_root_only(&request.op) {
             return Box::pin(self.write_at_root(request, until)).await;
         }
-        let until = until.or_else(|| Some(self.begin()));
+        let until = until.or_else(|| Some(self.begin_after_bodies(&request.op)));
         if self.cluster.has_groups() && self.holds_keys(&request.op).is_err() {
             Box::pin(self.holds_keys_now(&request.op)).await?;
         }
