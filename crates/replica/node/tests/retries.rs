@@ -164,6 +164,7 @@ async fn a_large_body_that_spans_an_outage_does_not_replace_a_newer_write() {
     };
     let refused = within(PATIENCE, async || write(&changed).await).await;
     assert!(matches!(refused, Err(WriteError::SlowDown(_))), "{refused:?}");
+    assert_eq!(node.status().counters.overtaken_writes, 1);
     let written = within(PATIENCE, async || write(&untouched).await).await;
     assert!(matches!(written.unwrap().outcome, Outcome::Written(_)));
     assert_eq!(read(node, "photos", "changed").await.unwrap(), b"newer");

@@ -221,7 +221,7 @@ fn counters(counters: MetricsSnapshot) -> status::Counters {
         writes: convert!(writes, WriteSteps => status::WriteSteps {
             count, slow, unstable, propose_us, quorum_us, commit_us, stability_us, ack_us,
         }),
-    } without overlapped_writes, late_bodies)
+    } without overlapped_writes, late_bodies, overtaken_writes)
 }
 
 fn repair_report(report: node::RepairReport) -> storage::RepairReport {

@@ -35,6 +35,7 @@ pub struct Metrics {
     taken_over_writes: AtomicU64,
     overlapped_writes: AtomicU64,
     late_bodies: AtomicU64,
+    overtaken_writes: AtomicU64,
     suspicions: AtomicU64,
     false_suspicions: AtomicU64,
     hedged_votes: AtomicU64,
@@ -86,6 +87,8 @@ pub struct MetricsSnapshot {
     pub overlapped_writes: u64,
     /// Writes that were proposed a second time, because their body was copied too late for that.
     pub late_bodies: u64,
+    /// Delayed writes that were refused because a newer write had changed their key.
+    pub overtaken_writes: u64,
     /// How often a peer came under suspicion.
     pub suspicions: u64,
     /// How often one was suspected for its silence alone and heard again on the same link.
@@ -145,6 +148,10 @@ impl Metrics {
 
     pub(crate) fn overlapped(&self, is_late: bool) {
         (if is_late { &self.late_bodies } else { &self.overlapped_writes }).fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn overtaken(&self) {
+        self.overtaken_writes.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn taken_over(&self) {
@@ -223,6 +230,7 @@ impl Metrics {
             taken_over_writes: read(&self.taken_over_writes),
             overlapped_writes: read(&self.overlapped_writes),
             late_bodies: read(&self.late_bodies),
+            overtaken_writes: read(&self.overtaken_writes),
             suspicions: read(&self.suspicions),
             false_suspicions: read(&self.false_suspicions),
             expired_versions: read(&self.expired_versions),

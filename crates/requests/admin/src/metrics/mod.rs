@@ -116,6 +116,7 @@ impl Collector for NodeCollector {
         counter("writes_taken_over", "Forwarded writes applied without their home", None, counters.taken_over_writes)?;
         counter("writes_overlapped", "Writes decided while their body was copied", None, counters.overlapped_writes)?;
         counter("bodies_late", "Writes proposed again because their body was late", None, counters.late_bodies)?;
+        counter("writes_overtaken", "Delayed writes refused for a newer write", None, counters.overtaken_writes)?;
         let writes = &counters.writes;
         counter("writes_coordinated", "Writes from this member's clients that it decided", None, writes.count)?;
         counter("writes_slow_path", "Decided writes that took a second round trip", None, writes.slow)?;

@@ -145,7 +145,10 @@ impl Writes {
     /// Only the client may repeat a late write, because only its retry shows that it has not written newer data since.
     fn refuse_if_late(&self, outcome: &Outcome, deadline: Deadline) -> Result<(), WriteError> {
         let is_late = match outcome {
-            Outcome::Refused(Refusal::Overtaken) => return Err(OVERTAKEN),
+            Outcome::Refused(Refusal::Overtaken) => {
+                self.host.metrics.overtaken();
+                return Err(OVERTAKEN);
+            }
             Outcome::Refused(Refusal::Late) => true,
             // The caller would repeat it, although the refusal may have taken long to reach this member.
             Outcome::Refused(Refusal::AccessChanged) => self.has_passed(deadline.at),
