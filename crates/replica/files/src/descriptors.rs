@@ -13,6 +13,8 @@ pub struct Descriptors {
     pub tunnels: usize,
     /// Files that the state store keeps open.
     pub state: usize,
+    /// Journal segments that are kept for members that are behind.
+    pub journal: usize,
     /// Threads for blocking calls, each of which may have a file open.
     pub threads: usize,
 }
@@ -23,6 +25,13 @@ impl Descriptors {
     pub fn of_process() -> Self {
         let limit = getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok());
         let share = |divisor: usize| (limit.unwrap_or(usize::MAX) / divisor).max(16);
-        Self { clients: share(4), admin: share(32), tunnels: share(16), state: share(8), threads: share(16) }
+        Self {
+            clients: share(4),
+            admin: share(32),
+            tunnels: share(16),
+            state: share(8),
+            journal: share(16),
+            threads: share(16),
+        }
     }
 }

@@ -11,6 +11,7 @@ mod journal;
 mod journal_crash;
 mod journal_damage;
 mod log;
+mod retention;
 mod state;
 mod state_faults;
 mod vault;

@@ -206,3 +206,39 @@ fn a_stored_row_does_not_keep_the_buffer_that_it_was_sliced_from() {
     assert!(buffer.is_unique());
     assert_eq!(state.get(Table::Bodies, &[7; 10]).unwrap(), Some(buffer.slice(..100)));
 }
+
+#[test]
+fn a_linked_state_has_the_same_rows_and_is_independent() {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let folder = tempfile::tempdir().unwrap();
+    let options = FjallOptions { write_buffer_len: 64 << 10, ..FjallOptions::default() };
+    let put = |state: &FjallState, round: u8| {
+        for number in 0..200_u8 {
+            let write = |table| Write { table, key: vec![number].into(), value: Some(vec![round; 5_000].into()) };
+            let writes = vec![write(Table::Bodies), write(Table::Catalog)];
+            state.apply(StateBatch { writes, applied: vec![round] }).unwrap();
+        }
+    };
+    let rows = |state: &FjallState| [Table::Bodies, Table::Catalog].map(|table| scan(state, table, b"", b"", 0));
+    let (original, mut shared_files) = (FjallState::open(folder.path().join("state"), options).unwrap(), 0);
+    // Flushes and compactions of the last round still run while the files are linked.
+    for round in 0..6 {
+        put(&original, round);
+        let path = folder.path().join(round.to_string());
+        std::fs::create_dir(&path).unwrap();
+        original.link_into(&path).unwrap();
+        let files = walkdir::WalkDir::new(&path).into_iter().flatten().filter(|entry| entry.file_type().is_file());
+        shared_files += files.filter(|file| file.metadata().unwrap().nlink() > 1).count();
+        assert!(!FjallState::is_open(&path));
+        let (linked, expected) = (FjallState::open(&path, options).unwrap(), rows(&original));
+        assert!(FjallState::is_open(&path) && rows(&linked) == expected);
+        put(&linked, 100);
+        linked.check_files(&mut |_| true).unwrap();
+        drop(linked);
+        std::fs::remove_dir_all(&path).unwrap();
+        assert!(rows(&original) == expected);
+    }
+    original.check_files(&mut |_| true).unwrap();
+    assert!(shared_files > 0);
+}

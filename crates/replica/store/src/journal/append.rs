@@ -17,6 +17,7 @@ use super::layout::{
     slot_len,
 };
 use super::read::Reader;
+use super::retain::Retain;
 use super::segment::{Carried, SegmentHeader, Stand, nonce, segment_name};
 use super::shelf::{Segment, Shelf, mark};
 use super::spare::{Spare, SpareFile};
@@ -39,6 +40,11 @@ pub struct Journal {
     pub(super) spare: Spare,
     pub(super) buffer: Vec<u8>,
     pub(super) poisoned: bool,
+    pub(super) retain: Option<Retain>,
+    /// No segment below this sequence is retained.
+    pub(super) discarded_below: u64,
+    /// See [`Journal::take_bases`].
+    pub(super) found_bases: Vec<(GroupId, Bytes)>,
 }
 
 /// The segment that is written to.
@@ -261,7 +267,7 @@ impl Journal {
     }
 
     /// Goes on in a new segment, so that trimming can remove all that was written before, kept records and bodies too. Gives its
-    /// sequence: older ones are gone once [`super::Reader::oldest`] has come to it.
+    /// sequence: older ones are not retained, and are gone once [`super::Reader::oldest`] has come to it.
     pub fn renew(&mut self) -> Result<u64, AppendError> {
         if self.poisoned {
             return Err(AppendError::Poisoned);
@@ -271,6 +277,7 @@ impl Journal {
         if !is_fresh {
             self.roll(0)?;
         }
+        self.discard_below(self.current.sequence)?;
         Ok(self.current.sequence)
     }
 
@@ -339,6 +346,7 @@ pub(super) fn open_segment(
         file: Arc::clone(&file),
         nonce: header.nonce,
         stands: header.groups.clone(),
+        len: header.len,
         end: offset,
         marks: vec![mark(offset, header.number, &header.groups)],
     };

@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
 use types::sign::Signer;
 
 use super::JournalOptions;
@@ -11,6 +10,7 @@ use super::append::{Current, Journal, open_segment, place_segment};
 use super::begin::Beginning;
 use super::error::OpenError;
 use super::layout::{Crc, ERASED};
+use super::retain::{first_needed, remove_below};
 use super::scan::{Scan, scan};
 use super::segment::{SPARE, SegmentHeader, nonce};
 use super::shelf::{Segment, Shelf};
@@ -42,6 +42,8 @@ pub struct OpenReport {
     pub torn: Option<Torn>,
     /// Erased bodies of which the overwriting was completed.
     pub erasures_completed: usize,
+    /// The damage because of which the segments that were kept for peers have been removed.
+    pub retained_damage: Option<String>,
 }
 
 impl Journal {
@@ -64,12 +66,13 @@ impl Journal {
         if options.segment_len < 4096 || !options.segment_len.is_multiple_of(512) {
             return Err(OpenError::SegmentLen(options.segment_len));
         }
-        let mut scan = scan(disk.as_ref(), options.cluster, options.replica, &mut |_| Ok(()))?;
+        let (mut scan, retained_damage) = scan_needed(disk.as_ref(), &options)?;
         let report = OpenReport {
             segments: scan.segments.len(),
             records: scan.records,
             torn: scan.torn.take(),
             erasures_completed: scan.half_erased.len(),
+            retained_damage,
         };
         let folder_error = |source| OpenError::Io { file: disk.locate(""), source };
         let spare = reuse_spare(disk.as_ref(), &options).map_err(folder_error)?;
@@ -90,7 +93,7 @@ impl Journal {
             disk: Arc::clone(&disk),
             options,
             signer,
-            shelf: Arc::new(Shelf { disk, segments: RwLock::new(scan.segments.into()) }),
+            shelf: Arc::new(Shelf::new(disk, scan.segments)),
             stands: scan.stands,
             carried: scan.carried,
             current,
@@ -98,9 +101,27 @@ impl Journal {
             spare,
             buffer: Vec::new(),
             poisoned: false,
+            retain: None,
+            discarded_below: 0,
+            found_bases: scan.bases,
         };
+        journal.mark_replaced();
         Ok((journal, report))
     }
+}
+
+/// Reads all segments. If only retained ones are damaged or missing, removes the retained ones: peers can do without them.
+fn scan_needed(disk: &dyn Disk, options: &JournalOptions) -> Result<(Scan, Option<String>), OpenError> {
+    let scan_from = |first| scan(disk, (options.cluster, options.replica), first, &mut |_| Ok(()));
+    let error = match scan_from(0) {
+        Ok(all) => return Ok((all, None)),
+        Err(error) => error,
+    };
+    let Some((first, Ok(needed))) = first_needed(disk).map(|first| (first, scan_from(first))) else {
+        return Err(error);
+    };
+    remove_below(disk, first).map_err(|source| OpenError::Io { file: disk.locate(""), source })?;
+    Ok((needed, Some(error.to_string())))
 }
 
 /// Removes a torn tail, completes erasures, and makes durable what was read.

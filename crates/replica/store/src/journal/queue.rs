@@ -41,6 +41,10 @@ pub(super) enum Control {
     Erase { group: GroupId, position: u64, reply: SyncSender<Result<bool, EraseError>> },
     /// See [`Journal::renew`](super::Journal::renew).
     Renew { reply: SyncSender<Result<u64, AppendError>> },
+    /// See [`Journal::retain`](super::Journal::retain).
+    Retain(super::Retain),
+    /// See [`Journal::discard_below`](super::Journal::discard_below).
+    DiscardBelow(u64),
     /// The thread that makes a spare segment has done so, or could not.
     SpareMade,
 }

@@ -90,6 +90,21 @@ impl Reader {
         self.shelf.segments.read().front().map_or(0, |segment| segment.sequence)
     }
 
+    /// The position of the first record of the group that [`Reader::replay`] gives.
+    #[must_use]
+    pub fn first_replayed(&self, group: GroupId) -> u64 {
+        let segments = self.shelf.segments.read();
+        let first = segments.iter().find(|segment| self.shelf.is_needed(segment));
+        first.and_then(|segment| segment.stands.get(&group)).map_or(1, |stand| stand.next)
+    }
+
+    /// The bytes of the segments that are kept only for peers.
+    #[must_use]
+    pub fn retained_len(&self) -> u64 {
+        let segments = self.shelf.segments.read();
+        segments.iter().take_while(|segment| !self.shelf.is_needed(segment)).map(|segment| segment.len).sum()
+    }
+
     /// The group's records from `position` on, with their bodies. At the durable end the iterator gives
     /// `None`, and goes on when asked again after more was flushed.
     pub fn read_from(&self, group: GroupId, position: u64) -> Result<Records, ReadError> {
@@ -97,11 +112,14 @@ impl Reader {
         Ok(Records { cursor, group, position, queue: VecDeque::new() })
     }
 
-    /// What the group said and kept since the first frame that is still there, oldest first; of one flush, what it kept
+    /// What the group said and kept since the first segment that no base has replaced, oldest first; of one flush, what it kept
     /// comes first. Kept records of which only the latest counts are left out: see [`super::Journal::kept`].
     #[must_use]
     pub fn replay(&self, group: GroupId) -> Replay {
-        Replay { cursor: self.cursor_at_start(), group, queue: VecDeque::new() }
+        let segments = self.shelf.segments.read();
+        let first = segments.iter().find(|segment| self.shelf.is_needed(segment));
+        let first = first.expect("the current segment is needed");
+        Replay { cursor: Cursor::new(Arc::clone(&self.shelf), first, &first.marks[0]), group, queue: VecDeque::new() }
     }
 
     /// The batch in which the group's record at `position` was signed; `None` if that is not durable yet.
@@ -152,7 +170,7 @@ impl Reader {
         }
         let segments = self.shelf.segments.read();
         let before = |mark: &&Mark| mark.next.get(&group).copied().unwrap_or(1) <= position;
-        let found = segments.iter().rev().find_map(|segment| {
+        let found = segments.iter().rev().filter(|segment| before(&&segment.marks[0])).find_map(|segment| {
             let mark = segment.marks.iter().rev().find(before)?;
             Some(Cursor::new(Arc::clone(&self.shelf), segment, mark))
         });

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use types::{ClusterId, GroupId, ReplicaId};
 
+use super::KeptKind;
 use super::error::OpenError;
 use super::layout::{ALIGN, Crc, FRAME_HEADER_LEN, Frame, FrameError, FrameHeader, SLOT_HEADER_LEN, round_up};
 use super::open::Torn;
@@ -39,18 +41,26 @@ pub(super) struct Scan {
     /// Erased bodies that a crash left half overwritten: segment index, offset and length of what to zero.
     pub(super) half_erased: Vec<(usize, u64, usize)>,
     pub(super) records: u64,
+    /// Every base that was passed, oldest first.
+    pub(super) bases: Vec<(GroupId, Bytes)>,
 }
 
-/// Reads all segments on `disk`.
+/// The sequences of the segments on `disk`, rising.
+pub(super) fn sequences(disk: &dyn Disk) -> io::Result<Vec<u64>> {
+    let mut sequences: Vec<u64> = disk.list()?.iter().filter_map(|name| segment_sequence(name)).collect();
+    sequences.sort_unstable();
+    Ok(sequences)
+}
+
+/// Reads the segments on `disk`, from the sequence `first` on.
 pub(super) fn scan(
     disk: &dyn Disk,
-    cluster: ClusterId,
-    replica: ReplicaId,
+    (cluster, replica): (ClusterId, ReplicaId),
+    first: u64,
     visit: &mut Visit<'_>,
 ) -> Result<Scan, OpenError> {
-    let names = disk.list().map_err(|source| OpenError::Io { file: disk.locate(""), source })?;
-    let mut sequences: Vec<u64> = names.iter().filter_map(|name| segment_sequence(name)).collect();
-    sequences.sort_unstable();
+    let mut sequences = sequences(disk).map_err(|source| OpenError::Io { file: disk.locate(""), source })?;
+    sequences.retain(|sequence| *sequence >= first);
     if let Some(pair) = sequences.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
         return Err(OpenError::Missing { file: disk.locate(&segment_name(pair[0] + 1)) });
     }
@@ -65,6 +75,7 @@ pub(super) fn scan(
         last_frame: None,
         half_erased: Vec::new(),
         records: 0,
+        bases: Vec::new(),
     };
     for sequence in &sequences {
         let is_last = Some(sequence) == sequences.last();
@@ -110,6 +121,8 @@ impl Walk {
             scan.stands.clone_from(&header.groups);
             scan.carried.clone_from(&header.carried);
             scan.number_next = header.number;
+            let bases = header.carried.iter().filter(|((_, kind), _)| *kind == KeptKind::BASE);
+            scan.bases.extend(bases.map(|((group, _), bytes)| (*group, bytes.clone())));
         } else if header.number != scan.number_next || header.groups != scan.stands || header.carried != scan.carried {
             return damaged("it does not continue the segment before it");
         }
@@ -122,6 +135,7 @@ impl Walk {
             nonce: header.nonce,
             marks: vec![mark(offset, header.number, &header.groups)],
             stands: header.groups,
+            len,
             end: offset,
         });
         Ok(Self { place, window, crc: Crc::new(&header.nonce), offset, end: len })
@@ -241,6 +255,9 @@ fn pass(scan: &mut Scan, frame: Frame, end: u64) -> Result<(), String> {
         scan.records += u64::from(head.count);
     }
     for kept in frame.kept.into_iter().filter(|kept| kept.kind.is_latest_only()) {
+        if kept.kind == KeptKind::BASE {
+            scan.bases.push((kept.group, kept.bytes.clone()));
+        }
         scan.carried.insert((kept.group, kept.kind), kept.bytes);
     }
     scan.number_next += 1;

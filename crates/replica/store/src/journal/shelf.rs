@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use types::GroupId;
@@ -32,6 +33,8 @@ pub(super) struct Segment {
     pub(super) nonce: Nonce,
     /// Where every group stands at its start.
     pub(super) stands: BTreeMap<GroupId, Stand>,
+    /// The length of the file.
+    pub(super) len: u64,
     /// Offset behind the last durable frame.
     pub(super) end: u64,
     /// Rising; the first is the segment's first frame.
@@ -58,4 +61,20 @@ pub(super) fn mark(offset: u64, number: u64, stands: &BTreeMap<GroupId, Stand>) 
 pub(super) struct Shelf {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) segments: RwLock<VecDeque<Segment>>,
+    /// The sequence of the first segment that no base has replaced.
+    first_needed: AtomicU64,
+}
+
+impl Shelf {
+    pub(super) fn new(disk: Arc<dyn Disk>, segments: Vec<Segment>) -> Self {
+        Self { disk, segments: RwLock::new(segments.into()), first_needed: AtomicU64::new(0) }
+    }
+
+    pub(super) fn is_needed(&self, segment: &Segment) -> bool {
+        segment.sequence >= self.first_needed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_first_needed(&self, sequence: u64) {
+        self.first_needed.store(sequence, Ordering::Relaxed);
+    }
 }

@@ -8,12 +8,11 @@ use super::append::Journal;
 use super::error::{AppendError, EraseError};
 use super::layout::{ERASED, SLOT_HEADER_LEN};
 use super::open::overwrite_erased;
-use super::segment::segment_name;
 use super::{Base, Flushed};
 
 impl Journal {
     /// Replaces the group's records below `base.below` by `base`: makes the base durable first, then removes
-    /// the segments in which no group needs anything any more. Returns the flush of the base.
+    /// the segments in which no group needs anything any more, unless they are [retained](Journal::retain). Returns the flush of the base.
     ///
     /// A base below an earlier one, or above what was said, is refused as [`AppendError::Position`].
     pub fn trim(&mut self, group: GroupId, base: &Base) -> Result<Flushed, AppendError> {
@@ -26,29 +25,6 @@ impl Journal {
         let flushed = self.append(&[], &[base.to_kept(group)])?;
         self.drop_segments()?;
         Ok(flushed)
-    }
-
-    /// Removes the oldest segments as long as every group's records in them are replaced by its base.
-    fn drop_segments(&mut self) -> Result<(), AppendError> {
-        while let Some(sequence) = self.droppable() {
-            let name = segment_name(sequence);
-            // One at a time and durably: a gap between segments would be taken for damage.
-            let removed = match self.disk.remove(&name) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                // The scrub has a segment trimmed whose file is missing.
-                _ => self.disk.sync_dir(),
-            };
-            removed.map_err(|source| self.poison(source))?;
-            self.shelf.segments.write().pop_front();
-        }
-        Ok(())
-    }
-
-    fn droppable(&self) -> Option<u64> {
-        let segments = self.shelf.segments.read();
-        let (oldest, follower) = (segments.front()?, segments.get(1)?);
-        let below = |group| self.base(group).map_or(1, |base| base.below);
-        follower.stands.iter().all(|(group, stand)| stand.next <= below(*group)).then_some(oldest.sequence)
     }
 
     /// Erases the body of a record where it stands. No hash, head or chain changes; the record then reads as

@@ -43,7 +43,7 @@ pub fn verify(
 ) -> Result<Verified, OpenError> {
     let mut verified = Verified::default();
     let key = VerifyingKey::from_bytes(public_key).ok();
-    let scan = scan(disk, cluster, replica, &mut |passed| {
+    let scan = scan(disk, (cluster, replica), 0, &mut |passed| {
         verified.frames += 1;
         verified.kept += passed.frame.kept.len() as u64;
         progress(passed.bytes.len());

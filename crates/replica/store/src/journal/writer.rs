@@ -16,7 +16,7 @@ use super::layout::{BATCH_FIXED_LEN, kept_len, slot_len};
 use super::queue::{Control, Queue, Work};
 use super::read::Reader;
 use super::spare::SpareMade;
-use super::{Base, Batch, Flushed, Kept, Record};
+use super::{Base, Batch, Flushed, Kept, Record, Retain};
 use crate::disk::Outstanding;
 use crate::faults;
 
@@ -196,6 +196,16 @@ impl Writer {
         answer.recv().unwrap_or(Err(AppendError::Poisoned))
     }
 
+    /// Queues a change of the segments that are kept for peers; never waits. See [`Journal::retain`].
+    pub fn retain(&self, retain: Retain) {
+        self.queue.control(Control::Retain(retain));
+    }
+
+    /// The same for [`Journal::discard_below`].
+    pub fn discard_below(&self, sequence: u64) {
+        self.queue.control(Control::DiscardBelow(sequence));
+    }
+
     /// A reader of what is durable.
     #[must_use]
     pub fn reader(&self) -> Reader {
@@ -296,6 +306,8 @@ impl Worker {
                 Err(AppendError::Full { .. }) if !self.queue.is_stopping() => {
                     // What was appended has been said, so it cannot be refused any more: wait for room.
                     self.queue.set_low(true);
+                    // No control is taken while this waits, so a smaller budget would not arrive.
+                    let _ = self.journal.discard_below(self.journal.current.sequence);
                     if !std::mem::replace(&mut has_stalled, true) {
                         (self.notify)(Event::Stalled);
                     }
@@ -381,6 +393,9 @@ impl Worker {
             Control::Renew { reply } => {
                 let _ = reply.send(self.journal.renew());
             }
+            // A failure poisons the journal, and the next flush reports that.
+            Control::Retain(retain) => _ = self.journal.retain(retain),
+            Control::DiscardBelow(sequence) => _ = self.journal.discard_below(sequence),
             Control::SpareMade => {
                 self.end_spare();
                 self.queue.set_low(self.journal.is_low());

@@ -17,7 +17,7 @@ use types::arena::Arena;
 use types::state::{ReadError, StateRead, Table, Visit};
 
 use super::garbage::{Deleted, Garbage, compaction_len};
-use super::{Snapshot, State, StateBatch, StateError, checksums, wal};
+use super::{Snapshot, State, StateBatch, StateError, checksums, link, wal};
 
 const FORMAT: &[u8] = b"1";
 const FORMAT_KEY: &[u8] = b"format";
@@ -137,6 +137,31 @@ impl FjallState {
             return Err(StateError::Damaged { folder: self.folder.to_string(), reason });
         }
         Ok(())
+    }
+
+    /// Whether the state in a directory is open, in this process or another.
+    #[must_use]
+    pub fn is_open(path: &Path) -> bool {
+        let lock = std::fs::File::open(path.join("lock"));
+        lock.is_ok_and(|lock| {
+            matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) || lock.unlock().is_err()
+        })
+    }
+
+    /// Makes a state with the same rows in an empty directory of the same file system. Only the write-ahead log is copied,
+    /// and batches wait for that. Later changes to either state do not affect the other.
+    pub fn link_into(&self, path: &Path) -> Result<(), StateError> {
+        let _writing = self.shared.writing.lock();
+        self.database.persist(PersistMode::Buffer).map_err(|error| self.failed(error))?;
+        let linked = link::link(Path::new(&*self.folder), path);
+        linked.map_err(|error| StateError::of_io(path.display().to_string(), error))
+    }
+
+    /// The rows of a table, deleted and replaced ones included, and its bytes on disk and in memory.
+    #[must_use]
+    pub fn size_of(&self, table: Table) -> (u64, u64) {
+        let keyspace = self.table(table);
+        (keyspace.approximate_len() as u64, keyspace.disk_space() + keyspace.tree.active_memtable().size())
     }
 
     /// Records that something read from the state was wrong.

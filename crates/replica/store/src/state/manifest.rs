@@ -9,10 +9,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::StateError;
 
-const TABLES: &str = "keyspaces";
+pub(super) const TABLES: &str = "keyspaces";
 /// Names the current manifest: its number (8), the XXH3 of its bytes (16), and the kind of that checksum (1); little
 /// endian.
-const CURRENT: &str = "current";
+pub(super) const CURRENT: &str = "current";
 const CURRENT_LEN: usize = 25;
 
 /// Compares the manifest of every table in a folder with the checksum that fjall keeps of it. Changes nothing; the

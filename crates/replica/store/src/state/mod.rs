@@ -10,6 +10,7 @@ use types::state::{StateRead, Write};
 mod checksums;
 mod fjall;
 mod garbage;
+mod link;
 mod manifest;
 mod mem;
 mod wal;

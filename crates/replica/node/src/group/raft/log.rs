@@ -92,7 +92,7 @@ impl Restored {
         let mut vote: Option<Vote> = base.and_then(|base| base.vote).map(Into::into);
         let mut installs: Option<Installed> = None;
         let reader = journal.reader();
-        let mut position = reader.first_position(GROUP) - 1;
+        let mut position = reader.first_replayed(GROUP) - 1;
         for replayed in reader.replay(GROUP) {
             let Replayed::Said(record) = replayed.map_err(|error| refused(&error))? else { continue };
             position = record.header.position;
