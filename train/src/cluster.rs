@@ -355,8 +355,8 @@ impl World<'_> {
                     let others = (0..self.members.len()).filter(|to| *to != at);
                     others.for_each(|to| self.send(at, to, Frame::Notice(notice.clone(), Vec::new())));
                 }
-                Effect::StartFeed { to, session, after, first, .. } => {
-                    member.feeds.insert(session, (to.0 as usize - 1, Feed::new(to, session, after)));
+                Effect::StartFeed { to, session, start, first, .. } => {
+                    member.feeds.insert(session, (to.0 as usize - 1, Feed::new(to, session, start)));
                     first.into_iter().for_each(|frame| self.send(at, to.0 as usize - 1, frame));
                 }
                 Effect::StopFeed { session } => drop(member.feeds.remove(&session)),

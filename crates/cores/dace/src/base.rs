@@ -20,6 +20,7 @@ use crate::command::Stage;
 use crate::config::Config;
 use crate::core::Core;
 use crate::journal::Opened;
+use crate::stream::PeerBase;
 
 /// The version byte that opens an encoded base.
 const VERSION: u8 = 1;
@@ -324,6 +325,14 @@ impl Base {
         BaseState::from_bytes(bytes).map(|base| base.cut)
     }
 
+    /// What a peer gets of an encoded base. `None` if it is malformed, or of a group of one.
+    #[must_use]
+    pub fn for_peers(bytes: &[u8]) -> Option<PeerBase> {
+        let BaseState { position, cut, more, .. } = BaseState::from_bytes(bytes).ok()?;
+        let GroupBase { incarnation, opened, opened_at, counter, .. } = more?;
+        Some(PeerBase { position, cut, incarnation, opened, opened_at, counter: Some(counter) })
+    }
+
     /// The base that stands for a whole journal: with it, an empty journal behind the predecessor's last
     /// position restores to a core that attaches, names and appends above everything the predecessor said.
     pub fn succeeding(config: &Config, predecessor: &Predecessor) -> Result<Self, BaseError> {
@@ -381,7 +390,7 @@ impl Core {
         self.base_position = state.position;
         self.base_cut = cut;
         self.settled_cut = self.settled_cut.max(cut);
-        self.base_opened = (mark.incarnation, mark.opened);
+        (self.base_opened, self.base_counter) = ((mark.incarnation, mark.opened), mark.counter);
         Some(Base { position: state.position, cut, bytes: state.to_bytes() })
     }
 

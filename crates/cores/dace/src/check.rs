@@ -188,7 +188,8 @@ impl Core {
 impl PeerBase {
     /// Whether a journal can go on there.
     pub(crate) fn is_sensible(&self) -> bool {
-        self.position <= POSITION_MAX && self.opened <= self.position && self.cut <= SAID_MAX
+        let has_counter = self.counter.is_none_or(|counter| counter <= self.position);
+        self.position <= POSITION_MAX && self.opened <= self.position && self.cut <= SAID_MAX && has_counter
     }
 }
 

@@ -114,6 +114,10 @@ pub struct Core {
     pub(crate) told_settled: BTreeSet<Place>,
     /// The incarnation open at its position, and where that opened.
     pub(crate) base_opened: (Incarnation, Opened),
+    /// The last counter given in that incarnation before the base.
+    pub(crate) base_counter: u64,
+    /// See [`Core::set_replaying`].
+    pub(crate) is_replaying: bool,
     /// The last position passed over because the base covers it.
     pub(crate) passed_over: Option<u64>,
     /// Messages that came before the own `Open` was durable. At most [`types::limits::EARLY_MESSAGES_MAX`].
@@ -220,6 +224,8 @@ impl Core {
             settled_cut: Timestamp::ZERO,
             told_settled: BTreeSet::new(),
             base_opened: (Incarnation(0), Opened::default()),
+            base_counter: 0,
+            is_replaying: false,
             passed_over: None,
             early: Vec::new(),
             outputs: VecDeque::new(),

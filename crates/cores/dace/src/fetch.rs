@@ -67,7 +67,7 @@ impl Core {
     pub(crate) fn fetch(&mut self, id: CommandId) {
         let (is_needed, is_urgent) = (self.needs_fetch(id), self.suspects_coordinator(id));
         let is_hedged = is_needed && self.hedges_fetch(id) && self.budget.spend(0);
-        let is_on_its_way = !is_hedged && self.is_proposal_on_its_way(id);
+        let is_on_its_way = self.is_replaying || (!is_hedged && self.is_proposal_on_its_way(id));
         let Some(known) = self.commands.at_mut(id) else { return };
         known.fetches_at = None;
         if !is_needed {

@@ -58,6 +58,7 @@ mod reconfig;
 mod recover;
 mod replica;
 mod restore;
+mod resume;
 mod settled;
 mod slot_table;
 mod slow;
@@ -84,6 +85,7 @@ pub use self::replica::{
     ReplicaOutput, SetUp, Standing, Stored, Vouch,
 };
 pub use self::restore::{RestoreError, RestoreFault};
+pub use self::resume::INCARNATIONS_LISTED_MAX;
 pub use self::slow::SlowMutant;
 pub use self::status::{Counters, Phase, Status};
 pub use self::stream::{Beat, Behind, Hello, PeerBase, Refused, StreamError};

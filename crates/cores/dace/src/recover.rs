@@ -103,6 +103,9 @@ impl Core {
             self.arm_recovery(until, id);
             return;
         }
+        if self.is_replaying {
+            return self.recover_in(self.timing.recover_ns.max(1), id);
+        }
         if self.postpones_recovery(id) {
             return;
         }

@@ -146,7 +146,7 @@ impl Core {
         own.stored = self.executed_cut;
         self.base_cut = base.cut;
         self.settled_cut = base.cut;
-        self.base_opened = (self.incarnation, self.opened);
+        (self.base_opened, self.base_counter) = ((self.incarnation, self.opened), self.counter);
         self.appended = base.position;
         self.durable = base.position;
         self.base_position = base.position;

@@ -50,10 +50,27 @@ impl Settled {
     pub(crate) fn insert_through(&mut self, id: CommandId) {
         let prefix = self.prefix.entry((id.replica, id.incarnation)).or_insert(0);
         *prefix = id.counter.max(*prefix);
-        let through = *prefix;
-        self.above.retain(|above| {
-            (above.replica, above.incarnation) != (id.replica, id.incarnation) || above.counter > through
-        });
+        let covered = CommandId { counter: 0, ..id }..=CommandId { counter: *prefix, ..id };
+        self.above.extract_if(covered, |_| true).for_each(drop);
+        while self.above.remove(&CommandId { counter: prefix.saturating_add(1), ..id }) {
+            *prefix += 1;
+        }
+    }
+
+    /// Every command that a replica proposed up to `last` is settled, also in its earlier incarnations.
+    pub(crate) fn close_gaps_through(&mut self, last: CommandId) {
+        let earlier = *ids_of(last.replica).start()..CommandId { counter: 0, ..last };
+        while let Some(highest) = self.above.range(earlier.clone()).next_back().copied() {
+            self.insert_through(highest);
+        }
+        if last.counter > 0 {
+            self.insert_through(last);
+        }
+    }
+
+    /// The last ID of the settled prefix of an incarnation; its counter is 0 if there is none.
+    pub(crate) fn prefix_of(&self, replica: ReplicaId, incarnation: Incarnation) -> CommandId {
+        CommandId { replica, incarnation, counter: self.prefix.get(&(replica, incarnation)).copied().unwrap_or(0) }
     }
 
     /// The last incarnation of a replica of which a command is settled.
@@ -163,5 +180,15 @@ mod tests {
         assert_eq!(settled.above().count(), 0);
         assert!(settled.contains(id(9)) && !settled.contains(id(10)));
         assert!(!settled.contains(CommandId { incarnation: Incarnation(1), ..id(1) }));
+    }
+
+    #[test]
+    fn a_base_closes_the_gaps_of_its_incarnation_and_of_earlier_ones() {
+        let mut settled = Settled::default();
+        let earlier = |counter| CommandId { incarnation: Incarnation(1), ..id(counter) };
+        [earlier(7), earlier(9), id(3), id(6), id(7), id(9)].into_iter().for_each(|id| settled.insert(id));
+        settled.close_gaps_through(id(5));
+        assert_eq!(settled.prefixes().collect::<Vec<_>>(), [earlier(9), id(7)]);
+        assert_eq!(settled.above().collect::<Vec<_>>(), [id(9)]);
     }
 }

@@ -51,6 +51,8 @@ pub struct PeerBase {
     pub opened: u64,
     /// When that opened.
     pub opened_at: Timestamp,
+    /// The counter of the last command that this incarnation proposed in the prefix. Absent before cluster version 9.
+    pub counter: Option<u64>,
 }
 
 /// The writer's journal is shorter than, or another than, what was counted durable: its disk was rolled back
@@ -188,6 +190,7 @@ impl Core {
             incarnation,
             opened: opened.position,
             opened_at: opened.at,
+            counter: Some(self.base_counter),
         }
     }
 
@@ -200,7 +203,7 @@ impl Core {
         if base.position <= self.journals[member].read {
             return Ok(());
         }
-        if base.cut > self.executed_cut.max(self.cuts.last()) {
+        if base.cut > self.reached_cut() {
             self.journals[member].stream = Stream::Behind;
             self.want_snapshot(base.cut);
             return Err(Behind { cut: base.cut }.into());
@@ -218,6 +221,7 @@ impl Core {
         journal.stream = Stream::Open;
         self.span.based(member);
         self.drop_doubtful(member);
+        self.settle_skipped(from, &base);
         self.advance();
         Ok(())
     }
@@ -230,8 +234,9 @@ impl Core {
         if position != expected {
             return Err(StreamError::Position { expected, found: position });
         }
-        // A recoverer leaves the body out for the members that have it.
-        let is_bare = record.header.kind == RecordKind::Prepare && record.body.is_empty();
+        // A writer leaves the body out for a reader that has it.
+        let is_bare =
+            record.body.is_empty() && (record.header.kind == RecordKind::Prepare || self.holds_body(record.header.id));
         if carries_command(&record.header) && !is_bare {
             check_body(&record.body).map_err(|fault| StreamError::Payload { position, fault })?;
         }

@@ -251,7 +251,7 @@ fn lie() -> impl Strategy<Value = Lie> {
     let number = || prop::sample::select(vec![0, 1, 3, WALL_NS, WALL_NS + 20_000_000, u64::MAX / 2, u64::MAX]);
     let base = (number(), number(), number()).prop_map(|(position, cut, opened)| {
         let (cut, opened_at) = (Timestamp(cut), Timestamp(opened));
-        Lie::Base(PeerBase { position, cut, incarnation: Incarnation(u32::MAX), opened, opened_at })
+        Lie::Base(PeerBase { position, cut, incarnation: Incarnation(u32::MAX), opened, opened_at, counter: None })
     });
     let message = (0..5, id, number(), 0..9000_u16).prop_map(|(kind, id, number, slot)| {
         let timestamp = Timestamp(number);

@@ -67,6 +67,12 @@ pub struct Timers {
     pub bootstrap_ns: u64,
     /// Between attempts to fetch a snapshot.
     pub snapshot_ns: u64,
+    /// How long a replay of trimmed records may make no progress before a state transfer takes its place.
+    pub replay_stall_ns: u64,
+    /// The bytes of trimmed records that a peer may send ahead of what this replica has read.
+    pub replay_window_len: u64,
+    /// For how long after a member's last progress in catching up the journals are kept beyond their budget.
+    pub extension_ns: u64,
     /// Between checks whether a journal can be trimmed.
     pub trim_ns: u64,
     /// How long a lost quorum, or missing clock readings, count as a brief interruption that requests wait out.
@@ -97,6 +103,10 @@ impl Timers {
         rollback_check_ns: 3_000 * MS,
         bootstrap_ns: 2_000 * MS,
         snapshot_ns: 500 * MS,
+        replay_stall_ns: 3_000 * MS,
+        replay_window_len: 4 << 20,
+        // A request of a state transfer may take a minute to fail.
+        extension_ns: 120_000 * MS,
         trim_ns: 100 * MS,
         grace_ns: 1_000 * MS,
         stall_ns: 5_000 * MS,

@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 
 use dace::Membership;
-use types::versions::LOGIC_WITH_FLOW_CONTROL;
+use types::versions::{LOGIC_WITH_FLOW_CONTROL, LOGIC_WITH_RESUMED_JOURNALS};
 use types::{CommandId, Epoch, Now, ReplicaId};
 
 use crate::clock_watch::ClockOffset;
 use crate::config::Timers;
 use crate::effect::{Effect, Observation};
+use crate::mutant::CatchUpMutant;
 
 /// Lent to a part of the driver for the length of one call. The parts do not see each other's state.
 pub(crate) struct Context<W, R> {
@@ -26,6 +27,7 @@ pub(crate) struct Context<W, R> {
     /// Effects that come before the next output of the core. Bounded by the work of one input.
     pub(crate) effects: VecDeque<Effect<W, R>>,
     pub(crate) entropy: Entropy,
+    pub(crate) catch_up_mutant: Option<CatchUpMutant>,
 }
 
 impl<W, R> Context<W, R> {
@@ -53,6 +55,15 @@ impl<W, R> Context<W, R> {
     /// Whether all members of `epoch` are known to understand the frames that save bandwidth.
     pub(crate) fn has_flow_control(&self, epoch: Epoch) -> bool {
         epoch == self.membership.epoch && self.membership.logic >= LOGIC_WITH_FLOW_CONTROL
+    }
+
+    /// Whether the members of a served epoch keep and replay trimmed records.
+    pub(crate) fn resumes_journals(&self, epoch: Epoch) -> bool {
+        self.consensus.epochs().any(|served| served.epoch == epoch && served.logic >= LOGIC_WITH_RESUMED_JOURNALS)
+    }
+
+    pub(crate) fn mutates(&self, mutant: CatchUpMutant) -> bool {
+        dace::Core::HAS_MUTANTS && self.catch_up_mutant == Some(mutant)
     }
 
     /// Whether `due_ns` has come. If so, it is moved `interval_ns` ahead.

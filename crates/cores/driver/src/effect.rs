@@ -5,9 +5,11 @@ use dace::{Base, Kept, LeaseError, Membership, Notice, Record, StreamError, Subm
 use types::journal::RecordHeader;
 use types::{Command, CommandId, Epoch, ReplicaId, Timestamp};
 
+use crate::feed::Start;
 use crate::frame::{Frame, Seal};
 use crate::readiness::{Availability, Readiness};
 use crate::reads::ReadPath;
+use crate::retention::Retention;
 use crate::tail::Heartbeat;
 
 /// One thing for the runtime to do. `W` and `R` are the runtime's handles for a waiting write and a waiting read.
@@ -25,6 +27,8 @@ pub enum Effect<W, R> {
     Flush,
     /// Replace the beginning of a journal by `base`. Report a failure with [`crate::Driver::handle_trim_failed`].
     Trim { epoch: Epoch, base: Base },
+    /// Keep these trimmed records of a journal, from now on. Until the first of these effects, none is kept.
+    Retain(Epoch, Retention),
     /// Create the journal of an epoch, durably, unless it exists.
     BeginEpoch(Membership),
     /// Record durably that this epoch and all before it are over.
@@ -53,9 +57,11 @@ pub enum Effect<W, R> {
     Send(ReplicaId, Frame),
     /// Send this notice, with the newest signed ledger heads, to every linked peer on the urgent lane.
     Announce(Notice),
-    /// On the ordered lane, send the frames in `first`, then run a [`crate::Feed`] from position `after`. Report its
+    /// On the ordered lane, send the frames in `first`, then run a [`crate::Feed`] from `start`. Report its
     /// failure with [`crate::Driver::handle_feed_ended`].
-    StartFeed { to: ReplicaId, epoch: Epoch, session: u64, after: u64, first: Vec<Frame> },
+    StartFeed { to: ReplicaId, epoch: Epoch, session: u64, start: Start, first: Vec<Frame> },
+    /// Call [`crate::Tail::grant`] for the journal of an epoch, and wake the feeds of the reader.
+    Grant { epoch: Epoch, reader: ReplicaId, session: u64, len: u64 },
     /// End the feed of a session.
     StopFeed { session: u64 },
     /// Call [`crate::Tail::publish`] for the journal of an epoch, and wake the feeds of the readers that it returns.

@@ -8,7 +8,11 @@ use types::{Epoch, ReplicaId, Timestamp};
 
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::feed::Start;
+use crate::frame::Resume;
 use crate::heartbeats::{Pace, Schedule};
+use crate::mutant::CatchUpMutant;
+use crate::retention::{Bases, Retention};
 
 /// The pause after a failed trim. Its cause usually needs an operator.
 const TRIM_RETRY_NS: u64 = 30_000_000_000;
@@ -20,12 +24,41 @@ pub(crate) struct Journal {
     schedule: Schedule,
     /// The cut up to which this process has trimmed it.
     trimmed: Timestamp,
+    pub(crate) bases: Bases,
+    /// As last told to the runtime.
+    retention: Option<Retention>,
 }
 
 impl Journal {
     fn new(membership: &Membership, own: ReplicaId, unread: BTreeSet<ReplicaId>) -> Self {
         let schedule = Schedule::new(membership, own);
-        Self { membership: membership.clone(), unread, schedule, trimmed: Timestamp::ZERO }
+        let (trimmed, bases) = (Timestamp::ZERO, Bases::default());
+        Self { membership: membership.clone(), unread, schedule, trimmed, bases, retention: None }
+    }
+
+    /// Where the feed begins for a reader that wants the records above `after`.
+    pub(crate) fn start<W, R>(&self, context: &Context<W, R>, after: u64, resume: Option<Resume>) -> Start {
+        let Some(Resume { mut cut, mut bodies }) = resume else { return Start::after(after) };
+        if context.mutates(CatchUpMutant::OffersNewestBase) {
+            cut = Timestamp(u64::MAX);
+        } else if context.mutates(CatchUpMutant::ResendsBodies) {
+            bodies.clear();
+        }
+        let base = self.bases.newest_at(cut).filter(|base| base.position > after);
+        Start { after, base, bodies, may_replay: true, mutant: context.catch_up_mutant }
+    }
+
+    /// Tells the runtime which trimmed records the other members may need, if that has changed.
+    fn retain<W, R>(&mut self, context: &mut Context<W, R>, is_extended: bool) {
+        let (epoch, members) = (self.membership.epoch, &self.membership.members);
+        let Some(core) = context.consensus.core(epoch).filter(|_| context.resumes_journals(epoch)) else { return };
+        let others = members.iter().filter(|member| **member != context.replica);
+        let Some(stored) = others.map(|member| core.stored_by(*member)).min() else { return };
+        self.bases.push(core.peer_base());
+        let retention = Retention { after: self.bases.release(stored), is_extended };
+        if self.retention.replace(retention) != Some(retention) && !context.mutates(CatchUpMutant::RetainsNothing) {
+            context.emit(Effect::Retain(epoch, retention));
+        }
     }
 }
 
@@ -36,6 +69,8 @@ pub(crate) struct Journals {
     trim_due_ns: u64,
     /// When the appended records must be flushed, if there are any.
     flush_due_ns: Option<u64>,
+    /// The members that are catching up, each with the time of its last report of progress.
+    pub(crate) catching_up: BTreeMap<ReplicaId, u64>,
 }
 
 /// A heartbeat that the core has just given. Records that this appended must reach the tail before it is published.
@@ -50,7 +85,13 @@ impl Journals {
     /// The journals that recovery found.
     pub(crate) fn new(consensus: &dace::Replica, own: ReplicaId) -> Self {
         let found = consensus.epochs().map(|served| (served.epoch, Journal::new(served, own, BTreeSet::new())));
-        Self { by_epoch: found.collect(), stored: Timestamp::ZERO, trim_due_ns: 0, flush_due_ns: None }
+        Self {
+            by_epoch: found.collect(),
+            stored: Timestamp::ZERO,
+            trim_due_ns: 0,
+            flush_due_ns: None,
+            catching_up: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn begin(&mut self, membership: &Membership, own: ReplicaId) {
@@ -133,16 +174,29 @@ impl Journals {
         if !context.is_due(&mut self.trim_due_ns, context.timers.trim_ns) {
             return;
         }
+        self.forget_caught_up(context);
+        let is_extended = !self.catching_up.is_empty() && !context.mutates(CatchUpMutant::NeverExtends);
         for (&epoch, journal) in &mut self.by_epoch {
             let cut = context.consensus.trimmable(epoch).unwrap_or_default().min(self.stored);
-            if cut > journal.trimmed
-                && let Some(base) = context.consensus.base(epoch, cut)
-            {
+            let base = if cut > journal.trimmed { context.consensus.base(epoch, cut) } else { None };
+            // This comes first, or the trim would remove what is to be kept.
+            journal.retain(context, is_extended);
+            if let Some(base) = base {
                 journal.trimmed = cut;
                 context.emit(Effect::Trim { epoch, base });
                 self.flush_due_ns = Some(context.now.mono_ns);
             }
         }
+    }
+
+    /// Forgets the members that have stopped making progress, and those that need no trimmed record any more.
+    fn forget_caught_up<W, R>(&mut self, context: &Context<W, R>) {
+        let core = context.consensus.core(context.membership.epoch);
+        self.catching_up.retain(|member, reported_ns| {
+            let is_behind = core.is_some_and(|core| core.stored_by(*member) < core.peer_base().cut);
+            let kept_ns = if is_behind { context.timers.extension_ns } else { 2 * context.timers.notice_ns };
+            context.now.mono_ns < *reported_ns + kept_ns
+        });
     }
 
     pub(crate) fn trim_failed(&mut self, epoch: Epoch, now_ns: u64) {

@@ -36,11 +36,14 @@ mod lease_pause;
 pub mod leases;
 mod measure;
 mod meter;
+mod mutant;
 pub mod pacing;
 mod peers;
 mod preference;
 mod readiness;
 mod reads;
+mod replay;
+mod retention;
 mod sessions;
 mod snapshots;
 mod spacing;
@@ -55,14 +58,16 @@ pub use self::config::{Config, Timers};
 pub use self::driver::{Driver, ReconfigRefused};
 pub use self::echo::{CommitPath, commit_path, nearest_echo_quorum};
 pub use self::effect::{Effect, Observation, Proposer, Rejection, Stop};
-pub use self::feed::{Feed, FeedBehind, FeedStep};
+pub use self::feed::{Feed, FeedBehind, FeedStep, Start};
 pub use self::frame::{
-    ClockReply, Frame, FrameError, Piece, Probe, Receipt, Seal, SignedHead, VERSION as PROTOCOL_VERSION,
+    ClockReply, Frame, FrameError, Piece, Probe, Receipt, Resume, Seal, SignedHead, VERSION as PROTOCOL_VERSION,
 };
 pub use self::measure::{Condition, Measure};
+pub use self::mutant::CatchUpMutant;
 pub use self::peers::PeerHealth;
 pub use self::readiness::{Availability, Readiness};
 pub use self::reads::{Read, ReadPath};
+pub use self::retention::Retention;
 pub use self::tail::{Heartbeat, Tail, len_of};
 pub use self::tuning::TuningLimits;
 pub use self::writes::{submission, submission_with};

@@ -105,6 +105,11 @@ impl Peers {
         closed.for_each(|session| stop_feed(context, &session));
     }
 
+    /// Whether a peer no longer has records that this replica needs.
+    pub(crate) fn is_any_trimmed(&self) -> bool {
+        self.by_id.values().flat_map(|peer| peer.sessions.by_epoch.values()).any(|session| session.is_trimmed)
+    }
+
     /// A snapshot was installed, so journals that began too late may be of use now.
     pub(crate) fn forget_trimmed(&mut self) {
         let sessions = self.by_id.values_mut().flat_map(|peer| peer.sessions.by_epoch.values_mut());

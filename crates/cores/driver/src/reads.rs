@@ -267,6 +267,7 @@ mod tests {
             is_started: true,
             effects: VecDeque::new(),
             entropy: Entropy::new([0; 32]),
+            catch_up_mutant: None,
         }
     }
 

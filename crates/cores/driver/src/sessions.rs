@@ -8,6 +8,7 @@ use types::journal::RecordHeader;
 use types::limits::BATCH_RECORDS_MAX;
 
 use crate::frame::Seal;
+use crate::replay::Replay;
 
 /// Deferred offers kept per peer, each for another epoch.
 const OFFERS_MAX: usize = 8;
@@ -27,6 +28,10 @@ pub(crate) struct Session {
     /// The session in which the peer's journal is read.
     pub(crate) incoming: Option<u64>,
     pub(crate) unsealed: Unsealed,
+    /// Present while the peer replays trimmed records in that session.
+    pub(crate) replay: Option<Replay>,
+    /// The bytes of all replayed records of that session. A reader can fall behind several times.
+    pub(crate) replayed_len: u64,
     /// The peer has trimmed records that are missing here, so its journal is of no use until a snapshot is installed.
     pub(crate) is_trimmed: bool,
     /// The core has rejected what comes next in the peer's journal, and will reject it in the next session too.

@@ -6,9 +6,11 @@ use types::{Epoch, ReplicaId};
 
 use crate::context::Context;
 use crate::effect::{Effect, Observation, Stop};
-use crate::frame::{Frame, Piece};
+use crate::frame::{Frame, Piece, Resume};
 use crate::journals::Journals;
+use crate::mutant::CatchUpMutant;
 use crate::peers::Peers;
+use crate::replay::Replays;
 use crate::sessions::{Offer, Outgoing};
 
 #[derive(Default)]
@@ -52,11 +54,13 @@ impl Streams {
                 self.last_session += 1;
                 let session = self.last_session;
                 let hello = Frame::Hello { epoch, entry, session, hello };
-                if journal.unread.remove(&to) {
+                let is_whole = context.consensus.peer_base(epoch).is_some_and(|base| base.position == 0);
+                if journal.unread.remove(&to) && (is_whole || !context.resumes_journals(epoch)) {
                     // Skips a round trip. The notice goes first, since the member may not have heard of the epoch.
                     let first = vec![Frame::Notice(context.consensus.notice(), Vec::new()), hello];
                     *outgoing = Outgoing::Open { session };
-                    context.emit(Effect::StartFeed { to, epoch, session, after: 0, first });
+                    let start = journal.start(context, 0, context.resumes_journals(epoch).then(Resume::default));
+                    context.emit(Effect::StartFeed { to, epoch, session, start, first });
                 } else {
                     *outgoing = Outgoing::Offered { session, at_ns: now_ns };
                     context.emit(Effect::Send(to, hello));
@@ -68,13 +72,27 @@ impl Streams {
     pub(crate) fn handle_want<W, R>(
         context: &mut Context<W, R>,
         peers: &mut Peers,
-        to: ReplicaId,
-        session: u64,
-        after: u64,
+        journals: &Journals,
+        (to, session): (ReplicaId, u64),
+        (after, resume): (u64, Option<Resume>),
     ) {
-        if let Some((epoch, outgoing @ Outgoing::Offered { .. })) = peers.get(context, to).sessions.outgoing(session) {
+        if let Some((epoch, outgoing @ Outgoing::Offered { .. })) = peers.get(context, to).sessions.outgoing(session)
+            && let Some(journal) = journals.by_epoch.get(&epoch)
+        {
             *outgoing = Outgoing::Open { session };
-            context.emit(Effect::StartFeed { to, epoch, session, after, first: Vec::new() });
+            let start = journal.start(context, after, resume);
+            context.emit(Effect::StartFeed { to, epoch, session, start, first: Vec::new() });
+        }
+    }
+
+    pub(crate) fn handle_grant<W, R>(
+        context: &mut Context<W, R>,
+        peers: &mut Peers,
+        (reader, session): (ReplicaId, u64),
+        len: u64,
+    ) {
+        if let Some((epoch, Outgoing::Open { .. })) = peers.get(context, reader).sessions.outgoing(session) {
+            context.emit(Effect::Grant { epoch, reader, session, len });
         }
     }
 
@@ -123,9 +141,12 @@ impl Streams {
             Ok(position) => {
                 let accepted = sessions.by_epoch.entry(epoch).or_default();
                 (accepted.incoming, accepted.is_trimmed) = (Some(session), false);
+                (accepted.replay, accepted.replayed_len) = (None, 0);
                 // The peer has probably just started, and can now take this replica's journal.
                 self.connect_due_ns = 0;
-                Frame::Want { session, position }
+                let core = context.consensus.core(epoch).filter(|_| context.resumes_journals(epoch));
+                let resume = core.map(|core| Resume { cut: core.reached_cut(), bodies: core.bodies_held_of(from) });
+                Frame::Want { session, position, resume }
             }
             // A notice of the epoch is on its way.
             Err(HelloError::Unknown(_)) if epoch > context.membership.epoch => return sessions.defer(epoch, offer),
@@ -166,11 +187,11 @@ impl Streams {
         from: ReplicaId,
         piece: Piece,
     ) {
-        let Piece { session, base, records, beat, seals, .. } = piece;
+        let session = piece.session;
         let sessions = &mut peers.get(context, from).sessions;
         let Some((&epoch, open)) = sessions.by_epoch.iter_mut().find(|(_, open)| open.incoming == Some(session)) else {
             // The urgent lane may have dropped the first `Stop`, and the writer would never offer its journal again.
-            if !sessions.drop_piece(session) && beat.is_some() {
+            if !sessions.drop_piece(session) && piece.beat.is_some() {
                 peers.send(context, from, Frame::Stop { session });
             }
             return;
@@ -179,6 +200,8 @@ impl Streams {
             open.incoming = None;
             return peers.send(context, from, Frame::Stop { session });
         }
+        Replays::handle_piece(context, open, &piece);
+        let Piece { base, records, beat, seals, .. } = piece;
         // The batches go first: the heartbeat may commit a command, and its receipt is made at once.
         records.iter().for_each(|record| open.unsealed.push(&record.header));
         for seal in seals {
@@ -196,7 +219,12 @@ impl Streams {
         let (now, from, epoch, session) = (context.now, reading.from, reading.epoch, reading.session);
         // A base may be taken again in every session, so it does not show that the stream advances.
         let is_base = reading.base.is_some();
-        let result = if let Some(base) = reading.base.take() {
+        let result = if let Some(mut base) = reading.base.take() {
+            if !context.resumes_journals(epoch) || context.mutates(CatchUpMutant::SkipsWithoutSettling) {
+                base.counter = None;
+            } else if context.mutates(CatchUpMutant::SettlesBeyondBase) {
+                base.counter = Some(base.position);
+            }
             context.consensus.handle_base(now, from, epoch, base)
         } else if let Some(record) = reading.records.next() {
             context.consensus.handle_record(now, from, epoch, record)

@@ -40,6 +40,8 @@ pub struct Tail {
     pub(crate) version: u64,
     /// By position: the readers that get a record without its body. Only of records in `records`.
     holders: BTreeMap<u64, Vec<ReplicaId>>,
+    /// By reader: its session, and the bytes that may be replayed in it.
+    grants: BTreeMap<ReplicaId, (u64, u64)>,
     len: usize,
     len_max: usize,
 }
@@ -58,6 +60,7 @@ impl Tail {
             seals: VecDeque::new(),
             version: 0,
             holders: BTreeMap::new(),
+            grants: BTreeMap::new(),
             len: 0,
             len_max,
         }
@@ -82,6 +85,17 @@ impl Tail {
     /// Notes the readers that already have the body of the record at `position`, which was just pushed.
     pub fn omit_body(&mut self, position: u64, readers: Vec<ReplicaId>) {
         self.holders.insert(position, readers);
+    }
+
+    /// A reader allows `len` bytes of replayed records in its session. Grants may arrive out of order.
+    pub fn grant(&mut self, reader: ReplicaId, session: u64, len: u64) {
+        let granted = self.grants.entry(reader).or_default();
+        *granted = (*granted).max((session, len));
+    }
+
+    /// The bytes that may be replayed in a session.
+    pub(crate) fn granted_len(&self, reader: ReplicaId, session: u64) -> u64 {
+        self.grants.get(&reader).filter(|(of, _)| *of == session).map_or(0, |(_, len)| *len)
     }
 
     /// A record as one reader gets it.

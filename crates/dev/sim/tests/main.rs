@@ -4,6 +4,7 @@
 mod attacks;
 mod autopilot;
 mod bodies;
+mod catch_up;
 mod clocks;
 mod clones;
 mod exchange;

@@ -222,6 +222,9 @@ pub(crate) struct ServeArgs {
     /// Journal size by which the state is synced and the journal trimmed [default: 256MiB]
     #[arg(long, value_name = "SIZE", help_heading = STORAGE)]
     disk_journal: Option<String>,
+    /// Trimmed journal that is kept for absent members, so that they need no state transfer [default: 4GiB]
+    #[arg(long, value_name = "SIZE", help_heading = STORAGE)]
+    disk_retain: Option<String>,
     /// Disk cache of chunks from other members and vaults; 0 turns it off [default: 1GiB]
     #[arg(long, value_name = "SIZE", help_heading = STORAGE)]
     disk_cache: Option<String>,
@@ -362,6 +365,7 @@ impl ServeArgs {
             ("disk.reserve", &self.disk_reserve),
             ("disk.timeout", &self.disk_timeout),
             ("disk.journal", &self.disk_journal),
+            ("disk.retain", &self.disk_retain),
             ("memory.limit", &self.memory),
             ("memory.state", &self.memory_state),
             ("memory.objects", &self.memory_objects),

@@ -111,6 +111,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("disk.reserve", "disk-reserve", "ENTANGLE_DISK_RESERVE", "256MiB"),
     setting("disk.timeout", "disk-timeout", "ENTANGLE_DISK_TIMEOUT", "15s"),
     setting("disk.journal", "disk-journal", "ENTANGLE_DISK_JOURNAL", "256MiB"),
+    setting("disk.retain", "disk-retain", "ENTANGLE_DISK_RETAIN", "4GiB"),
     setting("memory.limit", "memory", "ENTANGLE_MEMORY", ""),
     setting("memory.state", "memory-state", "ENTANGLE_MEMORY_STATE", ""),
     setting("memory.objects", "memory-objects", "ENTANGLE_MEMORY_OBJECTS", ""),
@@ -222,6 +223,7 @@ pub(crate) struct Settings {
     pub(crate) root_age_max: Option<Duration>,
     pub(crate) disk_reserve_len: u64,
     pub(crate) disk_journal_len: u64,
+    pub(crate) disk_retain_len: u64,
     pub(crate) memory: memory::Memory,
     pub(crate) storage: node::StorageConfig,
     pub(crate) log_filter: Sourced,
@@ -301,6 +303,7 @@ impl Settings {
             root_age_max: layers.optional("root.max_age").map(|found| parse::root_age(&found)).transpose()?,
             disk_reserve_len: parse::size(&layers.find("disk.reserve"))?,
             disk_journal_len: parse::size(&layers.find("disk.journal"))?,
+            disk_retain_len: parse::size(&layers.find("disk.retain"))?,
             memory: memory::load(&layers)?,
             storage: node::StorageConfig {
                 disk_timeout: parse::duration(&layers.find("disk.timeout"))?,

@@ -42,6 +42,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.object_cache_len = settings.memory.objects_len;
     config.reserve_len = settings.disk_reserve_len;
     config.checkpoint_len = settings.disk_journal_len;
+    config.retained_journal_len = settings.disk_retain_len;
     config.write_timeout = settings.write_timeout;
     config.root_age_max = settings.root_age_max;
     config.receipts = settings.receipts && !settings.bench.without_ledger;

@@ -150,6 +150,8 @@ pub struct NodeConfig {
     pub receipts: bool,
     /// How much journal may pile up before the state is synced and the journal trimmed, in bytes.
     pub checkpoint_len: u64,
+    /// The bytes of trimmed journal segments that are kept for members that are behind.
+    pub retained_journal_len: u64,
     /// The longest time from a start to the first checkpoint. It is short, because the journal of a member that is always
     /// killed before then only grows.
     pub first_checkpoint_after: Duration,
@@ -198,6 +200,7 @@ impl NodeConfig {
             ledger: true,
             receipts: true,
             checkpoint_len: 4 * types::limits::SEGMENT_LEN,
+            retained_journal_len: 4 << 30,
             first_checkpoint_after: Duration::from_secs(5),
             unsealed_max: types::limits::UNSEALED_MAX,
             lifecycle_every: Duration::from_secs(60),

@@ -100,6 +100,7 @@ pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};
 pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Position, ReadView};
 pub use group::reconfig::{Change, MemberRole};
 pub use group::repair::{Affected, Condition, Findings, MetadataTotals};
+pub use group::transfer::progress::TransferStatus;
 pub use group::watch;
 pub use group::write::accept::{Deadline, Wait, WriteRequest};
 pub use group::write::ack::Written;

@@ -12,6 +12,7 @@ mod arbiters;
 mod autopilot;
 mod backup;
 mod batches;
+mod catch_up;
 mod cosigned;
 mod disks;
 mod distance;

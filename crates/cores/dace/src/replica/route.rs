@@ -246,6 +246,11 @@ impl Replica {
         self.served.values_mut().for_each(|served| served.core.set_leases_idle(is_idle));
     }
 
+    /// See [`Core::set_replaying`].
+    pub fn set_replaying(&mut self, is_replaying: bool) {
+        self.served.values_mut().for_each(|served| served.core.set_replaying(is_replaying));
+    }
+
     /// See [`Core::set_lease_term`]. Cores of later epochs start with the term of their set-up.
     pub fn set_lease_term(&mut self, term_ns: u64) {
         self.served.values_mut().for_each(|served| served.core.set_lease_term(term_ns));

@@ -1,5 +1,6 @@
 //! The driver's interface: its inputs, and the order in which it returns effects.
 
+mod catch_up;
 mod outputs;
 #[cfg(test)]
 mod tests;
@@ -9,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dace::{LeaseTiming, Reconfig, ReconfigError, Stored, Submission, Timing};
+use dace::{LeaseTiming, Reconfig, ReconfigError, Submission, Timing};
 use types::command::PutZone;
 use types::object::PlacementId;
 use types::{CommandId, Epoch, Now, ReplicaId, Slot, SlotSet, Timestamp};
@@ -33,6 +34,7 @@ use crate::peers::{PeerHealth, Peers};
 use crate::preference::ProposalAge;
 use crate::readiness::Tracker;
 use crate::reads::{Read, Reads};
+use crate::replay::Replays;
 use crate::sessions::Offer;
 use crate::snapshots::Snapshots;
 use crate::startup::RollbackCheck;
@@ -58,6 +60,7 @@ pub struct Driver<W, R> {
     bootstrap: Bootstrap,
     readiness: Tracker,
     snapshots: Snapshots,
+    replays: Replays,
     deliveries: Deliveries,
     intake: Intake<W>,
     writes: Writes<W>,
@@ -114,6 +117,7 @@ impl<W, R> Driver<W, R> {
             bootstrap: Bootstrap::new(config.genesis, config.is_founded),
             readiness: Tracker::new(is_started && membership.members == [replica]),
             snapshots: Snapshots::default(),
+            replays: Replays::default(),
             deliveries: Deliveries::default(),
             intake: Intake::new(),
             writes: Writes::new(),
@@ -141,6 +145,7 @@ impl<W, R> Driver<W, R> {
                 is_started,
                 effects: VecDeque::new(),
                 entropy,
+                catch_up_mutant: None,
             },
         }
     }
@@ -267,7 +272,11 @@ impl<W, R> Driver<W, R> {
                 let offer = Offer { entry, session, hello, has_gap: false };
                 streams.handle_hello(context, peers, (from, epoch, offer), snapshots.is_wanted());
             }
-            Frame::Want { session, position } => Streams::handle_want(context, peers, from, session, position),
+            Frame::Want { session, position, resume } => {
+                Streams::handle_want(context, peers, &self.journals, (from, session), (position, resume));
+            }
+            Frame::Grant { session, len } => Streams::handle_grant(context, peers, (from, session), len),
+            Frame::CatchingUp => _ = self.journals.catching_up.insert(from, now.mono_ns),
             Frame::Piece(piece) => {
                 self.meter.handle_piece(&piece);
                 let epoch = peers.get(context, from).sessions.incoming_epoch(piece.session);
@@ -366,24 +375,6 @@ impl<W, R> Driver<W, R> {
     /// others need not recover the last decisions.
     pub fn stop_deferring(&mut self) {
         self.defers = false;
-    }
-
-    /// An [`Effect::FetchSnapshot`] ended with a state at `cut`, or with none. If this returns true, make that state
-    /// durable in place of the local one and call [`Driver::handle_installed`], before any other input.
-    #[must_use]
-    pub fn handle_fetched(&mut self, now: Now, cut: Option<Timestamp>) -> bool {
-        self.context.now = now;
-        self.snapshots.fetched(&self.context, cut, self.progress.cut)
-    }
-
-    /// A snapshot has replaced the state. Committed commands above its cut are executed again.
-    pub fn handle_installed(&mut self, now: Now, stored: &Stored) {
-        self.context.now = now;
-        self.progress = Progress::new(stored.cut, stored.cut);
-        self.zones_changed = true;
-        self.peers.forget_trimmed();
-        self.context.consensus.handle_snapshot(now, stored);
-        self.advance_membership(&stored.membership);
     }
 
     /// The response to [`Effect::LookUpGenesis`] if the state holds the genesis.

@@ -21,7 +21,7 @@ fn linked() -> Driver<(), ()> {
     let replica = ReplicaId(1);
     let membership =
         Membership { epoch: Epoch(1), members: vec![replica, PEER], f: 0, logic: 1, entry: None, arbiters: Vec::new() };
-    let stored = Stored { cut: Timestamp::ZERO, membership: membership.clone() };
+    let stored = dace::Stored { cut: Timestamp::ZERO, membership: membership.clone() };
     let remains = Remains { stored: Some(stored), ..Remains::default() };
     let consensus = dace::Replica::new(types::GroupId(1), replica, remains, Arc::new(|_| {})).expect("a valid group");
     let config = Config {

@@ -137,7 +137,9 @@ impl<W, R> Driver<W, R> {
             }
             Task::Retry => {
                 self.writes.retry(context);
-                self.snapshots.fetch(context, peers, self.progress.cut);
+                self.replays.advance(context, peers, self.progress.cut, self.snapshots.transfer());
+                self.snapshots.fetch(context, peers, self.progress.cut, self.replays.is_advancing);
+                self.snapshots.report(context, peers, self.replays.is_advancing);
             }
             Task::Trim => self.journals.trim(context),
             Task::End => self.meter.pauses.due_ns = Some(self.deadline().max(self.context.now.mono_ns)),

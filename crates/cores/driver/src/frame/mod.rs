@@ -8,7 +8,7 @@ mod wire;
 use dace::{Beat, Claims, Entry, Hello, Message, Notice, PeerBase, Record, Vouch};
 use minicbor::{Decode, Encode};
 use types::journal::BatchHead;
-use types::{Epoch, ReplicaId, Timestamp};
+use types::{CommandId, Epoch, ReplicaId, Timestamp};
 
 pub use wire::{FrameError, VERSION};
 
@@ -20,7 +20,11 @@ pub enum Frame {
     /// The writer offers its journal of `epoch`, which began with `entry`.
     Hello { epoch: Epoch, entry: Option<Entry>, session: u64, hello: Hello },
     /// The reader accepts the offer, and wants the records after `position`.
-    Want { session: u64, position: u64 },
+    Want { session: u64, position: u64, resume: Option<Resume> },
+    /// The writer may send this many bytes of replayed records in the session, in all. From cluster version 9 on.
+    Grant { session: u64, len: u64 },
+    /// The sender makes progress with a state transfer or a replay. From cluster version 9 on.
+    CatchingUp,
     /// The next piece of the journal.
     Piece(Piece),
     /// The reader ends the session. The writer may offer its journal again.
@@ -52,6 +56,17 @@ pub enum Frame {
     Hurry,
     /// Measures how quickly two members respond to each other. From cluster version 8 on.
     Probe(Probe),
+}
+
+/// What a reader has already, so that the writer can leave it out. From cluster version 9 on.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Resume {
+    /// The cut that the reader's state has reached.
+    #[n(0)]
+    pub cut: Timestamp,
+    /// The reader has the body of each of these commands of the writer, and of the earlier ones of their incarnations.
+    #[n(1)]
+    pub bodies: Vec<CommandId>,
 }
 
 /// The state of the sender's disk, and the times from which the receiver derives a round trip.
@@ -106,6 +121,9 @@ pub struct Piece {
     pub seals: Vec<Seal>,
     /// The writer is idle, and its next heartbeat may come much later than usual. From cluster version 7 on.
     pub is_quiet: bool,
+    /// The reader has fallen far behind, and has not caught up yet. The heartbeat then has the promise
+    /// that the writer recorded at this position. From cluster version 9 on.
+    pub is_replayed: bool,
 }
 
 /// How far a reader has come in a journal. It is no vote: the records need not be durable anywhere.

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use dace::{
-    Beat, Claim, Claims, Entry, EpochClaim, Fetched, Hello, Membership, Message, Notice, PeerBase, Record, Standing,
-    Vouch, Watermark, Zone,
+    Beat, Claim, Claims, Entry, EpochClaim, Fetched, Hello, INCARNATIONS_LISTED_MAX, Membership, Message, Notice,
+    PeerBase, Record, Standing, Vouch, Watermark, Zone,
 };
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
@@ -11,7 +11,7 @@ use types::journal::{BatchHead, BodyHash, RecordHeader, body_hash};
 use types::limits::{MEMBERS_MAX, NARROW_SLOTS, PEER_FRAME_LEN_MAX};
 use types::{CommandId, Epoch, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
-use super::{ClockReply, Frame, Piece, Probe, Receipt, Seal, SignedHead};
+use super::{ClockReply, Frame, Piece, Probe, Receipt, Resume, Seal, SignedHead};
 use crate::tail::len_of;
 
 /// The version byte that opens every frame.
@@ -36,7 +36,11 @@ enum Wire {
     #[n(0)]
     Hello(#[n(0)] Epoch, #[n(1)] Option<Entry>, #[n(2)] u64, #[n(3)] WireHello),
     #[n(1)]
-    Want(#[n(0)] u64, #[n(1)] u64),
+    Want(#[n(0)] u64, #[n(1)] u64, #[n(2)] Option<Resume>),
+    #[n(40)]
+    Grant(#[n(0)] u64, #[n(1)] u64),
+    #[n(41)]
+    CatchingUp,
     #[n(2)]
     Piece(#[n(0)] WirePiece),
     #[n(3)]
@@ -115,6 +119,8 @@ struct WirePiece {
     seals: Option<Vec<WireSeal>>,
     #[n(5)]
     is_quiet: Option<bool>,
+    #[n(6)]
+    is_replayed: Option<bool>,
 }
 
 #[derive(Encode, Decode)]
@@ -133,6 +139,8 @@ struct WireBase {
     cut: Timestamp,
     #[n(2)]
     opened: WireHello,
+    #[n(3)]
+    counter: Option<u64>,
 }
 
 #[derive(Encode, Decode)]
@@ -228,7 +236,9 @@ impl Frame {
         };
         let wire = match self {
             Self::Hello { epoch, entry, session, hello } => Wire::Hello(*epoch, *entry, *session, (*hello).into()),
-            Self::Want { session, position } => Wire::Want(*session, *position),
+            Self::Want { session, position, resume } => Wire::Want(*session, *position, resume.clone()),
+            Self::Grant { session, len } => Wire::Grant(*session, *len),
+            Self::CatchingUp => Wire::CatchingUp,
             Self::Piece(piece) => Wire::Piece(piece.into()),
             Self::Stop { session } => Wire::Stop(*session),
             Self::Backlog(epoch) => Wire::Backlog(*epoch),
@@ -275,7 +285,12 @@ impl Frame {
         }
         Ok(match wire {
             Wire::Hello(epoch, entry, session, hello) => Self::Hello { epoch, entry, session, hello: hello.into() },
-            Wire::Want(session, position) => Self::Want { session, position },
+            Wire::Want(.., Some(resume)) if resume.bodies.len() > INCARNATIONS_LISTED_MAX => {
+                return Err(malformed(&"too many incarnations"));
+            }
+            Wire::Want(session, position, resume) => Self::Want { session, position, resume },
+            Wire::Grant(session, len) => Self::Grant { session, len },
+            Wire::CatchingUp => Self::CatchingUp,
             Wire::Piece(piece) => Self::Piece(check_bodies(piece.try_into()?, hash)?),
             Wire::Stop(session) => Self::Stop { session },
             Wire::Backlog(epoch) => Self::Backlog(epoch),
@@ -368,6 +383,7 @@ impl From<&Piece> for WirePiece {
             beat: piece.beat.map(Into::into),
             seals: (!piece.seals.is_empty()).then(|| piece.seals.iter().map(Into::into).collect()),
             is_quiet: piece.is_quiet.then_some(true),
+            is_replayed: piece.is_replayed.then_some(true),
         }
     }
 }
@@ -398,6 +414,7 @@ impl TryFrom<WirePiece> for Piece {
             beat: piece.beat.map(Into::into),
             seals: piece.seals.unwrap_or_default().into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             is_quiet: piece.is_quiet == Some(true),
+            is_replayed: piece.is_replayed == Some(true),
         })
     }
 }
@@ -405,14 +422,14 @@ impl TryFrom<WirePiece> for Piece {
 impl From<PeerBase> for WireBase {
     fn from(base: PeerBase) -> Self {
         let opened = WireHello { incarnation: base.incarnation, opened: base.opened, opened_at: base.opened_at };
-        Self { position: base.position, cut: base.cut, opened }
+        Self { position: base.position, cut: base.cut, opened, counter: base.counter }
     }
 }
 
 impl From<WireBase> for PeerBase {
     fn from(base: WireBase) -> Self {
-        let WireBase { position, cut, opened: WireHello { incarnation, opened, opened_at } } = base;
-        Self { position, cut, incarnation, opened, opened_at }
+        let WireBase { position, cut, opened: WireHello { incarnation, opened, opened_at }, counter } = base;
+        Self { position, cut, incarnation, opened, opened_at, counter }
     }
 }
 

@@ -77,6 +77,8 @@ coverage! {
     cuts,
     /// Records read by peers.
     records_read,
+    /// Those of them that were replayed to a member that was behind.
+    records_replayed,
     /// Beats read by peers.
     beats,
     /// Peers that vouched for a life about to start.
@@ -317,6 +319,7 @@ const MUST_MEET_OF_RECONFIGS: &[&str] = &[
     "enters_by_execution",
     "enters_by_notice",
     "snapshots_to_new",
+    "records_replayed",
     "epochs_over",
     "members_removed",
     "leases_cut_off",

@@ -45,6 +45,8 @@ struct Journal {
     flushing: Option<u64>,
     /// The newest durable base.
     base: Option<(u64, Vec<u8>)>,
+    /// The position above which trimmed records are kept, and how many at most.
+    retention: Option<(u64, u64)>,
 }
 
 /// What became durable.
@@ -89,6 +91,7 @@ impl Journal {
             durable_position: 0,
             flushing: None,
             base: None,
+            retention: None,
         }
     }
 
@@ -154,6 +157,8 @@ impl Journal {
 
     fn trim(&mut self) {
         let Some((position, ..)) = self.base else { return };
+        let unneeded = |(after, count_max): (u64, u64)| after.max(position.saturating_sub(count_max)).min(position);
+        let position = self.retention.map_or(position, unneeded);
         while self.first <= position {
             let Some(sequence) = self.said.pop_front() else { break };
             self.first += 1;
@@ -169,6 +174,7 @@ impl Journal {
         let target = self.flushing.take().unwrap_or(self.durable);
         let kept = self.durable + (target - self.durable) * survives / 1000;
         self.harden(kept, known);
+        self.retention = None;
         let lost = self.end() - self.durable;
         self.items.truncate(usize::try_from(self.durable - self.trimmed).expect("items are in memory"));
         while self.said.back().is_some_and(|sequence| *sequence >= self.durable) {
@@ -210,6 +216,13 @@ impl Disk {
     /// Queues an item of a journal for the next flush.
     pub(crate) fn append(&mut self, epoch: Epoch, item: Item) {
         self.journals.get_mut(&epoch).expect("the journal has begun").append(item);
+    }
+
+    /// Keeps up to `count_max` of a journal's trimmed records above `after`.
+    pub(crate) fn retain(&mut self, epoch: Epoch, after: u64, count_max: u64) {
+        let journal = self.journals.get_mut(&epoch).expect("the journal has begun");
+        journal.retention = Some((after, count_max));
+        journal.trim();
     }
 
     /// The last durable said position of a journal; 0: there is none.

@@ -1,7 +1,7 @@
 //! The simulated runtime: performs the effects of the production driver on the simulated disk, network and state.
 
 use dace::Membership;
-use driver::{Effect, Frame, Stop};
+use driver::{Effect, Frame, Retention, Stop};
 use types::{CommandId, Epoch};
 
 use super::check::{Checked, ensure, violation};
@@ -30,6 +30,10 @@ impl World {
                 self.start_flush(at);
             }
             Effect::Trim { epoch, base } => self.trim(at, epoch, base),
+            Effect::Retain(epoch, Retention { after, is_extended }) => {
+                let count_max = if is_extended { u64::MAX } else { self.plan.retained_records };
+                self.machines[at].disk.retain(epoch, after, count_max);
+            }
             Effect::BeginEpoch(membership) => self.begin_epoch(at, membership),
             Effect::EpochOver(epoch) => {
                 self.trace.say(self.queue.now(), || format!("r{at}: epoch {epoch} is over", at = at + 1));
@@ -62,8 +66,12 @@ impl World {
                 (0..self.machines.len())
                     .for_each(|to| self.send_urgent(at, to, Frame::Notice(notice.clone(), Vec::new())));
             }
-            Effect::StartFeed { to, epoch, session, after, first } => {
-                self.start_feed(at, (self.index(to), epoch), (session, after), first);
+            Effect::StartFeed { to, epoch, session, start, first } => {
+                self.start_feed(at, (self.index(to), epoch), (session, start), first);
+            }
+            Effect::Grant { epoch, reader, session, len } => {
+                self.tail(at, epoch).grant(reader, session, len);
+                self.run_feeds(at, epoch, &[reader]);
             }
             Effect::StopFeed { session } => self.stop_feed(at, session),
             Effect::Heartbeat(epoch, heartbeat) => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use driver::{Feed, FeedStep, Frame, Piece, Tail};
+use driver::{Feed, FeedStep, Frame, Piece, Start, Tail};
 use types::{Epoch, ReplicaId};
 
 use super::check::Checked;
@@ -18,11 +18,13 @@ pub(crate) struct Transport {
     tails: BTreeMap<Epoch, Tail>,
     /// By session: the reader, the epoch, and the position.
     feeds: BTreeMap<u64, (usize, Epoch, Feed)>,
+    /// Whether the state of a peer is arriving.
+    pub(crate) is_transferring: bool,
 }
 
 impl Transport {
     pub(crate) fn new(nodes: usize) -> Self {
-        Self { connections: vec![None; nodes], tails: BTreeMap::new(), feeds: BTreeMap::new() }
+        Self { connections: vec![None; nodes], tails: BTreeMap::new(), feeds: BTreeMap::new(), is_transferring: false }
     }
 
     pub(crate) fn close_epoch(&mut self, epoch: Epoch) {
@@ -141,7 +143,8 @@ impl World {
     fn receive(&mut self, from: usize, to: usize, frame: Frame) -> Checked {
         let (now, clock, replica) = (self.queue.now(), self.clock(to), self.replica(from));
         let mut heartbeat = None;
-        if let Frame::Piece(Piece { session, base, records, beat, .. }) = &frame {
+        if let Frame::Piece(Piece { session, base, records, beat, is_replayed, .. }) = &frame {
+            self.coverage.records_replayed += records.len() as u64 * u64::from(*is_replayed);
             self.coverage.records_read += records.len() as u64;
             self.coverage.bases += u64::from(base.is_some());
             heartbeat = beat.map(|beat| (*session, beat.durable));
@@ -180,11 +183,11 @@ impl World {
         &mut self,
         at: usize,
         (to, epoch): (usize, Epoch),
-        (session, after): (u64, u64),
+        (session, start): (u64, Start),
         first: Vec<Frame>,
     ) {
         first.into_iter().for_each(|frame| self.send_in_order(at, to, Lane::Ordered, frame));
-        let feed = Feed::new(self.replica(to), session, after);
+        let feed = Feed::new(self.replica(to), session, start);
         let Some(life) = self.life(at) else { return };
         life.transport.feeds.insert(session, (to, epoch, feed));
         self.coverage.connections += 1;
@@ -233,6 +236,9 @@ impl World {
 
     /// Reports the round trips of a machine's links. During the storm they may be wrong.
     pub(crate) fn measure_links(&mut self, at: usize) {
+        if let Some(life) = self.life(at).filter(|life| life.transport.is_transferring) {
+            life.driver.handle_fetch_progress();
+        }
         for peer in 0..self.machines.len() {
             let (replica, real) = (self.replica(peer), 2 * self.net.delay(at, peer));
             let machine = &mut self.machines[at];

@@ -8,6 +8,7 @@ mod asks;
 mod autopilot;
 mod bodies;
 mod capacity;
+pub mod catch_up;
 pub(crate) mod check;
 mod client;
 mod clock;
@@ -88,6 +89,8 @@ pub struct Options {
     pub mutant: Option<dace::Mutant>,
     /// A rule of execution taken out of every driver.
     pub defect: Option<Defect>,
+    /// A rule of catching up taken out of every driver.
+    pub catch_up_mutant: Option<driver::CatchUpMutant>,
     /// How far clocks go astray.
     pub drift: Drift,
     /// There are leases whatever the seed says: else in half of the runs.
@@ -122,6 +125,7 @@ impl Options {
             faults,
             mutant: None,
             defect: None,
+            catch_up_mutant: None,
             drift: Drift::Within,
             is_leased: false,
             plot: None,

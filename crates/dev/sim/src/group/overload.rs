@@ -120,6 +120,7 @@ pub(super) fn calm_world(
     (plan.fetch, plan.read, plan.patience) = (timing.fetch_ns, timing.read_ns, 2 * WRITE_TIMEOUT);
     (plan.timers, plan.flush, plan.batch) = (Timers::DEFAULT, (MS, 2 * MS), MS / 2);
     (plan.operations, plan.round_trip_factor, plan.tail_len, plan.checkpoint) = (0, 1, 1 << 25, SECOND);
+    (plan.retained_records, plan.transfer_min) = (u64::MAX, 0);
     (world.timers, world.phase) = (Timers::DEFAULT, Phase::Storm);
     for at in 0..nodes {
         world.machines[at].clock.drift(0, 0);

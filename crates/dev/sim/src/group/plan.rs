@@ -91,8 +91,11 @@ pub(crate) struct Plan {
     pub(crate) link_timeout: u64,
     /// The bytes of a journal that are kept in memory for peers.
     pub(crate) tail_len: usize,
-    /// The longest transfer of a snapshot.
+    /// The least time that a state transfer takes, and the most that it takes beyond that.
+    pub(crate) transfer_min: u64,
     pub(crate) transfer: u64,
+    /// The budget of a journal for members that are behind, in records.
+    pub(crate) retained_records: u64,
     pub(crate) checkpoint: u64,
     /// Time-outs of the cores in the storm.
     pub(crate) give_up: u64,
@@ -156,6 +159,8 @@ impl Plan {
             link_timeout: *random.pick(&[0, 4 * trip, 30 * trip, u64::MAX]),
             tail_len: *random.pick(&[0, 0, 4_000, 1 << 20]),
             transfer: *random.pick(&[10 * MS, 10 * MS, 8 * trip]),
+            transfer_min: 0,
+            retained_records: 0,
             checkpoint: *random.pick(&[20, 60, 200, 1000]) * MS,
             give_up: haste(trip * (1 + random.below(3)) + 5 * MS),
             recover: haste(trip * (2 + random.below(4)) + 10 * MS),
@@ -175,7 +180,18 @@ impl Plan {
             is_earthly,
             faults: weights,
         };
-        if plot.is_some() { plan.directed() } else { plan }
+        if plot.is_some() { plan.directed() } else { plan.with_catching_up(seed, trip) }
+    }
+
+    /// Draws what is kept for members that are behind, and how long a state transfer takes.
+    fn with_catching_up(mut self, seed: u64, trip: u64) -> Self {
+        let mut random = Random::new(seed, "group catching up");
+        self.retained_records = *random.pick(&[0, 0, 30, u64::MAX]);
+        self.transfer_min = *random.pick(&[0, 0, 0, 2 * self.checkpoint]);
+        self.timers.replay_window_len = *random.pick(&[200, 4_000, Timers::DEFAULT.replay_window_len]);
+        self.timers.replay_stall_ns = trip * *random.pick(&[0, 2, 8]);
+        self.timers.extension_ns = *random.pick(&[0, 2 * self.timers.notice_ns]);
+        self
     }
 
     /// Removes what would disturb a plot.

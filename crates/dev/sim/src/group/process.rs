@@ -54,7 +54,13 @@ impl World {
             timers: self.timers,
         };
         let leases = Arc::new(Leases::default());
-        let driver = Driver::new(clock, consensus, leases.clone(), config);
+        let mut driver = Driver::new(clock, consensus, leases.clone(), config);
+        driver.set_catch_up_mutant(self.options.catch_up_mutant);
+        for (epoch, item) in &items {
+            if let Item::Base { bytes, .. } = item {
+                driver.restore_bases(*epoch, dace::Base::for_peers(bytes));
+            }
+        }
         let nodes = self.machines.len();
         let machine = &mut self.machines[at];
         machine.lives += 1;

@@ -140,7 +140,8 @@ impl World {
         let image = self.machines[peer].life.as_ref().map(|life| &life.image);
         match image.filter(|image| responds && image.cut >= cut && image.membership.is_some()).cloned() {
             Some(image) => {
-                let transfer = MS + self.random.below(self.plan.transfer);
+                let transfer = MS + self.plan.transfer_min + self.random.below(self.plan.transfer);
+                self.life(at).into_iter().for_each(|life| life.transport.is_transferring = true);
                 self.turn_after(at, transfer, Turn::Fetched { image });
             }
             None => self.request_snapshot(at, cut, peers),
@@ -153,6 +154,7 @@ impl World {
         let (now, clock) = (self.queue.now(), self.clock(at));
         let machine = &mut self.machines[at];
         let Some(life) = machine.life.as_mut() else { return Ok(()) };
+        life.transport.is_transferring = false;
         life.observed.trimmed.iter_mut().filter(|_| image.is_some()).for_each(BTreeSet::clear);
         let is_wanted = life.driver.handle_fetched(clock, image.as_ref().map(|image| image.cut));
         let Some((stored, image)) = image.filter(|_| is_wanted).and_then(|image| Some((image.stored()?, image))) else {

@@ -88,6 +88,7 @@ pub(super) async fn serve(
         Request::RowsPiece(number, table, after, until, index, reply) => {
             snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), Some(index), reply).await?
         }
+        Request::RowRanges(number, table, ranges, reply) => snapshots.row_ranges(number, table, ranges, reply).await?,
         Request::Compare(number, table, after, spans, reply) => {
             respond(reply, snapshots.compare(number, table, after.map(Vec::from), spans).await?)
         }

@@ -6,6 +6,7 @@ use store::state::State as _;
 use super::Node;
 use crate::group::autopilot::AutopilotStatus;
 use crate::group::ledger::WitnessAccount;
+use crate::group::transfer::progress::TransferStatus;
 use crate::host::cluster_clock::ClockStatus;
 use crate::metrics::MetricsSnapshot;
 use crate::net::PeerAccount;
@@ -114,6 +115,18 @@ impl Node {
     #[must_use]
     pub fn measure_of(&self, member: types::ReplicaId) -> driver::Measure {
         self.group().links.measure_of(member)
+    }
+
+    /// The state transfer that this node is receiving.
+    #[must_use]
+    pub fn state_transfer(&self) -> Option<TransferStatus> {
+        self.group().transfer.fetcher.status()
+    }
+
+    /// The bytes of trimmed journal segments that this node keeps for members that are behind.
+    #[must_use]
+    pub fn retained_journal_len(&self) -> u64 {
+        self.group().host.writers.lock().live().iter().map(|writer| writer.reader().retained_len()).sum()
     }
 
     /// The node's account of itself. Costs a few system calls.

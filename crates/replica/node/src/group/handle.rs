@@ -183,7 +183,10 @@ impl Group {
 
     /// The same without regard to the root group.
     pub(crate) fn ready_in_group(&self) -> Result<(), WriteError> {
-        self.readiness.check()?;
+        self.readiness.check().map_err(|refusal| match (refusal, self.transfer.fetcher.status()) {
+            (WriteError::NotReady(reason), Some(transfer)) => WriteError::NotReady(format!("{reason} ({transfer})")),
+            (refusal, _) => refusal,
+        })?;
         if self.host.departure.is_draining() {
             return Err(WriteError::NotReady("it is being removed from its cluster".to_owned()));
         }

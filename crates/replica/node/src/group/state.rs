@@ -25,13 +25,16 @@ pub(crate) struct StateStore {
     replacing: RwLock<()>,
     /// Held while a copy of the state is made, and while old ones are removed.
     pub(crate) rewriting: tokio::sync::Mutex<()>,
+    /// Held while unused state directories are removed, and from the creation of a transfer's directory until it is open.
+    pub(crate) directories: Mutex<()>,
     pub(crate) spares: Spares,
 }
 
 impl StateStore {
     pub(crate) fn new(stored: Arc<FjallState>, folder: StateFolder, overlay: Arc<Overlay>, spares: Spares) -> Self {
         let (stored, folder) = (ArcSwap::new(stored), Mutex::new(folder));
-        Self { overlay, stored, folder, replacing: RwLock::new(()), rewriting: tokio::sync::Mutex::default(), spares }
+        let (rewriting, directories) = Default::default();
+        Self { overlay, stored, folder, replacing: RwLock::new(()), rewriting, directories, spares }
     }
 
     /// An inline body that a consistent view refers to. If the local copy is damaged, this blocks while another member sends its own.
@@ -92,6 +95,12 @@ impl StateStore {
     /// The directory of the stored state.
     pub(crate) fn folder(&self) -> StateFolder {
         self.folder.lock().clone()
+    }
+
+    /// Removes the directories of the other states that are not open. Returns whether all of them are gone. Blocks.
+    pub(crate) fn remove_unused(&self) -> std::io::Result<bool> {
+        let _directories = self.directories.lock();
+        self.folder().remove_unused(FjallState::is_open)
     }
 
     /// Replaces the stored state and returns the old one. Readers wait until the guard is dropped, so that the caller can first bring the

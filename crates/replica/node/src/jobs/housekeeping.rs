@@ -32,6 +32,7 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
         blocking(move || group.host.space.measure()).await?;
         Ok(Next::Done)
     });
+    super::old_states::spawn(group);
     let saved = std::fs::read(group.host.config.data.join(RELEASED)).unwrap_or_default();
     saved.as_chunks().0.iter().for_each(|body| group.blobs.released.insert(PlacementId(*body), None));
     runner::start(group, "collect-released", Schedule::every(FULL_PAUSE_MIN), || ReleasedSweep { due: Instant::now() });

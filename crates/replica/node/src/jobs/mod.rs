@@ -26,6 +26,7 @@ mod lifecycle;
 pub(crate) mod locked_losses;
 mod markers;
 pub(crate) mod moves;
+mod old_states;
 mod reclaim;
 mod repair;
 pub(crate) mod restored;

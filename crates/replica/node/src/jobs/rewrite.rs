@@ -5,13 +5,12 @@
 //! loop switches to the copy (`group/runtime/install.rs`).
 
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use store::state::{FjallOptions, FjallState, State as _, StateBatch, StateError};
+use store::state::{FjallState, State as _, StateBatch, StateError};
 use tokio::sync::oneshot;
 use types::Timestamp;
 use types::state::{ReadError, Table, Write};
@@ -86,7 +85,7 @@ pub(super) async fn rewrite(group: &Arc<Group>, first: impl Fill) -> Result<u32,
     let folder = group.state.folder().next_copy();
     let (copying, to) = (group.clone(), folder.clone());
     let copied = blocking(move || {
-        if is_used(&to.path()) {
+        if FjallState::is_open(&to.path()) {
             return Err(RewriteError::OldStateInUse);
         }
         copy(&copying, &to, &first)
@@ -199,11 +198,6 @@ pub(super) fn copy_table(group: &Group, from: &CopyView, table: Table, copy: &Fj
     Ok(scanned?)
 }
 
-/// Whether somebody in this process has this state open.
-fn is_used(path: &Path) -> bool {
-    path.exists() && matches!(FjallState::open(path, FjallOptions::default()), Err(StateError::Locked(_)))
-}
-
 /// After a repair: repeats [`remove_others`] in the background until it succeeds, as a reader may hold the files for minutes.
 pub(super) fn start_removal(group: &Arc<Group>) {
     runner::repeat(group, "heal", Schedule::every(READERS).at_start().cancellable(), |group| async move {
@@ -224,8 +218,8 @@ pub(super) async fn remove_others(group: &Arc<Group>) -> Result<(), RewriteError
         group.host.running().map_err(|_| RewriteError::Stopping)?;
         group.transfer.snapshots.expire();
         group.transfer.fetcher.forget();
-        let folder = group.state.folder();
-        let removed = blocking(move || folder.remove_unused(is_used));
+        let state = group.state.clone();
+        let removed = blocking(move || state.remove_unused());
         match removed.await.map_err(|_| RewriteError::Stopping)? {
             Ok(true) => return Ok(()),
             Ok(false) if began.elapsed() > READERS => return Err(RewriteError::OldStateInUse),

@@ -50,6 +50,11 @@ impl SharedTail {
         self.wake(&readers);
     }
 
+    pub(crate) fn grant(&self, reader: ReplicaId, session: u64, len: u64) {
+        self.tail.lock().grant(reader, session, len);
+        self.wake(&[reader]);
+    }
+
     fn wake(&self, readers: &[ReplicaId]) {
         let heartbeats = self.heartbeats.lock();
         readers.iter().filter_map(|reader| heartbeats.get(reader)).for_each(|feeds| feeds.send_replace(()));

@@ -77,6 +77,9 @@ requests! {
     /// Like [`Request::Rows`], but the piece of those rows that has this index. Only if the `Offer` allows it.
     100 RowsPiece = rows_piece(0 snapshot: u64, 1 table: u8, 2 after: Option<ByteVec>, 3 until: Option<ByteVec>, 4 index: u32)
         -> Rows, PIECE_LEN_MAX;
+    /// Like [`Request::Rows`] for several ranges: the first piece of as many as fit a response. Only if the `Offer` allows it.
+    101 RowRanges = row_ranges(0 snapshot: u64, 1 table: u8, 2 ranges: Vec<(Option<ByteVec>, Option<ByteVec>)>)
+        -> Vec<Rows>, PIECE_LEN_MAX;
     /// Have every body that the state refers to in the own vault: how many chunks were fetched for that.
     5 Hold = hold() -> u64, SHORT;
     /// Which version of the catalog's logic this build has.
@@ -335,13 +338,15 @@ pub(crate) struct SpanHash {
     pub(crate) end: ByteVec,
     #[n(1)]
     pub(crate) hash: ByteVec,
+    /// The key after which the span begins, if that is not the end of the span before. Only if the `Offer` allows it.
+    #[n(2)]
+    pub(crate) after: Option<ByteVec>,
+    /// The bytes of the asker's rows. Absent from older builds.
+    #[n(3)]
+    pub(crate) len: Option<u64>,
 }
 
 impl SpanHash {
-    pub(crate) fn new(end: Vec<u8>, hasher: &blake3::Hasher) -> Self {
-        Self { end: end.into(), hash: hasher.finalize().as_bytes().to_vec().into() }
-    }
-
     pub(crate) fn add(hasher: &mut blake3::Hasher, key: &[u8], value: &[u8]) {
         for part in [key, value] {
             hasher.update(&(part.len() as u64).to_be_bytes()).update(part);

@@ -17,6 +17,10 @@ pub(crate) struct Offer {
     /// Whether rows can be requested by the index of their piece. Absent from older builds.
     #[n(2)]
     pub(crate) has_piece_indices: Option<bool>,
+    /// Roughly the rows and the bytes of each table. Absent from older builds, which also cannot compare spans that are
+    /// apart, or send several ranges at once.
+    #[n(3)]
+    pub(crate) tables: Option<Vec<(u64, u64)>>,
 }
 
 /// A piece of a table, in key order.

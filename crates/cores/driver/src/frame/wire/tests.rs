@@ -36,7 +36,14 @@ fn record(position: u64, body: &'static [u8]) -> Record {
 }
 
 fn base() -> PeerBase {
-    PeerBase { position: 5, cut: Timestamp(4), incarnation: Incarnation(1), opened: 1, opened_at: Timestamp(3) }
+    PeerBase {
+        position: 5,
+        cut: Timestamp(4),
+        incarnation: Incarnation(1),
+        opened: 1,
+        opened_at: Timestamp(3),
+        counter: None,
+    }
 }
 
 fn beat() -> Beat {
@@ -79,7 +86,7 @@ fn frames() -> Vec<Frame> {
     vec![
         Frame::Hello { epoch: Epoch(1), entry: None, session: 1, hello: hello() },
         Frame::Hello { epoch: Epoch(2), entry: Some(entry()), session: 1, hello: hello() },
-        Frame::Want { session: 1, position: 6 },
+        Frame::Want { session: 1, position: 6, resume: None },
         Frame::Piece(Piece { session: 1, beat: Some(beat()), ..Piece::default() }),
         Frame::Piece(Piece {
             session: 2,
@@ -115,6 +122,16 @@ fn frames() -> Vec<Frame> {
         Frame::ClockProbe { sent_ns: 5 },
         Frame::ClockReply(ClockReply { sent_ns: 5, wall_ns: 7, reading: Some(Timestamp(8)) }),
         Frame::Hurry,
+        Frame::Want { session: 1, position: 6, resume: Some(Resume { cut: Timestamp(4), bodies: vec![id(1)] }) },
+        Frame::Grant { session: 1, len: 4_096 },
+        Frame::CatchingUp,
+        Frame::Piece(Piece {
+            session: 1,
+            base: Some(PeerBase { counter: Some(2), ..base() }),
+            beat: Some(beat()),
+            is_replayed: true,
+            ..Piece::default()
+        }),
         Frame::Piece(Piece { session: 1, beat: Some(beat()), is_quiet: true, ..Piece::default() }),
         Frame::Probe(Probe {
             sent_ns: 5,

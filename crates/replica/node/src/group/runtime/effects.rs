@@ -57,6 +57,10 @@ impl Loop {
                 self.respond(responses);
             }
             Effect::Trim { epoch, base } => self.trim(epoch, base)?,
+            Effect::Retain(epoch, retention) => {
+                self.journals.by_epoch.entry(epoch).and_modify(|journal| journal.retention = Some(retention));
+                self.apply_retention();
+            }
             Effect::BeginEpoch(membership) => {
                 self.journals.begin(membership).map_err(StopReason::journal)?;
                 // The newest journal must hold the newest head.
@@ -95,10 +99,13 @@ impl Loop {
             Effect::Announce(notice) => {
                 self.transport.broadcast(&Frame::Notice(notice, self.group.ledger.heads_to_announce()));
             }
-            Effect::StartFeed { to, epoch, session, after, first } => {
+            Effect::StartFeed { to, epoch, session, start, first } => {
                 if let Some(journal) = self.journals.by_epoch.get(&epoch) {
-                    self.transport.start_feed(to, (self.group.identity.group, journal), (session, after), first);
+                    self.transport.start_feed(to, (self.group.identity.group, journal), (session, start), first);
                 }
+            }
+            Effect::Grant { epoch, reader, session, len } => {
+                self.journals.shared_tail(epoch).into_iter().for_each(|tail| tail.grant(reader, session, len));
             }
             Effect::StopFeed { session } => self.transport.stop_feed(session),
             Effect::Heartbeat(epoch, heartbeat) => {
@@ -109,6 +116,8 @@ impl Loop {
             Effect::MeasureLinks => {
                 self.transport.report(&mut self.driver);
                 self.group.links.measure();
+                self.follow_transfer();
+                self.update_retention();
                 self.driver.declare_stalled(self.group.links.is_declared_stalled());
                 self.group.host.metrics.set_queued(self.driver.queued_writes());
             }

@@ -28,10 +28,21 @@ impl Loop {
         });
     }
 
+    /// Tells the driver if a running fetch has made progress.
+    pub(super) fn follow_transfer(&mut self) {
+        if self.group.transfer.fetcher.take_progress() {
+            self.driver.handle_fetch_progress();
+        }
+    }
+
     /// Installs a fetched snapshot if the driver still needs it.
     pub(super) fn install(&mut self, incoming: Option<Box<Incoming>>) -> Result<(), StopReason> {
         let is_needed = self.driver.handle_fetched(clock::now(), incoming.as_ref().map(|incoming| incoming.cut));
-        let Some(incoming) = incoming.filter(|_| is_needed) else { return Ok(()) };
+        let Some(incoming) = incoming else { return Ok(()) };
+        if !is_needed {
+            self.discard(incoming);
+            return Ok(());
+        }
         let Incoming { cut, state, folder } = *incoming;
         let membership = self.group.membership_of(&state).map_err(StopReason::state)?;
         let state = Arc::new(state);
@@ -41,15 +52,25 @@ impl Loop {
         installed.recv().map_err(|_| StopReason::SealerEnded)??;
         let group = self.group.clone();
         // Readers wait until the commands above the snapshot are executed again, or they would see the state go back.
-        let (replacing, _) = group.state.replace(state.clone(), StateFolder::clone(&folder));
+        let (replacing, old) = group.state.replace(state.clone(), StateFolder::clone(&folder));
         group.state.overlay.usage().reset();
         self.executor.install(state, cut);
         self.driver.handle_installed(clock::now(), &Stored { cut, membership });
         self.drain(None)?;
         drop(replacing);
+        self.discard(old);
         group.host.metrics.installed();
         tracing::info!(%cut, "installed a snapshot from another member");
         Ok(())
+    }
+
+    /// Has the files of a state removed. Closing it waits for its compactions, which the loop must not do.
+    fn discard(&self, state: impl Send + 'static) {
+        let fetcher = self.group.transfer.fetcher.clone();
+        self.transport.runtime.spawn_blocking(move || {
+            drop(state);
+            fetcher.note_leftovers();
+        });
     }
 
     /// Switches to a copy of the stored state, unless too much has changed since the copy was begun.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dace::Membership;
 use store::disk::RealDisk;
-use store::journal::{Append, Flushed, Journal, JournalOptions, Refused, Writer, WriterOptions};
+use store::journal::{Append, Flushed, Journal, JournalOptions, Refused, Retain, Writer, WriterOptions};
 use types::Epoch;
 
 use crate::error::{StartError, StopReason};
@@ -20,6 +20,9 @@ pub(crate) struct EpochJournal {
     pub(crate) writer: Arc<Writer>,
     /// What peers read of it.
     pub(crate) tail: Arc<SharedTail>,
+    /// The trimmed records that the driver wants to be kept, and what the writer was last told to keep.
+    pub(super) retention: Option<driver::Retention>,
+    pub(super) retained: Option<Retain>,
     /// What waits for the next flush, or for room in the writer's queue. Bounded by the core's limit on commands in flight.
     backlog: VecDeque<Append>,
     /// Whether the writer's queue was full when the backlog was last written.
@@ -86,7 +89,15 @@ impl Opener {
         .map_err(|source| StartError::Io { path: self.folders.journal(epoch), source })?;
         let writer = Arc::new(writer);
         self.host.writers.lock().begin(&writer);
-        Ok(EpochJournal { membership, writer, tail, backlog: VecDeque::new(), is_refused: false })
+        Ok(EpochJournal {
+            membership,
+            writer,
+            tail,
+            retention: None,
+            retained: None,
+            backlog: VecDeque::new(),
+            is_refused: false,
+        })
     }
 }
 
@@ -114,6 +125,8 @@ pub(crate) struct Journals {
     pub(crate) has_head: Epoch,
     /// Epochs that are not served any more, and whose journals are still the only ones to tell what was signed.
     pub(crate) tells_heads: Vec<Epoch>,
+    /// When the budget of retained segments is next computed, on the monotonic clock.
+    pub(super) retention_due_ns: u64,
 }
 
 impl Journals {

@@ -14,6 +14,7 @@ mod install;
 mod journals;
 pub(crate) mod recover;
 mod report;
+mod retention;
 mod run;
 pub(crate) mod sealing;
 mod spare_hashes;

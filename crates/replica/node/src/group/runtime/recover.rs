@@ -136,6 +136,9 @@ pub fn recover(
                 "removed a torn, unacknowledged flush left by a crash"
             );
         }
+        if let Some(damage) = &report.retained_damage {
+            tracing::warn!(%damage, "removed damaged journal segments that were kept for other members; check the disk");
+        }
         journals.insert(membership.epoch, (membership, journal));
     }
     let state_options = Stagger::of(group.replica).state_options(cache_len);

@@ -35,7 +35,7 @@ use crate::replica::Replica;
 use crate::replica::overlay::Layered;
 use crate::replica::seal::{Head, Sealer};
 
-/// With less free space, a start deletes the spare journal segments.
+/// With less free space, a start deletes the spare and the retained journal segments.
 const START_LEN: u64 = 32 << 20;
 
 /// Opens the data directory, recovers, and starts the loop and the sealer.
@@ -72,7 +72,12 @@ fn remove_spares(config: &NodeConfig) -> Result<(), StartError> {
     let folders = EpochFolders::new(folder.root());
     for epoch in folders.list()?.into_iter().map(|membership| membership.epoch).chain([FIRST]) {
         let path = folders.journal(epoch);
-        if path.exists() && Journal::remove_spare(open_disk(path)?.as_ref()).is_ok() {
+        if !path.exists() {
+            continue;
+        }
+        let disk = open_disk(path)?;
+        let _ = Journal::remove_retained(disk.as_ref());
+        if Journal::remove_spare(disk.as_ref()).is_ok() {
             tracing::warn!(
                 "the disk is full, so a spare journal segment was deleted; see docs/runbooks/full-cluster.md"
             );
@@ -237,8 +242,11 @@ fn spawn(
     };
     let has_head = recovered.iter().rfind(|(_, (_, journal))| has_it(journal)).map(|(epoch, _)| *epoch);
     let has_head = has_head.unwrap_or(Epoch(0));
-    let mut journals = Journals { opener, by_epoch: BTreeMap::new(), has_head, tells_heads: Vec::new() };
-    for (epoch, (membership, journal)) in recovered {
+    let mut journals =
+        Journals { opener, by_epoch: BTreeMap::new(), has_head, tells_heads: Vec::new(), retention_due_ns: 0 };
+    let mut bases = Vec::new();
+    for (epoch, (membership, mut journal)) in recovered {
+        bases.push((epoch, journal.take_bases(group.identity.group)));
         journals.by_epoch.insert(epoch, journals.opener.start(membership, journal)?);
     }
     let (sealing, messages) = mpsc::channel();
@@ -258,8 +266,12 @@ fn spawn(
         seed: random(),
         timers: driver::Timers { slow_margin_ns, ..driver::Timers::DEFAULT },
     };
+    let mut driver = Driver::new(clock::now(), consensus, group.reads.leased.clone(), config);
+    for (epoch, bases) in bases {
+        driver.restore_bases(epoch, bases.iter().filter_map(|base| dace::Base::for_peers(&base.bytes)));
+    }
     let loops = Loop {
-        driver: Driver::new(clock::now(), consensus, group.reads.leased.clone(), config),
+        driver,
         executor,
         group: group.clone(),
         journals,

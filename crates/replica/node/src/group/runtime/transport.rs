@@ -42,13 +42,13 @@ impl Transport {
         &mut self,
         to: ReplicaId,
         (group, journal): (GroupId, &EpochJournal),
-        (session, after): (u64, u64),
+        (session, start): (u64, driver::Start),
         first: Vec<Frame>,
     ) {
         let Some(link) = self.links.get(&to).cloned() else { return };
         let (tail, reader) = (journal.tail.clone(), journal.writer.reader());
         let runtime = link.runtime().unwrap_or(&self.runtime).clone();
-        let task = FeedTask { feed: driver::Feed::new(to, session, after), link, tail, reader, group };
+        let task = FeedTask { feed: driver::Feed::new(to, session, start), link, tail, reader, group };
         let task = runtime.spawn(async move {
             let Err(error) = task.run(first).await;
             tracing::debug!(peer = %to, %error, "the journal stream to a peer has ended");

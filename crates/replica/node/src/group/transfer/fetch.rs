@@ -1,11 +1,13 @@
 //! Fetches a snapshot from another member.
 //!
-//! The snapshot is written to a separate state beside the current one. It must match the sealed digest and root
-//! before the engine installs it atomically. A partial snapshot is kept between attempts, and the next attempt
-//! fetches only the row ranges and log entries that differ. An interrupted transfer therefore resumes, and a joining
-//! node can fetch most of the state before it is a member.
+//! The snapshot is written to a separate state that begins with the rows of the current one (`seed.rs`). It must match the
+//! sealed digest and root before the engine installs it atomically. Each attempt fetches only the rows and log entries
+//! that differ, and a partial snapshot is kept between attempts. An interrupted transfer therefore resumes, and a
+//! joining node can fetch most of the state before it is a member.
 
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use ledger::Entry;
 use ledger::tree::Frontier;
@@ -14,6 +16,8 @@ use store::state::{FjallState, State as _, StateBatch};
 use types::Timestamp;
 
 use super::effort::Effort;
+use super::progress::{Progress, TransferStatus};
+use super::seed;
 pub(crate) use super::source::FetchError;
 use super::source::{Peer, Source, Staged, not_stored, unsound};
 use crate::group::state::StateStore;
@@ -27,6 +31,9 @@ use crate::replica::log::Files;
 use crate::replica::seal::SealMarker;
 use crate::replica::stagger_of;
 
+/// How long a partial snapshot is kept after the last attempt. It holds on to the files that it shares with the state.
+const KEPT_FOR: Duration = Duration::from_secs(3600);
+
 /// Fetches snapshots, and keeps a partly fetched one between attempts.
 pub(crate) struct Fetcher {
     host: Arc<Host>,
@@ -36,6 +43,15 @@ pub(crate) struct Fetcher {
     /// The directory of the last complete snapshot, while that snapshot waits to be installed.
     handed: parking_lot::Mutex<Weak<StateFolder>>,
     pub(super) effort: Arc<Effort>,
+    /// The running attempt, and when the last one ended.
+    progress: parking_lot::Mutex<Weak<Progress>>,
+    attempted: parking_lot::Mutex<Instant>,
+    /// The work that [`Fetcher::take_progress`] has last seen.
+    reported: AtomicU64,
+    /// A snapshot that began with the local rows was unreadable or invalid, so the next one begins empty.
+    distrusts_local_rows: AtomicBool,
+    /// There may be a state directory that is no longer used.
+    has_leftovers: AtomicBool,
     /// An empty log begins after the archived entries, but no later than here.
     pub(crate) floor_max: u64,
 }
@@ -49,15 +65,48 @@ impl Fetcher {
             staged: tokio::sync::Mutex::default(),
             handed: parking_lot::Mutex::default(),
             effort: Arc::default(),
+            progress: parking_lot::Mutex::default(),
+            attempted: parking_lot::Mutex::new(Instant::now()),
+            reported: AtomicU64::new(0),
+            distrusts_local_rows: AtomicBool::new(false),
+            has_leftovers: AtomicBool::new(false),
             floor_max: u64::MAX,
         }
     }
 
     /// Lets go of what was fetched, unless that is under way.
     pub(crate) fn forget(&self) {
-        if let Ok(mut staged) = self.staged.try_lock() {
-            *staged = None;
+        if self.staged.try_lock().is_ok_and(|mut staged| staged.take().is_some()) {
+            self.note_leftovers();
         }
+    }
+
+    /// The same if no attempt was made for a long time.
+    pub(super) fn expire(&self) {
+        if self.attempted.lock().elapsed() > KEPT_FOR {
+            self.forget();
+        }
+    }
+
+    /// A state was replaced or abandoned, and its directory can be removed.
+    pub(crate) fn note_leftovers(&self) {
+        self.has_leftovers.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether that has happened since the last call.
+    pub(crate) fn take_leftovers(&self) -> bool {
+        self.has_leftovers.swap(false, Ordering::Relaxed)
+    }
+
+    /// Whether anything was fetched, compared or verified since the last call.
+    pub(crate) fn take_progress(&self) -> bool {
+        let work = self.host.metrics.fetched_state_bytes() + self.effort.checked();
+        self.reported.swap(work, Ordering::Relaxed) != work
+    }
+
+    /// The transfer that is running.
+    pub(crate) fn status(&self) -> Option<TransferStatus> {
+        Some(self.progress.lock().upgrade()?.status(self.host.metrics.fetched_state_bytes()))
     }
 }
 
@@ -101,7 +150,7 @@ impl Fetcher {
                 if marker.cut < wanted {
                     return Err(FetchError::Old(marker.cut));
                 }
-                let from = self.source(&peer, offer, copy);
+                let from = self.source(&peer, offer, copy, 0);
                 from.take_tables().await?;
                 from.check_digest(marker.digest).await.map(|()| marker.cut)
             };
@@ -120,8 +169,13 @@ impl Fetcher {
         last
     }
 
-    fn source(&self, peer: &Peer, offer: &Offer, state: &FjallState) -> Source {
+    fn source(&self, peer: &Peer, offer: &Offer, state: &FjallState, missing_entries: u64) -> Source {
+        let fetched = self.host.metrics.fetched_state_bytes();
+        let progress = Arc::new(Progress::new(offer.tables.as_deref(), missing_entries, fetched));
+        *self.progress.lock() = Arc::downgrade(&progress);
         Source {
+            has_row_ranges: offer.tables.is_some(),
+            progress,
             peer: peer.clone(),
             number: offer.number,
             has_piece_indices: offer.has_piece_indices == Some(true),
@@ -139,11 +193,20 @@ impl Fetcher {
         let mut last = FetchError::Nobody;
         for link in links {
             let before = (self.host.metrics.fetched_state_bytes(), self.effort.checked());
-            match self.bring_up_from(staged, &Peer { host: self.host.clone(), link: link.clone() }, wanted).await {
-                Ok(()) => return Ok(()),
+            let outcome =
+                self.bring_up_from(staged, &Peer { host: self.host.clone(), link: link.clone() }, wanted).await;
+            *self.attempted.lock() = Instant::now();
+            match outcome {
+                Ok(()) => {
+                    self.distrusts_local_rows.store(false, Ordering::Relaxed);
+                    return Ok(());
+                }
                 Err(error) => {
                     if matches!(error, FetchError::Unsound(_) | FetchError::Store(_) | FetchError::NewGap) {
-                        *staged = None;
+                        let is_unreadable = staged.take().is_some_and(|staged| staged.state.take_suspicion());
+                        let is_invalid = matches!(error, FetchError::Unsound(_));
+                        self.distrusts_local_rows.fetch_or(is_unreadable || is_invalid, Ordering::Relaxed);
+                        self.note_leftovers();
                     }
                     self.effort.note_failure(before, self.host.metrics.fetched_state_bytes(), staged.is_some());
                     tracing::debug!(%error, "a member did not send its snapshot");
@@ -186,7 +249,8 @@ impl Fetcher {
             Some(staged) => staged,
             None => kept.insert(self.begin(log_len.min(frontier.size())).await?),
         };
-        let from = self.source(peer, offer, &staged.state);
+        let missing_entries = frontier.size().saturating_sub(staged.entries_from + staged.entries_len);
+        let from = self.source(peer, offer, &staged.state, missing_entries);
         from.take_tables().await?;
         staged.cut = marker.cut;
         let archive = catalog::query::archive(&staged.state).map_err(unsound)?;
@@ -217,11 +281,11 @@ impl Fetcher {
 
     async fn begin(&self, entries_from: u64) -> Result<Staged, FetchError> {
         let folder = free_folder(&self.state.folder(), self.handed.lock().upgrade().as_deref());
-        folder.clear().map_err(not_stored)?;
+        self.host.has_space().map_err(not_stored)?;
         let options = stagger_of(&self.host.config).state_options(self.host.config.state_cache_len);
-        let path = folder.path();
-        let opened = blocking(move || FjallState::open(path, options)).await;
-        let state = opened.map_err(not_stored)?.map_err(not_stored)?;
+        let (present, to) = (self.state.clone(), folder.clone());
+        let is_seeded = !self.distrusts_local_rows.load(Ordering::Relaxed);
+        let state = blocking(move || seed::open(&present, &to, options, is_seeded)).await.map_err(not_stored)??;
         // Where the state was lost, its files have entries that count again only once there is a state: those cannot be read yet.
         let last = match entries_from.checked_sub(1).filter(|index| (self.log.floor()..self.log.len()).contains(index))
         {

@@ -20,11 +20,11 @@ pub(super) struct RowRange {
 }
 
 impl RowRange {
-    /// About [`SNAPSHOT_PIECE_LEN_MAX`] bytes of rows from the beginning of the range.
-    pub(super) fn first_piece(self, state: &dyn StateRead) -> Result<Rows, ReadError> {
+    /// About `len_max` bytes of rows from the beginning of the range.
+    pub(super) fn first_piece(self, state: &dyn StateRead, len_max: usize) -> Result<Rows, ReadError> {
         let (mut piece, mut len) = (Rows { rows: Vec::new(), is_last: true }, 0);
         state.scan(self.table, &behind(self.after), &behind(self.until), &mut |key, value| {
-            if len >= SNAPSHOT_PIECE_LEN_MAX {
+            if len >= len_max {
                 piece.is_last = false;
                 return ControlFlow::Break(());
             }
@@ -64,7 +64,7 @@ impl Pieces {
             |ends: &[Vec<u8>]| RowRange { after: ends.last().or(range.after.as_ref()).cloned(), ..range.clone() };
         while !known.is_complete && known.ends.len() <= index {
             let is_wanted = known.ends.len() == index;
-            let piece = following(&known.ends).first_piece(state)?;
+            let piece = following(&known.ends).first_piece(state, SNAPSHOT_PIECE_LEN_MAX)?;
             match piece.rows.last().filter(|_| !piece.is_last) {
                 Some((key, _)) => known.ends.push(key.to_vec()),
                 None => known.is_complete = true,
@@ -76,7 +76,9 @@ impl Pieces {
         // A request for a later piece has overtaken this one, or the range has ended.
         let rest = known.ends.get(..index).map(following);
         drop(known);
-        rest.map_or(Ok(Rows { rows: Vec::new(), is_last: true }), |rest| Ok(rest.first_piece(state)?))
+        rest.map_or(Ok(Rows { rows: Vec::new(), is_last: true }), |rest| {
+            Ok(rest.first_piece(state, SNAPSHOT_PIECE_LEN_MAX)?)
+        })
     }
 }
 

@@ -1,9 +1,8 @@
 //! Serves snapshots of the stored state.
 //!
-//! The server holds a view of the state at its last cut. The client (`fetch.rs`) compares hashes of row ranges,
+//! The server holds a view of the state at its last cut. The client (`rows.rs`) compares hashes of row ranges,
 //! fetches the ranges that differ, and then fetches the log entries that it lacks.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -90,12 +89,14 @@ impl Snapshots {
 
     /// Holds a snapshot for another member.
     pub(crate) async fn offer(&self) -> Result<Offer, ServeError> {
-        let (state, applied) = self.state.stored().frozen()?;
+        let stored = self.state.stored_owned();
+        let (state, applied) = stored.frozen()?;
         let marker = applied.ok_or(ServeError::Empty)?;
         let frontier = SealMarker::from_bytes(&marker)?.frontier;
         let size = Frontier::from_bytes(&frontier).map_err(|error| ServeError::Frontier(error.to_string()))?.size();
         let number = self.hold(state, size)?;
-        Ok(Offer { number, marker: marker.into(), has_piece_indices: Some(true) })
+        let tables = blocking(move || TABLES.map(|table| stored.size_of(table)).to_vec()).await?;
+        Ok(Offer { number, marker: marker.into(), has_piece_indices: Some(true), tables: Some(tables) })
     }
 
     /// Gives rows of a snapshot that is held: those behind a key, up to another and with it. Without an `index`,
@@ -114,9 +115,35 @@ impl Snapshots {
         let read = move || {
             let piece = match index {
                 Some(index) => pieces.read(state.as_ref(), &range, index as usize)?,
-                None => range.first_piece(state.as_ref())?,
+                None => range.first_piece(state.as_ref(), SNAPSHOT_PIECE_LEN_MAX)?,
             };
             Ok(respond(reply, piece))
+        };
+        blocking(read).await?
+    }
+
+    /// Gives the first piece of each range, until the response is full.
+    pub(crate) async fn row_ranges(
+        &self,
+        number: u64,
+        table: u8,
+        ranges: Vec<(Option<ByteVec>, Option<ByteVec>)>,
+        reply: Reply<Vec<Rows>>,
+    ) -> Result<Bytes, ServeError> {
+        let Held { state, .. } = self.find(number)?;
+        let table = *TABLES.get(usize::from(table)).ok_or(ServeError::NoSuchTable)?;
+        let read = move || {
+            let (mut pieces, mut free_len) = (Vec::new(), SNAPSHOT_PIECE_LEN_MAX);
+            for (after, until) in ranges {
+                let range = RowRange { table, after: after.map(Vec::from), until: until.map(Vec::from) };
+                let piece = range.first_piece(state.as_ref(), free_len)?;
+                free_len = free_len.saturating_sub(piece.rows.iter().map(|(key, value)| row_len(key, value)).sum());
+                pieces.push(piece);
+                if free_len == 0 {
+                    break;
+                }
+            }
+            Ok(respond(reply, pieces))
         };
         blocking(read).await?
     }
@@ -134,29 +161,8 @@ impl Snapshots {
         if !spans.is_sorted_by(|a, b| a.end < b.end) {
             return Err(ServeError::Unsorted);
         }
-        let compare = move || {
-            let (mut same, mut hasher) = (Vec::with_capacity(spans.len()), blake3::Hasher::new());
-            let close = |hasher: &mut blake3::Hasher, same: &mut Vec<bool>| {
-                let is_same = spans[same.len()].hash[..] == hasher.finalize().as_bytes()[..];
-                hasher.reset();
-                same.push(is_same);
-            };
-            let end = behind(spans.last().map(|span| span.end.to_vec()));
-            if !spans.is_empty() {
-                state.scan(table, &behind(after), &end, &mut |key, value| {
-                    while spans.get(same.len()).is_some_and(|span| span.end[..] < *key) {
-                        close(&mut hasher, &mut same);
-                    }
-                    SpanHash::add(&mut hasher, key, value);
-                    ControlFlow::Continue(())
-                })?;
-            }
-            while same.len() < spans.len() {
-                close(&mut hasher, &mut same);
-            }
-            Ok(Same { same })
-        };
-        blocking(compare).await?
+        let same = blocking(move || super::spans::compare(state.as_ref(), table, after, spans)).await??;
+        Ok(Same { same })
     }
 
     /// Gives entries of the log of a snapshot that is held.

@@ -1,4 +1,4 @@
-//! Copies the rows and ledger entries of one snapshot that a member holds into a local state.
+//! The member that serves a snapshot, and the copy of its ledger entries into a local state. `rows.rs` copies the rows.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -7,23 +7,23 @@ use std::time::Duration;
 use catalog::digest::StateDigest;
 use ledger::Entry;
 use ledger::tree::leaf_hash;
-use minicbor::bytes::ByteVec;
 use store::log::LogRow;
 use store::state::{FjallState, State as _, StateBatch};
 use types::OrderKey;
 use types::Timestamp;
-use types::limits::{SNAPSHOT_PIECE_LEN_MAX, SNAPSHOT_SPAN_LEN};
+use types::limits::SNAPSHOT_PIECE_LEN_MAX;
 use types::state::{StateRead as _, Table, Write};
 
 use super::effort::Effort;
 use super::pipeline::Pipeline;
-use super::serve::{TABLES, row_len};
+use super::progress::Progress;
+use super::serve::row_len;
 use crate::host::Host;
 use crate::host::folder::StateFolder;
 use crate::host::lifetime::blocking;
 use crate::net::Link;
-use crate::net::requests::{Ask, AskError, Request, Response, SpanHash};
-use crate::net::responses::{Entries, Offer, Rows, Same};
+use crate::net::requests::{Ask, AskError, Request, Response};
+use crate::net::responses::{Entries, Offer};
 use crate::replica::log::check_row;
 use crate::replica::rows;
 
@@ -31,8 +31,6 @@ use crate::replica::rows;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the giver may take to hear that it is over.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes of the spans that are compared in one request: below what a request may have.
-const SPANS_LEN_MAX: usize = 40 << 10;
 /// Log entries that are requested together until a response has shown their size.
 const FIRST_ENTRIES: u64 = 256;
 
@@ -78,9 +76,6 @@ pub(super) fn not_stored(error: impl core::fmt::Display) -> FetchError {
     FetchError::Store(error.to_string())
 }
 
-/// A range of a table's rows: behind the first key, up to the second and with it.
-type Range = (Option<Vec<u8>>, Option<Vec<u8>>);
-
 /// The member that serves a snapshot. Each request owns a clone, so that it can run as a task.
 #[derive(Clone)]
 pub(super) struct Peer {
@@ -89,7 +84,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    fn pipeline<T: Send + 'static>(&self) -> Pipeline<T> {
+    pub(super) fn pipeline<T: Send + 'static>(&self) -> Pipeline<T> {
         Pipeline::new(self.link.round_trip())
     }
 
@@ -123,18 +118,14 @@ pub(super) struct Source {
     pub(super) number: u64,
     /// See [`Offer::has_piece_indices`].
     pub(super) has_piece_indices: bool,
+    /// Whether the peer compares spans that are apart, and sends several ranges at once.
+    pub(super) has_row_ranges: bool,
     pub(super) state: FjallState,
     pub(super) effort: Arc<Effort>,
+    pub(super) progress: Arc<Progress>,
 }
 
 impl Source {
-    pub(super) async fn take_tables(&self) -> Result<(), FetchError> {
-        for (index, table) in (0..).zip(TABLES) {
-            self.take_table(index, table).await?;
-        }
-        Ok(())
-    }
-
     pub(super) async fn check_digest(&self, digest: Vec<u8>) -> Result<(), FetchError> {
         let (state, effort) = (self.state.clone(), self.effort.clone());
         let check = move || {
@@ -149,111 +140,6 @@ impl Source {
             if is_same { Ok(()) } else { Err(unsound("its rows do not match the digest that it was sealed with")) }
         };
         blocking(check).await.map_err(not_stored)?
-    }
-
-    /// Brings the rows of a table to where the snapshot's are.
-    async fn take_table(&self, index: u8, table: Table) -> Result<(), FetchError> {
-        let differing = self.compare((index, table)).await?;
-        for rest in self.take_first_pieces((index, table), differing).await? {
-            self.take_range((index, table), rest).await?;
-        }
-        Ok(())
-    }
-
-    /// The ranges of a table that may differ from the snapshot's. The next spans are hashed while the peer compares.
-    async fn compare(&self, (index, table): (u8, Table)) -> Result<Vec<Range>, FetchError> {
-        let (mut pipeline, mut hashed, mut is_hashed) = (self.peer.pipeline(), None::<Vec<u8>>, false);
-        let (mut behind, mut differing): (Option<Vec<u8>>, Vec<Range>) = (None, Vec::new());
-        loop {
-            while !pipeline.is_full() && !is_hashed {
-                let (state, start) = (self.state.clone(), hashed.clone());
-                let spans = blocking(move || spans_of(&state, table, start.as_deref()));
-                let (spans, is_last) = spans.await.map_err(not_stored)??;
-                is_hashed = is_last;
-                let Some(last) = spans.last() else { continue };
-                self.effort.note_checked();
-                let after = hashed.replace(last.end.to_vec());
-                let request = Request::compare(self.number, index, after.map(Into::into), spans.clone());
-                let same = self.peer.clone().ask(request);
-                pipeline.push(async move { (spans, same.await) });
-            }
-            let Some((spans, same)) = pipeline.next().await.map_err(not_stored)? else { break };
-            let Same { same } = same?;
-            self.effort.note_checked();
-            if same.len() != spans.len() {
-                return Err(unsound("it did not compare what it was asked to"));
-            }
-            for (SpanHash { end, .. }, is_same) in spans.into_iter().zip(same) {
-                let end = Vec::from(end);
-                match differing.last_mut().filter(|(_, until)| *until == behind) {
-                    _ if is_same => {}
-                    Some((_, until)) => *until = Some(end.clone()),
-                    None => differing.push((behind.clone(), Some(end.clone()))),
-                }
-                behind = Some(end);
-            }
-        }
-        match differing.last_mut().filter(|(_, until)| *until == behind) {
-            Some((_, until)) => *until = None,
-            None => differing.push((behind, None)),
-        }
-        Ok(differing)
-    }
-
-    /// Fetches the first piece of each range, which is all of most ranges. Returns what is left of the others.
-    async fn take_first_pieces(
-        &self,
-        (index, table): (u8, Table),
-        ranges: Vec<Range>,
-    ) -> Result<Vec<Range>, FetchError> {
-        let (mut pipeline, mut ranges, mut left) = (self.peer.pipeline(), ranges.into_iter(), Vec::new());
-        loop {
-            while !pipeline.is_full()
-                && let Some(range) = ranges.next()
-            {
-                let (peer, (after, until)) = (self.peer.clone(), range.clone());
-                let request = Request::rows(self.number, index, after.map(Into::into), until.map(Into::into));
-                pipeline.push(async move { (range, peer.ask(request).await) });
-            }
-            let Some((range, piece)) = pipeline.next().await.map_err(not_stored)? else { return Ok(left) };
-            left.extend(self.store(table, range, piece?).await?);
-        }
-    }
-
-    async fn take_range(&self, (index, table): (u8, Table), range: Range) -> Result<(), FetchError> {
-        if !self.has_piece_indices {
-            let mut left = vec![range];
-            while !left.is_empty() {
-                left = self.take_first_pieces((index, table), left).await?;
-            }
-            return Ok(());
-        }
-        let (after, until) = (range.0.clone().map(ByteVec::from), range.1.clone().map(ByteVec::from));
-        let (mut pipeline, mut requested, mut left) = (self.peer.pipeline(), 0, Some(range));
-        while let Some(range) = left {
-            while !pipeline.is_full() {
-                let request = Request::rows_piece(self.number, index, after.clone(), until.clone(), requested);
-                pipeline.push(self.peer.clone().ask(request));
-                requested += 1;
-            }
-            let piece = pipeline.next().await.map_err(not_stored)?.expect("the window has just been filled");
-            left = self.store(table, range, piece?).await?;
-        }
-        Ok(())
-    }
-
-    /// Stores the first piece of a range. Returns the rest of the range, if there is one.
-    async fn store(&self, table: Table, (after, until): Range, piece: Rows) -> Result<Option<Range>, FetchError> {
-        if !piece.is_between(after.as_deref(), until.as_deref()) || (piece.rows.is_empty() && !piece.is_last) {
-            return Err(unsound("its rows are out of order"));
-        }
-        self.peer.host.has_space().map_err(not_stored)?;
-        self.peer.host.metrics.fetched_state(piece.rows.iter().map(|(key, value)| row_len(key, value)).sum());
-        let end = if piece.is_last { until.clone() } else { piece.rows.last().map(|(key, _)| key.to_vec()) };
-        let rest = (!piece.is_last).then(|| (end.clone(), until));
-        let state = self.state.clone();
-        blocking(move || replace(&state, table, (after, end), piece)).await.map_err(not_stored)??;
-        Ok(rest)
     }
 
     pub(super) async fn take_entries(&self, staged: &mut Staged, size: u64) -> Result<(), FetchError> {
@@ -300,6 +186,7 @@ impl Source {
             writes.push(rows::single(next, &row));
             next += 1;
         }
+        self.progress.add_entries(writes.len() as u64);
         let state = self.state.clone();
         blocking(move || apply(&state, writes)).await.map_err(not_stored)??;
         (staged.entries_len, staged.last) = (next - staged.entries_from, last);
@@ -307,59 +194,7 @@ impl Source {
     }
 }
 
-fn apply(state: &FjallState, writes: Vec<Write>) -> Result<(), FetchError> {
+pub(super) fn apply(state: &FjallState, writes: Vec<Write>) -> Result<(), FetchError> {
     // No marker yet: a state without one stands nowhere.
     state.apply(StateBatch { writes, applied: Vec::new() }).map_err(not_stored)
-}
-
-/// The first key behind this one.
-fn behind(key: Option<&[u8]>) -> Vec<u8> {
-    key.map_or(Vec::new(), |key| [key, &[0]].concat())
-}
-
-/// Hashes over the rows behind a key, as many as fit into a request; whether they are the last.
-fn spans_of(state: &FjallState, table: Table, after: Option<&[u8]>) -> Result<(Vec<SpanHash>, bool), FetchError> {
-    let (mut spans, mut spans_len, mut is_last) = (Vec::new(), 0, true);
-    let (mut hasher, mut len, mut end) = (blake3::Hasher::new(), 0, Vec::new());
-    let scanned = state.scan(table, &behind(after), b"", &mut |key, value| {
-        if len >= SNAPSHOT_SPAN_LEN {
-            spans_len += end.len() + 48;
-            spans.push(SpanHash::new(core::mem::take(&mut end), &hasher));
-            hasher.reset();
-            len = 0;
-            if spans_len >= SPANS_LEN_MAX {
-                is_last = false;
-                return ControlFlow::Break(());
-            }
-        }
-        SpanHash::add(&mut hasher, key, value);
-        len += row_len(key, value);
-        end.clear();
-        end.extend_from_slice(key);
-        ControlFlow::Continue(())
-    });
-    scanned.map_err(not_stored)?;
-    if len > 0 {
-        spans.push(SpanHash::new(end, &hasher));
-    }
-    Ok((spans, is_last))
-}
-
-/// Puts rows in the place of those that are there between two keys.
-fn replace(state: &FjallState, table: Table, (after, until): Range, piece: Rows) -> Result<(), FetchError> {
-    let mut writes = Vec::with_capacity(piece.rows.len());
-    let end = until.map_or(Vec::new(), |until| behind(Some(&until)));
-    let mut rows = piece.rows.iter().map(|(key, _)| key.as_slice()).peekable();
-    let scanned = state.scan(table, &behind(after.as_deref()), &end, &mut |key, _| {
-        while rows.next_if(|row| *row < key).is_some() {}
-        if rows.peek().is_none_or(|row| *row != key) {
-            writes.push(Write { table, key: key.to_vec().into(), value: None });
-        }
-        ControlFlow::Continue(())
-    });
-    scanned.map_err(not_stored)?;
-    for (key, value) in piece.rows {
-        writes.push(Write { table, key: Vec::from(key).into(), value: Some(Vec::from(value).into()) });
-    }
-    apply(state, writes)
 }

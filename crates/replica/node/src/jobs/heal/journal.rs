@@ -31,6 +31,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         }
         tracing::warn!(error = %damage.error, "a journal segment is damaged; continuing in a new one");
         pass.report.damaged += 1;
+        writer.upgrade().into_iter().for_each(|writer| writer.discard_below(damage.sequence + 1));
         if let Some(writer) = writer.upgrade().filter(|_| damage.is_current)
             && let Err(error) = blocking(move || writer.renew()).await?
         {
