@@ -1,14 +1,14 @@
 //! A body that travels beside its command (`docs/consensus.md`, "Bodies in flight").
 
-use minicbor::{Decode, Encode};
+use minicbor::data::Type;
+use minicbor::{Decode, Decoder, Encode};
 
 use super::Command;
 use crate::object::PlacementId;
 use crate::{ReplicaId, Timestamp};
 
-/// The first byte of an encoded command that has [`Command::in_flight`]: an array of nine fields. Absent fields at the end are
-/// left out, so other commands are shorter.
-const NINE_FIELDS: u8 = 0x89;
+/// The number of the field [`Command::in_flight`]. Absent fields at the end of a command are left out, and others are null.
+const FIELD: u64 = 8;
 
 /// The body that a command names, if its copies were still being written when the command was proposed.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -29,7 +29,14 @@ impl BodyInFlight {
     /// Reads it from an encoded command. Commands without one are not decoded.
     #[must_use]
     pub fn of(command: &[u8]) -> Option<Self> {
-        if command.first() != Some(&NINE_FIELDS) {
+        let mut decoder = Decoder::new(command);
+        if decoder.array().ok()?? <= FIELD {
+            return None;
+        }
+        for _ in 0..FIELD {
+            decoder.skip().ok()?;
+        }
+        if decoder.datatype().ok()? == Type::Null {
             return None;
         }
         Command::from_bytes(command).ok()?.in_flight.map(|body| *body)
