@@ -119,6 +119,9 @@ fn warn_of_measurements(settings: &Settings) {
     if let Some(speed) = settings.bench.job_speed {
         tracing::warn!("ENTANGLE_TEST_JOB_SPEED: background jobs run up to {speed} times as often, for tests");
     }
+    if let Some(len) = settings.bench.segment_len {
+        tracing::warn!("ENTANGLE_TEST_SEGMENT_MIB: new journal segments have {} MiB, for tests", len >> 20);
+    }
     if !settings.bench.flush_delay.is_zero() {
         tracing::warn!(
             "ENTANGLE_FLUSH_DELAY_MS: every flush is delayed by {:?}, for measurements",

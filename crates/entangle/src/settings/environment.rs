@@ -22,6 +22,7 @@ const OTHERS: &[&str] = &[
     "ENTANGLE_FLUSH_DELAY_MS",
     "ENTANGLE_BENCH_LEDGER",
     "ENTANGLE_TEST_JOB_SPEED",
+    "ENTANGLE_TEST_SEGMENT_MIB",
     "ENTANGLE_TEST_SLOW_MARGIN_MS",
     #[cfg(feature = "faults")]
     "ENTANGLE_FAULTS",

@@ -249,6 +249,8 @@ pub(crate) struct Bench {
     pub(crate) job_speed: Option<std::num::NonZeroU32>,
     /// See [`node::StorageConfig::slow_margin`].
     pub(crate) slow_margin: Duration,
+    /// See [`node::StorageConfig::journal_segment_len`].
+    pub(crate) segment_len: Option<u64>,
 }
 
 impl Settings {
@@ -427,6 +429,12 @@ fn bench(environment: &Environment) -> Result<Bench, Failure> {
     if let Some(text) = environment.get("ENTANGLE_TEST_JOB_SPEED") {
         let wrong = |_| Failure::usage(format!("ENTANGLE_TEST_JOB_SPEED: {text:?} is not a factor; write it as 10"));
         bench.job_speed = Some(text.parse().map_err(wrong)?);
+    }
+    if let Some(text) = environment.get("ENTANGLE_TEST_SEGMENT_MIB") {
+        // A shorter segment could not hold the longest command.
+        let mib = text.parse::<u64>().ok().filter(|mib| (8..=64).contains(mib));
+        let wrong = || Failure::usage(format!("ENTANGLE_TEST_SEGMENT_MIB: {text:?} is not a number from 8 to 64"));
+        bench.segment_len = Some(mib.ok_or_else(wrong)? << 20);
     }
     match environment.get("ENTANGLE_BENCH_LEDGER") {
         None | Some("on") => {}

@@ -57,6 +57,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.ledger = !settings.bench.without_ledger;
     config.engine = settings.engine;
     config.storage = settings.storage;
+    config.storage.journal_segment_len = settings.bench.segment_len.unwrap_or(config.storage.journal_segment_len);
     config.storage.slow_margin = settings.bench.slow_margin;
     config.storage.job_speed = settings.bench.job_speed.unwrap_or(config.storage.job_speed);
     // One setting shortens the pauses of both jobs, so that a test need not wait a minute for an expiry.

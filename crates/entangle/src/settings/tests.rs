@@ -115,9 +115,12 @@ fn settings_for_measurements_come_from_the_environment() {
         settings.bench,
         Bench { flush_delay: Duration::from_millis(5), without_ledger: true, ..Bench::default() }
     );
-    for (name, value) in
-        [("ENTANGLE_FLUSH_DELAY_MS", "five"), ("ENTANGLE_BENCH_LEDGER", "maybe"), ("ENTANGLE_TEST_JOB_SPEED", "0")]
-    {
+    for (name, value) in [
+        ("ENTANGLE_FLUSH_DELAY_MS", "five"),
+        ("ENTANGLE_BENCH_LEDGER", "maybe"),
+        ("ENTANGLE_TEST_JOB_SPEED", "0"),
+        ("ENTANGLE_TEST_SEGMENT_MIB", "7"),
+    ] {
         let refused = Settings::load(Layer::new(), &environment(&[(name, value)]), None).unwrap_err();
         assert!(refused.sentence.starts_with(name), "{refused}");
     }

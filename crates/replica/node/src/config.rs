@@ -103,6 +103,8 @@ pub struct StorageConfig {
     /// For tests that count copies on a loaded machine: a holder, home or gateway's member is passed over only if it is this much
     /// slower than would otherwise suffice.
     pub slow_margin: Duration,
+    /// For tests that pass many journal segments with few writes: the length of new ones, in bytes.
+    pub journal_segment_len: u64,
 }
 
 impl Default for StorageConfig {
@@ -119,6 +121,7 @@ impl Default for StorageConfig {
             placement_renewal: Duration::from_nanos(types::limits::PLACEMENT_AGE_NS_MAX / 2),
             job_speed: NonZeroU32::MIN,
             slow_margin: Duration::ZERO,
+            journal_segment_len: types::limits::SEGMENT_LEN,
         }
     }
 }

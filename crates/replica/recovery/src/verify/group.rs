@@ -107,6 +107,7 @@ impl Shadows {
     pub(super) fn open(&mut self) -> Places {
         let shadow = |disk: Arc<ShadowDisk>| disk as Arc<dyn Disk>;
         Places {
+            segment_len: types::limits::SEGMENT_LEN,
             journal: self.first.take().map(shadow),
             later: core::mem::take(&mut self.later).into_iter().map(|(of, disk)| (of, shadow(disk))).collect(),
             over: self.over,

@@ -45,12 +45,22 @@ pub struct Places {
     pub ledger: Arc<dyn Disk>,
     /// The directory of the stored state.
     pub state: PathBuf,
+    /// The length of new journal segments.
+    pub segment_len: u64,
 }
 
 impl Places {
     /// Of a group of one that has never had other members.
     pub fn of_first(journal: Arc<dyn Disk>, ledger: Arc<dyn Disk>, state: PathBuf) -> Self {
-        Self { journal: Some(journal), later: Vec::new(), over: Epoch(0), folders: None, ledger, state }
+        Self {
+            journal: Some(journal),
+            later: Vec::new(),
+            over: Epoch(0),
+            folders: None,
+            ledger,
+            state,
+            segment_len: types::limits::SEGMENT_LEN,
+        }
     }
 }
 
@@ -122,8 +132,8 @@ pub fn recover(
     group: GroupConfig,
 ) -> Result<Recovered, StartError> {
     let is_founder = is_founder(&group, keys)?;
-    let Places { journal, later, over, folders, ledger: ledger_disk, state } = places;
-    let options = JournalOptions::new(group.cluster, group.replica);
+    let Places { journal, later, over, folders, ledger: ledger_disk, state, segment_len } = places;
+    let options = JournalOptions { segment_len, ..JournalOptions::new(group.cluster, group.replica) };
     let first = first(&group, FIRST_LOGIC);
     let mut journals = BTreeMap::new();
     let firsts = journal.filter(|_| is_founder).map(|disk| (first.clone(), disk));

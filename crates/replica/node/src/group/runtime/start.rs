@@ -112,6 +112,7 @@ fn open(config: NodeConfig) -> Result<Arc<Group>, StartError> {
         folders: Some(folders.clone()),
         ledger: open_disk(folder.ledger())?,
         state: folder.state(),
+        segment_len: config.storage.journal_segment_len,
     };
     let founded = config.group.clone().unwrap_or_else(|| alone(cluster, keys.node.public_key()));
     let recovered = recover(places, config.state_cache_len, config.ledger, &keys, founded)?;
@@ -225,7 +226,10 @@ fn spawn(
     let inbox = group.inbox.clone();
     let opener = Opener {
         folders: EpochFolders::new(&group.host.config.data),
-        options: JournalOptions::new(group.identity.genesis.cluster, group.identity.replica),
+        options: JournalOptions {
+            segment_len: group.host.config.storage.journal_segment_len,
+            ..JournalOptions::new(group.identity.genesis.cluster, group.identity.replica)
+        },
         host: group.host.clone(),
         inbox: inbox.clone(),
     };
