@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use crate::volumes::Volumes;
+
 /// A delay that outlasts every test.
 pub const HUNG: Duration = Duration::from_secs(1_000_000);
 
@@ -32,6 +34,7 @@ impl Flushes {
     /// The same program, arguments, variables and directory, under the launcher. Set the output streams afterwards.
     pub fn wrap(&self, command: &Command) -> Command {
         let mut wrapped = Command::new(&self.launcher);
+        wrapped.arg("--volumes").arg(self.volumes().sizes);
         wrapped.arg(&self.rules).arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
         for (name, value) in command.get_envs() {
             match value {
@@ -43,6 +46,11 @@ impl Flushes {
             wrapped.current_dir(directory);
         }
         wrapped
+    }
+
+    /// The volumes of the same processes. A process can have only one launcher, which therefore serves both.
+    pub fn volumes(&self) -> Volumes {
+        Volumes { sizes: self.rules.with_extension("volumes") }
     }
 
     /// Delays every flush.

@@ -29,6 +29,7 @@ mod exit_codes;
 mod folders;
 mod gateways;
 mod groups;
+mod grown;
 mod guide;
 mod identity;
 mod import;

@@ -39,7 +39,6 @@ use worker::{Known, Shared, Worker};
 use world::World;
 
 pub use crate::rig::node::has_hooks;
-pub use crate::rig::relay::BlockUdp;
 pub use attach::attach;
 pub use coded::lose_shards;
 pub use gaps::{Gaps, measure};
@@ -47,6 +46,7 @@ pub use groups::{Defect, GroupsReport, three_groups};
 pub use rolling::{Rolling, roll};
 pub use sites::{Layout, lose_sites};
 pub use summary::Summary;
+pub use testkit::relay::BlockUdp;
 pub use watch::{Watched, Watching, watch};
 
 /// After a fault every place serves again within this.

@@ -13,13 +13,13 @@ use client::api::groups::NewGroup;
 use client::api::storage::{PlacementChange, StorageChange};
 use rustix::process::Signal;
 use serde_json::{Value as Json, json};
+use testkit::relay::{Network, Rule};
 
 use super::Options;
 use super::plan::{Fault, Point, Way};
 use super::worker::{BUCKET, Shared, client};
 use crate::rig::disks::Disk;
 use crate::rig::node::{Make, Node, free_udp_port};
-use crate::rig::relay::{Network, Rule};
 
 /// What is asked for again and again is there within this.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -41,6 +41,8 @@ pub(super) const LATER_FEATURES: [&str; 4] = ["customer-keys", "kms", "sealing",
 pub(super) const LATEST_FEATURES: [&str; 4] = ["clients", "leaks", "restores", "stalls"];
 /// The same holds for these, which a layout with one member never has.
 pub(super) const SITE_FEATURES: [&str; 2] = ["regions", "arbiters"];
+/// The same holds for this feature, which only a grown layout with several members has.
+pub(super) const CATCH_UP: &str = "catch-up";
 
 const BUCKET: Argument = ("bucket", "", "main main main side side fork");
 const KEY: Argument = ("key", "", "0 0 1 2");
@@ -120,6 +122,7 @@ pub(super) static LAYOUT: Kind = kind(
         ("regions", "regions", "1 2 2 3 3 3 3 3 3 3"),
         ("arbiter", "arbiters", "no yes yes yes yes"),
         ("min-copies", "arbiters", "2 1"),
+        ("grown", CATCH_UP, "no yes"),
     ],
 );
 
@@ -205,6 +208,10 @@ pub(super) static KINDS: &[Kind] = {
         kind("reboot", Fault, "kills", 2, &[("disks", "", "same same reordered copied")]),
         kind("partition", Fault, "partitions", 3, &[NODE]),
         kind("delay-writes", Fault, "stalls", 1, &[NODE, ("crash", "", "no yes")]),
+        kind("overtake-writes", Fault, CATCH_UP, 2, &[NODE]),
+        kind("return-member", Fault, CATCH_UP, 3, &[NODE, ("how", "", "kill kill partition")]),
+        kind("return-under-writes", Fault, CATCH_UP, 2, &[NODE, ("missed", "", "little segments")]),
+        kind("lag-member", Fault, CATCH_UP, 2, &[NODE]),
         kind("wrong-clock", Fault, "clocks", 3, &[NODE, ("seconds", "", "5 -5 3600 -3600")]),
         kind("fill-disks", Fault, "disk-faults", 2, &[NODE]),
         kind("lose-disk", Fault, "disk-faults", 3, &[NODE, DISK]),

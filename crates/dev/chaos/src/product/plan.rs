@@ -7,7 +7,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, ensure};
 use bench::random::Random;
 
-use super::kinds::{KINDS, Kind, LATER_FEATURES, LATEST_FEATURES, LAYOUT, SITE_FEATURES};
+use super::kinds::{CATCH_UP, KINDS, Kind, LATER_FEATURES, LATEST_FEATURES, LAYOUT, SITE_FEATURES};
 
 /// A layout and steps. A step names its bucket, snapshot or node by role, so every sublist is a valid plan too.
 #[derive(Clone, PartialEq, Debug)]
@@ -30,7 +30,9 @@ impl Plan {
         let (mut later, mut of_sites) = (Random::new(!seed), Random::new(seed ^ (1 << 62)));
         let mut latest = Random::new(seed ^ (1 << 61));
         features.retain(|feature| {
-            let source = if LATER_FEATURES.contains(feature) {
+            let source = if *feature == CATCH_UP {
+                return true;
+            } else if LATER_FEATURES.contains(feature) {
                 &mut later
             } else if LATEST_FEATURES.contains(feature) {
                 &mut latest
@@ -48,15 +50,18 @@ impl Plan {
             features.extend(all.get(choice.as_str()));
         }
         let sites: BTreeSet<&str> = SITE_FEATURES.into_iter().filter(|feature| features.remove(*feature)).collect();
+        let catches_up = features.remove(CATCH_UP);
         let fix = |layout: &mut Step| {
             fixed.iter().filter(|choice| choice.contains('=')).try_for_each(|choice| layout.set(choice))
         };
         let mut layout = Step::draw(&LAYOUT, &features, &mut random);
+        layout.insert("grown", if seed % 2 == 1 { "yes" } else { "no" });
         fix(&mut layout)?;
         if layout.number("members") > 1 {
             layout.arguments.extend(Step::draw(&LAYOUT, &sites, &mut of_sites).arguments);
             fix(&mut layout)?;
             features.extend(sites);
+            features.extend((catches_up && layout.has("grown")).then_some(CATCH_UP));
         }
         let kinds = KINDS.iter().filter(|kind| features.contains(kind.feature));
         let urn: Vec<&Kind> = kinds.flat_map(|kind| (0..kind.weight).map(move |_| kind)).collect();
@@ -215,6 +220,18 @@ mod tests {
             let without = Plan::draw(seed, 300, &SITE_FEATURES.map(|feature| format!("no-{feature}")))?;
             assert_eq!(with == without, without.layout.number("members") == 1);
         }
+        Ok(())
+    }
+
+    #[test]
+    fn half_of_the_seeds_start_grown_and_only_those_catch_up() -> anyhow::Result<()> {
+        for seed in 0..20 {
+            let plan = Plan::draw(seed, 1000, &[])?;
+            let (is_grown, is_cluster) = (plan.layout.has("grown"), plan.layout.number("members") > 1);
+            assert_eq!(is_grown, seed % 2 == 1);
+            assert_eq!(plan.steps.iter().any(|step| step.uses(CATCH_UP)), is_grown && is_cluster);
+        }
+        assert!(!Plan::draw(1, 1, &["grown=no".to_owned()])?.layout.has("grown"));
         Ok(())
     }
 

@@ -103,6 +103,7 @@ impl Run {
             ("disks", live.make.disks > 0),
             ("codes", self.layout.has("code")),
             ("vaults", !live.vaults.is_empty()),
+            ("grown", self.layout.has("grown")),
             ("gateways", self.layout.has("gateway")),
             ("balancer", self.layout.has("balancer")),
             ("events", self.layout.has("events")),

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use rustix::process::Signal;
 use testkit::flushes::HUNG;
+use testkit::relay::Rule;
 
 use super::Deployment;
 use super::cli::items;
 use crate::product::model::verdict::Check;
 use crate::rig::clock;
 use crate::rig::disks::Disk;
-use crate::rig::relay::Rule;
 
+const RESERVE: &str = "ENTANGLE_DISK_RESERVE";
 /// How long writes are tried before full or lost storage is repaired.
 const WRITES_BLOCKED_FOR: Duration = Duration::from_millis(500);
 /// A clock that is ahead may have moved the cluster time by this much.
@@ -32,6 +33,8 @@ pub(crate) struct Fault {
 pub(crate) enum Damage {
     Killed,
     Partitioned,
+    /// The link into the member carries so many bits a second.
+    Narrowed(u64),
     /// By so many seconds.
     WrongClock(i64),
     /// The node's reserve exceeds the size of its disks. Unless it is alone, it may be unable to store the state that it needs to catch up.
@@ -57,7 +60,7 @@ pub(crate) enum Storage {
 impl Fault {
     pub(super) fn stops(&self, member: usize) -> bool {
         let is_stopping = match &self.damage {
-            Damage::Killed | Damage::Partitioned | Damage::WrongClock(_) => true,
+            Damage::Killed | Damage::Partitioned | Damage::Narrowed(_) | Damage::WrongClock(_) => true,
             Damage::Full { is_alone } => !is_alone,
             Damage::Slow(storage, delay) => *storage == Storage::All && *delay == HUNG,
             Damage::LostDisk(_) | Damage::LostVault(_) => false,
@@ -86,6 +89,7 @@ impl Deployment {
         match &fault.damage {
             Damage::Killed => self.kill(fault.member)?,
             Damage::Partitioned => self.cut_off(number, &[]),
+            Damage::Narrowed(rate) => self.network.narrow(number, *rate),
             Damage::WrongClock(seconds) => clock::shift(number, *seconds)?,
             Damage::Full { .. } => self.restart_with_reserve(fault.member, "1000000GiB")?,
             Damage::LostDisk(name) | Damage::LostVault(name) => self.empty(name)?,
@@ -102,6 +106,21 @@ impl Deployment {
         }
         self.faults.push(fault);
         self.await_ready()
+    }
+
+    /// The bytes that the link into a member has carried so far.
+    pub(crate) fn received_len(&self, member: usize) -> u64 {
+        self.network.received_len(self.members[member].node.number)
+    }
+
+    /// Ends the only fault, a kill or a partition, without waiting for its member. Its link stays narrow until [`Self::heal`].
+    pub(crate) fn release_behind(&mut self, member: usize, bits_per_second: u64) -> Result<()> {
+        self.network.heal();
+        self.faults.clear();
+        if !self.members[member].node.is_running() {
+            self.members[member].node.start(None)?;
+        }
+        self.inject(Fault { member, damage: Damage::Narrowed(bits_per_second) })
     }
 
     /// Kills the members of a region, or else cuts their links to all other regions.
@@ -147,7 +166,10 @@ impl Deployment {
                     clock::shift(self.members[*member].node.number, -seconds)?;
                     std::thread::sleep(SKEW_MAX);
                 }
-                Damage::Full { .. } => self.restart_with_reserve(*member, "")?,
+                Damage::Full { .. } => {
+                    let usual = self.make.environment.get(RESERVE).cloned().unwrap_or_default();
+                    self.restart_with_reserve(*member, &usual)?;
+                }
                 _ => {}
             }
         }
@@ -273,7 +295,7 @@ impl Deployment {
     }
 
     fn restart_with_reserve(&mut self, member: usize, reserve: &str) -> Result<()> {
-        self.members[member].node.environment().insert("ENTANGLE_DISK_RESERVE", reserve.to_owned());
+        self.members[member].node.environment().insert(RESERVE, reserve.to_owned());
         self.restart(member)
     }
 }

@@ -5,6 +5,7 @@
 pub(super) mod cli;
 pub(super) mod console;
 pub(super) mod faults;
+mod growth;
 pub(super) mod key_service;
 pub(super) mod s3;
 mod sts;
@@ -18,6 +19,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use testkit::relay::Network;
 use tokio::runtime::Handle;
 
 use super::model::access::ADMIN;
@@ -25,7 +27,6 @@ use super::model::sites::{DEFAULT_REGION, Site, Sites};
 use super::model::verdict::{Check, Checked};
 use crate::rig::balancer::Balancer;
 use crate::rig::node::{Make, Node, free_udp_port};
-use crate::rig::relay::Network;
 use faults::Fault;
 
 /// Repair, scrubs and lifecycle passes overlap with the steps, and no cache hides a body that cannot be read.

@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use client::Request;
 
-use super::faults;
 use super::scratch::{LARGE, SMALL, Scratch};
+use super::{catch_up, faults};
 use crate::product::audit::{self, Depth};
 use crate::product::deployment::faults::{Damage, Fault};
 use crate::product::deployment::s3::{Headers as _, content, delete, get, put};
@@ -24,6 +25,8 @@ const EXPIRED_AFTER: Duration = Duration::from_secs(12);
 const NO_EARLY_STATUS_FOR: Duration = Duration::from_secs(45);
 /// Time for the returned member to propose what it has kept.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
+/// Far less than the time after which a write expires, and more than the second in which a late write may replace a newer one.
+const BRIEF_CUT: Duration = Duration::from_secs(3);
 const MC_AGENT: &str = "MinIO (linux; amd64) minio-go/v7.0.90 mc/RELEASE.2025-08-13T08-35-41Z";
 
 /// Abandons one write of each kind at a member that is cut off. Once they have expired, writes the same keys at
@@ -38,14 +41,7 @@ pub(super) fn delay_writes(run: &mut Run, step: &Step) -> Result<()> {
     if faults::tolerance(run, member, &group)?["members"].as_u64() < Some(1) {
         return scratch.finish(run, "an object is gone");
     }
-    let copy = |key| put(&scratch.path(key), "").with("x-amz-copy-source", &scratch.path("small"));
-    let writes = [
-        ("put", put(&scratch.path("put"), content(SMALL - 1))),
-        ("large-put", put(&scratch.path("large-put"), content(LARGE - 1))),
-        ("delete", delete(&scratch.path("delete"))),
-        ("copy", copy("copy")),
-    ];
-    let awaited = copy("awaited").with("user-agent", MC_AGENT);
+    let (writes, awaited) = (writes(&scratch), copy(&scratch, "awaited").with("user-agent", MC_AGENT));
     // A member that lacks the bucket would accept no write.
     run.live.send_to(Some(member), ADMIN, &get(&scratch.path("small")))?;
 
@@ -69,6 +65,40 @@ pub(super) fn delay_writes(run: &mut Run, step: &Step) -> Result<()> {
     run.live.send_to(Some(member), ADMIN, &get(&scratch.name))?;
     scratch.finish(run, "a write that was given up replaces a newer one")?;
     audit::everything(run, Depth::Sample)
+}
+
+/// Like [`delay_writes`], but the client writes again at once, and the member returns before the abandoned writes expire.
+pub(super) fn overtake_writes(run: &mut Run, step: &Step) -> Result<()> {
+    let Some((member, mut scratch)) = catch_up::prepare(run, step)? else { return Ok(()) };
+    let writes = writes(&scratch);
+    run.live.inject(Fault { member, damage: Damage::Partitioned })?;
+    let (endpoint, began) = (run.live.members[member].node.endpoint(), Instant::now());
+    let streams = writes.iter().map(|(_, write)| run.live.begin(&endpoint, ADMIN, write, write.body.len()));
+    let streams = streams.collect::<Result<Vec<_>>>()?;
+    std::thread::sleep(CLIENT_TIMEOUT);
+    drop(streams);
+    writes.iter().try_for_each(|(key, _)| scratch.put(&mut run.live, key, SMALL + 1))?;
+    std::thread::sleep(BRIEF_CUT.saturating_sub(began.elapsed()));
+
+    run.live.heal()?;
+    std::thread::sleep(SETTLED_AFTER);
+    run.live.send_to(Some(member), ADMIN, &get(&scratch.name))?;
+    scratch.finish(run, "a delayed write undoes a later one")?;
+    audit::everything(run, Depth::Sample)
+}
+
+/// One write of each kind, with its key.
+fn writes(scratch: &Scratch) -> [(&'static str, Request); 4] {
+    [
+        ("put", put(&scratch.path("put"), content(SMALL - 1))),
+        ("large-put", put(&scratch.path("large-put"), content(LARGE - 1))),
+        ("delete", delete(&scratch.path("delete"))),
+        ("copy", copy(scratch, "copy")),
+    ]
+}
+
+fn copy(scratch: &Scratch, key: &str) -> Request {
+    put(&scratch.path(key), "").with("x-amz-copy-source", &scratch.path("small"))
 }
 
 /// Whether that status has arrived. Closes the connection.

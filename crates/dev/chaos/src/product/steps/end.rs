@@ -37,6 +37,7 @@ pub(super) fn check(run: &mut Run) -> Result<()> {
     erasures(run)?;
     audit::everything(run, Depth::Full)?;
     audit::events(run)?;
+    grown_objects(run)?;
     backups::check_all(run)?;
     let checked = run.receipts.check_ledgers(&mut run.live)?;
     run.note("", checked);
@@ -62,6 +63,15 @@ fn health(run: &mut Run) -> Result<()> {
             ))
         })?;
         run.note(&group, healthy);
+    }
+    Ok(())
+}
+
+/// The objects from before the first step are intact, unless a step has lost bodies on purpose.
+fn grown_objects(run: &mut Run) -> Result<()> {
+    if run.layout.has("grown") && !["lose-bodies", "lose-quorum"].iter().any(|loss| run.operated.contains(loss)) {
+        let checked = run.live.check_grown_objects()?;
+        run.note("", checked);
     }
     Ok(())
 }
@@ -95,6 +105,9 @@ fn erasures(run: &mut Run) -> Result<()> {
 }
 
 fn delete_everything(run: &mut Run) -> Result<()> {
+    if run.layout.has("grown") {
+        run.live.delete_grown_objects()?;
+    }
     let names = Vec::from_iter(run.model.buckets.keys().cloned());
     for name in &names {
         objects::empty(run, name)?;

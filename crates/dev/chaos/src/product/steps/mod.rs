@@ -4,6 +4,7 @@ mod advice;
 mod arbiters;
 mod backups;
 mod buckets;
+mod catch_up;
 mod delays;
 mod end;
 mod faults;
@@ -84,9 +85,15 @@ fn set_up(run: &mut Run) -> Result<()> {
     sign_on::set_up(run);
     run.live.min_copies = layout.number("min-copies");
     let sites = Sites::of_layout(layout.number("members"), layout.number("regions"), layout.has("arbiter"));
+    if layout.has("grown") {
+        run.live.prepare_growth()?;
+    }
     bootstrap(run, sites.0[0])?;
     run.live.grow(ROOT, &sites)?;
     storage::set_up(run, ROOT)?;
+    if layout.has("grown") {
+        run.live.fill_to_recipe()?;
+    }
     (1..layout.number("groups")).try_for_each(|_| members::add_group(run, &layout))?;
     if layout.has("gateway") {
         run.live.start_gateway()?;
@@ -112,7 +119,7 @@ fn set_up(run: &mut Run) -> Result<()> {
 fn bootstrap(run: &mut Run, site: Site) -> Result<()> {
     let uses = |feature| run.layout.uses(feature) || run.queue.iter().any(|(_, step)| step.uses(feature));
     let (has_kms, has_sealing) = (uses("kms"), uses("sealing"));
-    run.live.make.can_delay_flushes = uses("slow-disks");
+    run.live.make.can_delay_flushes |= uses("slow-disks");
     if uses("customer-keys") {
         run.live.make.environment.insert(TRUSTED_PROXIES, "127.0.0.1".to_owned());
     }
@@ -134,8 +141,16 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
     }
     match step.kind.class {
         Class::Application => return objects::perform(run, step),
-        Class::Fault if step.kind.name == "delay-writes" => return delays::delay_writes(run, step),
-        Class::Fault => return faults::perform(run, step),
+        Class::Fault => {
+            return match step.kind.name {
+                "delay-writes" => delays::delay_writes(run, step),
+                "overtake-writes" => delays::overtake_writes(run, step),
+                "return-member" => catch_up::return_member(run, step),
+                "return-under-writes" => catch_up::return_under_writes(run, step),
+                "lag-member" => catch_up::lag_member(run, step),
+                _ => faults::perform(run, step),
+            };
+        }
         Class::CalmOperator => run.live.heal()?,
         Class::Setting | Class::Operator => {}
     }
