@@ -14,6 +14,11 @@ const SAVING_US_MIN: u64 = 5000;
 const KEEP_PERCENT: u64 = 97;
 /// A path that fails twice within this many hold times is flapping.
 const FLAP_HOLDS: u32 = 4;
+/// A flapping path must work for the hold time, halved this often. Each further failure doubles that, up to the hold time.
+const FLAP_HALVINGS: u32 = 3;
+/// A relay must be quicker than a direct path without loss for this many settle times. A path reports its shortest round
+/// trip of the last 6.4 s, a second late. When all paths get longer, the relay's may so look short for longer than the direct one.
+const DETOUR_SETTLES: u32 = 3;
 
 /// The timers of path selection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,8 +30,8 @@ pub struct Timing {
     pub takeover: Duration,
     /// A path must be preferable this long before it replaces a working path.
     pub settle: Duration,
-    /// The least time between two changes away from a working path. A flapping path must also work this long before it is
-    /// used again.
+    /// The least time between two changes from a working path to a relay. A flapping path must work for up to this long
+    /// before it is used again.
     pub hold: Duration,
 }
 
@@ -82,7 +87,8 @@ pub(super) type Paths = BTreeMap<Route, u64>;
 struct History {
     up_since: Option<Duration>,
     failed_at: Option<Duration>,
-    is_flapping: bool,
+    /// The failures in a row that have soon followed another.
+    flaps: u32,
 }
 
 /// Selects the route to one peer.
@@ -93,7 +99,7 @@ pub(super) struct Selector {
     history: BTreeMap<Route, History>,
     /// A preferable path, and since when it has been preferable without interruption.
     challenger: Option<(Route, Duration)>,
-    /// When a working path was last left.
+    /// When a working path was last left for a relay, or a relayed link was replaced.
     switched_at: Option<Duration>,
 }
 
@@ -115,11 +121,11 @@ impl Selector {
         (self.route, self.reason, self.challenger) = (Route::Direct, Reason::DirectWorks, None);
     }
 
-    /// Updates the route from the paths that work now.
-    pub(super) fn select(&mut self, paths: &Paths, timing: &Timing, now: Duration) {
+    /// Updates the route from the paths that work now. `has_loss`: the direct path loses packets.
+    pub(super) fn select(&mut self, paths: &Paths, has_loss: bool, timing: &Timing, now: Duration) {
         self.record(paths, timing, now);
         if paths.contains_key(&self.route) {
-            self.improve(paths, timing, now);
+            self.improve(paths, has_loss, timing, now);
         } else {
             self.fail_over(paths, timing, now);
         }
@@ -136,7 +142,8 @@ impl Selector {
         let is_recent = |at: Duration| now.saturating_sub(at) < timing.hold * FLAP_HOLDS;
         self.history.retain(|route, history| {
             if !paths.contains_key(route) && history.up_since.take().is_some() {
-                history.is_flapping = history.failed_at.is_some_and(is_recent);
+                history.flaps =
+                    if history.failed_at.is_some_and(is_recent) { history.flaps.saturating_add(1) } else { 0 };
                 history.failed_at = Some(now);
             }
             history.up_since.is_some() || history.failed_at.is_some_and(is_recent)
@@ -154,15 +161,20 @@ impl Selector {
         (self.route, self.challenger) = (best.map_or(Route::Direct, |(route, _)| *route), None);
     }
 
-    fn improve(&mut self, paths: &Paths, timing: &Timing, now: Duration) {
+    fn improve(&mut self, paths: &Paths, has_loss: bool, timing: &Timing, now: Duration) {
         let qualifies = |route: Route| self.is_preferable(route, paths) && self.is_stable(route, timing, now);
         let best = || paths.iter().filter(|(route, _)| qualifies(**route)).min_by_key(|(_, cost)| **cost);
         self.challenger =
             self.challenger.filter(|(route, _)| qualifies(*route)).or_else(|| best().map(|(route, _)| (*route, now)));
-        if let Some((route, since)) = self.challenger
-            && now.saturating_sub(since) >= timing.settle
-            && self.may_switch(timing, now)
-        {
+        let Some((route, since)) = self.challenger else { return };
+        let settles = if self.route == Route::Direct && !has_loss { DETOUR_SETTLES } else { 1 };
+        if now.saturating_sub(since) < timing.settle * settles {
+            return;
+        }
+        // A return needs no hold time: it follows a departure or a failure, and both are damped.
+        if route == Route::Direct {
+            (self.route, self.challenger) = (route, None);
+        } else if self.may_switch(timing, now) {
             (self.route, self.challenger, self.switched_at) = (route, None, Some(now));
         }
     }
@@ -177,7 +189,9 @@ impl Selector {
     }
 
     fn is_stable(&self, route: Route, timing: &Timing, now: Duration) -> bool {
-        self.history.get(&route).is_some_and(|history| !history.is_flapping) || self.up_for(route, now) >= timing.hold
+        let wait = |flaps: u32| timing.hold / (1 << (FLAP_HALVINGS + 1).saturating_sub(flaps));
+        let history = self.history.get(&route);
+        history.is_some_and(|history| history.flaps == 0 || self.up_for(route, now) >= wait(history.flaps))
     }
 
     fn up_for(&self, route: Route, now: Duration) -> Duration {
@@ -207,8 +221,11 @@ mod tests {
     struct Run {
         selector: Selector,
         now: Duration,
-        /// When the route changed although the path in use still worked.
+        has_loss: bool,
+        /// When a working path was left for a relay.
         switches: Vec<Duration>,
+        /// How often a working relay was left for the direct path.
+        returns: u32,
     }
 
     impl Run {
@@ -218,9 +235,12 @@ mod tests {
             for _ in 0..ticks {
                 self.now += TICK;
                 let before = self.selector.route;
-                self.selector.select(&paths, &Timing::default(), self.now);
+                self.selector.select(&paths, self.has_loss, &Timing::default(), self.now);
                 if self.selector.route != before && paths.contains_key(&before) {
-                    self.switches.push(self.now);
+                    match self.selector.route {
+                        Route::Direct => self.returns += 1,
+                        Route::Relay(_) => self.switches.push(self.now),
+                    }
                 }
             }
             self.selector.route()
@@ -253,7 +273,7 @@ mod tests {
         let mut run = Run::default();
         assert_eq!(run.offer(600, &[(Route::Direct, 100), (NEAR, 91)]).0, Route::Direct, "saves under 10 %");
         assert_eq!(run.offer(600, &[(Route::Direct, 10), (NEAR, 6)]).0, Route::Direct, "saves under 5 ms");
-        assert_eq!(run.offer(40, &[(Route::Direct, 100), (NEAR, 85)]), (NEAR, Reason::RelayBetter));
+        assert_eq!(run.offer(100, &[(Route::Direct, 100), (NEAR, 85)]), (NEAR, Reason::RelayBetter));
         assert_eq!(run.offer(600, &[(Route::Direct, 100), (NEAR, 95)]).0, NEAR, "inside the hysteresis");
         assert_eq!(run.offer(40, &[(Route::Direct, 100), (NEAR, 98)]).0, Route::Direct);
     }
@@ -265,14 +285,33 @@ mod tests {
             run.offer(100, &ALL);
             run.offer(10, &ALL[1..]);
         }
-        assert_eq!(run.switches.len(), 1, "only the first failure is forgiven");
+        assert_eq!(run.returns, 2, "after the third failure, ten seconds are too few");
         assert_eq!(run.offer(290, &ALL), (NEAR, Reason::Damped));
         assert_eq!(run.offer(50, &ALL).0, Route::Direct);
     }
 
+    #[test]
+    fn a_relay_whose_round_trips_are_outdated_attracts_no_traffic_from_a_path_without_loss() {
+        for (has_loss, expected) in [(false, Route::Direct), (true, NEAR)] {
+            let mut run = Run { has_loss, ..Run::default() };
+            assert_eq!(run.offer(80, &[(Route::Direct, 160), (NEAR, 2)]).0, expected);
+        }
+    }
+
+    #[test]
+    fn a_detour_ends_within_seconds_of_its_reason() {
+        let mut run = Run::default();
+        assert_eq!(run.offer(100, &[(Route::Direct, 160), (NEAR, 2)]).0, NEAR);
+        assert_eq!(run.offer(31, &[(Route::Direct, 160), (NEAR, 320)]).0, Route::Direct);
+        for _ in 0..2 {
+            assert_eq!(run.offer(10, &ALL[1..]).0, NEAR);
+            assert_eq!(run.offer(70, &ALL).0, Route::Direct, "a path that has failed twice returns too");
+        }
+    }
+
     proptest! {
         #[test]
-        fn whatever_the_paths_do_a_working_route_changes_at_most_once_in_30_s(
+        fn whatever_the_paths_do_a_working_route_is_left_for_a_relay_at_most_once_in_30_s(
             phases in prop::collection::vec((1_u32..120, prop::array::uniform3(prop::option::weighted(0.8, 1_u64..300))), 1..60),
         ) {
             let mut run = Run::default();
@@ -287,7 +326,7 @@ mod tests {
         }
 
         #[test]
-        fn jitter_of_20_percent_changes_a_route_at_most_once_in_30_s(
+        fn jitter_of_20_percent_starts_a_detour_at_most_once_in_30_s(
             relay_ms in 70_u64..130,
             samples in prop::collection::vec((1_u32..50, 80_u64..=120, 80_u64..=120), 200),
         ) {

@@ -105,7 +105,8 @@ impl Table {
             });
             let paths: Paths = relayed.chain(direct.get(&peer).map(|path| (Route::Direct, path.cost_us()))).collect();
             let (before, _) = selector.route();
-            selector.select(&paths, &self.timing, now);
+            let has_loss = direct.get(&peer).is_some_and(|path| path.loss_permille > 0);
+            selector.select(&paths, has_loss, &self.timing, now);
             let (route, reason) = selector.route();
             if route != before {
                 changes.push(RouteChange { peer, route, reason });
