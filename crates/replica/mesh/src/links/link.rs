@@ -17,7 +17,7 @@ use super::frame::Kind;
 use super::identity::key_exchange_name;
 use super::link_state::{LinkState, Queued, SendError};
 use super::probe::Observation;
-use super::request::{RequestError, Response};
+use super::request::{RequestError, Response, SHORT_PRIORITY};
 use super::stream::StreamError;
 use super::transfers::Allocator;
 use super::version::TRANSFERS_VERSION;
@@ -117,7 +117,16 @@ impl Link {
     /// # Errors
     /// When the link is down or goes down, or the request is longer than [`types::limits::MESH_PUSH_LEN_MAX`].
     pub async fn request(&self, bytes: Bytes) -> Result<Response, RequestError> {
-        self.ask(vec![bytes], (&self.inner.requests, 1)).await
+        self.ask(vec![bytes], (&self.inner.requests, 1), SHORT_PRIORITY).await
+    }
+
+    /// Like [`Link::request`], but overtakes the journal, whose backlog holds up all other requests. For rare, short questions.
+    ///
+    /// # Errors
+    /// When the link is down or goes down, or the request is longer than [`types::limits::MESH_REQUEST_LEN_MAX`].
+    pub async fn request_urgently(&self, bytes: Bytes) -> Result<Response, RequestError> {
+        check_len(bytes.len(), MESH_REQUEST_LEN_MAX)?;
+        self.ask(vec![bytes], (&self.inner.brief_requests, 1), URGENT_PRIORITY).await
     }
 
     /// Pushes or fetches a body: sends these parts as one request, whose answer has about `response_len` bytes at most. Waits
@@ -134,7 +143,7 @@ impl Link {
         } else {
             inner.transfers.cost(parts.iter().map(Bytes::len).sum(), response_len)
         };
-        self.ask(parts, cost).await
+        self.ask(parts, cost, SHORT_PRIORITY).await
     }
 
     /// Receives the peer's long requests into buffers of this allocator. Only the first call has an effect.
@@ -156,17 +165,22 @@ impl Link {
             Ok(stream) = connection.open_bi() => stream,
             () = std::future::ready(()) => return Ok(None),
         };
-        let response = Response::request(self.inner.clone(), stream, vec![bytes], slot).await;
+        let response = Response::request(self.inner.clone(), stream, vec![bytes], slot, SHORT_PRIORITY).await;
         response.map_err(|_| SendError::Down)?.collect(len_max).await.map(Some)
     }
 
-    async fn ask(&self, parts: Vec<Bytes>, (limit, cost): (&Arc<Semaphore>, u32)) -> Result<Response, RequestError> {
+    async fn ask(
+        &self,
+        parts: Vec<Bytes>,
+        (limit, cost): (&Arc<Semaphore>, u32),
+        priority: i32,
+    ) -> Result<Response, RequestError> {
         check_len(parts.iter().map(Bytes::len).sum(), MESH_PUSH_LEN_MAX)?;
         let connection = self.inner.connection()?;
         let waited = async {
             let slot = limit.clone().acquire_many_owned(cost).await.map_err(|_| StreamError::GivenUp)?;
             let stream = connection.open_bi().await?;
-            Response::request(self.inner.clone(), stream, parts, slot).await
+            Response::request(self.inner.clone(), stream, parts, slot, priority).await
         };
         tokio::select! {
             biased;

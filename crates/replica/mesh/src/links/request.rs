@@ -8,13 +8,14 @@ use tokio::sync::OwnedSemaphorePermit;
 use types::limits::MESH_ANSWER_FRAME_LEN_MAX;
 
 use super::frame::{Header, Kind, Reader};
+use super::link::URGENT_PRIORITY;
 use super::link_state::{LinkState, SendError};
 use super::refusal::truncate_reason;
 use super::send_order::{SendOrder, Turn};
 use super::stream::{Incoming, Outgoing, StreamError, link_frames};
 
 /// The priority of short requests and answers. Long ones have lower ones.
-const SHORT_PRIORITY: i32 = 0;
+pub(super) const SHORT_PRIORITY: i32 = 0;
 
 /// Why a request got no answer, or not all of it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,7 +42,7 @@ pub struct Response {
     link: Arc<LinkState>,
     stream: Reader<Incoming>,
     ended: bool,
-    _request: Sending,
+    request: Sending,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -52,12 +53,13 @@ impl Response {
         (send, receive): (quinn::SendStream, quinn::RecvStream),
         parts: Vec<Bytes>,
         slot: OwnedSemaphorePermit,
+        priority: i32,
     ) -> Result<Self, StreamError> {
-        let mut request = Sending::new(send, &link);
+        let mut request = Sending::new(send, &link, priority);
         request.take_turn(parts.iter().map(Bytes::len).sum());
         request.stream.write_parts(Kind::Request, parts).await?;
         request.finish()?;
-        Ok(Self { stream: link_frames(receive, &link.keys), link, ended: false, _request: request, _slot: slot })
+        Ok(Self { stream: link_frames(receive, &link.keys), link, ended: false, request, _slot: slot })
     }
 
     /// The next piece, of up to [`types::limits::MESH_ANSWER_FRAME_LEN_MAX`] bytes; `None` at the end. An answer is
@@ -117,6 +119,15 @@ impl Response {
     }
 }
 
+impl Drop for Response {
+    /// A request that still waits behind a journal would otherwise keep its stream, and a link has only so many.
+    fn drop(&mut self) {
+        if !self.ended {
+            self.request.stream.abandon();
+        }
+    }
+}
+
 impl fmt::Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Response(from {})", self.link.peer)
@@ -132,7 +143,12 @@ pub struct Responder {
 
 impl Responder {
     pub(super) fn new(link: &LinkState, stream: quinn::SendStream, permit: Option<OwnedSemaphorePermit>) -> Self {
-        Self { answer: Sending::new(stream, link), _permit: permit }
+        Self { answer: Sending::new(stream, link, SHORT_PRIORITY), _permit: permit }
+    }
+
+    /// Lets a short answer overtake the journal. Call it before the first piece.
+    pub fn make_urgent(&mut self) {
+        self.answer.stream.set_priority(URGENT_PRIORITY);
     }
 
     /// Sends a piece of the answer, of any length; waits while the peer does not read.
@@ -191,8 +207,8 @@ struct Sending {
 }
 
 impl Sending {
-    fn new(stream: quinn::SendStream, link: &LinkState) -> Self {
-        let stream = Outgoing::of_link(stream, SHORT_PRIORITY, &link.keys);
+    fn new(stream: quinn::SendStream, link: &LinkState, priority: i32) -> Self {
+        let stream = Outgoing::of_link(stream, priority, &link.keys);
         Self { stream, order: link.send_order.clone(), turn: None, is_finished: false }
     }
 

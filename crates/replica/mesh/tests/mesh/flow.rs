@@ -265,3 +265,39 @@ async fn a_lossy_line_loses_no_frame() {
     let seen = link.observation();
     assert!(seen.packets_lost > 0 && seen.bytes_lost > 0, "{seen:?}");
 }
+
+#[tokio::test]
+async fn an_urgent_request_and_its_response_overtake_endless_journals() {
+    let (cluster, sea) = (Cluster::new(1), Sea::new(1));
+    for (from, to) in [(1, 2), (2, 1)] {
+        sea.set(from, to, Path { rate: Some(1_000_000), ..Path::default() });
+    }
+    let (mut one, mut two) = (cluster.node(1), cluster.node(2));
+    two.expect(&[1]);
+    one.dial(&[(2, sea.route(1, 2, two.address()).await.unwrap())]);
+    let (to_two, to_one) = (one.up(2).await, two.up(1).await);
+    let mut tasks = tokio::task::JoinSet::new();
+    for link in [to_two.clone(), to_one] {
+        tasks.spawn(async move { while link.send_journal(Bytes::from(vec![0; 64 * 1024])).await.is_ok() {} });
+    }
+    one.journal().await;
+    two.journal().await;
+    for mut node in [one, two] {
+        tasks.spawn(async move {
+            loop {
+                if let Event::Request { mut responder, .. } = node.next().await {
+                    responder.make_urgent();
+                    // The sender of an ordinary request has left.
+                    let _ = responder.send(Bytes::from_static(b"lagging")).await;
+                    let _ = responder.finish().await;
+                }
+            }
+        });
+    }
+    // More than a link has streams. They never leave, and must not keep theirs.
+    for _ in 0..700 {
+        drop(within(to_two.request(Bytes::from_static(b"given up"))).await.unwrap());
+    }
+    let response = within(to_two.request_urgently(Bytes::from_static(b"health"))).await.unwrap();
+    assert_eq!(within(response.collect(16)).await.unwrap(), "lagging");
+}

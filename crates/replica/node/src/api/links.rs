@@ -20,6 +20,7 @@ use types::limits::MESH_URGENT_LEN_MAX;
 use super::peers::Peers;
 use crate::net::load::{Load, Totals};
 use crate::net::payload::payload_offset;
+use crate::net::requests::Request;
 use crate::net::round_trip::ShortestRoundTrip;
 use crate::net::{Link, LinkClosed, RequestFailed, RoundTrips};
 
@@ -90,6 +91,9 @@ async fn hand_over(peers: &Peers, serving: &Handle, event: Event) {
         }
         Event::Request { peer, bytes, mut responder } => {
             let peers = peers.clone();
+            if Request::is_urgent_encoding(&bytes) {
+                responder.make_urgent();
+            }
             serving.spawn(async move {
                 // Who asked may be gone: then nobody misses the answer.
                 let _ = match peers.request(peer, bytes).await {
@@ -229,6 +233,11 @@ impl Link for MeshLink {
     fn request(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {
         let failed = |error: mesh::links::RequestError| RequestFailed(error.to_string());
         async move { self.0.request(request).await.map_err(failed)?.collect(len_max).await.map_err(failed) }.boxed()
+    }
+
+    fn request_urgently(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {
+        let response = async move { self.0.request_urgently(request).await?.collect(len_max).await };
+        async move { response.await.map_err(|error| RequestFailed(error.to_string())) }.boxed()
     }
 
     fn request_briefly(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Option<Bytes>, RequestFailed>> {

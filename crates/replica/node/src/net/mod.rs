@@ -75,6 +75,11 @@ pub trait Link: Send + Sync {
         Box::pin(async move { self.request(request, len_max).await.map(Some) })
     }
 
+    /// The same for a rare, short question that must not wait behind the backlog of the ordered lane.
+    fn request_urgently(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {
+        self.request(request, len_max)
+    }
+
     /// Pushes or fetches a body. The request comes in consecutive parts. Transfers are limited by their bytes, so `len_max`
     /// should be the length that the response is expected to have.
     fn transfer(&self, parts: Vec<Bytes>, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {

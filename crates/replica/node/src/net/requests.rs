@@ -204,6 +204,17 @@ requests! {
 }
 
 impl Request {
+    /// Whether a received request and its response overtake the journals. Decodes only requests without arguments.
+    pub(crate) fn is_urgent_encoding(bytes: &[u8]) -> bool {
+        const LEN_MAX: usize = 8;
+        bytes.len() <= LEN_MAX && decode::<Self>(bytes).is_ok_and(|request| request.is_urgent())
+    }
+
+    /// The health of a member matters most when a backlog fills its link.
+    fn is_urgent(&self) -> bool {
+        matches!(self, Self::Activity(_))
+    }
+
     /// If the request is a step of writing or reading a body, the longest response that it can have. As many of these may be
     /// open as their bytes allow, so serving one must not hold much more memory than its request and response.
     fn transfer_len(&self) -> Option<usize> {
@@ -253,6 +264,7 @@ impl<T: Response> Ask<T> {
     pub(crate) async fn send_untimed(&self, link: &dyn Link) -> Result<T, AskError> {
         let response = match self.request.transfer_len() {
             Some(len) => link.transfer(self.request.parts(), len.min(self.len_max)),
+            None if self.request.is_urgent() => link.request_urgently(encode(&self.request), self.len_max),
             None => link.request(encode(&self.request), self.len_max),
         };
         Ok(T::from_bytes(response.await?)?)
