@@ -250,7 +250,9 @@ pub(crate) async fn change(
     // A member that becomes an arbiter gives up its bodies like one that leaves. An arbiter that leaves may still have some.
     let stay: Vec<ReplicaId> = present.members.iter().copied().filter(|of| next.members.contains(of)).collect();
     if stay.len() < present.members.len() || matches!(change, Change::SetRole(_, MemberRole::Arbiter)) {
-        let secured = if next.logic >= catalog::LOGIC_WITH_VAULTS {
+        let secured = if Box::pin(may_copy_later(group, &present, change, force)).await {
+            Ok(())
+        } else if next.logic >= catalog::LOGIC_WITH_VAULTS {
             Box::pin(secure::before(group, &next.holders(), next.f)).await
         } else {
             have_bodies(group, &stay, needed(next.f, stay.len())).await
@@ -263,9 +265,18 @@ pub(crate) async fn change(
         Box::pin(start_autopilot(group)).await?;
     }
     let membership = Box::pin(drain_and_enter(group, &present, next)).await?;
-    // Covers the objects that were written meanwhile, and a higher `f`.
+    // Covers the objects that were written meanwhile, a higher `f`, and the copies of a dead member.
     waive(force, secure_epoch(group, &membership).await)?;
     Ok(membership)
+}
+
+/// The replacement of a dead member removes no copy that can be read, and the group lacks a vote until the epoch changes.
+/// So the copying waits, unless some object may survive only on that member's disks.
+async fn may_copy_later(group: &Group, present: &Membership, change: Change, force: bool) -> bool {
+    let Change::Replace(old, _) = change else { return false };
+    present.logic >= catalog::LOGIC_WITH_VAULTS
+        && !succession::responds(group, old).await
+        && (force || secure::are_all_readable(group, present).await)
 }
 
 /// The maintenance permit was granted for the present roles and `f`. With fewer full members or a lower `f`, stopping its

@@ -61,11 +61,26 @@ pub(crate) async fn after(group: &Group, membership: &Membership) -> Result<(), 
     if findings.report.under_replicated == 0 { Ok(()) } else { Err(ChangeError::Unsecured(findings.summary())) }
 }
 
+/// Whether the members and vaults that respond have every object. Lists them, and copies nothing.
+pub(super) async fn are_all_readable(group: &Group, membership: &Membership) -> bool {
+    settle(group, membership).await;
+    let findings = Mutex::new(Findings::default());
+    let is_listed = repair::run(group, &Purpose::Assess, &findings).await.is_ok();
+    let report = findings.into_inner().report;
+    is_listed && report.lost + report.unavailable == 0
+}
+
+/// Has the members finish the writes that are placing bodies.
+async fn settle(group: &Group, membership: &Membership) {
+    let request = Request::settle(membership.epoch, 0);
+    let asked: Vec<_> = membership.members.iter().map(|member| peers::ask(group, *member, &request)).collect();
+    join_all(asked).await;
+}
+
 async fn pass(group: &Group, membership: &Membership, purpose: &Purpose) -> Result<Findings, ChangeError> {
-    let (settle, began) = (Request::settle(membership.epoch, 0), Instant::now());
+    let began = Instant::now();
     loop {
-        let asked: Vec<_> = membership.members.iter().map(|member| peers::ask(group, *member, &settle)).collect();
-        join_all(asked).await;
+        settle(group, membership).await;
         let findings = Mutex::new(Findings::default());
         let is_late = began.elapsed() >= RETRY_FOR;
         match repair::run(group, purpose, &findings).await {
