@@ -204,6 +204,24 @@ groups:
           summary: Member {{ $labels.replica }} responds slowly to {{ $labels.instance }}
           runbook_url: docs/troubleshooting.md#entangleslowmember
 
+      - alert: EntangleMemberLagging
+        expr: avg_over_time(entangle_lagging[5m]) > 0.5
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is too far behind to vote in time"
+          runbook_url: docs/troubleshooting.md#entanglememberlagging
+
+      - alert: EntangleMemberCannotCatchUp
+        expr: avg_over_time(entangle_lag_outpaced[5m]) > 0.5
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Writes arrive faster than {{ $labels.instance }} can catch up
+          runbook_url: docs/troubleshooting.md#entanglemembercannotcatchup
+
       - alert: EntangleOverloaded
         expr: histogram_quantile(0.9, rate(entangle_write_step_duration_seconds_bucket{step="propose"}[5m])) > 0.1
         for: 10m

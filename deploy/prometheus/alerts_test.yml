@@ -328,6 +328,34 @@ tests:
               summary: Member 2 responds slowly to bad
               runbook_url: docs/troubleshooting.md#entangleslowmember
 
+  - name: EntangleMemberLagging
+    interval: 1m
+    input_series:
+      - { series: 'entangle_lagging{instance="bad"}', values: 1x90 }
+      - { series: 'entangle_lagging{instance="good"}', values: 0x88 1 0 }
+    alert_rule_test:
+      - alertname: EntangleMemberLagging
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: bad }
+            exp_annotations:
+              summary: bad is too far behind to vote in time
+              runbook_url: docs/troubleshooting.md#entanglememberlagging
+
+  - name: EntangleMemberCannotCatchUp
+    interval: 1m
+    input_series:
+      - { series: 'entangle_lag_outpaced{instance="bad"}', values: 1x90 }
+      - { series: 'entangle_lag_outpaced{instance="good"}', values: 0x88 1 0 }
+    alert_rule_test:
+      - alertname: EntangleMemberCannotCatchUp
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: Writes arrive faster than bad can catch up
+              runbook_url: docs/troubleshooting.md#entanglemembercannotcatchup
+
   - name: EntangleOverloaded
     interval: 1m
     input_series:

@@ -26,6 +26,7 @@ class Machines(Cluster):
         self.packages = {"entangle.deb": self.binary}
         self.builds: dict[str, Path] = {}
         self.node_variables = {"ENTANGLE_LOG_FORMAT": "human"}
+        self.advertised_port = 9700
         system("ip", "link", "set", "lo", "up")
         names = "127.0.0.1 localhost docs.localhost\n"
         for name in REGIONS:
@@ -54,7 +55,7 @@ class Machines(Cluster):
         self.path(name, "/etc/entangle").mkdir(parents=True)
         self.path(name, "/etc/entangle/entangle.toml").write_text(
             f'name = "{name}"\nregion = "{REGIONS[name]}"\nstandalone = false\n'
-            f'[mesh]\nlisten = "{address(name)}:9700"\nadvertise = "{name}.example.org:9700"\n'
+            f'[mesh]\nlisten = "{address(name)}:9700"\nadvertise = "{name}.example.org:{self.advertised_port}"\n'
             f'[admin]\nlisten = "{address(name)}:9600"\n[s3]\nlisten = "127.0.0.1:{self.ports[name]}"\n'
         )
 

@@ -14,7 +14,8 @@ from contents import (
     schedule_backups,
     store_photos,
 )
-from machines import MEMBERS, Machines, mount, system
+from links import FORWARDED_PORT, Links
+from machines import MEMBERS, Machines, address, mount, system
 from reader import Reader
 
 HEALTHY = "Cluster healthy; can lose 1 member"
@@ -33,6 +34,23 @@ def slow_disk(reader: Reader, machines: Machines) -> None:
     assert Path("/mnt/fast/data").is_dir()
     assert keys.stat().st_dev != Path("/mnt/fast").stat().st_dev, "the keys are on the data volume"
     machines.kill("node-1")
+    check_photos(machines)
+
+
+def lagging_member(reader: Reader, machines: Machines) -> None:
+    links = Links([address(name) for name in MEMBERS])
+    machines.advertised_port = FORWARDED_PORT
+    machines.form()
+    store_photos(machines)
+    links.limit = address("node-3"), 100_000
+    for number in range(200):
+        machines.s3("PUT", f"/photos/burst/{number}", os.urandom(100_000))
+    reader.run("entangle status", shows="cannot vote in time", wait=True)
+    reader.run("entangle_lag", shows="entangle_lagging 1")
+    reader.run("mesh status")
+    links.limit = None
+    reader.run("status --check", shows=HEALTHY, wait=True)
+    machines.kill("node-2")
     check_photos(machines)
 
 
@@ -324,5 +342,5 @@ def bodies(machines: Machines, name: str) -> list[Path]:
     return [file for file in (machines.path(name) / "data/vault").rglob("*") if file.is_file() and file.stat().st_size > 2000]
 
 
-PAGES = (slow_disk, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_group, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, lost_key_service, failed_upgrade)
+PAGES = (slow_disk, lagging_member, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_group, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, lost_key_service, failed_upgrade)
 SCENARIOS = {f"runbooks/{scenario.__name__.replace('_', '-')}.md": scenario for scenario in PAGES}

@@ -79,6 +79,8 @@ pub struct Timers {
     pub grace_ns: u64,
     /// How long a journal flush may be outstanding before the replica counts as stalled.
     pub stall_ns: u64,
+    /// A replica is not ready once a majority has had a record for this long that it has not read.
+    pub lag_ns: u64,
     /// A delay up to this makes no member slow and changes no rank. Tests on a loaded machine raise it.
     pub slow_margin_ns: u64,
     /// How much network time an echo commit must save. It takes one more flush and more records than the fast path.
@@ -110,6 +112,7 @@ impl Timers {
         trim_ns: 100 * MS,
         grace_ns: 1_000 * MS,
         stall_ns: 5_000 * MS,
+        lag_ns: 5_000 * MS,
         slow_margin_ns: 0,
         echo_margin_ns: 2 * MS,
         flushes_per_round_trip: 32,

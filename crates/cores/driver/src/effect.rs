@@ -163,6 +163,8 @@ pub enum Observation {
     HealthUpdated,
     /// A member, which may be this replica, has become slow, stalled or healthy.
     ConditionChanged { member: ReplicaId, measure: crate::Measure },
+    /// This replica has begun or ceased to lag, or to be outpaced.
+    LagChanged(crate::Lag),
     /// Commands of this replica take the slow path, because a vote is late.
     VotesHedged { count: u64 },
     /// A peer's journal was rolled back, and its offer was refused.

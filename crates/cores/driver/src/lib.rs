@@ -32,6 +32,7 @@ mod health;
 mod heartbeats;
 mod holder;
 mod journals;
+mod lag;
 mod lease_pause;
 pub mod leases;
 mod measure;
@@ -60,8 +61,10 @@ pub use self::echo::{CommitPath, commit_path, nearest_echo_quorum};
 pub use self::effect::{Effect, Observation, Proposer, Rejection, Stop};
 pub use self::feed::{Feed, FeedBehind, FeedStep, Start};
 pub use self::frame::{
-    ClockReply, Frame, FrameError, Piece, Probe, Receipt, Resume, Seal, SignedHead, VERSION as PROTOCOL_VERSION,
+    ClockReply, Frame, FrameError, JournalProgress, Piece, Probe, Receipt, Resume, Seal, SignedHead,
+    VERSION as PROTOCOL_VERSION,
 };
+pub use self::lag::{Lag, LagMutant, Rates};
 pub use self::measure::{Condition, Measure};
 pub use self::mutant::CatchUpMutant;
 pub use self::peers::PeerHealth;

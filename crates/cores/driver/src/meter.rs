@@ -7,6 +7,7 @@ use types::versions::LOGIC_WITH_MEASURES;
 use crate::context::Context;
 use crate::effect::{Effect, Observation};
 use crate::frame::{Frame, Piece, Probe};
+use crate::lag::LagMeter;
 use crate::measure::flushes::Flushes;
 use crate::measure::outliers::{Baseline, HOLD_NS, MARGIN_NS};
 use crate::measure::pauses::Pauses;
@@ -43,7 +44,7 @@ pub(crate) struct Meter {
 
 impl Meter {
     /// Renews all measures, tells the core and the peers, and hedges late votes.
-    pub(crate) fn update<W, R>(&mut self, context: &mut Context<W, R>, peers: &mut Peers) {
+    pub(crate) fn update<W, R>(&mut self, context: &mut Context<W, R>, peers: &mut Peers, lag: &LagMeter) {
         self.pauses.end_period();
         self.measure_own(context, peers);
         let is_troubled = self.measure_peers(context, peers);
@@ -51,7 +52,7 @@ impl Meter {
         // An older build closes the link on a frame that it does not know.
         let has_probes = context.membership.logic >= LOGIC_WITH_MEASURES && !self.mutates(SlowMutant::Unmeasured);
         if has_probes && context.is_started && context.is_member() && context.membership.members.len() > 1 {
-            self.probe(context, peers, is_troubled);
+            self.probe(context, peers, lag, is_troubled);
             self.hedge(context, peers);
         }
     }
@@ -181,7 +182,7 @@ impl Meter {
     }
 
     /// Sends probes at about every third update, or at each one while a delay is unusual.
-    fn probe<W, R>(&mut self, context: &mut Context<W, R>, peers: &mut Peers, is_troubled: bool) {
+    fn probe<W, R>(&mut self, context: &mut Context<W, R>, peers: &mut Peers, lag: &LagMeter, is_troubled: bool) {
         let (now_ns, own) = (context.now.mono_ns, peers.own);
         // Without a flush, an idle member could never show that its disk has recovered.
         let is_blamed = reachable(context, peers).any(|(_, peer)| report(peer).finds_slow);
@@ -206,6 +207,7 @@ impl Meter {
                     finds_slow: peer.measure.condition == Condition::Slow,
                     pause_ns: self.pauses.typical_ns(),
                     echo: peer.probes.send(now_ns),
+                    progress: lag.progress(context, *id),
                 };
                 context.emit(Effect::Send(*id, Frame::Probe(probe)));
             }

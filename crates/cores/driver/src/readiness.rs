@@ -1,11 +1,13 @@
 //! Whether this replica accepts requests. It does once it reaches a quorum and has executed every write that was
 //! acknowledged while it was away. Before that, a request would wait here while another member could serve it at once.
+//! For the same reason it stops accepting them while it lags, or needs a state transfer.
 
 use types::Epoch;
 
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::health::Health;
+use crate::lag::LagMutant;
 use crate::peers::Peers;
 
 /// Whether a replica accepts requests, and if not, why.
@@ -26,6 +28,10 @@ pub enum Readiness {
     },
     /// It has not passed the rollback check, or the first record of this process is not durable yet.
     Opening,
+    /// It needs the state of another member, or is fetching it.
+    NeedsState,
+    /// It is too far behind in the journals of its peers to vote in time, or was so a moment ago.
+    Lagging,
     /// Its state lacks acknowledged writes.
     CatchingUp,
     /// It accepts requests.
@@ -57,9 +63,14 @@ pub(crate) struct Tracker {
     /// Whether the core has run in this process. Requests wait while a later epoch opens.
     has_opened: bool,
     is_caught_up: bool,
+    /// Since when the core has waited for a state.
+    state_wanted_ns: Option<u64>,
+    needs_state: bool,
+    is_lagging: bool,
     /// The quorum read whose completion proves that this replica has caught up.
     catch_up: Option<(Epoch, u64)>,
     published: Option<Availability>,
+    pub(crate) mutant: Option<LagMutant>,
 }
 
 impl Tracker {
@@ -70,8 +81,12 @@ impl Tracker {
             quorum_lost_ns: None,
             has_opened: false,
             is_caught_up: false,
+            state_wanted_ns: None,
+            needs_state: false,
+            is_lagging: false,
             catch_up: None,
             published: None,
+            mutant: None,
         }
     }
 
@@ -85,6 +100,10 @@ impl Tracker {
             Readiness::NoQuorum { reachable: self.reachable, members, needed }
         } else if !self.has_opened {
             Readiness::Opening
+        } else if self.needs_state {
+            Readiness::NeedsState
+        } else if self.is_lagging {
+            Readiness::Lagging
         } else if !is_founded || !self.is_caught_up {
             Readiness::CatchingUp
         } else {
@@ -112,7 +131,18 @@ impl Tracker {
         self.is_alone &= context.membership.members == [context.replica];
     }
 
-    /// Begins to catch up where needed: after a start, and after the quorum was lost for more than a moment.
+    /// Notes whether the core waits for a state, and whether this replica lags.
+    pub(crate) fn set_behind<W, R>(&mut self, context: &Context<W, R>, wants_state: bool, is_lagging: bool) {
+        let now_ns = context.now.mono_ns;
+        self.state_wanted_ns = wants_state.then(|| self.state_wanted_ns.unwrap_or(now_ns));
+        // A replica that is only a moment behind a peer's checkpoint wants a state too, and then gets there by the journals.
+        let grace_ns = if self.mutant == Some(LagMutant::NoTransferGrace) { 0 } else { context.timers.grace_ns };
+        let is_lasting = self.state_wanted_ns.is_some_and(|since_ns| now_ns >= since_ns + grace_ns);
+        self.needs_state = is_lasting && self.mutant != Some(LagMutant::ReadyDuringTransfer);
+        self.is_lagging = is_lagging;
+    }
+
+    /// Begins to catch up where needed: after a start, after being behind, and after the quorum was lost for more than a moment.
     pub(crate) fn advance<W, R>(&mut self, context: &mut Context<W, R>, peers: &Peers) {
         let consensus = &context.consensus;
         if !self.has_opened {
@@ -124,6 +154,9 @@ impl Tracker {
         let needed = context.membership.recovery_size();
         if self.is_alone {
             self.is_caught_up = true;
+        } else if (self.needs_state || self.is_lagging) && self.mutant != Some(LagMutant::SkipsCatchUp) {
+            // Lag also ends when its writer dies, and a fetched state is as old as its transfer was long.
+            self.fall_behind();
         } else if self.reachable < needed && context.is_member() {
             // Overloaded members are late again and again. Little is missed in such a moment, and catching up after each
             // one would keep this replica unavailable for as long as the load lasts.

@@ -184,3 +184,5 @@ pub const LOGIC_WITH_RESUMED_JOURNALS: u32 = 9;
 pub const LOGIC_WITH_ACCEPTANCE_TIMES: u32 = 9;
 /// The cluster version in which the root checks strict mode when it executes the command that adds an access key.
 pub const LOGIC_WITH_STRICT_EXECUTION: u32 = 9;
+/// The cluster version whose members report their progress in each other's journals, and are not ready while they lag.
+pub const LOGIC_WITH_LAG: u32 = 9;

@@ -10,6 +10,7 @@ mod clones;
 mod exchange;
 mod group;
 mod holders;
+mod lag;
 mod late;
 mod latency;
 mod leases;

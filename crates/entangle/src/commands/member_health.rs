@@ -1,6 +1,6 @@
 //! The table of members in `entangle status`.
 
-use api::status::{MemberHealth, Status};
+use api::status::{MemberHealth, SlowMembers, Status};
 
 use crate::console::{Align, Style, bytes, escaped, table};
 
@@ -8,7 +8,7 @@ use crate::console::{Align, Style, bytes, escaped, table};
 const CLOCK_OFFSET_MS_MAX: u64 = 500;
 
 /// One row for each member, and below them what is wrong. Empty for a single node that describes only itself.
-pub(super) fn describe(status: &Status, slow: &[u32], arbiters: &[u32], style: Style) -> String {
+pub(super) fn describe(status: &Status, slow: &SlowMembers, arbiters: &[u32], style: Style) -> String {
     let members = status.member_health.as_deref().unwrap_or_default();
     let name = |replica: u32| {
         let mesh = status.mesh.as_ref();
@@ -26,7 +26,7 @@ pub(super) fn describe(status: &Status, slow: &[u32], arbiters: &[u32], style: S
     text
 }
 
-fn members_table(members: &[MemberHealth], slow: &[u32], name: impl Fn(u32) -> String, style: Style) -> String {
+fn members_table(members: &[MemberHealth], slow: &SlowMembers, name: impl Fn(u32) -> String, style: Style) -> String {
     let (mut rows, mut notes) = (Vec::new(), String::new());
     for member in members {
         let name = name(member.replica);
@@ -35,9 +35,10 @@ fn members_table(members: &[MemberHealth], slow: &[u32], name: impl Fn(u32) -> S
             _ if !member.responding => "not responding",
             None => "unknown",
             _ if member.disk_states.iter().flatten().any(|(_, state)| state == "stalled") => "stalled",
+            Some(false) if slow.lagging_members.contains(&member.replica) => "lagging",
             Some(false) => "not ready",
             Some(true) if is_full => "disk full",
-            Some(true) if slow.contains(&member.replica) => "slow",
+            Some(true) if slow.slow_members.contains(&member.replica) => "slow",
             Some(true) => "ready",
         };
         let mut note = |text: &str| notes.push_str(&format!("  {}: {text}\n", style.bad(&name)));
@@ -101,9 +102,12 @@ mod tests {
             MemberHealth { ready: Some(false), reason, clock_offset_ms: Some(28_799_998), ..healthy(3) },
             MemberHealth { replica: 4, ..MemberHealth::default() },
             healthy(5),
+            MemberHealth { ready: Some(false), ..healthy(6) },
         ];
+        let mut slow = SlowMembers::default();
+        (slow.slow_members, slow.lagging_members) = (vec![3, 4, 5, 6], vec![4, 6]);
         assert_eq!(
-            members_table(&members, &[3, 4, 5], |replica| format!("r{replica}"), Style::default()),
+            members_table(&members, &slow, |replica| format!("r{replica}"), Style::default()),
             "
   member           state  version  free space  clock offset
   r1               ready    0.3.0     3.0 GiB          0 ms
@@ -111,6 +115,7 @@ mod tests {
   r3           not ready    0.3.0     3.0 GiB    +8 h 0 min
   r4      not responding        -           -             -
   r5                slow    0.3.0     3.0 GiB          0 ms
+  r6             lagging    0.3.0     3.0 GiB          0 ms
   r1: its disk /mnt/a is hung
   r2: its clock differs from the other members' clocks; check NTP
   r2: its disk is full, so it refuses writes; add space or delete objects

@@ -23,7 +23,7 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let response = Parsed::<Arbiters>::from_json(response.into_json())?;
     let arbiters = response.arbiters.clone();
     let response = Parsed::<SlowMembers>::from_json(response.into_json())?;
-    let members = super::member_health::describe(&status, &response.slow_members, &arbiters, console.style);
+    let members = super::member_health::describe(&status, &response, &arbiters, console.style);
     let endpoint = remote.client.endpoint().to_string();
     let seal = if console.json { None } else { Box::pin(super::seal::describe_status(&remote, status.replica)).await };
     let mut text = describe(&status, &members, &regions, &endpoint, seal, args.verbose, console.style);

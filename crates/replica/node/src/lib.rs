@@ -53,7 +53,7 @@ mod faults {
 pub mod peer {
     pub use crate::api::{Peers, links};
     pub use crate::net::{Link, LinkClosed, PeerAccount, RequestFailed, RoundTrips};
-    pub use driver::{FrameError, Measure};
+    pub use driver::{FrameError, Lag, Measure};
 }
 
 /// What a transport needs to connect a node to other groups.

@@ -29,6 +29,7 @@ mod hedging;
 mod history;
 mod homes;
 mod in_flight;
+mod lag;
 mod leases;
 mod lifecycle;
 mod listings;

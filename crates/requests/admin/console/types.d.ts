@@ -175,6 +175,7 @@ interface Status {
   version: string;
   quarantined?: boolean;
   slow_members?: number[];
+  lagging_members?: number[];
   arbiters?: number[];
   region_losses?: RegionLoss[];
   ready: boolean;

@@ -84,6 +84,7 @@ impl NativeStatus {
         let is_slow = |member: &u32| node.measure_of(ReplicaId(*member)).is_slow();
         let mut slow = SlowMembers::default();
         slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
+        slow.lagging_members.extend(node.lagging_members().iter().map(|member| member.0));
         let mut regions = RegionLosses::default();
         regions.region_losses.extend(node.health().cluster.region_losses().into_iter().map(documents::region_loss));
         let mut roles = Arbiters::default();

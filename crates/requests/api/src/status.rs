@@ -141,6 +141,9 @@ pub struct SlowMembers {
     /// The slow and stalled members, which may include the node itself; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slow_members: Vec<u32>,
+    /// The members that are too far behind to vote in time; absent if there are none. Since 0.6.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lagging_members: Vec<u32>,
 }
 
 /// The members that are arbiters. Parse it from the same JSON as [`Status`]. Since 0.5.0.

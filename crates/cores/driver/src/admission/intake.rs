@@ -141,6 +141,11 @@ impl<W> Intake<W> {
         self.proposals.retain(|_, (of, ..)| *of != epoch);
     }
 
+    /// Whether a write waits for the window.
+    pub(crate) fn is_blocked(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
     /// The number of writes that are not proposed yet.
     pub(crate) fn waiting(&self) -> usize {
         self.queue.len() + self.gathered.len()

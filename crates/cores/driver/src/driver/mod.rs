@@ -27,6 +27,7 @@ use crate::effect::Effect;
 use crate::frame::Frame;
 use crate::holder::Holder;
 use crate::journals::Journals;
+use crate::lag::{Lag, LagMeter, LagMutant};
 use crate::leases::Leases;
 use crate::measure::Measure;
 use crate::meter::Meter;
@@ -50,6 +51,7 @@ pub struct Driver<W, R> {
     context: Context<W, R>,
     peers: Peers,
     meter: Meter,
+    lag: LagMeter,
     activity: Activity,
     round_trips: RoundTrips,
     proposal_age: ProposalAge,
@@ -107,6 +109,7 @@ impl<W, R> Driver<W, R> {
         Self {
             peers: Peers::new(now.mono_ns),
             meter: Meter::default(),
+            lag: LagMeter::default(),
             activity: Activity::new(now.mono_ns),
             round_trips: RoundTrips::default(),
             proposal_age: ProposalAge::default(),
@@ -279,6 +282,7 @@ impl<W, R> Driver<W, R> {
             Frame::CatchingUp => _ = self.journals.catching_up.insert(from, now.mono_ns),
             Frame::Piece(piece) => {
                 self.meter.handle_piece(&piece);
+                self.lag.handle_piece(from, &piece);
                 let epoch = peers.get(context, from).sessions.incoming_epoch(piece.session);
                 if let Some(receipt) = epoch.and_then(|epoch| self.deliveries.handle_piece(from, epoch, &piece)) {
                     peers.send(context, from, receipt);
@@ -298,7 +302,12 @@ impl<W, R> Driver<W, R> {
             }
             Frame::Message(..) | Frame::Hurry => {}
             Frame::RoundTrips(report) => self.round_trips.handle_report(&context.membership, from, report),
-            Frame::Probe(probe) => peers.get(context, from).probes.handle_probe(now.mono_ns, probe),
+            Frame::Probe(probe) => {
+                let is_newest = peers.get(context, from).probes.handle_probe(now.mono_ns, probe);
+                if let Some(progress) = probe.progress.filter(|_| is_newest) {
+                    self.lag.handle_progress(context, from, progress);
+                }
+            }
             Frame::ClockProbe { sent_ns } => Clocks::handle_probe(context, peers, from, sent_ns),
             Frame::ClockReply(reply) => self.clocks.handle_reply(context, from, reply),
         }
@@ -550,6 +559,17 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn own_measure(&self) -> Measure {
         self.peers.own
+    }
+
+    /// How far this replica is behind the majority, as of the last [`crate::Observation::HealthUpdated`].
+    #[must_use]
+    pub fn lag(&self) -> Lag {
+        self.lag.lag
+    }
+
+    /// Removes a rule about lag, for a simulation.
+    pub fn set_lag_mutant(&mut self, mutant: Option<LagMutant>) {
+        (self.lag.mutant, self.readiness.mutant) = (mutant, mutant);
     }
 
     /// Reports a stall that the journal may not show, or its end. May be called between two effects.

@@ -121,6 +121,7 @@ impl<W, R> Driver<W, R> {
             RecordKind::Ack => self.proposal_age.handle_ack(context, epoch, header.timestamp),
             _ => {}
         }
+        self.lag.handle_append(crate::tail::len_of(&record));
         self.journals.appended(context, epoch, &header);
         self.activity.note(context.now.mono_ns);
         self.peers.rouse(context.now.mono_ns);

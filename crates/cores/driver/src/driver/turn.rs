@@ -101,7 +101,9 @@ impl<W, R> Driver<W, R> {
                 }
             }
             Task::Prefer => {
-                self.meter.update(context, peers);
+                self.lag.observe_admission(context, self.intake.is_blocked());
+                self.lag.update(context, peers, !streams.is_paused && !self.snapshots.is_wanted());
+                self.meter.update(context, peers, &self.lag);
                 let distance_ns = preference::update(context, peers, &self.deliveries, &mut self.proposal_age);
                 self.intake.spacing.set_distance(distance_ns, context.timers.flushes_per_round_trip);
                 self.holder.quorum_read_ns = distance_ns;
@@ -165,6 +167,7 @@ impl<W, R> Driver<W, R> {
 
     fn update_readiness(&mut self) {
         let (context, is_founded) = (&mut self.context, self.bootstrap.is_founded);
+        self.readiness.set_behind(context, self.snapshots.is_wanted(), self.lag.lag.is_lagging);
         self.readiness.advance(context, &self.peers);
         self.readiness.publish(context, is_founded);
         if let readiness @ Readiness::NoQuorum { .. } = self.readiness.readiness(context, is_founded) {

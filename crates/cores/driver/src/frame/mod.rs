@@ -90,6 +90,29 @@ pub struct Probe {
     /// `sent_ns` of the newest probe from the receiver, and how long ago that arrived.
     #[n(5)]
     pub echo: Option<(u64, u64)>,
+    /// From cluster version 9 on.
+    #[n(6)]
+    pub progress: Option<JournalProgress>,
+}
+
+/// How far the journals of two members have been read, from which each derives its lag.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct JournalProgress {
+    /// The sender's newest epoch, to which both positions belong.
+    #[n(0)]
+    pub epoch: Epoch,
+    /// The position up to which a majority has read the sender's journal.
+    #[n(1)]
+    pub delivered: u64,
+    /// The durable position up to which the sender has read the receiver's journal.
+    #[n(2)]
+    pub read: u64,
+    /// The bytes that the sender has appended since its start.
+    #[n(3)]
+    pub written_len: u64,
+    /// Whether writes have been waiting for admission at the sender for a while.
+    #[n(4)]
+    pub is_overloaded: bool,
 }
 
 /// What a node's clocks showed when a probe arrived.

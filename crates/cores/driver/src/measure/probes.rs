@@ -63,12 +63,13 @@ pub(crate) struct Lag {
 }
 
 impl Probes {
-    pub(crate) fn handle_probe(&mut self, now_ns: u64, probe: Probe) {
+    /// Returns false for a probe that a newer one has overtaken.
+    pub(crate) fn handle_probe(&mut self, now_ns: u64, probe: Probe) -> bool {
         if self.newest.is_some_and(|(newest, _)| newest.sent_ns >= probe.sent_ns) {
-            return;
+            return false;
         }
         let before = self.newest.replace((probe, now_ns));
-        let Some((sent_ns, held_ns)) = probe.echo.filter(|(sent_ns, _)| *sent_ns <= now_ns) else { return };
+        let Some((sent_ns, held_ns)) = probe.echo.filter(|(sent_ns, _)| *sent_ns <= now_ns) else { return true };
         self.unanswered.retain(|at_ns| *at_ns > sent_ns);
         if before.is_none_or(|(_, arrived_ns)| now_ns >= arrived_ns + BURST_NS) {
             if self.samples.len() == SAMPLES_MAX {
@@ -77,6 +78,7 @@ impl Probes {
             let took_ns = (now_ns - sent_ns).saturating_sub(held_ns);
             self.samples.push_back(Sample { arrived_ns: now_ns, took_ns, met_full_link: sent_ns < self.full_until_ns });
         }
+        true
     }
 
     pub(crate) fn handle_full_link(&mut self, now_ns: u64) {

@@ -131,6 +131,7 @@ impl World {
             connect_ns: SECOND,
             preference_ns: SECOND,
             notice_ns: SECOND,
+            lag_ns: 15 * SECOND,
             ..self.plan.timers
         };
         let timers = if is_long { slow } else { self.plan.timers };

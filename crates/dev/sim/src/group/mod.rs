@@ -22,6 +22,7 @@ mod execution;
 mod faults;
 mod heal;
 mod holder_scene;
+pub mod lag;
 pub mod late;
 mod lease;
 mod links;

@@ -12,6 +12,7 @@ use super::world::World;
 
 /// What the checks remember of a process.
 pub(crate) struct Observed {
+    /// When it started, or was last too far behind to be ready.
     began: Instant,
     /// As last published.
     pub(crate) readiness: Readiness,
@@ -78,8 +79,8 @@ impl World {
         })
     }
 
-    /// A replica becomes ready only with every write that was acknowledged before its start, and stays ready across a
-    /// brief silence of its peers.
+    /// A replica becomes ready only with every write that was acknowledged before its start or while it was behind, and stays
+    /// ready across a brief silence of its peers.
     pub(crate) fn check_availability(&mut self, at: usize, availability: Availability) -> Checked {
         let (now, clock, own) = (self.queue.now(), self.clock(at), self.replica(at));
         self.trace.say(now, || format!("r{at} is {:?}", availability.readiness, at = at + 1));
@@ -90,9 +91,16 @@ impl World {
         let linked = members.filter(is_linked).count();
         let observed = &mut life.observed;
         let is_recent = availability.quorum_lost_ns.is_some_and(|lost| clock.mono_ns < lost + self.timers.grace_ns);
+        if [observed.readiness, availability.readiness]
+            .iter()
+            .any(|of| matches!(of, Readiness::NeedsState | Readiness::Lagging))
+        {
+            (observed.began, observed.has_been_ready) = (now, false);
+        }
         match (core::mem::replace(&mut observed.readiness, availability.readiness), availability.readiness) {
             (Readiness::Ready, Readiness::NoQuorum { needed, .. }) => {
-                observed.is_only_silent = linked >= needed && !life.driver.consensus().is_changing();
+                let is_behind = life.driver.needs_snapshot() || life.driver.lag().is_lagging;
+                observed.is_only_silent = linked >= needed && !life.driver.consensus().is_changing() && !is_behind;
             }
             (_, Readiness::NoQuorum { .. }) => {}
             (Readiness::NoQuorum { .. }, after) if core::mem::take(&mut observed.is_only_silent) && is_recent => {
@@ -126,7 +134,12 @@ impl World {
                 return self.stream_failed(at, (epoch, self.index(peer)), error);
             }
             Observation::SnapshotNeeded { .. } => {
-                self.life(at).into_iter().for_each(|life| life.observed.trimmed = Some(BTreeSet::new()));
+                if let Some(life) = self.life(at) {
+                    (life.observed.trimmed, life.observed.is_only_silent) = (Some(BTreeSet::new()), false);
+                }
+            }
+            Observation::LagChanged(_) => {
+                self.life(at).into_iter().for_each(|life| life.observed.is_only_silent = false)
             }
             Observation::Disagreement { peer, .. } => {
                 return violation("epochs", format!("r{at} and r{peer} know different epochs", at = at + 1));

@@ -230,6 +230,8 @@ fn timers(random: &mut Random, longest: u64, trip: u64) -> Timers {
         bootstrap_ns: *random.pick(&[0, 8 * trip]),
         snapshot_ns: preference_ns,
         trim_ns: 20 * MS,
+        // Short enough for the faults of a run to make members lag.
+        lag_ns: 15 * preference_ns,
         echo_margin_ns: 0,
         ..Timers::DEFAULT
     }

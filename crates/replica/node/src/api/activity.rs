@@ -66,6 +66,26 @@ impl Node {
         self.member_reports().await.into_iter().map(describe).collect()
     }
 
+    /// The members that have lately reported that they lag or need a state transfer. Sends no message.
+    #[must_use]
+    pub fn lagging_members(&self) -> Vec<ReplicaId> {
+        let mut pulses = pulse::recent(self.group());
+        pulses.retain(|_, pulse| pulse.behind.is_lagging || pulse.behind.needs_state);
+        pulses.into_keys().collect()
+    }
+
+    /// How far this node is behind the majority of its group.
+    #[must_use]
+    pub fn lag(&self) -> driver::Lag {
+        self.group().readiness.lag()
+    }
+
+    /// Whether this member needs the state of another, or is fetching it.
+    #[must_use]
+    pub fn needs_state(&self) -> bool {
+        self.group().readiness.behind().needs_state
+    }
+
     /// The space for large bodies, used or free, and the number of disks of each member that reports them. Needs no quorum.
     #[boxed]
     pub async fn capacities(&self) -> BTreeMap<ReplicaId, (u64, u32)> {
@@ -113,6 +133,7 @@ pub(super) fn report(group: &Group) -> Value {
         "conflicting_region": pulse.conflicting_region,
         "epoch": pulse.epoch,
         "is_changing_members": pulse.is_changing_members,
+        "behind": pulse.behind,
         "last_backup_ms": pulse.last_backup_ms,
         "clock_offset_ms": host.cluster_clock.offset_ms(),
         "traffic": host.metrics.traffic.report(),
@@ -153,6 +174,7 @@ fn for_clients(mut report: Value) -> Option<Value> {
     fields.remove("detours");
     fields.remove("conflicting_region");
     fields.remove("epoch");
+    fields.remove("behind");
     fields.remove("is_changing_members");
     if let Some(Value::String(path)) = fields.remove("stalled_disk")
         && let Some(Value::Object(states)) = fields.get_mut("disk_states")

@@ -123,11 +123,15 @@ impl Node {
             MemberRole::Arbiter => Request::promote_arbiter(),
         };
         let mut reason = "no member is reachable".to_owned();
+        self.group().readiness.note_joining(true);
         for link in self.group().links.nearest_first() {
             match request.send_untimed(link.as_ref()).await {
                 Ok(Raw(response)) if response.is_empty() => return Ok(()),
                 Ok(Raw(response)) => match decode(&response) {
-                    Ok(old) => return Err(OperateError::NamesakeRunning(ChangeError::Running(old).to_string())),
+                    Ok(old) => {
+                        self.group().readiness.note_joining(false);
+                        return Err(OperateError::NamesakeRunning(ChangeError::Running(old).to_string()));
+                    }
                     Err(error) => reason = error.to_string(),
                 },
                 Err(error) => reason = error.to_string(),

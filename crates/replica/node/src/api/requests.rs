@@ -101,6 +101,7 @@ pub(super) async fn serve(
         }
         Request::Learn(reply) => {
             let is_member = group.members.current().has(group.identity.replica);
+            group.readiness.note_joining(!is_member);
             respond(reply, group.transfer.learner.learn(is_member).await)
         }
         Request::Handover(epoch, reply) => respond(reply, Raw(group.ledger.handover(epoch).unwrap_or_default().into())),

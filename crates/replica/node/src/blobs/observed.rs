@@ -103,6 +103,34 @@ pub(crate) struct Pulse {
     pub(crate) epoch: u32,
     /// Whether it is making a member an arbiter, or changing `f`.
     pub(crate) is_changing_members: bool,
+    /// Absent before release 0.6.0.
+    pub(crate) behind: Behind,
+}
+
+/// How far a member is behind its group. See [`driver::Lag`].
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Behind {
+    pub(crate) needs_state: bool,
+    /// It lacks acknowledged writes, and is not known to lag.
+    pub(crate) is_catching_up: bool,
+    pub(crate) is_lagging: bool,
+    pub(crate) is_far_behind: bool,
+    pub(crate) lag_ms: Option<u64>,
+    /// The bytes per second that are written and that it receives, while it cannot catch up.
+    pub(crate) outpaced: Option<(u64, u64)>,
+}
+
+impl Behind {
+    /// Whether a write that needs the member's vote would have to wait for long.
+    pub(crate) fn cannot_vote(&self) -> bool {
+        self.needs_state || self.is_far_behind
+    }
+
+    /// Whether the member has not shown that it can vote in time.
+    pub(crate) fn may_not_vote(&self) -> bool {
+        self.needs_state || self.is_lagging || self.is_catching_up
+    }
 }
 
 /// A member to which the direct path is down. See [`crate::net::Link::detour`].
@@ -117,7 +145,10 @@ pub(crate) struct Detour {
 impl Pulse {
     /// Whether the group must do without the member.
     pub(crate) fn is_down(&self) -> bool {
-        self.reason.is_some() || self.stalled_disk.is_some() || !self.unreadable_journals.is_empty()
+        self.reason.is_some()
+            || self.behind.is_lagging
+            || self.stalled_disk.is_some()
+            || !self.unreadable_journals.is_empty()
     }
 
     /// Whether the member refuses requests because of its data disk. It is then no use to a quorum, although it is reachable.

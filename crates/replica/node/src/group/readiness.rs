@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dace::Membership;
-use driver::{Readiness, Timers};
+use driver::{Lag, Readiness, Timers};
+use parking_lot::Mutex;
 use types::ReplicaId;
 use types::limits::MEMBERS_MAX;
 
+use crate::blobs::observed::Behind;
 use crate::error::WriteError;
 use crate::host::{Host, clock};
 
@@ -17,6 +19,8 @@ use crate::host::{Host, clock};
 pub(crate) const QUORUM_GRACE_NS: u64 = Timers::DEFAULT.grace_ns;
 /// How often a waiting request checks again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a node counts as joining after it has asked for membership, or was asked about its state transfer.
+const JOINING_NS: u64 = 60_000_000_000;
 const NS_PER_MS: u64 = 1_000_000;
 
 /// The readiness and the time of the last quorum loss, as the engine published them last.
@@ -25,11 +29,15 @@ const NS_PER_MS: u64 = 1_000_000;
 pub(crate) struct PublishedReadiness {
     host: Arc<Host>,
     word: AtomicU64,
+    lag: Mutex<Lag>,
+    /// Until when this node counts as being made a member, by the monotonic clock.
+    joining_until_ns: AtomicU64,
 }
 
 impl PublishedReadiness {
     pub(crate) fn new(host: Arc<Host>, readiness: Readiness) -> Self {
-        Self { host, word: AtomicU64::new(pack(readiness, None)) }
+        let word = AtomicU64::new(pack(readiness, None));
+        Self { host, word, lag: Mutex::default(), joining_until_ns: AtomicU64::new(0) }
     }
 
     /// Called by the engine only. `quorum_lost_ns` is a time of the monotonic clock.
@@ -41,6 +49,34 @@ impl PublishedReadiness {
         }
     }
 
+    /// Called by the engine only.
+    pub(crate) fn publish_lag(&self, lag: Lag) {
+        *self.lag.lock() = lag;
+    }
+
+    pub(crate) fn lag(&self) -> Lag {
+        *self.lag.lock()
+    }
+
+    /// How far this replica is behind, for its health report.
+    pub(crate) fn behind(&self) -> Behind {
+        let (readiness, lag) = (self.load().0, self.lag());
+        Behind {
+            needs_state: readiness == Readiness::NeedsState,
+            is_catching_up: readiness == Readiness::CatchingUp,
+            is_lagging: lag.is_lagging,
+            is_far_behind: lag.is_far_behind,
+            lag_ms: lag.age_ns.map(|ns| ns / NS_PER_MS),
+            outpaced: lag.outpaced.map(|rates| (rates.written, rates.received)),
+        }
+    }
+
+    /// Notes whether the change that admits this node is under way, so that nobody needs to run `cluster add`.
+    pub(crate) fn note_joining(&self, is_joining: bool) {
+        let until_ns = if is_joining { clock::now().mono_ns + JOINING_NS } else { 0 };
+        self.joining_until_ns.store(until_ns, Ordering::Relaxed);
+    }
+
     /// Whether the readiness is [`Readiness::Alone`].
     pub(crate) fn is_alone(&self) -> bool {
         self.word.load(Ordering::Acquire) & TAG_MASK == ALONE
@@ -50,7 +86,14 @@ impl PublishedReadiness {
     pub(crate) fn check(&self) -> Result<(), WriteError> {
         self.host.running()?;
         self.host.stall.check()?;
-        refusal(self.load().0).map_or(Ok(()), Err)
+        match self.load().0 {
+            Readiness::NotMember if clock::now().mono_ns < self.joining_until_ns.load(Ordering::Relaxed) => {
+                Err(WriteError::NotReady(
+                    "it is not a member yet, and becomes one by itself after copying the state".to_owned(),
+                ))
+            }
+            readiness => refusal(readiness).map_or(Ok(()), Err),
+        }
     }
 
     /// Like [`PublishedReadiness::check`], but waits up to [`QUORUM_GRACE_NS`] if the quorum was lost a moment ago.
@@ -140,6 +183,8 @@ pub(crate) fn refusal(readiness: Readiness) -> Option<WriteError> {
         Readiness::NotMember => not_ready("it is not a member of its cluster: add it with `entangle cluster add`"),
         Readiness::NoQuorum { reachable, members, needed } => Some(WriteError::NoQuorum { reachable, members, needed }),
         Readiness::Opening => not_ready("it is waiting for peers to confirm that its journal was not rolled back"),
+        Readiness::NeedsState => not_ready("it has not caught up with its cluster, and is fetching the state"),
+        Readiness::Lagging => not_ready("it has fallen behind its cluster, and returns by itself once it keeps up"),
         Readiness::CatchingUp => not_ready("it has not caught up with its cluster"),
     }
 }
@@ -169,6 +214,8 @@ fn pack(readiness: Readiness, quorum_lost_ns: Option<u64>) -> u64 {
         Readiness::Opening => 3,
         Readiness::CatchingUp => 4,
         Readiness::Ready => 5,
+        Readiness::NeedsState => 6,
+        Readiness::Lagging => 7,
     };
     state | (quorum_lost_ns.map_or(0, |ns| ns / NS_PER_MS + 1) << TIME_SHIFT)
 }
@@ -181,6 +228,8 @@ fn unpack(word: u64) -> (Readiness, Option<u64>) {
         2 => Readiness::NoQuorum { reachable: count(0), members: count(1), needed: count(2) },
         3 => Readiness::Opening,
         4 => Readiness::CatchingUp,
+        6 => Readiness::NeedsState,
+        7 => Readiness::Lagging,
         _ => Readiness::Ready,
     };
     (readiness, (word >> TIME_SHIFT).checked_sub(1).map(|ms| ms * NS_PER_MS))
@@ -201,6 +250,8 @@ mod tests {
             Readiness::NoQuorum { reachable: 1, members: 3, needed: 2 },
             Readiness::NoQuorum { reachable: MEMBERS_MAX - 2, members: MEMBERS_MAX, needed: MEMBERS_MAX - 1 },
             Readiness::Opening,
+            Readiness::NeedsState,
+            Readiness::Lagging,
             Readiness::CatchingUp,
             Readiness::Ready,
         ];

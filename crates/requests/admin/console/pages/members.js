@@ -53,6 +53,7 @@ export function membersPage({ session, signal }) {
             state,
             member.arbiter && badge("info", "Arbiter"),
             isSlow && badge("warn", "Slow"),
+            member.up && now.lagging_members?.includes(member.replica) && badge("bad", "Lagging"),
             stalledDiskOf(member.replica) && badge("bad", "Disk stalled"),
             report && isFull(report) && badge("bad", "Disk full"),
             isInMaintenance && badge("info", "Maintenance"),

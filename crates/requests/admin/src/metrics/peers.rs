@@ -1,4 +1,4 @@
-//! How quickly the other members respond, as this node measures it.
+//! How quickly the other members respond, as this node measures it, and how far it is behind them.
 
 use std::fmt;
 
@@ -26,6 +26,29 @@ pub(crate) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorE
             if let Some(value) = read(node.measure_of(ReplicaId(*member))) {
                 family.encode_family(&[("replica", member.to_string())])?.encode_gauge(&value)?;
             }
+        }
+    }
+    let lag = node.lag();
+    let own = [
+        (
+            "lag_seconds",
+            lag.age_ns.map(|ns| ns as f64 / 1e9),
+            "Time for which a majority has had a record that this member lacks",
+        ),
+        (
+            "lagging",
+            Some((lag.is_lagging || node.needs_state()).into()),
+            "1 while this member lags or needs a state transfer",
+        ),
+        (
+            "lag_outpaced",
+            Some(lag.outpaced.is_some().into()),
+            "1 while writes arrive faster than this member catches up",
+        ),
+    ];
+    for (name, value, help) in own {
+        if let Some(value) = value {
+            encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&value)?;
         }
     }
     encoder

@@ -140,6 +140,18 @@ fn frames() -> Vec<Frame> {
             finds_slow: true,
             pause_ns: 9,
             echo: Some((3, 1)),
+            progress: None,
+        }),
+        Frame::Probe(Probe {
+            sent_ns: 5,
+            progress: Some(crate::JournalProgress {
+                epoch: Epoch(1),
+                delivered: 8,
+                read: 6,
+                written_len: 9,
+                is_overloaded: true,
+            }),
+            ..Probe::default()
         }),
     ]
 }

@@ -55,6 +55,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         conflicting_region: has_region_conflict.then(|| host.config.region.clone()),
         epoch,
         is_changing_members,
+        behind: group.readiness.behind(),
         unreadable_journals: group.links.unreadable().iter().map(|peer| peer.0).collect(),
         seal: host.key_seal.status().state,
         kms_faults: host.data_keys.faults(),

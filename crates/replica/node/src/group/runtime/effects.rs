@@ -252,6 +252,7 @@ impl Loop {
         report::log(&self.group.host.metrics, observation);
         match observation {
             Observation::HealthUpdated => {
+                self.group.readiness.publish_lag(self.driver.lag());
                 report::publish_health(&self.group, self.driver.own_measure(), &self.driver.peer_health());
                 self.group.host.cluster_clock.publish(self.driver.clock_report());
             }

@@ -1,7 +1,7 @@
 //! Turns the driver's observations into log lines, metrics and status.
 
 use dace::StreamError;
-use driver::{Condition, Measure, Observation, PeerHealth};
+use driver::{Condition, Lag, Measure, Observation, PeerHealth};
 
 use crate::group::handle::Group;
 use crate::metrics::Metrics;
@@ -41,6 +41,18 @@ pub(super) fn log(metrics: &Metrics, observation: &Observation) {
                 Condition::Stalled => tracing::warn!(%member, flush_ms, "a member is stalled; check its data disk"),
             }
         }
+        Observation::LagChanged(Lag { outpaced: Some(rates), .. }) => tracing::warn!(
+            written_bytes_per_s = rates.written,
+            received_bytes_per_s = rates.received,
+            "this member cannot catch up, because writes arrive faster than its link or its host can take them"
+        ),
+        Observation::LagChanged(Lag { is_lagging: true, age_ns, .. }) => {
+            tracing::warn!(
+                lag_ms = age_ns.map(|ns| ns / NS_PER_MS),
+                "this member lags behind the others, and is not ready"
+            );
+        }
+        Observation::LagChanged(_) => tracing::info!("this member no longer lags behind the others"),
         Observation::VotesHedged { count } => metrics.add_hedged_votes(*count),
         Observation::PeerRefused { peer, reason } => tracing::warn!(%peer, %reason, "a peer is refused"),
         Observation::StreamFailed { peer, error: StreamError::Behind(behind), .. } => {

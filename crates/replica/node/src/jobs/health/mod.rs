@@ -9,6 +9,7 @@
 //! | `verdict.rs` | the state and the figures of this group |
 //! | `regions.rs` | what the loss of each region costs |
 //! | `relays.rs` | which members depend on a relay, or have no link |
+//! | `lag.rs` | the problem of a member that is far behind |
 //! | `groups.rs` | the health of the other groups, and of the cluster |
 //! | `permit.rs` | whether a member may be stopped |
 //! | `moves.rs` | what restores and moves have left for an administrator |
@@ -20,6 +21,7 @@
 mod default_keys;
 pub(crate) mod groups;
 pub(crate) mod guards;
+mod lag;
 mod moves;
 pub(crate) mod permit;
 pub(super) mod promise;

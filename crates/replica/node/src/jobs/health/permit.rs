@@ -39,6 +39,9 @@ pub enum StopRefusal {
     /// The others would have no quorum, or too few full members for a write.
     #[error("{0} is unreachable or not ready; bring it back or replace it first")]
     Quorum(String),
+    /// The others would have no quorum that votes in time.
+    #[error("{0} is not ready, because it is behind the other members; wait until it has caught up")]
+    Behind(String),
     /// The others would have no quorum with working disks.
     #[error("the data disk of {0} has stalled; repair the disk or replace that member first")]
     Stalled(String),
@@ -96,7 +99,9 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
         match check_disks(group, &facts, Some(member), waited, spare)
             .and_then(|()| decide(group, &facts, member, force))
         {
-            Err(StopRefusal::Stalled(_) | StopRefusal::Relay(_) | StopRefusal::Changing) if !is_last => {
+            Err(StopRefusal::Stalled(_) | StopRefusal::Behind(_) | StopRefusal::Relay(_) | StopRefusal::Changing)
+                if !is_last =>
+            {
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
             }
@@ -145,7 +150,8 @@ pub(crate) async fn confirm(
     }
 }
 
-/// After a change that leaves fewer members to spare, a quorum must have working disks. Otherwise the new epoch could not begin.
+/// After a change that leaves fewer members to spare, a quorum must have working disks and vote in time. Otherwise the new epoch
+/// could not begin.
 pub(crate) async fn check_change(group: &Arc<Group>, change: Change) -> Result<(), ChangeError> {
     let present = group.members.current();
     let count = present.members.len();
@@ -198,6 +204,9 @@ fn check_disks(
                 let path = pulse.stalled_disk.as_ref().map(|path| format!(" ({path})")).unwrap_or_default();
                 refusal = Some(StopRefusal::Stalled(facts.label(other) + &path));
             }
+            Some(pulse) if pulse.behind.cannot_vote() && !pulse.is_disabled() => {
+                refusal = Some(StopRefusal::Behind(facts.label(other)));
+            }
             None if !group.links.is_up(other) => {}
             // The stall may be what keeps the member from reporting.
             None if group.links.measure_of(other).is_stalled() => {
@@ -217,10 +226,14 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
     let is_reachable = |member: ReplicaId| member == group.identity.replica || group.links.is_up(member);
     let mut down = facts.down();
     let is_disabled = |member: &ReplicaId| facts.pulses.get(member).is_some_and(|pulse| pulse.is_disabled());
-    down.retain(|other| *other != member && (!force || !is_reachable(*other) || is_disabled(other)));
+    let is_behind = |member: &ReplicaId| facts.pulses.get(member).is_some_and(|pulse| pulse.behind.may_not_vote());
+    down.retain(|other| {
+        *other != member && (!force || !is_reachable(*other) || is_disabled(other) || is_behind(other))
+    });
     // A cluster that tolerates no failure still has to be upgraded.
     if let Some(first) = down.first().filter(|_| down.len() >= facts.membership.f.max(1) as usize) {
-        return Err(StopRefusal::Quorum(facts.label(*first)));
+        let refusal = if is_behind(first) && !is_disabled(first) { StopRefusal::Behind } else { StopRefusal::Quorum };
+        return Err(refusal(facts.label(*first)));
     }
     if !force && facts.pulses.get(&member).is_some_and(|pulse| pulse.seal == SealState::Blocked) {
         return Err(StopRefusal::Sealed(facts.label(member)));

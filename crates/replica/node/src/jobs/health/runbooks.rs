@@ -18,6 +18,7 @@ pub(super) const FAILING_VAULT: Runbook = Runbook("docs/troubleshooting.md#entan
 pub(super) const FAULTY_JOB: Runbook = Runbook("docs/jobs.md#states");
 pub(super) const FORMING_GROUP: Runbook = Runbook("docs/groups.md#add-a-group");
 pub(super) const FULL_CLUSTER: Runbook = Runbook("docs/runbooks/full-cluster.md");
+pub(super) const LAGGING_MEMBER: Runbook = Runbook("docs/runbooks/lagging-member.md");
 pub(super) const LOST_CLUSTER: Runbook = Runbook("docs/runbooks/lost-cluster.md");
 pub(super) const LOST_DISK: Runbook = Runbook("docs/runbooks/lost-disk.md");
 pub(super) const LOST_GROUP: Runbook = Runbook("docs/runbooks/lost-group.md");

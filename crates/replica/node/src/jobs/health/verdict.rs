@@ -13,8 +13,8 @@ use types::state::ReadError;
 
 use super::promise::Promise;
 use super::regions::{Situation, Stored};
-use super::relays;
 use super::runbooks::{self, Problem};
+use super::{lag, relays};
 use crate::blobs::sites::Sites;
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
@@ -170,6 +170,13 @@ impl Facts {
 
     pub(super) fn node(&self, member: ReplicaId) -> Option<&PutNode> {
         self.nodes.iter().map(|row| &row.node).find(|node| node.member.replica == member)
+    }
+
+    /// A connected node that has joined under the name of this member.
+    fn successor(&self, group: &Group, member: ReplicaId) -> Option<ReplicaId> {
+        let label = &self.node(member)?.label;
+        let namesakes = self.nodes.iter().filter(|row| row.node.label == *label).map(|row| row.node.member.replica);
+        namesakes.filter(|id| *id > member && !self.membership.has(*id) && group.links.link_to(*id).is_some()).max()
     }
 
     fn census(&self) -> Option<&Census> {
@@ -476,7 +483,7 @@ impl Facts {
         let is_absent = |member: &&ReplicaId| !self.pulses.contains_key(*member) && !group.links.is_up(**member);
         let absent = members.iter().filter(is_absent).count();
         let has_quorum = absent <= self.membership.f as usize;
-        let disabled = self.pulses.values().filter(|pulse| pulse.is_disabled()).count();
+        let disabled = self.pulses.values().filter(|pulse| pulse.is_disabled() || pulse.behind.cannot_vote()).count();
         let severity =
             if has_quorum && absent + disabled > self.membership.f as usize { Unavailable } else { Degraded };
         for member in members {
@@ -486,6 +493,8 @@ impl Facts {
                     runbooks::UNKNOWN_HEALTH.problem(Unknown, format!("{name} has not reported its health (restart it if this lasts)"))
                 } else if !has_quorum {
                     runbooks::LOST_QUORUM.problem(Degraded, format!("{name} is unreachable"))
+                } else if let Some(new) = self.successor(group, *member) {
+                    runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable, and r{new} has joined under its name (that node takes its place after copying the state; its log says what it waits for)"))
                 } else {
                     runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable (start it, or join a new node with `entangle serve --join TOKEN --name NEW` and run `entangle cluster replace {name} NEW{scope}`)"))
                 });
@@ -502,15 +511,19 @@ impl Facts {
                     format!("{name} is not ready, and its data disk has almost no space left (enlarge its volume)");
                 problems.insert(0, runbooks::FULL_CLUSTER.problem(severity, text));
             }
-            problems.extend(pulse.reason.as_ref().filter(|_| !pulse.is_disabled()).map(|reason| {
+            let lag = lag::describe(&name, &pulse.behind).filter(|_| !pulse.is_disabled());
+            if let Some(text) = lag {
+                let state = if pulse.behind.cannot_vote() { severity } else { Degraded };
+                problems.push(runbooks::LAGGING_MEMBER.problem(state, text));
+            } else if let Some(reason) = pulse.reason.as_ref().filter(|_| !pulse.is_disabled()) {
                 let advice = has_quorum.then(|| {
                     format!(
                         "; if this lasts, run `entangle scrub`, and then `entangle cluster replace {name} NEW{scope}`"
                     )
                 });
-                runbooks::NOT_READY
-                    .problem(Degraded, format!("{name} is not ready ({reason}{})", advice.unwrap_or_default()))
-            }));
+                let text = format!("{name} is not ready ({reason}{})", advice.unwrap_or_default());
+                problems.push(runbooks::NOT_READY.problem(Degraded, text));
+            }
             for peer in &pulse.unreadable_journals {
                 let peer = self.label(ReplicaId(*peer));
                 let text = format!(
