@@ -5,8 +5,9 @@ use types::{Epoch, Now, Timestamp};
 
 use super::Driver;
 use super::outputs::Progress;
+use crate::lag::{Lag, LagMutant};
 use crate::mutant::CatchUpMutant;
-use crate::replay::Replays;
+use crate::replay::{Replays, Transfer};
 
 impl<W, R> Driver<W, R> {
     /// The earlier bases that recovery has found in the journal of an epoch, oldest first. Call it before any other input.
@@ -45,6 +46,27 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn is_replaying(&self) -> bool {
         self.replays.is_advancing
+    }
+
+    /// Whether this replica needs a state that no replay is about to bring.
+    #[must_use]
+    pub fn awaits_transfer(&self) -> bool {
+        match self.snapshots.transfer() {
+            Transfer::Running => self.snapshots.is_wanted(),
+            Transfer::Wanted => !self.is_replaying(),
+            Transfer::Unneeded => false,
+        }
+    }
+
+    /// How far this replica is behind the majority, as of the last [`crate::Observation::HealthUpdated`].
+    #[must_use]
+    pub fn lag(&self) -> Lag {
+        self.lag.lag
+    }
+
+    /// Removes a rule about lag, for a simulation.
+    pub fn set_lag_mutant(&mut self, mutant: Option<LagMutant>) {
+        (self.lag.mutant, self.readiness.mutant) = (mutant, mutant);
     }
 
     /// Removes a rule of catching up, for a simulation.

@@ -27,7 +27,7 @@ use crate::effect::Effect;
 use crate::frame::Frame;
 use crate::holder::Holder;
 use crate::journals::Journals;
-use crate::lag::{Lag, LagMeter, LagMutant};
+use crate::lag::LagMeter;
 use crate::leases::Leases;
 use crate::measure::Measure;
 use crate::meter::Meter;
@@ -559,17 +559,6 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn own_measure(&self) -> Measure {
         self.peers.own
-    }
-
-    /// How far this replica is behind the majority, as of the last [`crate::Observation::HealthUpdated`].
-    #[must_use]
-    pub fn lag(&self) -> Lag {
-        self.lag.lag
-    }
-
-    /// Removes a rule about lag, for a simulation.
-    pub fn set_lag_mutant(&mut self, mutant: Option<LagMutant>) {
-        (self.lag.mutant, self.readiness.mutant) = (mutant, mutant);
     }
 
     /// Reports a stall that the journal may not show, or its end. May be called between two effects.

@@ -19,6 +19,7 @@ pub(super) enum Task {
     Connect,
     Suspect,
     MeasureLinks,
+    MeasureLag,
     Prefer,
     LookUpGenesis,
     ProposeGenesis,
@@ -98,11 +99,11 @@ impl<W, R> Driver<W, R> {
                     self.deliveries.handle_lag(if is_timed { context.now.mono_ns - due_ns } else { 0 });
                     context.emit(Effect::MeasureLinks);
                     self.agenda.push_front(Task::Prefer);
+                    self.agenda.push_front(Task::MeasureLag);
                 }
             }
+            Task::MeasureLag => self.measure_lag(),
             Task::Prefer => {
-                self.lag.observe_admission(context, self.intake.is_blocked());
-                self.lag.update(context, peers, !streams.is_paused && !self.snapshots.is_wanted());
                 self.meter.update(context, peers, &self.lag);
                 let distance_ns = preference::update(context, peers, &self.deliveries, &mut self.proposal_age);
                 self.intake.spacing.set_distance(distance_ns, context.timers.flushes_per_round_trip);
@@ -165,9 +166,16 @@ impl<W, R> Driver<W, R> {
         self.context.observe(Observation::HealthUpdated);
     }
 
+    fn measure_lag(&mut self) {
+        let is_reading = !self.streams.is_paused && !self.awaits_transfer();
+        self.lag.observe_admission(&self.context, self.intake.is_blocked());
+        self.lag.update(&mut self.context, &self.peers, is_reading);
+    }
+
     fn update_readiness(&mut self) {
+        let awaits_transfer = self.awaits_transfer();
+        self.readiness.set_behind(&self.context, awaits_transfer, self.lag.lag.is_lagging);
         let (context, is_founded) = (&mut self.context, self.bootstrap.is_founded);
-        self.readiness.set_behind(context, self.snapshots.is_wanted(), self.lag.lag.is_lagging);
         self.readiness.advance(context, &self.peers);
         self.readiness.publish(context, is_founded);
         if let readiness @ Readiness::NoQuorum { .. } = self.readiness.readiness(context, is_founded) {

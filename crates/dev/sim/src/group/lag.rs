@@ -151,7 +151,7 @@ impl LagScene {
         for (at, life) in lives().filter_map(|(at, life)| Some((at, life?))) {
             let (is_ready, is_lagging, before) =
                 (life.observed.readiness.is_ready(), life.driver.lag().is_lagging, self.seen[at]);
-            let needs_state_since = life.driver.needs_snapshot().then(|| before.needs_state_since.unwrap_or(now));
+            let needs_state_since = life.driver.awaits_transfer().then(|| before.needs_state_since.unwrap_or(now));
             self.seen[at] = Seen { is_ready, is_lagging, needs_state_since };
             self.exclusions += u64::from(before.is_ready && !is_ready);
             self.onsets += u64::from(is_lagging && !before.is_lagging);

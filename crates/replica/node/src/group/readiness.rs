@@ -183,9 +183,8 @@ pub(crate) fn refusal(readiness: Readiness) -> Option<WriteError> {
         Readiness::NotMember => not_ready("it is not a member of its cluster: add it with `entangle cluster add`"),
         Readiness::NoQuorum { reachable, members, needed } => Some(WriteError::NoQuorum { reachable, members, needed }),
         Readiness::Opening => not_ready("it is waiting for peers to confirm that its journal was not rolled back"),
-        Readiness::NeedsState => not_ready("it has not caught up with its cluster, and is fetching the state"),
         Readiness::Lagging => not_ready("it has fallen behind its cluster, and returns by itself once it keeps up"),
-        Readiness::CatchingUp => not_ready("it has not caught up with its cluster"),
+        Readiness::NeedsState | Readiness::CatchingUp => not_ready("it has not caught up with its cluster"),
     }
 }
 

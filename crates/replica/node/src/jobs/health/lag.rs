@@ -1,13 +1,16 @@
 //! Words the problem of a member that is too far behind to vote in time.
 
-use crate::blobs::observed::Behind;
+use crate::blobs::observed::Pulse;
 
 /// The text for the member `name`. `None` for one that is only catching up, as every member does after a start.
-pub(super) fn describe(name: &str, behind: &Behind) -> Option<String> {
+pub(super) fn describe(name: &str, pulse: &Pulse) -> Option<String> {
+    let behind = &pulse.behind;
     let seconds = behind.lag_ms.unwrap_or(0) / 1_000;
     Some(match behind.outpaced {
         _ if behind.needs_state => {
-            format!("{name} cannot vote until it has fetched the state from another member (it returns by itself)")
+            // The reason has the progress of the transfer.
+            let reason = pulse.reason.as_deref().unwrap_or_default();
+            format!("{name} cannot vote until it has fetched the state from another member ({reason})")
         }
         Some((written, received)) => format!(
             "{name} is {seconds} s behind and cannot catch up: it receives {} of writes that arrive at {}, so its link is \

@@ -511,7 +511,7 @@ impl Facts {
                     format!("{name} is not ready, and its data disk has almost no space left (enlarge its volume)");
                 problems.insert(0, runbooks::FULL_CLUSTER.problem(severity, text));
             }
-            let lag = lag::describe(&name, &pulse.behind).filter(|_| !pulse.is_disabled());
+            let lag = lag::describe(&name, pulse).filter(|_| !pulse.is_disabled());
             if let Some(text) = lag {
                 let state = if pulse.behind.cannot_vote() { severity } else { Degraded };
                 problems.push(runbooks::LAGGING_MEMBER.problem(state, text));
