@@ -2,8 +2,11 @@
 
 import contextlib
 import json
+import os
+import shutil
 import subprocess
 import sys
+import tempfile
 import urllib.request
 from pathlib import Path
 
@@ -126,6 +129,19 @@ def command(cluster):
     expect_blocked(cluster, "systemd-creds failed")
 
 
+def newer_systemd():
+    """From systemd 256 on, systemd-creds does the work itself only if it runs as root. A stand-in of it checks that."""
+    with tempfile.TemporaryDirectory() as directory:
+        program = Path(directory, "systemd-creds")
+        program.write_text('#!/bin/sh\nif [ "$1" = --version ]; then echo "systemd 257 (257.1)"; else [ "$(id -u)" = 0 ] && cat; fi\n')
+        for path in (program, program.parent, Path(shutil.copy(SCRIPT, program.with_name("script")))):
+            path.chmod(0o755)
+        user = 65534 if os.geteuid() == 0 else None
+        for verb in ("wrap", "unwrap"):
+            words, variables = [program.with_name("script"), verb, "seal"], {"PATH": f"{directory}:{os.defpath}"}
+            assert subprocess.check_output(words, input=b"secret", env=variables, user=user, cwd=directory) == b"secret"
+
+
 def interruptions(cluster):
     """Kills a node at each file of a rotation of the cluster's keys, and another during its join."""
     cluster.variables["SYSTEMD_CREDENTIAL_SECRET"] = str(cluster.directory / "credential.secret")
@@ -156,6 +172,7 @@ def interruptions(cluster):
 
 
 if __name__ == "__main__":
+    newer_systemd()
     for scenario in (aws, transit, command, interruptions):
         if scenario.__name__ in sys.argv or len(sys.argv) == 1:
             with temporary_cluster() as nodes:
