@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
 
 use crate::Error;
 
@@ -32,13 +31,8 @@ pub fn client_config(ca: Option<&Path>) -> Result<Arc<ClientConfig>, Error> {
 fn roots_of_file(path: &Path) -> Result<RootCertStore, Error> {
     let error = |reason: String| Error::Certificates { path: path.to_owned(), reason };
     let mut roots = RootCertStore::empty();
-    let text = files::read_text(path).map_err(|source| error(source.to_string()))?;
-    for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
-        let certificate = certificate.map_err(|source| error(source.to_string()))?;
-        roots.add(certificate).map_err(|source| error(source.to_string()))?;
-    }
-    if roots.is_empty() {
-        return Err(error("it holds no certificate in PEM form".to_owned()));
+    for certificate in files::pem::read_certificates(path).map_err(|source| error(source.to_string()))? {
+        roots.add(CertificateDer::from(certificate)).map_err(|source| error(source.to_string()))?;
     }
     Ok(roots)
 }

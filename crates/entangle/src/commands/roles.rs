@@ -10,7 +10,7 @@ use crate::cli::{RolesAddArgs, RolesCommand};
 use crate::console::{Console, Report, columns, counted, escaped};
 use crate::exit::Failure;
 use crate::remote::Remote;
-use crate::settings::Environment;
+use crate::settings::{self, Environment};
 
 pub(super) async fn run(command: &RolesCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     Ok(match command {
@@ -59,7 +59,7 @@ fn request(args: &RolesAddArgs) -> Result<RoleDefinition, Failure> {
     let rights = rights::of_flags(&args.rights)?;
     let rights =
         rights.ok_or_else(|| Failure::usage("give the role rights with --allow, --policy, --monitor or --admin"))?;
-    let ca = args.issuer_ca.as_deref().map(|path| rights::read_document("issuer-ca", path)).transpose()?;
+    let ca = args.issuer_ca.as_deref().map(|path| settings::read_ca("--issuer-ca", path)).transpose()?;
     let web_identity = match (args.issuer.clone(), args.audience.clone()) {
         (None, _) => None,
         (Some(issuer), Some(audience)) => {

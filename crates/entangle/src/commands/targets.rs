@@ -93,7 +93,7 @@ fn new_target(args: &TargetAddArgs) -> anyhow::Result<NewTarget> {
         // `openssl rand -base64` wraps long output.
         signing_secret: secret(&args.signing_secret_file)?
             .map(|wrapped| Secret(wrapped.0.split_whitespace().collect())),
-        ca: args.target_ca.as_deref().map(read).transpose()?,
+        ca: args.target_ca.as_deref().map(|path| crate::settings::read_ca("--target-ca", path)).transpose()?,
     };
     Ok(NewTarget { name: args.target.name.clone(), settings, buckets: args.bucket.clone(), replace: args.replace })
 }

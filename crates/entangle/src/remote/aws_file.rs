@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use configparser::ini::Ini;
+use files::credentials::{CredentialsFile, Malformed};
 
 use crate::exit::Failure;
 use crate::settings::Environment;
@@ -62,8 +62,7 @@ impl AwsFile {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
             Err(error) => return Err(Failure::usage(format!("{label} cannot be read: {error}"))),
         };
-        parse(&text, self.kind, profile)
-            .map_err(|_| Failure::usage(format!("{label} has a line that is neither [SECTION] nor NAME = VALUE")))
+        parse(&text, self.kind, profile).map_err(|error| Failure::usage(format!("{label} cannot be used: {error}")))
     }
 
     /// Fails if a variable names a file that does not exist.
@@ -82,39 +81,17 @@ impl AwsFile {
     }
 }
 
-fn parse(text: &str, kind: Kind, profile: &str) -> Result<Option<Section>, String> {
-    let mut parser = Ini::new_cs();
-    // A secret may contain `#` and `;`.
-    parser.set_inline_comment_symbols(Some(&[]));
-    // The indented lines below `s3 =` belong to that setting, not to the profile.
-    parser.set_multiline(true);
-    let sections = parser.read(text.to_owned())?;
+fn parse(text: &str, kind: Kind, profile: &str) -> Result<Option<Section>, Malformed> {
+    let file = CredentialsFile::parse(text)?;
     let found = match kind {
-        Kind::Credentials => sections.get(profile),
-        Kind::Config | Kind::Services => {
-            let prefix = if kind == Kind::Config { "profile" } else { "services" };
-            let is_match =
-                |header: &str| header.split_once(' ').is_some_and(|(a, b)| (a, b.trim()) == (prefix, profile));
-            let prefixed = sections.iter().find(|(header, _)| is_match(header.as_str())).map(|(_, settings)| settings);
-            prefixed.or_else(|| sections.get(profile).filter(|_| kind == Kind::Config && profile == "default"))
-        }
+        Kind::Credentials => file.section(profile),
+        Kind::Config if profile == "default" => file.section("profile default").or_else(|| file.section(profile)),
+        Kind::Config => file.section(&format!("profile {profile}")),
+        Kind::Services => file.section(&format!("services {profile}")),
     };
-    let Some(settings) = found else { return Ok(None) };
-    let mut section = Section::new();
-    for (name, value) in settings {
-        let value = value.as_deref().unwrap_or_default().lines().map(without_comment).collect::<Vec<_>>().join("\n");
-        let value = value.trim();
-        if !value.is_empty() {
-            section.insert(name.to_ascii_lowercase(), value.to_owned());
-        }
-    }
-    Ok(Some(section))
-}
-
-/// A comment after a value begins with white space and `#` or `;`.
-fn without_comment(value: &str) -> &str {
-    let start = [" #", " ;", "\t#", "\t;"].into_iter().filter_map(|mark| value.find(mark)).min();
-    value[..start.unwrap_or(value.len())].trim()
+    Ok(found.map(|found| {
+        found.settings().filter_map(|(name, _)| Some((name.to_owned(), found.get(name)?.to_owned()))).collect()
+    }))
 }
 
 #[cfg(test)]
@@ -167,7 +144,10 @@ mod tests {
         assert_eq!(file.read("work").unwrap(), Some(section(&[("key", "value")])));
 
         std::fs::write(&path, "[hush-hush\n").unwrap();
-        assert_eq!(file.read("work").unwrap_err().sentence, "it has a line that is neither [SECTION] nor NAME = VALUE");
+        assert_eq!(
+            file.read("work").unwrap_err().sentence,
+            "it cannot be used: line 1 is neither [SECTION] nor NAME=value"
+        );
 
         std::fs::File::create(&path).unwrap().set_len(files::TEXT_LEN_MAX + 1).unwrap();
         assert_eq!(file.read("work").unwrap_err().sentence, "it cannot be read: the file is larger than 16 MiB");

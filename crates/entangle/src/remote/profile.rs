@@ -3,6 +3,7 @@
 //! Only keys that are written in the files are used. No program is run, and no metadata service is contacted.
 
 use client::{Credentials, Endpoint};
+use files::credentials::SESSION_TOKEN;
 
 use super::aws_file::{AwsFile, Kind, Section};
 use crate::exit::Failure;
@@ -136,10 +137,10 @@ fn credentials(section: &Section, origin: &str) -> Result<Credentials, Failure> 
         Some(_) => Err(Failure::usage(format!("the {name} of {origin} must be one word of printable ASCII"))),
     };
     let credentials = Credentials::new(value("aws_access_key_id")?, value("aws_secret_access_key")?);
-    match ["aws_session_token", "aws_security_token"].into_iter().find(|name| section.contains_key(*name)) {
-        Some(name) => Ok(credentials.with_session_token(value(name)?)),
-        None => Ok(credentials),
+    if section.contains_key(SESSION_TOKEN) {
+        return Ok(credentials.with_session_token(value(SESSION_TOKEN)?));
     }
+    Ok(credentials)
 }
 
 /// Entangle's session keys are `ASIA` and 16 hexadecimal digits. Those of AWS use the whole alphabet.

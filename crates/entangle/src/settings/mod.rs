@@ -448,6 +448,12 @@ fn bench(environment: &Environment) -> Result<Bench, Failure> {
     Ok(bench)
 }
 
+/// The certificates of a CA file, as PEM that every release accepts. A private key in the same file is left out.
+pub(crate) fn read_ca(origin: &str, path: &Path) -> Result<String, Failure> {
+    let read = files::pem::read_certificates(path);
+    Ok(files::pem::to_text(&read.map_err(|error| Failure::usage(format!("{origin}: {}: {error}", path.display())))?))
+}
+
 #[cfg(test)]
 #[path = "tests.rs"]
 mod tests;

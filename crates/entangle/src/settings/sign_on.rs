@@ -37,7 +37,7 @@ pub(super) fn load(layers: &Layers<'_>) -> Result<Option<Client>, Failure> {
         id: id.text,
         secret: secret.as_ref().map(read_secret).transpose()?,
         scopes: scopes.split([',', ' ']).filter(|scope| !scope.is_empty()).map(str::to_owned).collect(),
-        ca: ca.as_ref().map(read).transpose()?,
+        ca: ca.map(|found| super::read_ca(&found.origin.to_string(), found.text.as_ref())).transpose()?,
     };
     client.config().check().map_err(|reason| Failure::usage(format!("single sign-on: {reason}")))?;
     Ok(Some(client))

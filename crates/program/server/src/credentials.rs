@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::rand;
 use client::Credentials;
+use files::credentials::{ACCESS_KEY, CredentialsFile, SECRET_KEY};
 use types::identity::{KEY_ID_RULE, SECRET_RULE, is_key_id, is_secret};
 use zeroize::Zeroizing;
 
 /// Name of the credentials file in the keys folder. Its format is that of the AWS shared credentials file.
 pub const FILE: &str = "credentials";
+const HEADER: &str = "# An administrator's access key for this store. Keep it secret.\n\
+                      # AWS tools read it with AWS_SHARED_CREDENTIALS_FILE.\n";
 const ACCESS_KEY_LEN: usize = 20;
 const SECRET_KEY_LEN: usize = 40;
 
@@ -94,9 +97,7 @@ pub fn path_in(keys: &Path) -> PathBuf {
 /// Writes the file atomically and durably, readable by its owner only; refuses to overwrite one.
 pub fn write(path: &Path, credentials: &Credentials) -> Result<(), CredentialsError> {
     let text = Zeroizing::new(format!(
-        "# An administrator's access key for this store. Keep it secret.\n\
-         # AWS tools read it with AWS_SHARED_CREDENTIALS_FILE.\n\
-         [default]\naws_access_key_id = {}\naws_secret_access_key = {}\n",
+        "{HEADER}[default]\naws_access_key_id = {}\naws_secret_access_key = {}\n",
         credentials.access_key(),
         credentials.secret_key()
     ));
@@ -120,10 +121,13 @@ pub fn read(path: &Path) -> Result<Option<Credentials>, CredentialsError> {
     if fs::metadata(path).is_ok_and(|found| !files::is_private(&found)) {
         return Err(CredentialsError::NotPrivate(path.to_owned()));
     }
+    let file = CredentialsFile::parse(&text).unwrap_or_default();
+    // `write` does not quote, and a secret may contain what looks like a comment.
     let value = |name: &str| {
-        text.lines().find_map(|line| line.split_once('=').filter(|(key, _)| key.trim() == name).map(|(_, v)| v.trim()))
+        let profile = file.profile(None)?;
+        if text.starts_with(HEADER) { profile.literal(name) } else { profile.get(name) }
     };
-    match (value("aws_access_key_id"), value("aws_secret_access_key")) {
+    match (value(ACCESS_KEY), value(SECRET_KEY)) {
         (Some(access_key), Some(secret_key))
             if check_access_key(access_key).is_ok() && check_secret_key(secret_key).is_ok() =>
         {

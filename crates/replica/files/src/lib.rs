@@ -1,10 +1,12 @@
 //! Files and directories that operators provide, locks, atomic replacement, and the limit on open files.
 //!
-//! Every crate reads such files through this one, so that all accept the same text encodings, key file permissions and
-//! volume layouts.
+//! Every crate reads such files through this one, so that all accept the same text encodings, forms of credentials and
+//! certificates, key file permissions and volume layouts.
 
+pub mod credentials;
 mod descriptors;
 mod lock;
+pub mod pem;
 mod replace;
 pub mod sealed;
 mod text;

@@ -40,8 +40,13 @@ pub(crate) fn text(path: &Path) -> Result<Zeroizing<String>, PemError> {
 }
 
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let found: Option<Vec<_>> = CertificateDer::pem_slice_iter(text(path)?.as_bytes()).map(Result::ok).collect();
-    found.filter(|found| !found.is_empty()).ok_or(PemError::Content { path: path.into(), expected: "certificate" })
+    match files::pem::read_certificates(path) {
+        Ok(found) => Ok(found.into_iter().map(CertificateDer::from).collect()),
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            Err(PemError::Content { path: path.into(), expected: "certificate" })
+        }
+        Err(source) => Err(PemError::Read { path: path.into(), source }),
+    }
 }
 
 pub(crate) fn roots(path: &Path) -> Result<RootCertStore, PemError> {

@@ -103,11 +103,9 @@ fn stamps(files: &TlsConfig) -> [Stamp; 2] {
 
 fn server_config(files: &TlsConfig) -> Result<Loaded, (PathBuf, String)> {
     let wrong = |path: &Path, reason: &dyn std::fmt::Display| (path.to_owned(), reason.to_string());
-    let read = |path: &Path| ::files::read_text(path).map_err(|error| wrong(path, &error));
-    let (cert, key) = (read(&files.cert)?, read(&files.key)?);
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(cert.as_bytes())
-        .collect::<Result<_, _>>()
-        .map_err(|error| wrong(&files.cert, &error))?;
+    let chain = ::files::pem::read_certificates(&files.cert).map_err(|error| wrong(&files.cert, &error))?;
+    let chain: Vec<_> = chain.into_iter().map(CertificateDer::from).collect();
+    let key = ::files::read_text(&files.key).map_err(|error| wrong(&files.key, &error))?;
     let own = chain.first().ok_or_else(|| wrong(&files.cert, &"it holds no certificate"))?;
     let expires_s = mesh::links::identity::validity(own).map(|(_, expires_s)| expires_s);
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| wrong(&files.key, &error))?;

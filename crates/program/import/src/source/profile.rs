@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use client::Credentials;
-use configparser::ini::Ini;
+use files::credentials::{ACCESS_KEY, CredentialsFile, Malformed, SECRET_KEY, SESSION_TOKEN};
 
 /// A profile in an AWS credentials file.
 #[derive(Clone, Debug)]
@@ -25,8 +25,8 @@ pub enum ProfileError {
     #[error("it is readable by other users; run chmod 600 on it")]
     NotPrivate,
     /// The file has another format.
-    #[error("it is not an AWS credentials file")]
-    Malformed,
+    #[error("it is not an AWS credentials file: {0}")]
+    Malformed(#[from] Malformed),
     /// The file lacks the profile.
     #[error("it has no profile {0:?}; choose one with --source-profile")]
     NoSuchProfile(String),
@@ -58,21 +58,12 @@ impl Profile {
 }
 
 fn parse(text: &str, name: Option<&str>) -> Result<Credentials, ProfileError> {
-    let mut parser = Ini::new_cs();
-    // A secret may contain `#` and `;`.
-    parser.set_inline_comment_symbols(Some(&[]));
-    let profiles = parser.read(text.to_owned()).map_err(|_| ProfileError::Malformed)?;
-    let only = profiles.values().next().filter(|_| name.is_none() && profiles.len() == 1);
-    let name = name.unwrap_or("default");
-    let profile = profiles.get(name).or_else(|| profiles.get(&format!("profile {name}"))).or(only);
-    let profile = profile.ok_or_else(|| ProfileError::NoSuchProfile(name.to_owned()))?;
-    let value = |name: &str| {
-        let (_, value) = profile.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
-        value.as_deref().filter(|value| !value.is_empty())
-    };
-    let (key, secret) = value("aws_access_key_id").zip(value("aws_secret_access_key")).ok_or(ProfileError::NoKey)?;
+    let file = CredentialsFile::parse(text)?;
+    let profile =
+        file.profile(name).ok_or_else(|| ProfileError::NoSuchProfile(name.unwrap_or("default").to_owned()))?;
+    let (key, secret) = profile.get(ACCESS_KEY).zip(profile.get(SECRET_KEY)).ok_or(ProfileError::NoKey)?;
     let credentials = Credentials::new(key, secret);
-    Ok(match value("aws_session_token").or_else(|| value("aws_security_token")) {
+    Ok(match profile.get(SESSION_TOKEN) {
         Some(token) => credentials.with_session_token(token),
         None => credentials,
     })
@@ -87,7 +78,8 @@ mod tests {
     fn a_profile_has_only_its_own_values() {
         let first =
             "# note\r\n[Old]\r\naws_access_key_id=a\r\naws_secret_access_key = s#1;[2]:\r\naws_session_token = t==\r\n";
-        let both = format!("{first}[default]\nAWS_ACCESS_KEY_ID = b\naws_secret_access_key = u\n[sso]\nregion = r\n");
+        let both =
+            format!("{first}[default]\nAWS_ACCESS_KEY_ID = b\naws_secret_access_key = u # new\n[sso]\nregion = r\n");
         let old = Credentials::new("a", "s#1;[2]:").with_session_token("t==");
         assert_eq!(parse(first, None).unwrap(), old);
         assert_eq!(parse(&both, Some("Old")).unwrap(), old);

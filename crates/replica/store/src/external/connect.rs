@@ -145,6 +145,9 @@ fn cloud(
                     _ => builder = builder.with_config(key, value),
                 }
             }
+            if builder.get_config_value(&AmazonS3ConfigKey::SkipSignature).is_none_or(|skips| skips == "false") {
+                check_aws_source(&builder, settings)?;
+            }
             if let Some(checksum) = checksum {
                 builder = builder.with_config(AmazonS3ConfigKey::Checksum, checksum);
             }
@@ -181,6 +184,20 @@ fn cloud(
             builder.with_http_connector(Connector).with_container_name(bucket).build().map(|store| Arc::new(store) as _)
         }
     })
+}
+
+/// Fails if the client would ask the instance metadata service although that is disabled. The library ignores that variable.
+pub(super) fn check_aws_source(builder: &AmazonS3Builder, settings: &Settings) -> Result<(), ExternalError> {
+    use AmazonS3ConfigKey as Setting;
+    let has = |keys: &[Setting]| keys.iter().all(|key| builder.get_config_value(key).is_some());
+    let has_source = has(&[Setting::AccessKeyId])
+        || has(&[Setting::WebIdentityTokenFile, Setting::RoleArn])
+        || has(&[Setting::ContainerCredentialsRelativeUri])
+        || has(&[Setting::ContainerCredentialsFullUri, Setting::ContainerAuthorizationTokenFile]);
+    if !has_source && settings.is_metadata_disabled {
+        return Err(config("there are no AWS credentials, and AWS_EC2_METADATA_DISABLED rules out the instance role"));
+    }
+    Ok(())
 }
 
 fn is_loopback(endpoint: &str) -> bool {

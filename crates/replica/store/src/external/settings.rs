@@ -1,6 +1,8 @@
-//! Credentials and client options of a cloud store, from a file of `NAME=value` lines and from the environment.
+//! Credentials and client options of a cloud store, from a credentials file and from the environment.
 
 use std::sync::Arc;
+
+use files::credentials::CredentialsFile;
 
 use super::ExternalError;
 
@@ -36,6 +38,19 @@ const CREDENTIALS: [&str; 25] = [
 /// Settings that name the service's address, without their provider's prefix. The first takes precedence, as in the AWS CLI.
 const ENDPOINTS: [&str; 4] = ["endpoint_url_s3", "endpoint_url", "endpoint", "base_url"];
 
+/// What AWS tools write beside a key, and no client has to obey.
+const IGNORED: [&str; 7] = [
+    "aws_credential_expiration",
+    "aws_session_expiration",
+    "x_security_token_expires",
+    "expiration",
+    "aws_account_id",
+    "output",
+    "cli_pager",
+];
+
+const METADATA_DISABLED: &str = "AWS_EC2_METADATA_DISABLED";
+
 type Pairs = Vec<(String, String)>;
 
 /// Credentials and client options, under the names of the provider's environment variables. Never printed.
@@ -45,6 +60,8 @@ pub struct Settings {
     environment: Pairs,
     /// These win over the environment. An unknown name is a mistake.
     file: Pairs,
+    /// Whether the instance metadata service must not be asked for credentials.
+    pub(super) is_metadata_disabled: bool,
 }
 
 impl Settings {
@@ -58,10 +75,11 @@ impl Settings {
             ["AWS_", "GOOGLE_", "AZURE_"].iter().any(|prefix| name.starts_with(prefix)) || name == "IDENTITY_ENDPOINT"
         };
         let pairs = text.filter(|(name, _)| is_used(name)).map(|(name, value)| (name.to_ascii_lowercase(), value));
-        Self { environment: pairs.collect(), file: Vec::new() }
+        let is_metadata_disabled = std::env::var(METADATA_DISABLED).is_ok_and(|set| set.eq_ignore_ascii_case("true"));
+        Self { environment: pairs.collect(), file: Vec::new(), is_metadata_disabled }
     }
 
-    /// Parses lines of `NAME=value`. Comments, `export`, quotes, a BOM and CRLF are accepted. A file that names
+    /// Parses a [`CredentialsFile`], and takes its profile `default` or its only one. A file that names
     /// credentials replaces the environment, so that two identities are never mixed. Any other file adds to it.
     pub fn parse(text: &str) -> Result<Self, ExternalError> {
         Self::from_environment().with_file(text)
@@ -88,14 +106,17 @@ impl Settings {
     }
 
     fn with_file(mut self, text: &str) -> Result<Self, ExternalError> {
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)) {
-            if line.is_empty() || line.starts_with('#') {
-                continue;
+        let file = CredentialsFile::parse(text).map_err(|error| ExternalError::Config(error.to_string()))?;
+        let profile = file.profile(None);
+        if profile.is_none() && !file.profiles().is_empty() {
+            return Err(ExternalError::Config("the file has several profiles, and none is `default`".to_owned()));
+        }
+        for (name, value) in profile.iter().flat_map(|profile| profile.settings()) {
+            if name.eq_ignore_ascii_case(METADATA_DISABLED) {
+                self.is_metadata_disabled |= value.eq_ignore_ascii_case("true");
+            } else if !IGNORED.contains(&name) {
+                self.file.push((name.to_owned(), value.to_owned()));
             }
-            let pair = line.strip_prefix("export ").unwrap_or(line).split_once('=');
-            let malformed = || ExternalError::Config(format!("line {number} is not of the form NAME=value"));
-            let (name, value) = pair.ok_or_else(malformed)?;
-            self.file.push((name.trim().to_ascii_lowercase(), value_of(value).to_owned()));
         }
         if self.file.iter().any(|(name, value)| CREDENTIALS.contains(&without_provider(name)) && value != "false") {
             self.environment.clear();
@@ -135,16 +156,6 @@ impl Settings {
     }
 }
 
-/// The text after `=`, without quotes and without a comment. As in a shell, a comment begins at a `#` after white space.
-fn value_of(text: &str) -> &str {
-    let comments = text.match_indices('#').map(|(at, _)| &text[..at]);
-    let mut values = comments.filter(|before| before.ends_with(char::is_whitespace)).chain([text]).map(str::trim);
-    let quoted = values
-        .clone()
-        .find_map(|value| ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote)));
-    quoted.or_else(|| values.next()).unwrap_or_default()
-}
-
 fn without_provider(name: &str) -> &str {
     let mut prefixes = ["aws_", "google_", "azure_storage_", "azure_"].into_iter();
     prefixes.find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
@@ -166,7 +177,7 @@ mod tests {
             ("azure_federated_token_file", "/token"),
         ];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
-        Settings { environment, file: Vec::new() }.with_file(file).unwrap()
+        Settings { environment, ..Settings::default() }.with_file(file).unwrap()
     }
 
     fn s3_value(settings: &Settings, key: AmazonS3ConfigKey) -> Option<String> {
@@ -197,17 +208,26 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_is_not_part_of_a_value() {
-        for (text, value) in [
-            ("id # of the backups", "id"),
-            ("a#b", "a#b"),
-            ("#a", "#a"),
-            (" # none", ""),
-            ("'a # b'", "a # b"),
-            ("\"a # b\"\t# the \"new\" one", "a # b"),
+    fn what_aws_tools_write_beside_a_key_is_ignored() {
+        for file in [
+            "export AWS_SESSION_TOKEN=t\nexport AWS_CREDENTIAL_EXPIRATION=2099-01-01T00:00:00+00:00\n",
+            "[other]\naws_session_token = o\n[default]\naws_security_token = t # new\noutput = json\n",
         ] {
-            assert_eq!(value_of(text), value, "{text}");
+            assert_eq!(s3_value(&in_pod(file), AmazonS3ConfigKey::Token).unwrap(), "t");
         }
+        assert!(Settings::default().with_file("[a]\nregion = x\n[b]\nregion = y\n").is_err());
+    }
+
+    #[test]
+    fn a_store_without_credentials_does_not_ask_a_disabled_metadata_service() {
+        let location = crate::external::Location::parse("s3://bucket", Some("http://127.0.0.1:9")).unwrap();
+        let connect = |more: &str| {
+            let text = format!("{METADATA_DISABLED}=true\nAWS_METADATA_ENDPOINT=http://127.0.0.1:9\n{more}");
+            location.connect("", &Settings::default().with_file(&text).unwrap()).map(drop)
+        };
+        assert!(connect("").unwrap_err().to_string().contains(METADATA_DISABLED));
+        connect("AWS_SKIP_SIGNATURE=true").unwrap();
+        connect("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=secret").unwrap();
     }
 
     #[test]

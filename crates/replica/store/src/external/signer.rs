@@ -7,7 +7,7 @@ use object_store::aws::AmazonS3ConfigKey as Setting;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::HttpRequestBody;
 
-use super::connect::RETRY;
+use super::connect::{RETRY, check_aws_source};
 use super::progress::Connector;
 use super::{ExternalError, Settings, describe};
 
@@ -26,15 +26,7 @@ impl AwsSigner {
         for (key, value) in settings.known::<Setting>("aws_")? {
             builder = builder.with_config(key, value);
         }
-        let has = |keys: &[Setting]| keys.iter().all(|key| builder.get_config_value(key).is_some());
-        let has_source = has(&[Setting::AccessKeyId])
-            || has(&[Setting::WebIdentityTokenFile, Setting::RoleArn])
-            || has(&[Setting::ContainerCredentialsRelativeUri])
-            || has(&[Setting::ContainerCredentialsFullUri, Setting::ContainerAuthorizationTokenFile]);
-        if !has_source && std::env::var("AWS_EC2_METADATA_DISABLED").is_ok_and(|set| set.eq_ignore_ascii_case("true")) {
-            let reason = "there are no AWS credentials, and AWS_EC2_METADATA_DISABLED rules out the instance role";
-            return Err(ExternalError::Config(reason.to_owned()));
-        }
+        check_aws_source(&builder, settings)?;
         let (region, secrets) = (builder.get_config_value(&Setting::Region), settings.secrets());
         // The library offers its credential providers only through a client for some bucket.
         match builder.with_bucket_name("unused").build() {

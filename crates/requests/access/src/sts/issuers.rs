@@ -244,5 +244,6 @@ fn is_loopback(url: &Url) -> bool {
 }
 
 fn certificates(pem: &str) -> Result<Vec<Certificate>, FetchError> {
-    Certificate::from_pem_bundle(pem.as_bytes()).ok().filter(|found| !found.is_empty()).ok_or(FetchError::Certificates)
+    let found = files::pem::certificates(pem).map_err(|_| FetchError::Certificates)?;
+    found.iter().map(|der| Certificate::from_der(der).map_err(|_| FetchError::Certificates)).collect()
 }

@@ -11,7 +11,6 @@ use api::targets::TargetSettings;
 use bytes::Bytes;
 use reqwest::Url;
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
 
 use error::ensure;
 pub use error::{SendError, SettingsError};
@@ -72,6 +71,6 @@ fn parse_url(text: &str) -> Result<Url, SettingsError> {
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, SettingsError> {
-    let found: Option<Vec<_>> = CertificateDer::pem_slice_iter(pem.as_bytes()).map(Result::ok).collect();
-    found.filter(|found| !found.is_empty()).ok_or(SettingsError("the CA is not a certificate in PEM form"))
+    let found = files::pem::certificates(pem).map_err(|_| SettingsError("the CA is not a certificate in PEM form"))?;
+    Ok(found.into_iter().map(CertificateDer::from).collect())
 }
