@@ -1,6 +1,8 @@
 //! What rows contribute to the usage of a bucket. The totals span slots, so they are not part of the state: each node
 //! adds them up for itself.
 
+pub mod keys;
+
 use core::ops::ControlFlow;
 
 use minicbor::Decode;

@@ -186,3 +186,5 @@ pub const LOGIC_WITH_ACCEPTANCE_TIMES: u32 = 9;
 pub const LOGIC_WITH_STRICT_EXECUTION: u32 = 9;
 /// The cluster version whose members report their progress in each other's journals, and are not ready while they lag.
 pub const LOGIC_WITH_LAG: u32 = 9;
+/// The cluster version whose members store which KMS keys their versions need, and try such keys before a move.
+pub const LOGIC_WITH_NEEDED_KEYS: u32 = 9;

@@ -21,6 +21,10 @@ struct State {
     is_stopped: bool,
     is_dropped: bool,
     disabled: BTreeSet<String>,
+    forbids_encryption: bool,
+    /// How often all keys were rotated.
+    rotations: u32,
+    refuses_old_versions: bool,
     calls: u64,
     /// The plain text by key and ciphertext. A ciphertext is only a name, so no other server can open it.
     secrets: BTreeMap<(String, String), String>,
@@ -81,6 +85,26 @@ impl KeyServer {
         self.state.lock().unwrap().disabled.remove(key);
     }
 
+    /// Gives every key a new version.
+    pub fn rotate(&self) {
+        self.state.lock().unwrap().rotations += 1;
+    }
+
+    /// Refuses what any but the newest version has encrypted, as `min_decryption_version` does.
+    pub fn retire_old_versions(&self) {
+        self.state.lock().unwrap().refuses_old_versions = true;
+    }
+
+    /// Deletes a key, and creates another of the same name.
+    pub fn recreate(&self, key: &str) {
+        self.state.lock().unwrap().secrets.retain(|(name, _), _| name != key);
+    }
+
+    /// Allows only decryption from now on.
+    pub fn forbid_encryption(&self) {
+        self.state.lock().unwrap().forbids_encryption = true;
+    }
+
     /// The requests so far, including those that failed.
     #[must_use]
     pub fn calls(&self) -> u64 {
@@ -118,17 +142,20 @@ impl State {
         let refusal = |status, text: &str| Some((status, format!(r#"{{"errors":["{text}"]}}"#)));
         let data = |name: &str, text: &str| Some((200, format!(r#"{{"data":{{"{name}":"{text}"}}}}"#)));
         self.calls += 1;
+        let version = format!("vault:v{}:", self.rotations + 1);
         match route {
             _ if self.is_stopped => None,
             _ if !has_token => refusal(403, "permission denied"),
             _ if key.starts_with("missing") => refusal(400, "encryption key not found"),
             _ if self.disabled.contains(key) => refusal(400, "refusing to use soft-deleted key"),
+            "encrypt" if self.forbids_encryption => refusal(403, "permission denied"),
             "encrypt" => {
                 let name = blake3::hash(format!("{} {input}", self.calls).as_bytes()).to_hex();
-                let wrapped = format!("vault:v1:{}", name.repeat(input.len() / 64 + 1));
+                let wrapped = format!("{version}{}", name.repeat(input.len() / 64 + 1));
                 self.secrets.insert((key.to_owned(), wrapped.clone()), input.to_owned());
                 data("ciphertext", &wrapped)
             }
+            _ if self.refuses_old_versions && !input.starts_with(&version) => refusal(400, "disallowed by policy"),
             _ => match self.secrets.get(&(key.to_owned(), input.to_owned())) {
                 Some(plain) => data("plaintext", plain),
                 None => refusal(400, "cipher: message authentication failed"),

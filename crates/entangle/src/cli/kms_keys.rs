@@ -11,7 +11,7 @@ use super::{NodeViewArgs, RemoteArgs};
 pub(crate) enum KmsCommand {
     /// Let S3 clients use a key of the key service
     Add(KmsAddArgs),
-    /// List the registered keys, and whether the node can use them
+    /// List the registered keys and those that stored versions need, and whether the node can use them
     List(NodeViewArgs),
     /// Refuse a key for new objects; existing objects stay readable
     Remove(KmsKeyArgs),

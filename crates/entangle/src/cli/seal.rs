@@ -14,6 +14,19 @@ pub(crate) enum SealCommand {
         /// File of the private half, to be kept offline
         file: PathBuf,
     },
+    /// Test that a stored copy of the recovery key opens the seals; creates nothing
+    #[command(
+        after_help = "The private key is not sent. Exits with 1 if it opens no seal or not all, and with 4 if the file is missing."
+    )]
+    TestRecoveryKey {
+        /// The copy
+        file: PathBuf,
+        /// Compare it with this public recovery key, and contact no node
+        #[arg(long, value_name = "KEY")]
+        recovery: Option<String>,
+        #[command(flatten)]
+        members: SealMembersArgs,
+    },
     /// Seal the keys directory of every member, or renew its seal, while the members run
     On {
         /// Key in the members' key service [default: each member's current one]

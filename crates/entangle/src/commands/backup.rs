@@ -1,5 +1,6 @@
 //! `entangle backup`, with a repository for each group. `folder.rs` has the form for a stopped node.
 
+pub(super) mod kms_keys;
 mod layout;
 mod outcome;
 pub(super) mod parts;
@@ -24,7 +25,7 @@ use crate::cli::{BackupArgs, GroupRepositoryArgs, RepositoryArgs};
 use crate::console::{Console, Report, bytes, count};
 use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
-use crate::settings::Environment;
+use crate::settings::{self, Environment};
 use crate::when;
 
 /// Longer than a member waits for the sources of a chunk.
@@ -43,6 +44,7 @@ pub(super) async fn run_backup(
         return folder::run_backup(data, args.remote.keys, args.to, console).await;
     }
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
+    let service = if args.verify { settings::kms::service(environment)? } else { None };
     let repository = open(&args.to, &args.repository, true, console)?;
     // A wrong endpoint or access key fails here, at once and before anything is written.
     let is_quarantined = remote.request(|api| api.status()).await?.quarantined == Some(true);
@@ -50,7 +52,7 @@ pub(super) async fn run_backup(
     args.groups.check(groups.iter().map(|group| (group.id, group.name.as_str())).skip(1))?;
     let warnings = if groups.len() > 1 { Some(residency_warnings(&args, &remote).await) } else { None };
     warnings.iter().flatten().for_each(|warning| console.remark(&format!("warning: {warning}")));
-    let run = run::Run { args: &args, remote: &remote, repository, is_quarantined, console };
+    let run = run::Run { args: &args, remote: &remote, repository, is_quarantined, service, console };
     let mut report = Box::pin(run.execute(groups)).await?;
     if let Some(warnings) = warnings {
         report.json["warnings"] = json!(warnings);

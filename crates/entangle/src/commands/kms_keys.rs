@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use api::kms::{KmsKey, NewKmsKey};
+use api::kms::{KmsKey, KmsKeys, NeededKey, NewKmsKey};
 use serde_json::json;
 
 use crate::cli::KmsCommand;
-use crate::console::{Align, Console, Report, Style, escaped, table};
+use crate::console::{Align, Console, Report, Style, count, escaped, table};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -35,15 +35,17 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
         }
         KmsCommand::List(args) => {
             let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
-            let listed = remote.request(|api| api.kms_keys()).await?;
-            let text = describe(&listed.keys, console.style);
-            Report::done(listed.into_json(), text)
+            let mut listed = remote.request(|api| api.kms_keys()).await?.into_inner();
+            let is_one_group = args.node.node.is_some() || args.remote.group.is_some();
+            let gaps = if is_one_group { Vec::new() } else { Box::pin(add_groups(&remote, &mut listed)).await? };
+            let text = describe(&listed.keys, console.style) + &describe_needed(&listed, &gaps, console.style);
+            Report::done(json!(listed), text)
         }
         KmsCommand::Remove(args) => {
             Remote::open(&args.remote, environment)?.request(|api| api.remove_kms_key(&args.name)).await?;
             let text = format!(
                 "Removed the KMS key {}. Writes that name it, or whose bucket has it as the default, are refused.\n\
-                 Its objects stay readable until you disable the key in the key service.",
+                 Its objects stay readable until you disable the key in the key service; `entangle kms list` counts them.",
                 escaped(&args.name)
             );
             Report::done(json!({ "name": args.name }), text)
@@ -80,6 +82,48 @@ async fn check_members(remote: &Remote, key: &str) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Replaces the needed keys by those of all groups. If a group cannot tell, there is no list, and the result says why.
+async fn add_groups(remote: &Remote, listed: &mut KmsKeys) -> Result<Vec<String>, Failure> {
+    let (groups, mut all, mut gaps) = (remote.groups().await?, Vec::new(), Vec::new());
+    if groups.len() == 1 {
+        return Ok(gaps);
+    }
+    for group in groups {
+        match remote.for_group(group.id)?.request(|api| api.kms_keys()).await.map(|listed| listed.into_inner().needed) {
+            Ok(Some(needed)) => all.extend(needed),
+            Ok(None) => gaps.push(format!("the group {} has not counted its versions yet", group.name)),
+            Err(failure) => gaps.push(format!("the group {} cannot be asked: {}", group.name, failure.sentence)),
+        }
+    }
+    listed.needed = gaps.is_empty().then_some(all);
+    Ok(gaps)
+}
+
+fn describe_needed(listed: &KmsKeys, gaps: &[String], style: Style) -> String {
+    let Some(needed) = &listed.needed else {
+        let reason = if gaps.is_empty() { "the node has not counted them yet".to_owned() } else { gaps.join("; ") };
+        return format!("\nIt is unknown which keys the stored versions need: {}.", escaped(&reason));
+    };
+    if needed.is_empty() {
+        return "\nNo stored version needs a KMS key.".to_owned();
+    }
+    let row = |key: &NeededKey| {
+        let version = key.key_version.map(|version| format!(", version {version}")).unwrap_or_default();
+        let more = (key.buckets.values().sum::<u64>() < key.versions).then_some("…");
+        let buckets: Vec<_> = key.buckets.keys().map(String::as_str).chain(more).collect();
+        let service_key = format!("{}{version}{}", key.service_key, if key.former { " (former)" } else { "" });
+        [&key.name, &key.state, &count(key.versions), &buckets.join(", "), &service_key].map(|cell| escaped(cell))
+    };
+    let header = ["name", "state", "versions", "in", "service key"];
+    let rows = table(style, Align::Left, header, needed.iter().map(row).collect());
+    let mut text = format!("\nStored versions need these keys:\n\n{rows}");
+    for key in needed {
+        let name = style.bad(&escaped(&key.service_key));
+        text.extend(key.error.as_ref().map(|error| format!("\n  {name}: {}", escaped(error))));
+    }
+    text
 }
 
 fn describe(keys: &[KmsKey], style: Style) -> String {

@@ -136,7 +136,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Import(args) => Box::pin(import::run(&args, console, environment)).await,
         Command::Backup(args) => Box::pin(backup::run_backup(args, console, environment)).await,
         Command::Restore(args) => Box::pin(restore::run(args, console, environment)).await,
-        Command::Drill(args) => Box::pin(drill::run(&args, console)).await,
+        Command::Drill(args) => Box::pin(drill::run(&args, console, environment)).await,
         Command::Bench(args) => Box::pin(bench::run(&args, console, environment)).await,
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args),

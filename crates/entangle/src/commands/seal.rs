@@ -18,6 +18,8 @@ use crate::settings::Environment;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 enum Action {
+    /// Like `Check`, without a call to the key service.
+    Show,
     Check,
     Seal(SealKeys),
     Unseal,
@@ -33,6 +35,9 @@ struct Outcome {
 pub(super) async fn run(command: &SealCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (members, action) = match command {
         SealCommand::RecoveryKey { file } => return Ok(recovery_key(file, console)?),
+        SealCommand::TestRecoveryKey { file, recovery, members } => {
+            return Ok(Box::pin(test_recovery_key(file, recovery.as_deref(), members, environment)).await?);
+        }
         SealCommand::Read { file } => {
             let text = files::read_text(file).map_err(|error| unusable(file, &error))?;
             return Ok(Report::done(json!({ "content": text.as_str() }), text.as_str()));
@@ -60,11 +65,43 @@ fn recovery_key(file: &Path, console: Console) -> Result<Report, Failure> {
     let public = key.map_err(|error| unusable(file, &error))?.public().to_string();
     if is_new {
         console.remark(&format!(
-            "{} holds the private recovery key; keep copies offline, and none on a node",
+            "created a new private recovery key in {}; keep copies offline, and none on a node",
             file.display()
         ));
     }
     Ok(Report::done(json!({ "recovery": public, "created": is_new }), public))
+}
+
+async fn test_recovery_key(
+    file: &Path,
+    expected: Option<&str>,
+    members: &SealMembersArgs,
+    environment: &Environment,
+) -> Result<Report, Failure> {
+    let public = RecoveryKey::read(file).map_err(|error| unusable(file, &error))?.public();
+    let (file, mut opened) = (file.display(), Vec::new());
+    if let Some(expected) = expected {
+        if public != expected.parse().map_err(|error: node::kms::Error| Failure::usage(error.message))? {
+            return Err(Failure::failed(format!("{file} holds another recovery key, or has a typo")));
+        }
+        let json = json!({ "recovery": public.to_string(), "members": opened });
+        return Ok(Report::done(json, format!("{file} holds that recovery key.")));
+    }
+    for Outcome { name, seal, .. } in at_members(members, &Action::Show, environment).await?.0 {
+        let seal = seal.map_err(|failure| Failure::new(failure.exit, format!("{name}: {}", failure.sentence)))?;
+        if seal.sealed && seal.recovery != Some(public.to_string()) {
+            let name = escaped(&name);
+            return Err(Failure::failed(format!(
+                "{file} does not open the seal of {name}: it is another key, or has a typo"
+            )));
+        }
+        opened.extend(seal.sealed.then_some(name));
+    }
+    if opened.is_empty() {
+        return Err(Failure::failed("no member is sealed; name the public recovery key with --recovery"));
+    }
+    let text = format!("{file} opens the seal of {}.", escaped(&opened.join(", ")));
+    Ok(Report::done(json!({ "recovery": public.to_string(), "members": opened }), text))
 }
 
 fn unusable(file: &Path, error: &std::io::Error) -> Failure {
@@ -116,6 +153,7 @@ async fn at_member(remote: &Remote, replica: u32, name: String, action: &Action)
     let remote = remote.at_replica(replica);
     let api = remote.client.api();
     let response = match action {
+        Action::Show => api.key_seal(false).await,
         Action::Check => api.key_seal(true).await,
         Action::Seal(keys) => api.seal_keys(keys).await,
         Action::Unseal => api.unseal_keys().await,
@@ -180,7 +218,7 @@ fn report(outcomes: Vec<Outcome>, not_members: &[String], action: &Action, conso
         Action::Check if is_mixed => {
             "\nThe members that are not sealed expose the keys of all. Run `entangle seal on`.\n"
         }
-        Action::Check => "",
+        Action::Show | Action::Check => "",
         _ if exit != Exit::Done => "\nThe change is not complete. Correct the problems, and run the command again.\n",
         Action::Seal(_) => {
             "\nCopies and snapshots from before the first seal still hold plain keys; see docs/sealing.md#earlier-copies\n"

@@ -255,6 +255,38 @@ fn the_documented_files_open_and_a_changed_one_does_not() {
 }
 
 #[test]
+fn a_copy_of_the_recovery_key_is_tested_in_any_layout_and_never_created() {
+    let place = Place::new();
+    let public = place.run(&["seal", "recovery-key", "recovery.key"]).out;
+    let test = || place.run(&["seal", "test-recovery-key", "copy", "--recovery", public.trim()]);
+    assert_ends(&test(), 4, "copy");
+    assert!(!place.path("copy").exists());
+    let text = fs::read_to_string(place.path("recovery.key")).unwrap();
+    let (header, digits) = text.trim().split_once('\n').unwrap();
+    let (first, second) = digits.split_at(32);
+    for copy in [
+        format!(
+            "Cluster in Dublin\r\n  {header} \r\n\r\n  {}\r\n  {second}\r\nIn the safe since May",
+            first.to_uppercase()
+        ),
+        format!("{header} {first} {second}"),
+        format!("{text:?}"),
+        digits.to_owned(),
+    ] {
+        fs::write(place.path("copy"), copy).unwrap();
+        assert_ends(&test(), 0, "holds that recovery key");
+    }
+    for (copy, reason) in [
+        (format!("{header}\n{second}{first}"), "another recovery key"),
+        (format!("{header}\n{}", &digits[1..]), "64 digits"),
+        (public.clone(), "public half"),
+    ] {
+        fs::write(place.path("copy"), copy).unwrap();
+        assert_ends(&test(), 1, reason);
+    }
+}
+
+#[test]
 fn unsafe_settings_and_programs_that_do_not_encrypt_are_refused() {
     let place = Place::new();
     let recovery = place.run(&["seal", "recovery-key", "recovery.key"]).out;

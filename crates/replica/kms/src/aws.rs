@@ -2,36 +2,77 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use reqwest::{Client, Url};
+use reqwest::Url;
 use serde_json::{Value, json};
 use store::external::{AwsSigner, ExternalError, Settings};
 
 use crate::call::ErrorKind::{Denied, Disabled, Invalid, NotFound, Unavailable};
 use crate::call::{Call, Error, Outcome};
-use crate::endpoint;
+use crate::endpoint::{self, Https};
+
+/// How long a call waits for one region of a multi-Region key, so that there is time left for the other.
+const REGION_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long calls go to the replica first, after it has stood in for a region.
+const REPLICA_FIRST_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) struct Aws {
-    client: Client,
+    https: Https,
     url: Option<Url>,
     credentials: Option<PathBuf>,
     /// Kept until the settings change, because it caches temporary credentials.
     signer: Mutex<Option<(Settings, Arc<AwsSigner>)>>,
+    /// The ARN whose replica has last stood in for it, and since when.
+    failed_over: Mutex<Option<(String, Instant)>>,
 }
 
 impl Aws {
     pub(crate) fn new(url: Option<&str>, ca: Option<&Path>, credentials: Option<PathBuf>) -> Result<Self, Error> {
         let url = url.map(endpoint::parse_url).transpose()?;
-        Ok(Self { client: endpoint::client(url.as_ref(), ca)?, url, credentials, signer: Mutex::default() })
+        let https = Https::new(url.as_ref(), ca);
+        Ok(Self { https, url, credentials, signer: Mutex::default(), failed_over: Mutex::default() })
     }
 
     pub(crate) async fn send(&self, call: Call<'_>) -> Outcome {
-        let (target, input, output) = if call.wraps {
-            ("TrentService.Encrypt", "Plaintext", "CiphertextBlob")
-        } else {
-            ("TrentService.Decrypt", "CiphertextBlob", "Plaintext")
+        endpoint::from_base64(&self.respond(call).await?[if call.wraps { "CiphertextBlob" } else { "Plaintext" }])
+    }
+
+    /// Makes a call for the ARN in its response, which names the key that has done the work.
+    pub(crate) async fn identify(&self, call: Call<'_>) -> Result<String, Error> {
+        self.respond(call).await?["KeyId"].as_str().map(str::to_owned).ok_or_else(endpoint::malformed)
+    }
+
+    /// The replica of a multi-Region key in the node's region stands in for a region that is lost. It does not overrule a
+    /// refusal, because disabling the key is how an operator revokes it.
+    async fn respond(&self, call: Call<'_>) -> Result<Value, Error> {
+        let signer = self.signer()?;
+        let Some(replica) = signer.region.as_deref().and_then(|region| replica_in(call.key, region)) else {
+            return self.request(call, &signer).await;
         };
+        let ask = |key| {
+            let limited = tokio::time::timeout(REGION_TIMEOUT, self.request(Call { key, ..call }, &signer));
+            async { limited.await.unwrap_or_else(|_| Err(Unavailable.because("AWS KMS did not respond in time"))) }
+        };
+        let is_recent = |(arn, since): &(String, Instant)| arn == call.key && since.elapsed() < REPLICA_FIRST_FOR;
+        let is_replica_first = self.failed_over.lock().as_ref().is_some_and(is_recent);
+        if is_replica_first && let Ok(response) = ask(&replica).await {
+            return Ok(response);
+        }
+        match ask(call.key).await {
+            Err(error) if matches!(error.kind, Unavailable | NotFound) && !is_replica_first => {
+                let response = ask(&replica).await.map_err(|_| error)?;
+                *self.failed_over.lock() = Some((call.key.to_owned(), Instant::now()));
+                Ok(response)
+            }
+            response => response,
+        }
+    }
+
+    async fn request(&self, call: Call<'_>, signer: &AwsSigner) -> Result<Value, Error> {
+        let (target, input) =
+            if call.wraps { ("TrentService.Encrypt", "Plaintext") } else { ("TrentService.Decrypt", "CiphertextBlob") };
         let mut body = json!({ "EncryptionContext": {} });
         body[input] = endpoint::to_base64(call.input);
         for (name, value) in call.context {
@@ -41,7 +82,7 @@ impl Aws {
         if call.wraps || !call.key.contains("alias/") {
             body["KeyId"] = json!(call.key);
         }
-        let (body, signer) = (body.to_string().into_bytes(), self.signer()?);
+        let body = body.to_string().into_bytes();
         let (url, region) = self.locate(call.key, signer.region.as_deref())?;
         let request = http::Request::post(url.as_str())
             .header("content-type", "application/x-amz-json-1.1")
@@ -49,8 +90,8 @@ impl Aws {
             .body(body.clone())
             .map_err(|error| Invalid.because(error))?;
         let headers = signer.sign(request, "kms", &region).await.map_err(|error| no_credentials(&error))?;
-        let (status, response) = endpoint::send(self.client.post(url).headers(headers).body(body)).await?;
-        if status == 200 { endpoint::from_base64(&response[output]) } else { Err(refusal(status, &response)) }
+        let (status, response) = endpoint::send(self.https.client()?.post(url).headers(headers).body(body)).await?;
+        if status == 200 { Ok(response) } else { Err(refusal(status, &response)) }
     }
 
     /// The endpoint and the region of a key. An ARN names its own region.
@@ -86,6 +127,12 @@ impl Aws {
     }
 }
 
+/// The ARN of a multi-Region key's replica in another region. It keeps the account, which a bare key ID would lose.
+fn replica_in(key: &str, region: &str) -> Option<String> {
+    let ["arn", partition, "kms", own, account, id] = key.split(':').collect::<Vec<_>>()[..] else { return None };
+    (id.starts_with("key/mrk-") && own != region).then(|| format!("arn:{partition}:kms:{region}:{account}:{id}"))
+}
+
 fn no_credentials(error: &ExternalError) -> Error {
     Unavailable.because(format!("the credentials for AWS KMS are unusable: {error}"))
 }
@@ -94,14 +141,25 @@ fn refusal(status: u16, response: &Value) -> Error {
     // The protocol allows `NAMESPACE#CODE:URL`.
     let code =
         response["__type"].as_str().and_then(|name| name.split(':').next()?.rsplit('#').next()).unwrap_or_default();
+    let message = response["message"].as_str().or(response["Message"].as_str()).unwrap_or("no message");
     let kind = match code {
-        "DisabledException" | "KMSInvalidStateException" => Disabled,
+        "DisabledException" => Disabled,
+        "KMSInvalidStateException" if names_unusable_state(message) => Disabled,
+        // AWS also returns this for any failure of a custom key store, and while a replica is being created.
+        "KMSInvalidStateException" => Unavailable,
         "AccessDeniedException" => Denied,
         "NotFoundException" | "InvalidArnException" => NotFound,
         "InvalidCiphertextException" | "IncorrectKeyException" | "InvalidKeyUsageException" => Invalid,
         // The message of a wrong signature repeats the request's headers, with the session token.
         _ => return Unavailable.because(format!("AWS KMS returned {status} {code}")),
     };
-    let message = response["message"].as_str().or(response["Message"].as_str()).unwrap_or("no message");
     kind.because(format!("AWS KMS returned {code}: {message}"))
+}
+
+/// The response has no field for the key's state, so only its text shows that an operator has retired the key.
+fn names_unusable_state(message: &str) -> bool {
+    let words = message.replace(' ', "").to_ascii_lowercase();
+    ["pendingdeletion", "pendingreplicadeletion", "pendingimport", "isdisabled"]
+        .iter()
+        .any(|state| words.contains(state))
 }

@@ -1,10 +1,11 @@
 //! JSON over HTTPS, for AWS KMS and transit.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use reqwest::{Certificate, Client, RequestBuilder, Url, redirect};
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -24,23 +25,51 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, Error> {
     })
 }
 
-pub(crate) fn client(url: Option<&Url>, ca: Option<&Path>) -> Result<Client, Error> {
-    // A redirect would take the token and the key to another host.
-    let mut builder = Client::builder().redirect(redirect::Policy::none()).user_agent("entangle");
-    // Calls are rare, and one on a connection that a firewall has dropped meanwhile would fail.
-    builder = builder.pool_max_idle_per_host(0);
-    if url.is_some_and(is_loopback) {
-        builder = builder.no_proxy();
+/// An HTTP client that follows the file in `kms.ca`.
+pub(crate) struct Https {
+    url: Option<Url>,
+    ca: Option<PathBuf>,
+    /// With the certificates that it trusts.
+    client: Mutex<Option<(Vec<Vec<u8>>, Client)>>,
+}
+
+impl Https {
+    /// Reads nothing. A file that is missing at the start may be mounted later, so it is an outage and no wrong setting.
+    pub(crate) fn new(url: Option<&Url>, ca: Option<&Path>) -> Self {
+        Self { url: url.cloned(), ca: ca.map(Path::to_owned), client: Mutex::default() }
     }
-    if let Some(path) = ca {
-        let text =
-            files::read_text(path).map_err(|error| Invalid.because(format!("kms.ca: {}: {error}", path.display())))?;
-        let roots = Certificate::from_pem_bundle(text.as_bytes()).ok().filter(|roots| !roots.is_empty());
-        builder = builder.tls_certs_only(roots.ok_or_else(|| Invalid.because("kms.ca holds no PEM certificate"))?);
-    } else if url.is_some_and(|url| url.scheme() == "http") {
-        builder = builder.tls_certs_only(Vec::<Certificate>::new());
+
+    /// Reads the file for each call, because the service may get a certificate from a new CA while the node runs.
+    pub(crate) fn client(&self) -> Result<Client, Error> {
+        let read = |path: &Path| {
+            files::pem::read_certificates(path)
+                .map_err(|error| Unavailable.because(format!("kms.ca: {}: {error}", path.display())))
+        };
+        let roots = self.ca.as_deref().map(read).transpose()?.unwrap_or_default();
+        let mut known = self.client.lock();
+        if let Some((_, client)) = known.as_ref().filter(|(trusted, _)| *trusted == roots) {
+            return Ok(client.clone());
+        }
+        let unusable = |_| Unavailable.because("no usable CA certificates were found; name a PEM file in kms.ca");
+        let client = self.build(&roots).map_err(unusable)?;
+        *known = Some((roots, client.clone()));
+        Ok(client)
     }
-    builder.build().map_err(|_| Invalid.because("no usable CA certificates were found; name a PEM file in kms.ca"))
+
+    fn build(&self, roots: &[Vec<u8>]) -> reqwest::Result<Client> {
+        // A redirect would take the token and the key to another host.
+        let mut builder = Client::builder().redirect(redirect::Policy::none()).user_agent("entangle");
+        // Calls are rare, and one on a connection that a firewall has dropped meanwhile would fail.
+        builder = builder.pool_max_idle_per_host(0);
+        if self.url.as_ref().is_some_and(is_loopback) {
+            builder = builder.no_proxy();
+        }
+        if !roots.is_empty() || self.url.as_ref().is_some_and(|url| url.scheme() == "http") {
+            let roots: reqwest::Result<Vec<_>> = roots.iter().map(|der| Certificate::from_der(der)).collect();
+            builder = builder.tls_certs_only(roots?);
+        }
+        builder.build()
+    }
 }
 
 /// The status and the body of the response. A body that is not JSON becomes `null`.

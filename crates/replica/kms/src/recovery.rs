@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::call::{Error, ErrorKind};
 
-const PRIVATE_HEADER: &str = "entangle-recovery-key-v1\n";
+const PRIVATE_HEADER: &str = "entangle-recovery-key-v1";
 const PUBLIC_PREFIX: &str = "entangle_recovery_";
 
 /// The private half.
@@ -30,17 +30,34 @@ impl RecoveryKey {
         let key = Key::random();
         let digits = Zeroizing::new(hex::encode(key.0.as_slice()));
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-        writeln!(file, "{PRIVATE_HEADER}{}", digits.as_str())?;
+        writeln!(file, "{PRIVATE_HEADER}\n{}", digits.as_str())?;
         file.sync_all()?;
         files::sync_parent(path).map(|()| Self(key))
     }
 
-    /// Reads the file that [`RecoveryKey::create`] wrote.
+    /// Reads the file that [`RecoveryKey::create`] wrote, also after it was printed and typed again, or pasted into a note.
     pub fn read(path: &Path) -> io::Result<Self> {
-        let text = files::read_text(path)?;
-        let digits = text.trim().strip_prefix(PRIVATE_HEADER);
-        let key = digits.and_then(|digits| Key::from_slice(&Zeroizing::new(hex::decode(digits).ok()?)));
-        key.map(Self).ok_or_else(|| io::Error::other("it is not a file that `entangle seal recovery-key` has created"))
+        Self::parse(&files::read_text(path)?).map_err(io::Error::other)
+    }
+
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        let text = Zeroizing::new(text.to_ascii_lowercase().replace("\\r", "").replace("\\n", "\n"));
+        let after_header = text.split_once(PRIVATE_HEADER).map(|(_, rest)| rest);
+        let lines = after_header.unwrap_or(&text).lines().filter_map(|line| line.split('#').next());
+        let mut words = lines.flat_map(|line| line.split(is_separator)).filter(|word| !word.is_empty());
+        let mut digits = Zeroizing::new(String::with_capacity(text.len()));
+        while let Some(word) = (digits.len() < 64).then(|| words.next()).flatten() {
+            digits.push_str(word);
+        }
+        // A note may go on after the key. Without the header, nothing else says that the digits are a recovery key.
+        let bytes = hex::decode(digits.as_str()).ok().filter(|_| after_header.is_some() || words.next().is_none());
+        bytes.and_then(|bytes| Key::from_slice(&Zeroizing::new(bytes))).map(Self).ok_or(match after_header {
+            Some(_) => "the key after its first line must have 64 digits of 0-9 and a-f",
+            None if text.contains(PUBLIC_PREFIX) => {
+                "it holds the public half of a recovery key, and not the private one"
+            }
+            None => "it is not a file that `entangle seal recovery-key` has created",
+        })
     }
 
     /// The half that nodes get.
@@ -78,6 +95,11 @@ impl RecoveryPublicKey {
     }
 }
 
+/// What people and programs put around a key, or between groups of its digits.
+fn is_separator(found: char) -> bool {
+    found.is_whitespace() || "-:,>\"'`“”‘’\u{feff}\u{200b}".contains(found)
+}
+
 fn mask(shared: &Key, public_keys: [[u8; 32]; 2], key: &Key) -> Key {
     let mut masked = shared.derive("recovery", public_keys.as_flattened());
     masked.0.iter_mut().zip(key.0.iter()).for_each(|(byte, other)| *byte ^= other);
@@ -94,7 +116,7 @@ impl FromStr for RecoveryPublicKey {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let text = text.trim_start_matches('\u{feff}').trim();
+        let text = text.replace(is_separator, "").to_ascii_lowercase();
         let bytes = text.strip_prefix(PUBLIC_PREFIX).and_then(|digits| hex::decode(digits).ok()).unwrap_or_default();
         let key = bytes.first_chunk::<32>().copied().map(Self).filter(|key| key.to_string() == text);
         key.filter(|key| RecoveryKey(Key::random()).shared(&key.0).is_some()).ok_or_else(|| {

@@ -225,6 +225,19 @@ impl Directory<'_> {
     }
 }
 
+/// The key that a name stands for in a new seal; see [`KeyService::identify`].
+#[boxed]
+pub async fn identify_key(service: &KeyService, name: &str) -> Result<String, Error> {
+    service.identify(name, None, CONTEXT).await
+}
+
+/// The key that opens a seal.
+#[boxed]
+pub async fn identify_sealing_key(service: &KeyService, record: &Record) -> Result<String, Error> {
+    let wrapped = hex::decode(record.field("wrapped")).unwrap_or_default();
+    service.identify(record.field("key"), Some(&wrapped), CONTEXT).await
+}
+
 /// Locks a keys directory itself, because sealing replaces its files. `None` if the file system cannot lock directories.
 pub fn lock(directory: &Path) -> io::Result<Option<FileLock>> {
     match File::open(directory).and_then(|file| files::try_lock(file, directory)) {

@@ -29,7 +29,7 @@ pub enum Config {
         url: Option<String>,
         /// Replaces the system's CA certificates.
         ca: Option<PathBuf>,
-        /// A file of `NAME=value` lines, instead of the environment.
+        /// A credentials file, instead of the environment.
         credentials: Option<PathBuf>,
     },
     /// The transit engine of OpenBao or Vault.
@@ -101,6 +101,19 @@ impl KeyService {
         self.call(Call { wraps: false, key, input: wrapped, context }).await
     }
 
+    /// The ARN of the key behind an AWS alias: the one that has made `wrapped`, or else the one to which the alias points
+    /// now. Any other name identifies its key already, and needs no call.
+    pub async fn identify(&self, key: &str, wrapped: Option<&[u8]>, context: &[(&str, &str)]) -> Result<String, Error> {
+        match &self.0.backend {
+            Backend::Aws(aws) if key.contains("alias/") => {
+                check_key_name(key)?;
+                let call = Call { wraps: wrapped.is_none(), key, input: wrapped.unwrap_or(&[0]), context };
+                self.limited(Box::pin(aws.identify(call))).await
+            }
+            _ => Ok(key.to_owned()),
+        }
+    }
+
     /// The calls so far, by result.
     #[must_use]
     pub fn results(&self) -> Vec<(&'static str, u64)> {
@@ -110,13 +123,17 @@ impl KeyService {
     fn call<'a>(&'a self, call: Call<'a>) -> Pin<Box<dyn Future<Output = Outcome> + Send + 'a>> {
         Box::pin(async move {
             check_key_name(call.key)?;
-            let outcome = tokio::time::timeout(TIMEOUT, self.bind(call)).await.unwrap_or_else(|_| {
-                Err(ErrorKind::Unavailable.because(format!("the key service did not respond within {TIMEOUT:?}")))
-            });
-            let result = outcome.as_ref().map_or_else(|error| 1 + error.kind as usize, |_| 0);
-            self.0.results[result].fetch_add(1, Ordering::Relaxed);
-            outcome
+            self.limited(self.bind(call)).await
         })
+    }
+
+    async fn limited<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let outcome = tokio::time::timeout(TIMEOUT, call).await.unwrap_or_else(|_| {
+            Err(ErrorKind::Unavailable.because(format!("the key service did not respond within {TIMEOUT:?}")))
+        });
+        let result = outcome.as_ref().map_or_else(|error| 1 + error.kind as usize, |_| 0);
+        self.0.results[result].fetch_add(1, Ordering::Relaxed);
+        outcome
     }
 
     /// A digest travels inside the wrapped secret, because only AWS is certain to check a context or to authenticate.

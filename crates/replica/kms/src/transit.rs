@@ -2,16 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use reqwest::Client;
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use crate::call::ErrorKind::{Denied, Disabled, Invalid, NotFound, Unavailable};
 use crate::call::{Call, Error, Outcome};
-use crate::endpoint;
+use crate::endpoint::{self, Https};
 
 pub(crate) struct Transit {
-    client: Client,
+    https: Https,
     mount: String,
     /// Read for each call, because an agent replaces the token before it expires.
     token_file: PathBuf,
@@ -24,7 +23,7 @@ impl Transit {
         if !mount.contains("/v1/") {
             return Err(Invalid.because("kms.url must include the mount, as in https://bao.example:8200/v1/transit"));
         }
-        Ok(Self { client: endpoint::client(Some(&url), ca)?, mount, token_file })
+        Ok(Self { https: Https::new(Some(&url), ca), mount, token_file })
     }
 
     pub(crate) async fn send(&self, call: Call<'_>) -> Outcome {
@@ -41,7 +40,7 @@ impl Transit {
         } else {
             ("decrypt", json!({ "ciphertext": String::from_utf8_lossy(call.input) }))
         };
-        let request = self.client.post(format!("{}/{route}/{}", self.mount, call.key)).body(body.to_string());
+        let request = self.https.client()?.post(format!("{}/{route}/{}", self.mount, call.key)).body(body.to_string());
         let request = request.header("x-vault-token", token).header("x-vault-request", "true");
         let (status, response) = endpoint::send(request.header("content-type", "application/json")).await?;
         let data = &response["data"];

@@ -335,7 +335,7 @@ async fn verification_finds_damage_that_only_older_backups_have_and_reads_shared
     let stored_len: u64 = older.iter().map(|path| path.metadata().unwrap().len()).sum();
     assert_eq!(repository.downloaded_bytes() - before, stored_len);
     ids.push(third.backup.id);
-    assert_eq!(verified, repository::Verified { intact: ids.clone(), damaged: Vec::new() });
+    assert_eq!(verified, repository::Verified { intact: ids.clone(), ..Default::default() });
 
     let damaged = async |oldest_kept: usize| {
         let taken = take(&repository, &node, true).await.unwrap();

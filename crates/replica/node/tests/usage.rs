@@ -21,6 +21,7 @@ async fn fill(folder: &tempfile::TempDir) {
     put(&node, "photos", "replaced", b"1").await;
     put(&node, "photos", "deleted", b"22").await;
     reaches(&node, 2, 3).await;
+    within(TIMEOUT, async || node.needed_kms_keys()).await;
     put(&node, "photos", "replaced", b"4444").await;
     put(&node, "photos", "added", b"88888888").await;
     delete(&node, "photos", "deleted").await;
@@ -61,7 +62,7 @@ async fn a_state_that_an_earlier_release_sealed_is_counted_once() {
     fill(&folder).await;
     // An earlier release writes five fields, and does not update the rows.
     falsify(&folder, |marker| {
-        assert_eq!((marker[1], marker.pop()), (0x86, Some(0xf5)));
+        assert_eq!((marker[1], marker.pop(), marker.pop()), (0x87, Some(0xf5), Some(0xf5)));
         marker[1] = 0x85;
     });
     let node = Node::start(config(&folder)).unwrap();

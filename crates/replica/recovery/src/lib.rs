@@ -4,6 +4,7 @@
 //! of a stopped node, through [`node::stopped`].
 
 pub mod backup;
+mod printable;
 pub mod progress;
 pub mod repository;
 pub mod rescue;

@@ -57,6 +57,9 @@ pub struct SealMarker {
     /// Whether the state has valid rows of bucket usage.
     #[n(5)]
     pub has_usage: Option<bool>,
+    /// Whether it has valid rows of the KMS keys that its versions need.
+    #[n(6)]
+    pub has_needed_keys: Option<bool>,
 }
 
 impl SealMarker {
@@ -141,6 +144,7 @@ pub struct Sealer<S: ?Sized> {
     commands: u64,
     packs_rows: bool,
     stores_usage: bool,
+    stores_needed_keys: bool,
     /// The ledger rows that were written since the last checkpoint.
     rows: Vec<rows::Key>,
     /// Rows whose entries are durable in the files; removed with the next batch.
@@ -198,6 +202,7 @@ impl<S: State + ?Sized> Sealer<S> {
             commands: 0,
             packs_rows: false,
             stores_usage: false,
+            stores_needed_keys: false,
             rows: Vec::new(),
             stale_rows: Vec::new(),
             old_rows: 0..0,
@@ -221,6 +226,11 @@ impl<S: State + ?Sized> Sealer<S> {
                 && let Err(error) = sealer.overlay.usage().load(sealer.state.as_ref())
             {
                 tracing::warn!(%error, "the stored usage of buckets cannot be read; counting all objects instead");
+            }
+            if marker.has_needed_keys == Some(true)
+                && let Err(error) = sealer.overlay.usage().keys.load(sealer.state.as_ref())
+            {
+                tracing::warn!(%error, "the stored list of needed KMS keys cannot be read; counting all objects instead");
             }
         }
         match (sealer.ledger, sealer.commands > 0, sealer.frontier.size() > 0) {
@@ -260,6 +270,11 @@ impl<S: State + ?Sized> Sealer<S> {
         self.stores_usage = stores_usage;
     }
 
+    /// The same for the KMS keys that versions need, and cluster version 9.
+    pub fn set_stores_needed_keys(&mut self, stores_needed_keys: bool) {
+        self.stores_needed_keys = stores_needed_keys;
+    }
+
     /// Seals a block: state, rows of the new entries and marker in one batch, then the log's files, then the
     /// overlay lets go.
     pub fn seal(&mut self, block: &Block) -> Result<Head, SealError> {
@@ -290,6 +305,7 @@ impl<S: State + ?Sized> Sealer<S> {
         let expired = self.retries.take_expired().into_iter().filter(|key| !changes.writes(Table::Retry, key));
         writes.extend(expired.map(|key| Write { table: Table::Retry, key, value: None }));
         writes.extend(overlay.usage().take_rows(self.state.as_ref(), self.stores_usage)?);
+        writes.extend(overlay.usage().keys.take_rows(self.state.as_ref(), self.stores_needed_keys)?);
         self.note_changes(&writes);
         self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
         drop(sealing);
@@ -373,6 +389,7 @@ impl<S: State + ?Sized> Sealer<S> {
             rows_from: if self.old_rows.is_empty() { self.rows_from } else { self.old_rows.start },
             commands: self.commands,
             has_usage: self.overlay.usage().is_stored().then_some(true),
+            has_needed_keys: self.overlay.usage().keys.is_stored().then_some(true),
         }
     }
 
@@ -442,6 +459,7 @@ mod tests {
             rows_from: 4,
             commands: 5,
             has_usage: None,
+            has_needed_keys: None,
         };
         let bytes = marker.to_bytes();
         assert_eq!(bytes, [1, 0x85, 0x1a, 0x00, 0x98, 0x96, 0x80, 0x42, 1, 2, 0x41, 3, 4, 5]);

@@ -3,11 +3,14 @@
 //! The sealer adds every change to the totals, and stores them with it (`stored.rs`). A state without stored totals is
 //! counted once (`jobs/usage.rs`).
 
+pub mod keys;
 pub mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
+
+use self::keys::KeyMeter;
 
 /// What a bucket stores: all object versions, without delete markers and incomplete multipart uploads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,6 +46,8 @@ impl Totals {
 /// The usage of all buckets.
 #[derive(Default)]
 pub struct Meter {
+    /// The KMS keys that the versions need.
+    pub keys: KeyMeter,
     sealing: Mutex<()>,
     state: Mutex<State>,
 }
@@ -67,6 +72,7 @@ impl Meter {
 
     /// Records that a catalog row changes.
     pub fn record(&self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        self.keys.record(key, old, new);
         if let Some((bucket, len)) = old.and_then(|value| catalog::usage::of_row(key, value)) {
             self.state.lock().totals.add(bucket, Usage { objects: 1_u64.wrapping_neg(), bytes: len.wrapping_neg() });
         }
@@ -83,6 +89,7 @@ impl Meter {
 
     /// Discards the totals, because the stored state was replaced. Returns the new round.
     pub fn reset(&self) -> u64 {
+        self.keys.reset();
         let mut state = self.state.lock();
         *state = State { round: state.round + 1, ..State::default() };
         state.round

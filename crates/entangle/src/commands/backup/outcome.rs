@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use recovery::repository::{Pruned, Repository, RepositoryError, Taken, Verified};
+use recovery::repository::{KeyTrials, Pruned, Repository, RepositoryError, Taken, Unreadable, Verified};
 use serde_json::json;
 
-use super::{NAMED_MAX, describe};
-use crate::console::{Console, Report, bytes, columns, counted};
+use super::{NAMED_MAX, describe, kms_keys};
+use crate::console::{Console, Report, bytes, columns, counted, escaped};
 use crate::exit::{Exit, Failure};
 
 pub(super) struct Outcome {
@@ -17,6 +17,10 @@ pub(super) struct Outcome {
     pub(super) verified: Option<Verified>,
     /// With `--verify`: the kept backups that never had all groups, with the reasons.
     pub(super) incomplete: BTreeMap<String, Vec<String>>,
+    /// With `--verify`: the SSE-KMS versions of each kept backup that the key service does not open.
+    pub(super) unreadable: BTreeMap<String, Vec<Unreadable>>,
+    /// With `--verify` and no key service: the number of SSE-KMS versions in each kept backup that has any.
+    untried: BTreeMap<String, u64>,
     pub(super) deleted: Option<Deleted>,
     /// Parts of deleted backups that remain in other repositories.
     pub(super) left: Vec<String>,
@@ -43,7 +47,32 @@ impl From<Result<Pruned, RepositoryError>> for Deleted {
 
 impl Outcome {
     pub(super) fn new(url: PathBuf, repository: Repository, taken: Taken) -> Self {
-        Self { url, repository, taken, verified: None, incomplete: BTreeMap::new(), deleted: None, left: Vec::new() }
+        let (incomplete, unreadable, untried) = Default::default();
+        Self {
+            url,
+            repository,
+            taken,
+            verified: None,
+            incomplete,
+            unreadable,
+            untried,
+            deleted: None,
+            left: Vec::new(),
+        }
+    }
+
+    /// Tries the KMS keys of the verified backups. One whose key is refused is no longer intact.
+    pub(super) async fn try_keys(&mut self, mut trials: Option<&mut KeyTrials>) {
+        let Some(verified) = &mut self.verified else { return };
+        for (id, needs) in &verified.needs {
+            let Some(trials) = &mut trials else {
+                self.untried.insert(id.clone(), needs.0.values().map(|need| need.versions).sum());
+                continue;
+            };
+            let unreadable = trials.sample(needs).await;
+            self.unreadable.extend((!unreadable.is_empty()).then(|| (id.clone(), unreadable)));
+        }
+        verified.intact.retain(|id| !self.unreadable.contains_key(id));
     }
 
     pub(super) fn has_damage(&self) -> bool {
@@ -60,7 +89,11 @@ impl Outcome {
         let mut report = json!(taken);
         if let Some(verified) = &self.verified {
             let intact = counted(verified.intact.len() as u64, "backup", "backups");
-            rows.push(("verified", format!("{intact} can be restored")));
+            let condition = if self.untried.is_empty() { "" } else { ", if the KMS keys still work" };
+            rows.push(("verified", format!("{intact} can be restored{condition}")));
+            rows.extend(self.untried.values().max().map(|versions| ("not checked", kms_keys::untried(*versions))));
+            report["unreadable"] = json!(self.unreadable);
+            report["kms_versions_not_checked"] = json!(self.untried);
             rows.extend(self.incomplete.iter().map(|(id, why)| ("incomplete", format!("{id}: {}", why.join("; ")))));
             report["verified"] = json!(verified);
             report["incomplete"] = json!(self.incomplete);
@@ -95,12 +128,15 @@ impl Outcome {
     /// Adds rows for missing bodies and damaged backups, and returns a headline if there are any.
     fn defects(&self, rows: &mut Vec<(&'static str, String)>) -> Option<String> {
         let missing = &self.taken.missing;
-        rows.extend(missing.iter().take(NAMED_MAX).map(|name| ("missing", name.clone())));
+        rows.extend(missing.iter().take(NAMED_MAX).map(|name| ("missing", escaped(name))));
         let damaged = self.verified.as_ref().map_or(&[][..], |verified| &verified.damaged);
         for backup in damaged {
             let advice = if backup.only_bodies { "; it can be restored with --without-bodies" } else { "" };
             rows.push(("damaged", format!("{}: {}{advice}", backup.id, backup.reason)));
         }
+        let unreadable = self.unreadable.iter().rev().flat_map(|(id, keys)| keys.iter().map(move |key| (id, key)));
+        let describe = |(id, key)| ("unreadable", escaped(&format!("{id}: {}", kms_keys::describe(key))));
+        rows.extend(unreadable.take(NAMED_MAX).map(describe));
         if !missing.is_empty() {
             return Some(format!("The backup lacks {}.", counted(missing.len() as u64, "body", "bodies")));
         }
@@ -108,6 +144,10 @@ impl Outcome {
             let head = "The backup reuses files that the provider has moved to an archive tier, where a restore cannot read \
                         them. Remove that lifecycle rule, and run the backup with --verify to write the files again.";
             return Some(head.to_owned());
+        }
+        if damaged.is_empty() && !self.unreadable.is_empty() {
+            let need = counted(self.unreadable.len() as u64, "backup needs", "backups need");
+            return Some(format!("The new backup is written, but {need} a KMS key that cannot be used."));
         }
         let others = counted(damaged.len() as u64, "backup is", "backups are");
         (!damaged.is_empty()).then(|| format!("The new backup is written, but {others} damaged."))

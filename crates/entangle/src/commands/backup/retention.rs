@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
+use catalog::usage::keys::Needs;
+use node::kms::KeyService;
 use recovery::repository::{
-    self, DamagedBackup, GroupBackup, Repository, RepositoryError, Scope, Summary, Taken, Verified,
+    self, DamagedBackup, GroupBackup, KeyTrials, Repository, RepositoryError, Scope, Summary, Taken, Verified,
 };
 use types::GroupId;
 
@@ -60,8 +62,10 @@ impl<'a> Retention<'a> {
         &mut self,
         main: &mut Outcome,
         others: &mut [&mut Outcome],
+        service: Option<KeyService>,
     ) -> Result<(), RepositoryError> {
-        let damaged_parts = self.verify_parts(others).await?;
+        let mut needs_of_parts = BTreeMap::new();
+        let damaged_parts = self.verify_parts(others, &mut needs_of_parts).await?;
         let ids = self.kept.iter().map(|(backup, _)| backup.id.clone()).collect();
         let mut verified = check(&main.repository, Some(&main.taken), &ids, self.console).await?;
         for (backup, gaps) in &self.kept {
@@ -74,6 +78,9 @@ impl<'a> Retention<'a> {
                 }
             }
             for record in &backup.other_groups {
+                if let Some(needs) = record.backup.clone().and_then(|id| needs_of_parts.get(&(record.id, id))) {
+                    verified.needs.entry(backup.id.clone()).or_default().merge(needs);
+                }
                 if let Some(part) = record.backup.clone().and_then(|id| damaged_parts.get(&(record.id, id))) {
                     let reason = format!("in the group {}: {}", record.name, part.reason);
                     add_damage(&mut verified, &backup.id, part.only_bodies, reason);
@@ -82,6 +89,10 @@ impl<'a> Retention<'a> {
         }
         verified.damaged.sort_by(|a, b| a.id.cmp(&b.id));
         main.verified = Some(verified);
+        let mut trials = service.map(|service| KeyTrials::new(Some(service)));
+        for outcome in others.iter_mut().map(|other| &mut **other).chain([main]) {
+            outcome.try_keys(trials.as_mut()).await;
+        }
         Ok(())
     }
 
@@ -153,10 +164,11 @@ impl<'a> Retention<'a> {
         self.expired.values().flat_map(|backup| &backup.other_groups).filter(|record| record.backup.is_some())
     }
 
-    /// Returns the damaged parts by group and ID.
+    /// Returns the damaged parts by group and ID, and adds the KMS keys of all parts to `needs`.
     async fn verify_parts(
         &mut self,
         others: &mut [&mut Outcome],
+        needs: &mut BTreeMap<(u32, String), Needs>,
     ) -> Result<BTreeMap<(u32, String), DamagedBackup>, RepositoryError> {
         let mut needed: BTreeMap<(u32, PathBuf), (Repository, BTreeSet<String>)> = BTreeMap::new();
         for record in self.kept.iter().flat_map(|(backup, _)| &backup.other_groups) {
@@ -168,6 +180,7 @@ impl<'a> Retention<'a> {
         for ((group, url), (repository, ids)) in needed {
             let outcome = others.iter_mut().find(|other| other.url == url);
             let verified = check(&repository, outcome.as_ref().map(|other| &other.taken), &ids, self.console).await?;
+            needs.extend(verified.needs.iter().map(|(id, needs)| ((group, id.clone()), needs.clone())));
             damaged.extend(verified.damaged.iter().map(|part| ((group, part.id.clone()), part.clone())));
             if let Some(outcome) = outcome {
                 outcome.verified = Some(verified);

@@ -4,6 +4,7 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::path::{Path, PathBuf};
 
 use futures::future::join_all;
+use node::kms::KeyService;
 use recovery::repository::{
     self, Destination, GroupBackup, HeldSnapshot, Repository, RepositoryError, Scope, Session, TakeOptions,
 };
@@ -42,6 +43,8 @@ pub(super) struct Run<'a> {
     pub(super) repository: Repository,
     /// Whether the cluster is a restored copy that is not released.
     pub(super) is_quarantined: bool,
+    /// For `--verify`.
+    pub(super) service: Option<KeyService>,
     pub(super) console: Console,
 }
 
@@ -149,7 +152,7 @@ impl<'a> Run<'a> {
         let mut retention = Retention::plan(self.args, &main, self.console).await.map_err(failed)?;
         if self.args.verify {
             let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();
-            retention.verify(&mut main, &mut others).await.map_err(failed)?;
+            retention.verify(&mut main, &mut others, self.service.clone()).await.map_err(failed)?;
         }
         Ok((main, Some(retention)))
     }
@@ -197,13 +200,20 @@ impl<'a> Run<'a> {
         }
         let Some(retention) = retention.filter(|_| self.args.keep.is_some()) else { return main };
         let mut others: Vec<&mut Outcome> = others.iter_mut().flatten().collect();
-        if is_complete && !main.has_damage() && !others.iter().any(|other| other.has_damage()) {
-            Box::pin(retention.delete(&mut main, &mut others)).await;
+        let obstacle = if !is_complete {
+            Some("the new backup is incomplete")
+        } else if main.has_damage() || others.iter().any(|other| other.has_damage()) {
+            Some("a backup is damaged")
         } else {
-            let reason = if is_complete { "a backup is damaged" } else { "the new backup is incomplete" };
+            // An older backup may have the same objects under a key that works.
+            main.unreadable.contains_key(&main.taken.backup.id).then_some("the new backup needs an unusable KMS key")
+        };
+        if let Some(reason) = obstacle {
             for outcome in others.into_iter().chain([&mut main]) {
                 outcome.deleted = Some(Deleted::Skipped(reason));
             }
+        } else {
+            Box::pin(retention.delete(&mut main, &mut others)).await;
         }
         main
     }

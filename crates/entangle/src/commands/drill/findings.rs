@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use recovery::repository::{BucketCount, Drilled, Summary};
+use recovery::repository::{BucketCount, Drilled, Summary, Unreadable};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::commands::backup::NAMED_MAX;
+use crate::commands::backup::{NAMED_MAX, kms_keys};
 use crate::console::{Console, Report, bytes, columns, counted, escaped};
 use crate::exit::{Exit, Failure};
 use crate::when;
@@ -29,6 +29,8 @@ pub(super) struct GroupFindings {
     objects: Option<u64>,
     bytes: Option<u64>,
     buckets: Option<BTreeMap<String, BucketCount>>,
+    /// The SSE-KMS versions that were not opened.
+    unreadable: Option<Vec<Unreadable>>,
     problems: Vec<String>,
     #[serde(skip)]
     exit: Exit,
@@ -68,23 +70,38 @@ impl Findings {
 }
 
 impl GroupFindings {
-    pub(super) fn new(id: u32, name: String, result: Result<Drilled, Failure>) -> Self {
-        let Drilled { buckets, missing, incomplete, .. } = match result {
+    pub(super) fn new(id: u32, name: String, result: Result<Drilled, Failure>, has_key_service: bool) -> Self {
+        let Drilled { buckets, missing, incomplete, unreadable, .. } = match result {
             Ok(drilled) => drilled,
             Err(Failure { exit, sentence }) => {
-                return Self { id, name, objects: None, bytes: None, buckets: None, problems: vec![sentence], exit };
+                return Self {
+                    id,
+                    name,
+                    objects: None,
+                    bytes: None,
+                    buckets: None,
+                    unreadable: None,
+                    problems: vec![sentence],
+                    exit,
+                };
             }
         };
         let lacking =
             incomplete.iter().map(|bucket| format!("objects of {bucket} that moved to this group are missing"));
+        let unopened: Vec<_> = if has_key_service || unreadable.is_empty() {
+            unreadable.iter().map(kms_keys::describe).collect()
+        } else {
+            vec![kms_keys::untried(unreadable.iter().map(Unreadable::versions).sum())]
+        };
         let problems: Vec<_> =
-            lacking.chain(missing.iter().map(|body| format!("missing or damaged: {body}"))).collect();
+            lacking.chain(unopened).chain(missing.iter().map(|body| format!("missing or damaged: {body}"))).collect();
         Self {
             id,
             name,
             objects: Some(buckets.values().map(|count| count.objects).sum()),
             bytes: Some(buckets.values().map(|count| count.bytes).sum()),
             buckets: Some(buckets),
+            unreadable: Some(unreadable),
             exit: if problems.is_empty() { Exit::Done } else { Exit::Unverified },
             problems,
         }

@@ -1,4 +1,5 @@
-//! `entangle drill`: restores each group of a backup in turn, and deletes the copy. It contacts nothing but the repositories.
+//! `entangle drill`: restores each group of a backup in turn, and deletes the copy. It contacts nothing but the repositories and
+//! the key service.
 
 mod findings;
 mod scratch;
@@ -6,6 +7,7 @@ mod scratch;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use node::kms::KeyService;
 use recovery::repository::{self, Drilled, GroupBackup, Repository, Routes, Scope, Summary};
 use types::GroupId;
 use types::groups::ROOT_NAME;
@@ -20,12 +22,14 @@ use crate::cli::DrillArgs;
 use crate::console::{Console, Report};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
+use crate::settings::{self, Environment};
 use crate::signals::Shutdown;
 use crate::when;
 
-pub(super) async fn run(args: &DrillArgs, console: Console) -> anyhow::Result<Report> {
+pub(super) async fn run(args: &DrillArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let began = Instant::now();
     let trust = args.policy.as_deref().map(|path| Trust::read(path, "--policy")).transpose()?;
+    let service = settings::kms::service(environment)?;
     let repository = open(&args.from, &args.repository, false, console)?;
     let backup = repository.summary(args.backup.as_deref()).await?;
     args.groups.check(backup.other_groups.iter().map(|group| (group.id, group.name.as_str())))?;
@@ -34,7 +38,7 @@ pub(super) async fn run(args: &DrillArgs, console: Console) -> anyhow::Result<Re
 
     let mut shutdown = Shutdown::listen()?;
     let scratch = Scratch::create(&absolute(&args.scratch))?;
-    let drill = Drill { args, backup: &backup, trust, scratch: &scratch, console };
+    let drill = Drill { args, backup: &backup, trust, service, scratch: &scratch, console };
     let ended = tokio::select! {
         groups = Box::pin(drill.all_groups(repository, is_whole)) => Ok(groups),
         signal = shutdown.next() => Err(signal),
@@ -56,6 +60,7 @@ struct Drill<'a> {
     /// The one at `--from`.
     backup: &'a Summary,
     trust: Option<Trust>,
+    service: Option<KeyService>,
     scratch: &'a Scratch,
     console: Console,
 }
@@ -67,9 +72,11 @@ impl Drill<'_> {
         let first = self.group(id, repository, self.backup.id.clone(), None).await;
         let routes = first.as_ref().ok().filter(|_| is_whole).map(|drilled| drilled.routes.clone());
         let name = if id == GroupId::ROOT.0 { ROOT_NAME.to_owned() } else { id.to_string() };
-        let mut groups = vec![GroupFindings::new(id, name, first)];
+        let has_service = self.service.is_some();
+        let findings = |id, name, result| GroupFindings::new(id, name, result, has_service);
+        let mut groups = vec![findings(id, name, first)];
         for part in &self.backup.other_groups {
-            groups.push(GroupFindings::new(part.id, part.name.clone(), self.part(part, routes.clone()).await));
+            groups.push(findings(part.id, part.name.clone(), self.part(part, routes.clone()).await));
         }
         // The root's rows decide which groups are needed. Release 0.4.0 could leave a new group out of the manifest.
         let mut omitted: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
@@ -81,7 +88,7 @@ impl Drill<'_> {
         groups.extend(omitted.into_iter().map(|(id, buckets)| {
             let sentence =
                 format!("the backup lacks this group, which holds {}; take a new backup", buckets.join(", "));
-            GroupFindings::new(id, id.to_string(), Err(Failure::new(Exit::Unverified, sentence)))
+            findings(id, id.to_string(), Err(Failure::new(Exit::Unverified, sentence)))
         }));
         groups
     }
@@ -107,10 +114,19 @@ impl Drill<'_> {
         let policy = self.trust.as_ref().map(|trust| trust.for_log(&log)).transpose().map_err(unverified)?;
         let policy = policy.map(|(_, policy)| policy.clone());
         let (directory, runtime) = (self.scratch.copy(), tokio::runtime::Handle::current());
+        let service = self.service.clone();
         let mut progress = Progress::new(&self.console);
         let drilled = blocking(move || {
             let mut report = |step| show(&mut progress, &step);
-            repository::drill(&repository, (&backup, policy), routes.as_ref(), &directory, &runtime, &mut report)
+            repository::drill(
+                &repository,
+                (&backup, policy),
+                routes.as_ref(),
+                service,
+                &directory,
+                &runtime,
+                &mut report,
+            )
         });
         let drilled = drilled.await;
         self.scratch.remove_copy()?;

@@ -124,6 +124,7 @@ pub(super) fn report(group: &Group) -> Value {
         "suspect_chunks": pulse.suspect_chunks,
         "seal": pulse.seal,
         "kms_faults": pulse.kms_faults,
+        "needed_keys": pulse.needed_keys,
         "job_faults": pulse.job_faults,
         "unreadable_journals": pulse.unreadable_journals,
         "stalled_disk": pulse.stalled_disk,
@@ -168,6 +169,7 @@ fn for_clients(mut report: Value) -> Option<Value> {
     fields.remove("job_faults");
     fields.remove("unreadable_journals");
     fields.remove("kms_faults");
+    fields.remove("needed_keys");
     fields.remove("seal");
     fields.remove("disk_wait_ms");
     fields.remove("degraded_writes");

@@ -11,7 +11,8 @@ use types::state::ReadError;
 
 use super::Node;
 use crate::group::read::CachedObject;
-use crate::jobs::kms_keys;
+use crate::host::needed_keys::NeededKey;
+use crate::jobs::{kms_keys, needed_keys};
 
 impl Node {
     /// The kind of this node's key service, if it has one.
@@ -36,11 +37,17 @@ impl Node {
         self.group().host.data_keys.states()
     }
 
+    /// The keys of the service that the versions in this group need; `None` while the node counts them.
+    #[must_use]
+    pub fn needed_kms_keys(&self) -> Option<Vec<NeededKey>> {
+        needed_keys::list(self.group())
+    }
+
     /// Gives a key that is about to be registered its probe. Fails unless this node can wrap and unwrap with the key.
     #[boxed]
     pub async fn probe_kms_key(&self, key: KmsKey) -> Result<KmsKey, KeyError> {
         let (keys, scope) = (&self.group().host.data_keys, key.scope("", Vec::new()));
-        let probe = Envelope { wrapped: keys.generate(&scope).await?, scope, bucket_key: false };
+        let probe = Envelope { wrapped: keys.new_probe(&scope).await?, scope, bucket_key: false };
         keys.open(&probe, 0).await?;
         Ok(KmsKey { probe: probe.wrapped, ..key })
     }

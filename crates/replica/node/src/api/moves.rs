@@ -3,6 +3,7 @@
 use async_recursion::async_recursion as boxed;
 use catalog::groups::moves::{self, LOGIC_WITH_KEPT_COPIES};
 use types::groups::GroupOp;
+use types::kms::Envelope;
 use types::state::ReadError;
 use types::storage::Rule;
 use types::{GroupId, OrderKey, Outcome, Timestamp};
@@ -14,7 +15,7 @@ use crate::group::ledger::receipt::RECEIPT_TIMEOUT;
 use crate::jobs::health::survey;
 use crate::jobs::moves::{kept, report};
 use crate::net::groups::{Call, GroupMoves};
-use crate::net::survey::Survey;
+use crate::net::survey::{KeyTrial, Survey};
 
 impl Node {
     /// The size, the load and the moves of a group, which may be this node's own.
@@ -62,6 +63,16 @@ impl Node {
             return survey::of(self.group(), &buckets).await;
         }
         let called = Box::pin(self.group().cluster.call(id, &Call::Survey(buckets), 2 * CALL_TIMEOUT)).await;
+        called.map_err(|failure| error_of(id, failure))
+    }
+
+    /// Has every member of a group try to unwrap one or two data keys. Needs cluster version 9.
+    #[boxed]
+    pub async fn try_kms_keys(&self, id: GroupId, envelopes: Vec<Envelope>) -> Result<KeyTrial, WriteError> {
+        if id == self.group_id() {
+            return Ok(crate::jobs::needed_keys::try_at_members(self.group(), &envelopes).await);
+        }
+        let called = Box::pin(self.group().cluster.call(id, &Call::TryKeys(envelopes), 2 * CALL_TIMEOUT)).await;
         called.map_err(|failure| error_of(id, failure))
     }
 

@@ -128,6 +128,9 @@ pub(super) async fn serve(
         Request::Activity(reply) => respond(reply, super::activity::report(group).to_string()),
         Request::Fitness(reply) => respond(reply, crate::jobs::duty::own_fitness(group)),
         Request::ProbeDisk(reply) => respond(reply, crate::jobs::stall::probe(group).await.is_ok()),
+        Request::TryKeys(envelopes, reply) => {
+            respond(reply, Box::pin(crate::jobs::needed_keys::can_open(group, &envelopes)).await)
+        }
         Request::Erased(reply) => respond(reply, erasure.lock().clone()),
         Request::Store(_) => {
             group.inbox.tell(Event::Store);

@@ -83,6 +83,8 @@ pub(crate) struct Pulse {
     pub(crate) suspect_chunks: u32,
     /// The state of some registered KMS keys that it cannot use, by name. Absent before release 0.5.0.
     pub(crate) kms_faults: BTreeMap<String, String>,
+    /// The same for the keys that stored versions need. Absent before release 0.6.0.
+    pub(crate) needed_keys: crate::host::needed_keys::Findings,
     /// The state of its keys directory. Releases before 0.5.0 have only plain ones.
     pub(crate) seal: crate::host::key_seal::SealState,
     /// The state of each faulty job, by name. Absent before release 0.5.0.

@@ -34,7 +34,7 @@ const CHECK_EVERY_S: (u32, u32) = (60, 10);
 /// Unusable keys that a member reports to the others.
 const FAULTS_MAX: usize = 10;
 /// Calls that background work makes at once. The rest of the service's limit is left to requests.
-const BACKGROUND_CALLS_MAX: usize = 8;
+pub(crate) const BACKGROUND_CALLS_MAX: usize = 8;
 
 /// The data keys that a process has unwrapped, and what it knows of the registered keys.
 #[derive(Default)]
@@ -45,9 +45,11 @@ pub struct DataKeys {
     /// The wrapped data key for new objects. It is filed under the probe, so that a new registration starts a new one.
     current: Cache<Bytes>,
     checks: Mutex<BTreeMap<String, Check>>,
+    /// The ID of the seal, and the key behind the alias that it names.
+    sealing_key: Mutex<Option<(String, String)>>,
 }
 
-/// The last attempt to unwrap the probe of a registered key.
+/// The last check of a registered key.
 struct Check {
     probe: Bytes,
     due: Instant,
@@ -70,6 +72,12 @@ impl DataKeys {
     pub async fn open(&self, envelope: &Envelope, cache_s: u32) -> Result<DataKey, KeyError> {
         let lifetime = Duration::from_secs(cache_s.into());
         self.unwrapped.slot(envelope).get(lifetime, || self.decrypt(envelope).boxed()).await
+    }
+
+    /// Whether the service unwraps a data key now. The cache has no part in this.
+    #[boxed]
+    pub async fn try_open(&self, envelope: &Envelope) -> Result<(), KeyError> {
+        self.decrypt(envelope).await.map(drop)
     }
 
     pub(crate) fn cached(&self, envelope: &Envelope) -> Option<Result<DataKey, KeyError>> {
@@ -99,24 +107,36 @@ impl DataKeys {
         Ok((envelope, data_key))
     }
 
+    /// Has the service wrap the probe of a key that is about to be registered.
+    pub(crate) async fn new_probe(&self, scope: &Scope) -> Result<Bytes, KeyError> {
+        self.refuse_sealing_key(scope, true).await?;
+        self.generate(scope).await
+    }
+
     /// Has the service wrap a new data key.
-    pub(crate) async fn generate(&self, scope: &Scope) -> Result<Bytes, KeyError> {
-        self.refuse_sealing_key(scope).await?;
+    async fn generate(&self, scope: &Scope) -> Result<Bytes, KeyError> {
+        // Writes must not depend on the sealing key, so they leave its alias to the checks.
+        self.refuse_sealing_key(scope, false).await?;
         let (plain, context) = (Zeroizing::new(random::<32>()), context(scope));
         let wrapped = self.service(scope)?.wrap(scope.service_key(), &*plain, &context).await;
         wrapped.map(Bytes::from).map_err(|error| refused(scope, error))
     }
 
-    /// Asks the service whether a key can be used. If the key is gone, its data keys are dropped before their time.
+    /// Asks the service to decrypt and to encrypt with a key. If the key is gone, its data keys are dropped before their time.
     pub(crate) async fn check(&self, key: &KmsKey) -> Result<(), KeyError> {
         self.limit_lifetime(&key.name, key.cache_s);
         let probe = probe(key);
-        let result = self.decrypt(&probe).await.and(self.refuse_sealing_key(&probe.scope).await);
+        let mut result = self.try_open(&probe).await;
         if matches!(result, Err(KeyError { fault: KeyFault::Disabled | KeyFault::Missing, .. })) {
             self.unwrapped.0.lock().retain(|envelope, _| envelope.scope.service_key() != key.service_key);
         }
-        let every_s = key.cache_s.min(if result.is_ok() { CHECK_EVERY_S.0 } else { CHECK_EVERY_S.1 });
-        let due = Instant::now() + Duration::from_secs(every_s.into());
+        // Only after the probe has opened, because the transit engine can create a missing key when it encrypts.
+        if result.is_ok() {
+            let of_writes =
+                |error: KeyError| KeyError { detail: format!("for new objects: {}", error.detail), ..error };
+            result = self.new_probe(&probe.scope).await.map(drop).map_err(of_writes);
+        }
+        let due = Instant::now() + check_interval(key.cache_s, result.is_ok());
         let check = Check { probe: key.probe.clone(), due, result: result.clone() };
         let before = self.checks.lock().insert(key.name.clone(), check);
         match (&result, before.is_none_or(|before| before.result.is_ok())) {
@@ -206,14 +226,34 @@ impl DataKeys {
     }
 
     /// Disabling such a key to revoke objects would also keep the node from starting.
-    async fn refuse_sealing_key(&self, scope: &Scope) -> Result<(), KeyError> {
+    async fn refuse_sealing_key(&self, scope: &Scope, resolves_alias: bool) -> Result<(), KeyError> {
         let Some(directory) = self.keys_directory.clone() else { return Ok(()) };
-        match blocking(move || Record::read(&directory)).await {
-            Ok(Ok(Some(record))) if is_same_key(record.field("key"), scope.service_key()) => {
-                Err(fault(scope, KeyFault::Denied, "it seals this node's keys directory; use another key for objects"))
-            }
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(fault(scope, KeyFault::Unavailable, "the keys directory cannot be read")),
+        let Ok(Ok(record)) = blocking(move || Record::read(&directory)).await else {
+            return Err(fault(scope, KeyFault::Unavailable, "the keys directory cannot be read"));
+        };
+        let Some(record) = record else { return Ok(()) };
+        let resolved = if resolves_alias { self.sealing_key(&record, scope).await? } else { None };
+        if is_same_key(resolved.as_deref().unwrap_or(record.field("key")), scope.service_key()) {
+            return Err(fault(
+                scope,
+                KeyFault::Denied,
+                "it seals this node's keys directory; use another key for objects",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The key that opens the seal, as the service names it; `None` if the service has no such key that works.
+    async fn sealing_key(&self, record: &Record, scope: &Scope) -> Result<Option<String>, KeyError> {
+        let (service, id) = (self.service(scope)?, record.field("id"));
+        let known = self.sealing_key.lock().clone().filter(|(known, _)| known == id);
+        if known.is_some() || record.field("service") != service.kind() {
+            return Ok(known.map(|(_, key)| key));
+        }
+        match kms::seal::identify_sealing_key(service, record).await {
+            Ok(key) => Ok(Some(self.sealing_key.lock().insert((id.to_owned(), key)).1.clone())),
+            Err(error) if error.kind == ErrorKind::Unavailable => Err(refused(scope, error)),
+            Err(_) => Ok(None),
         }
     }
 
@@ -221,6 +261,11 @@ impl DataKeys {
         let unset = || fault(scope, KeyFault::Unavailable, "no key service is configured; set kms.service");
         self.service.as_ref().ok_or_else(unset)
     }
+}
+
+/// The time until the next check of a key with this cache time.
+pub(crate) fn check_interval(cache_s: u32, is_usable: bool) -> Duration {
+    Duration::from_secs(cache_s.clamp(1, if is_usable { CHECK_EVERY_S.0 } else { CHECK_EVERY_S.1 }).into())
 }
 
 fn probe(key: &KmsKey) -> Envelope {

@@ -16,6 +16,7 @@ pub mod keys;
 mod last_backup;
 pub(crate) mod lifetime;
 pub mod memory;
+pub(crate) mod needed_keys;
 pub mod pacing;
 pub(crate) mod progress;
 pub(crate) mod space;
@@ -53,6 +54,7 @@ pub(crate) struct Host {
     pub(crate) keys: Keys,
     pub(crate) key_seal: KeySeal,
     pub(crate) data_keys: DataKeys,
+    pub(crate) needed_keys: needed_keys::NeededKeys,
     pub(crate) key_usage: KeyUsage,
     pub(crate) last_backup: LastBackup,
     pub(crate) metrics: Metrics,
@@ -81,6 +83,7 @@ impl Host {
             memory: Memory::new(&config),
             key_seal: KeySeal::new(&config),
             data_keys: DataKeys::of_node(&config),
+            needed_keys: needed_keys::NeededKeys::default(),
             key_usage: KeyUsage::load(&config.data),
             last_backup: LastBackup::load(&config.data),
             config,

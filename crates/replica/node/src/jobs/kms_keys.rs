@@ -33,6 +33,6 @@ pub(crate) async fn data_key(group: &Group, envelope: &Envelope) -> Result<DataK
 }
 
 /// If the registration cannot be read, nothing is cached.
-fn cache_s(group: &Group, name: &str) -> u32 {
+pub(super) fn cache_s(group: &Group, name: &str) -> u32 {
     group.state.read(|rows| query::kms_key(rows, name)).map_or(0, |key| key.map_or(CACHE_S_DEFAULT, |key| key.cache_s))
 }

@@ -27,6 +27,7 @@ pub(crate) mod locked_losses;
 mod markers;
 pub(crate) mod moves;
 mod old_states;
+pub(crate) mod needed_keys;
 mod reclaim;
 mod repair;
 pub(crate) mod restored;
@@ -64,6 +65,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     rotation::resume::spawn(group);
     deletions::spawn(group);
     usage::spawn(group);
+    needed_keys::spawn(group);
     key_seal::spawn(group);
     key_usage::spawn(group);
     kms_keys::spawn(group);

@@ -151,6 +151,10 @@ pub(crate) enum Call {
     /// Whether the recipient's group serves this span of a bucket with the tenures of this route: `bool`.
     #[n(56)]
     Serves(#[n(0)] String, #[n(1)] Span, #[n(2)] Route),
+    /// Has every member of the recipient's group try these data keys: [`KeyTrial`](super::survey::KeyTrial). From cluster
+    /// version 9 on.
+    #[n(60)]
+    TryKeys(#[n(0)] Vec<types::kms::Envelope>),
 }
 
 /// A ledger that an heir is to copy.

@@ -111,6 +111,8 @@ requests! {
     71 Fitness = fitness() -> Fitness, SHORT;
     /// Flush a test file in the data directory: whether that worked. From cluster version 8 on.
     72 ProbeDisk = probe_disk() -> bool, SHORT;
+    /// Whether the peer's key service unwraps all of these data keys, at most two. From cluster version 9 on.
+    90 TryKeys = try_keys(0 envelopes: Vec<types::kms::Envelope>) -> bool, SHORT;
     /// How far the peer is with what was erased.
     12 Erased = erased() -> Progress, 4096;
     /// Make what is executed durable now, so that journals can be trimmed. The answer is empty, and comes at once.

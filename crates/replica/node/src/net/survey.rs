@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use catalog::usage::keys::{Need, ServiceKey};
 use minicbor::{Decode, Encode};
 use types::storage::Rule;
 
@@ -28,6 +29,23 @@ pub struct Survey {
     /// The KMS keys that a member cannot use, each with `true` if no member can. Absent before release 0.5.0.
     #[n(5)]
     pub unusable_keys: Option<BTreeMap<String, bool>>,
+    /// The KMS keys that the buckets in the call need. Absent while the node counts, and before release 0.6.0.
+    #[n(6)]
+    pub needed_keys: Option<Vec<(ServiceKey, Need)>>,
+}
+
+/// What the members of a group have made of some data keys.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub struct KeyTrial {
+    /// Members that have unwrapped all.
+    #[n(0)]
+    pub opened: u32,
+    /// Members that could not.
+    #[n(1)]
+    pub failed: u32,
+    /// Members without a response.
+    #[n(2)]
+    pub unasked: u32,
 }
 
 /// How a group stores a bucket, or would store it.

@@ -39,5 +39,6 @@ pub use crate::replica::archive::{ArchiveReader, CurrentState, ReadChunk, tile_r
 pub use crate::replica::check::check_ledger;
 pub use crate::replica::log::Files;
 pub use crate::replica::rows::decode as decode_ledger_row;
+pub use crate::replica::usage::keys::decode as decode_needed_key_row;
 pub use crate::replica::usage::stored::decode as decode_usage_row;
 pub use chunks::ChunkReader;

@@ -26,6 +26,7 @@ use super::items::{self, ChunkItem, Manifest};
 use super::open::Backup;
 use super::unfinished::Unfinished;
 use super::{BackupError, BackupReport, io_at};
+use crate::printable::one_line;
 use crate::progress::{Phase, Report, Unit};
 use crate::rescue::Missing;
 use crate::verify::{CACHE_LEN, Chunks, VerifyReport, hex, verify_folder};
@@ -84,7 +85,7 @@ fn fill(
 /// The ledger of the new folder must be the one of the signed checkpoint, and everything must fit it.
 fn compare(verified: &VerifyReport, manifest: &Manifest) -> Result<(), BackupError> {
     if let Some(finding) = verified.findings.first() {
-        return Err(BackupError::Unverified(format!("{}: {}", finding.place, finding.what)));
+        return Err(BackupError::Unverified(format!("{}: {}", one_line(&finding.place), finding.what)));
     }
     if (verified.tree_size, verified.root.as_str()) != (manifest.size, hex(&manifest.root).as_str()) {
         return Err(BackupError::Unverified("its ledger is not that of the backup's checkpoint".to_owned()));
@@ -207,6 +208,7 @@ impl Target {
             rows_from: head.size,
             commands,
             has_usage: None,
+            has_needed_keys: None,
         };
         let batch = StateBatch { writes: Vec::new(), applied: marker.to_bytes() };
         let sealed = self.state.apply(batch).and_then(|()| self.state.sync());

@@ -8,6 +8,7 @@ use bodies::keys::random;
 use catalog::groups::moves;
 use catalog::query;
 use ledger::policy::Policy;
+use node::kms::KeyService;
 use node::stopped::{Stagger, open_disk, open_stored};
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -17,6 +18,7 @@ use types::state::{ReadError, StateRead};
 
 use super::RepositoryError;
 use super::blobs::Repository;
+use super::kms_keys::{KeyTrials, Unreadable};
 use super::restore::{Restore, prepare_restore};
 use crate::progress::Report;
 use crate::rescue::Missing;
@@ -33,6 +35,8 @@ pub struct Drilled {
     pub missing: Vec<Missing>,
     /// The buckets of which the group lacks keys that belong to it.
     pub incomplete: Vec<String>,
+    /// The SSE-KMS versions that the key service does not open.
+    pub unreadable: Vec<Unreadable>,
     /// The routes in this backup.
     pub routes: Routes,
 }
@@ -52,6 +56,7 @@ pub fn drill(
     repository: &Repository,
     (backup, policy): (&str, Option<Policy>),
     of_root: Option<&Routes>,
+    service: Option<KeyService>,
     directory: &Path,
     runtime: &Handle,
     report: Report<'_>,
@@ -74,7 +79,8 @@ pub fn drill(
     let (group, folder) = (GroupId(prepared.restored.group), &prepared.directory.folder);
     let options = Stagger::default().state_options(CACHE_LEN);
     let stored = open_stored(group, open_disk(folder.ledger())?, &folder.state(), options, true)?;
-    Ok(Drilled { missing: prepared.restored.missing, ..survey(stored.state.as_ref(), group, of_root)? })
+    let unreadable = KeyTrials::new(service).examine(stored.state.as_ref(), runtime)?;
+    Ok(Drilled { missing: prepared.restored.missing, unreadable, ..survey(stored.state.as_ref(), group, of_root)? })
 }
 
 fn survey(rows: &dyn StateRead, group: GroupId, of_root: Option<&Routes>) -> Result<Drilled, ReadError> {
@@ -97,5 +103,5 @@ fn survey(rows: &dyn StateRead, group: GroupId, of_root: Option<&Routes>) -> Res
         }
         ControlFlow::Continue(())
     })?;
-    Ok(Drilled { buckets, missing: Vec::new(), incomplete, routes: own })
+    Ok(Drilled { buckets, missing: Vec::new(), unreadable: Vec::new(), incomplete, routes: own })
 }

@@ -23,6 +23,7 @@ use super::manifest::{Manifest, Summary};
 use super::{RepositoryError, lock, successor, unverified};
 use crate::backup::BackupError;
 use crate::backup::unfinished::Unfinished;
+use crate::printable::one_line;
 use crate::progress::Report;
 use crate::rescue::Missing;
 use crate::verify::{CACHE_LEN, KnownLoss, verify_but_bodies};
@@ -271,7 +272,7 @@ fn assemble(
     let loss = if restored.missing.is_empty() { KnownLoss::None } else { KnownLoss::Missing };
     let verified = verify_but_bodies((folder, group), &keys, loss, report).map_err(BackupError::from)?;
     if let Some(finding) = verified.findings.first() {
-        return Err(unverified(format_args!("{}: {}", finding.place, finding.what)));
+        return Err(unverified(format_args!("{}: {}", one_line(&finding.place), finding.what)));
     }
     Ok(Restored { objects: verified.objects, ..restored })
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use catalog::digest::StateDigest;
+use catalog::usage::keys::{self, Needs};
 use futures::future::{LocalBoxFuture, try_join_all};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use minicbor::bytes::ByteVec;
@@ -137,7 +138,7 @@ async fn take_locked(
     }
     let sequence_ms = snapshot.created_ms.max(previous_ms + 1);
     let groups = Some(groups).filter(|groups| !groups.is_empty());
-    let Stored { written_bytes, repaired, missing, verified, .. } = copier.stored.into_inner();
+    let Stored { written_bytes, repaired, missing, verified, needs, .. } = copier.stored.into_inner();
     let manifest = Manifest {
         snapshot,
         keys,
@@ -154,7 +155,7 @@ async fn take_locked(
     repository.put_manifest(&manifest).await?;
     let complete =
         if options.verify && missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
-    let checked = Checked { blobs: verified, complete };
+    let checked = Checked { blobs: verified, complete, needs };
     Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing, archived, checked })
 }
 
@@ -187,6 +188,8 @@ struct Stored {
     oldest_reused: [Option<(i64, u128, u32)>; 2],
     /// With `verify`: the blobs that this backup has read back or written.
     verified: HashSet<u128>,
+    /// With `verify`: see [`Checked::needs`].
+    needs: HashMap<u128, Needs>,
     written_bytes: u64,
     repaired: u64,
     missing: BTreeSet<String>,
@@ -241,6 +244,10 @@ impl Copier<'_> {
                         let followers = catalog::groups::groups(&rows)?.into_iter().filter(|row| row.is_following());
                         index.followers.extend(followers.map(|row| (row.profile.group, row.profile.name)));
                         index.accepted.extend(catalog::query::accepted_losses(&rows)?);
+                        let needs = self.options.verify.then(|| keys::count(&rows)).transpose()?;
+                        if let Some(needs) = needs.filter(|needs| !needs.0.is_empty()) {
+                            self.stored.lock().needs.insert(self.repository.name_of(blob), needs);
+                        }
                         self.bodies(&finder.find(&rows)?, &mut index, &mut phase).await?;
                     }
                 }

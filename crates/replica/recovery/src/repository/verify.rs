@@ -1,8 +1,9 @@
 //! Checks that the backups in a repository can be restored. Data that several backups share is read once.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use async_recursion::async_recursion as boxed;
+use catalog::usage::keys::{self, Needs};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use node::export::snapshot::{Kind, Reference};
 use serde::Serialize;
@@ -21,6 +22,9 @@ pub struct Verified {
     pub intact: Vec<String>,
     /// The other backups, oldest first.
     pub damaged: Vec<DamagedBackup>,
+    /// The KMS keys that each backup needs, if any. The caller tries them.
+    #[serde(skip)]
+    pub needs: BTreeMap<String, Needs>,
 }
 
 /// A backup that cannot be restored completely.
@@ -43,9 +47,11 @@ pub async fn verify<'a>(
     is_kept: &dyn Fn(&str) -> bool,
     report: Report<'a>,
 ) -> Result<Verified, RepositoryError> {
-    let Checked { blobs, complete } = taken.map(|taken| taken.checked.clone()).unwrap_or_default();
-    let indexes = complete.iter().map(|index| (index.digest, Damage::default())).collect();
-    Verifier { repository, intact: blobs, damaged: HashSet::new(), indexes }.run(is_kept, report).await
+    let Checked { blobs, complete, needs } = taken.map(|taken| taken.checked.clone()).unwrap_or_default();
+    // Only an index tells which of those segments a backup has.
+    let complete = complete.iter().filter(|_| needs.is_empty());
+    let indexes = complete.map(|index| (index.digest, Default::default())).collect();
+    Verifier { repository, intact: blobs, damaged: HashSet::new(), needs, indexes }.run(is_kept, report).await
 }
 
 /// What a new backup has read back or written.
@@ -54,6 +60,8 @@ pub(super) struct Checked {
     pub(super) blobs: HashSet<u128>,
     /// Indexes whose blobs are all among those.
     pub(super) complete: Vec<Reference>,
+    /// The KMS keys of each segment of the catalog that needs any.
+    pub(super) needs: HashMap<u128, Needs>,
 }
 
 /// References to missing or damaged blobs.
@@ -68,8 +76,10 @@ struct Verifier<'a> {
     /// The blobs that this process has read back or written.
     intact: HashSet<u128>,
     damaged: HashSet<u128>,
-    /// The damage below each index that was visited.
-    indexes: HashMap<[u8; 32], Damage>,
+    /// See [`Checked::needs`].
+    needs: HashMap<u128, Needs>,
+    /// The damage and the needed keys below each index that was visited.
+    indexes: HashMap<[u8; 32], (Damage, Needs)>,
 }
 
 impl Verifier<'_> {
@@ -77,11 +87,13 @@ impl Verifier<'_> {
         let (mut phase, mut verified) =
             (Phase::new(report, "verifying older backups", 0, Unit::Bytes), Verified::default());
         for (id, len) in self.repository.backups().await?.into_iter().rev() {
+            let mut needs = Needs::default();
             let damage = match self.repository.manifest(&id, len).await {
                 Ok(_) if !is_kept(&id) => continue,
-                Ok(manifest) => self.backup(&manifest, &mut phase).await,
+                Ok(manifest) => self.backup(&manifest, &mut needs, &mut phase).await,
                 Err(error) => Err(error),
             };
+            verified.needs.extend((!needs.0.is_empty()).then(|| (id.clone(), needs)));
             let (only_bodies, reason) = match damage {
                 Ok(Damage { metadata: 0, chunks: 0 }) => {
                     verified.intact.push(id);
@@ -107,15 +119,21 @@ impl Verifier<'_> {
         Ok(verified)
     }
 
-    async fn backup(&mut self, manifest: &Manifest, phase: &mut Phase<'_>) -> Result<Damage, RepositoryError> {
+    async fn backup(
+        &mut self,
+        manifest: &Manifest,
+        needs: &mut Needs,
+        phase: &mut Phase<'_>,
+    ) -> Result<Damage, RepositoryError> {
         manifest.snapshot.check(None)?;
         let mut total = Damage { metadata: 0, chunks: manifest.losses.unwrap_or(0) };
         for index in Reference::parse_all(&manifest.indexes)? {
-            let damage = match self.indexes.get(&index.digest) {
-                Some(damage) => *damage,
-                None => self.index(index, phase).await?,
-            };
-            self.indexes.insert(index.digest, damage);
+            if !self.indexes.contains_key(&index.digest) {
+                let found = self.index(index, phase).await?;
+                self.indexes.insert(index.digest, found);
+            }
+            let (damage, below) = &self.indexes[&index.digest];
+            needs.merge(below);
             total = Damage { metadata: total.metadata + damage.metadata, chunks: total.chunks + damage.chunks };
         }
         // Release 0.4.0 could leave out a group that was added during the backup. Later releases refuse to write such a manifest.
@@ -126,10 +144,10 @@ impl Verifier<'_> {
         Ok(total)
     }
 
-    async fn index(&mut self, index: Reference, phase: &mut Phase<'_>) -> Result<Damage, RepositoryError> {
+    async fn index(&mut self, index: Reference, phase: &mut Phase<'_>) -> Result<(Damage, Needs), RepositoryError> {
         let repository = self.repository;
         let blobs = match repository.index(index).await {
-            Err(RepositoryError::Damaged(_)) => return Ok(Damage { metadata: 1, chunks: 0 }),
+            Err(RepositoryError::Damaged(_)) => return Ok((Damage { metadata: 1, chunks: 0 }, Needs::default())),
             blobs => blobs?,
         };
         let blobs: HashMap<u128, Reference> = blobs.into_iter().map(|blob| (repository.name_of(blob), blob)).collect();
@@ -137,22 +155,28 @@ impl Verifier<'_> {
         let unread: Vec<_> = blobs.iter().filter(|(name, _)| is_unread(name)).collect();
         let reads = stream::iter(unread).map(|(name, blob)| async move {
             match repository.get(*blob).await {
-                Ok(_) => Ok((*name, blob.len, true)),
-                Err(RepositoryError::Damaged(_)) => Ok((*name, blob.len, false)),
+                Ok(rows) if blob.kind == Kind::Catalog => {
+                    Ok((*name, blob.len, Some(keys::count(&Rows::parse(rows)?)?)))
+                }
+                Ok(_) => Ok((*name, blob.len, Some(Needs::default()))),
+                Err(RepositoryError::Damaged(_)) => Ok((*name, blob.len, None)),
                 Err(error) => Err(error),
             }
         });
         let mut reads = reads.buffer_unordered(BLOBS_AT_ONCE);
-        while let Some((name, len, is_intact)) = reads.try_next().await? {
+        while let Some((name, len, needs)) = reads.try_next().await? {
             phase.add(len.into());
-            let names = if is_intact { &mut self.intact } else { &mut self.damaged };
+            let names = if needs.is_some() { &mut self.intact } else { &mut self.damaged };
             names.insert(name);
+            self.needs.extend(needs.filter(|needs| !needs.0.is_empty()).map(|needs| (name, needs)));
         }
         let mut damage = Damage::default();
         for (_, blob) in blobs.iter().filter(|(name, _)| self.damaged.contains(name)) {
             *if blob.kind == Kind::Chunk { &mut damage.chunks } else { &mut damage.metadata } += 1;
         }
-        Ok(damage)
+        let mut needs = Needs::default();
+        blobs.keys().filter_map(|name| self.needs.get(name)).for_each(|of_segment| needs.merge(of_segment));
+        Ok((damage, needs))
     }
 }
 

@@ -16,6 +16,7 @@ use types::object::{Placement, PlacementId};
 use types::state::ReadError;
 
 use super::error::RescueError;
+use crate::printable::one_line;
 use crate::progress::{Phase, Report, Unit};
 use crate::verify::Chunks;
 use crate::walk::{Described, Owner, each_row};
@@ -51,7 +52,7 @@ impl fmt::Display for Missing {
         if self.bucket.is_empty() {
             return write!(f, "{} ({} bytes)", self.key, self.len);
         }
-        write!(f, "{}/{} (version {}, {} bytes)", self.bucket, self.key, self.version, self.len)
+        write!(f, "{}/{} (version {}, {} bytes)", self.bucket, one_line(&self.key), self.version, self.len)
     }
 }
 
@@ -178,4 +179,16 @@ fn owners(state: &FjallState, is_lost: &dyn Fn(&Described<'_>) -> bool) -> Resul
         _ => {}
     })?;
     Ok(missing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_with_a_line_break_is_shown_on_one_line() {
+        let missing =
+            Missing { bucket: "b".to_owned(), key: "ä\nDone.".to_owned(), version: "null".to_owned(), len: 1 };
+        assert_eq!(missing.to_string(), "b/ä\\nDone. (version null, 1 bytes)");
+    }
 }

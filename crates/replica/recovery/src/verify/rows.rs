@@ -38,7 +38,9 @@ pub(super) fn check(sources: &Sources, loss: KnownLoss, found: &mut Found, progr
     // These are derived from the catalog, and a state that is rebuilt from the journal has none.
     let mut usage_rows = 0;
     scan(state, Table::Ledger, found, &mut phase, |found, key, value| {
-        if node::stopped::decode_usage_row(key, value).is_some() {
+        if node::stopped::decode_usage_row(key, value).is_some()
+            || node::stopped::decode_needed_key_row(key, value).is_some()
+        {
             usage_rows += 1;
         } else if let Some(log) = &sources.log
             && let Err(what) = check_ledger_row(log, key, value)

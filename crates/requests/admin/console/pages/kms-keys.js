@@ -1,4 +1,4 @@
-// The keys that are registered for SSE-KMS.
+// The keys that are registered for SSE-KMS, and those that stored versions need.
 
 import { encode, get, native } from "../api.js";
 import { ask, confirm, field } from "../dialogs.js";
@@ -18,18 +18,38 @@ import { badge, button, card, empty, loaded, name, table } from "../ui.js";
  */
 
 /**
+ * @typedef {object} NeededKey
+ * @property {string} name
+ * @property {string} service_key
+ * @property {number | null} key_version
+ * @property {boolean} former
+ * @property {number} versions
+ * @property {Record<string, number>} buckets
+ * @property {string} state
+ * @property {string | null} error
+ */
+
+/**
  * @param {Session} session
  * @param {AbortSignal} signal
  */
 export function kmsKeysCard(session, signal) {
   const load = async () => {
-    /** @type {{ keys: KmsKey[] }} */
-    const { keys } = await get("kms-keys", signal);
-    if (!keys.length) return empty("key", "No KMS keys", "Register a key of your key service to allow SSE-KMS.");
-    return table(
-      [["Key ID", "wide"], ["State at this node"], ["Buckets"], ["Cache time"], ["Actions", "tools"]],
-      keys.map((key) => keyRow(session, key)),
+    /** @type {{ keys: KmsKey[], needed?: NeededKey[] | null }} */
+    const { keys, needed } = await get("kms-keys", signal);
+    const registered = keys.length
+      ? table(
+          [["Key ID", "wide"], ["State at this node"], ["Buckets"], ["Cache time"], ["Actions", "tools"]],
+          keys.map((key) => keyRow(session, key)),
+        )
+      : empty("key", "No KMS keys", "Register a key of your key service to allow SSE-KMS.");
+    if (!needed) return h("div", "", registered, h("p", "muted small", "The keys in use are not counted yet."));
+    if (!needed.length) return registered;
+    const inUse = table(
+      [["Service key that this group needs", "wide"], ["State at this node"], ["Buckets"], ["Stored versions"]],
+      needed.map(neededRow),
     );
+    return h("div", "", registered, inUse);
   };
   const actions = session.admin && button("Register KMS key", () => edit(), { icon: "plus" });
   return card({ title: "KMS keys", note: "Keys with which S3 clients may encrypt", actions }, loaded(signal, load));
@@ -40,7 +60,7 @@ export function kmsKeysCard(session, signal) {
  * @param {KmsKey} key
  */
 function keyRow(session, key) {
-  const { name: about, service_key, state, error } = key;
+  const { name: about, service_key } = key;
   const remove = () =>
     confirm(
       { title: `Remove ${about}?`, action: "Remove" },
@@ -49,7 +69,7 @@ function keyRow(session, key) {
     );
   return [
     [h("strong", "", name(about)), service_key !== about && h("div", "muted small", name(service_key))],
-    [badge(error ? "bad" : state === "usable" ? "good" : "plain", capitalized(state)), h("div", "muted small", error)],
+    stateCell(key),
     key.buckets.join(", ") || "All",
     duration(key.cache_s),
     session.admin && [
@@ -57,6 +77,27 @@ function keyRow(session, key) {
       button("Remove", remove, { style: "quiet caution", about }),
     ],
   ];
+}
+
+/** @param {NeededKey} key */
+function neededRow(key) {
+  const version = key.key_version === null ? "" : `, version ${key.key_version}`;
+  const isCut = Object.values(key.buckets).reduce((sum, versions) => sum + versions, 0) < key.versions;
+  return [
+    [
+      h("strong", "", name(key.service_key + version)),
+      h("div", "muted small", `${key.former ? "Formerly registered" : "Registered"} as `, name(key.name)),
+    ],
+    stateCell(key),
+    Object.keys(key.buckets).join(", ") + (isCut ? ", …" : ""),
+    key.versions.toLocaleString("en"),
+  ];
+}
+
+/** @param {KmsKey | NeededKey} key */
+function stateCell({ state, error }) {
+  const tone = error ? "bad" : state === "usable" ? "good" : "plain";
+  return [badge(tone, capitalized(state)), h("div", "muted small", error)];
 }
 
 /** @param {KmsKey} [key] */

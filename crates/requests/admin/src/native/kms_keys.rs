@@ -16,9 +16,12 @@ impl NativeRoutes {
     pub(super) async fn list_kms_keys(&self) -> S3Result<S3Response<Body>> {
         reads::catch_up_shared(&self.node).await?;
         let (mut listed, states) = (KmsKeys::default(), self.node.kms_key_states());
-        for key in self.node.kms_keys().map_err(|error| error::read(&error))? {
-            listed.keys.push(describe(states.get(&key.name), key));
-        }
+        let keys = self.node.kms_keys().map_err(|error| error::read(&error))?;
+        // The totals follow the stored state, and a caller may be about to retire a key that it has just used.
+        self.node.catch_up_ledger().await;
+        let (needed, group) = (self.node.needed_kms_keys(), self.node.group_id().0);
+        listed.needed = needed.map(|needed| needed.into_iter().map(|key| describe_needed(group, key, &keys)).collect());
+        listed.keys = keys.into_iter().map(|key| describe(states.get(&key.name), key)).collect();
         json(StatusCode::OK, &listed)
     }
 
@@ -92,10 +95,23 @@ fn describe(state: Option<&Result<(), KeyError>>, key: KmsKey) -> api::kms::KmsK
     let mut shown = api::kms::KmsKey::default();
     (shown.name, shown.service_key, shown.buckets, shown.cache_s) =
         (key.name, key.service_key, key.buckets, key.cache_s);
-    (shown.state, shown.error) = match state {
+    (shown.state, shown.error) = describe_state(state);
+    shown
+}
+
+fn describe_needed(group: u32, needed: node::NeededKey, registered: &[KmsKey]) -> api::kms::NeededKey {
+    let (mut shown, key) = (api::kms::NeededKey::default(), needed.key);
+    (shown.group, shown.former) = (group, !registered.iter().any(|registered| key.is_registered_as(registered)));
+    (shown.name, shown.service_key, shown.key_version) = (key.name, key.service_key, key.version);
+    (shown.versions, shown.buckets) = (needed.need.versions, needed.buckets.into_iter().collect());
+    (shown.state, shown.error) = describe_state(needed.state.as_ref());
+    shown
+}
+
+fn describe_state(state: Option<&Result<(), KeyError>>) -> (String, Option<String>) {
+    match state {
         None => ("unknown".to_owned(), None),
         Some(Ok(())) => ("usable".to_owned(), None),
         Some(Err(error)) => (error.fault.name().to_owned(), Some(error.detail.clone())),
-    };
-    shown
+    }
 }

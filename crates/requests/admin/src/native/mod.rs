@@ -18,6 +18,7 @@ mod leading_slash;
 mod locations;
 mod members;
 mod move_checks;
+mod move_keys;
 mod moves;
 mod objects;
 mod operate;

@@ -9,6 +9,9 @@ use s3s::{S3Error, S3Result};
 use s3wire::error;
 use types::GroupId;
 use types::groups::{Route, Span, Terms};
+use types::versions::LOGIC_WITH_NEEDED_KEYS;
+
+use super::move_keys;
 
 /// Reasons that a response names.
 const REASONS_MAX: usize = 10;
@@ -51,10 +54,14 @@ pub(super) async fn check(node: &Node, journeys: &[Journey], terms: Terms, force
     }
     let (mut legs, mut found): (Vec<Leg<'_>>, _) = (journeys.iter().flat_map(legs_of).collect(), Findings::default());
     let (sources, targets): (BTreeSet<GroupId>, BTreeSet<GroupId>) = legs.iter().map(|leg| (leg.from, leg.to)).unzip();
+    let mut needed_keys = BTreeMap::new();
     for source in sources {
         let own: Vec<&mut Leg<'_>> = legs.iter_mut().filter(|leg| leg.from == source).collect();
         let asked = own.iter().map(|leg| (leg.bucket.to_owned(), None)).collect();
-        found.of_source(node.survey(source, asked).await.map_err(|error| error::write(&error))?, own);
+        let mut survey = node.survey(source, asked).await.map_err(|error| error::write(&error))?;
+        needed_keys
+            .insert(source, survey.needed_keys.take().filter(|_| node.cluster_version() >= LOGIC_WITH_NEEDED_KEYS));
+        found.of_source(survey, own);
     }
     for target in targets {
         let own: Vec<&Leg<'_>> = legs.iter().filter(|leg| leg.to == target).collect();
@@ -62,7 +69,21 @@ pub(super) async fn check(node: &Node, journeys: &[Journey], terms: Terms, force
             .iter()
             .map(|leg| (leg.bucket.to_owned(), leg.stored.rule.clone().filter(|_| !terms.default_placement)))
             .collect();
-        found.of_target(&node.survey(target, asked).await.map_err(|error| error::write(&error))?, &own);
+        let survey = node.survey(target, asked).await.map_err(|error| error::write(&error))?;
+        found.of_target(&survey, &own);
+        for (source, needed) in needed_keys.iter().filter(|(source, _)| own.iter().any(|leg| leg.from == **source)) {
+            let name = survey.health.name.as_str();
+            match needed {
+                Some(needed) => {
+                    found.objections.extend(move_keys::objections(node, *source, (target, name), needed).await)
+                }
+                None => found.warnings.extend(node.key_service_kind().map(|_| {
+                    format!(
+                        "the KMS keys that the objects need are not known yet, and were not tried in the group {name}"
+                    )
+                })),
+            }
+        }
     }
     if !found.obstacles.is_empty() {
         return Err(refusal(found.obstacles, ""));

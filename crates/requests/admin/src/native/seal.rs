@@ -4,10 +4,11 @@ use access::RequestContext;
 use api::seal::{Seal, SealKeys};
 use http::StatusCode;
 use node::kms::ErrorKind;
-use node::kms::seal::{Mode, Policy, SealError};
+use node::kms::seal::{Mode, Policy, SealError, identify_key};
 use node::{SealChangeError, SealState, SealStatus};
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use s3wire::error;
+use types::kms::is_same_key;
 
 use super::{NativeRoutes, document, json};
 use crate::limits::SMALL_DOCUMENT_LEN_MAX;
@@ -21,6 +22,9 @@ impl NativeRoutes {
     pub(super) async fn change_key_seal(&self, context: &RequestContext, seals: bool) -> S3Result<S3Response<Body>> {
         let policy =
             if seals { Some(self.seal_policy(document(context, ("seal", SMALL_DOCUMENT_LEN_MAX))?)?) } else { None };
+        if let Some(policy) = &policy {
+            Box::pin(self.refuse_key_of_objects(&policy.key)).await?;
+        }
         let changed = self.node.change_key_seal(context.caller.name(), policy).await;
         self.describe_seal(changed.map_err(|error| refused(&error))?)
     }
@@ -34,12 +38,23 @@ impl NativeRoutes {
         let Some((key, recovery)) = asked.key.or(key).zip(asked.recovery.or(recovery)) else {
             return Err(s3_error!(InvalidArgument, "This node has no seal to renew. Give both --key and --recovery."));
         };
-        let registered = self.node.kms_keys().map_err(|error| error::read(&error))?;
-        if registered.iter().any(|registered| types::kms::is_same_key(&registered.service_key, &key)) {
-            return Err(s3_error!(InvalidArgument, "That key is registered for SSE-KMS. Seal with another key."));
-        }
         Policy::parse(&key, &recovery)
             .map_err(|wrong| s3_error!(InvalidArgument, "{}", error::sentence(&wrong.message)))
+    }
+
+    /// Disabling such a key to revoke objects would also keep the node from starting.
+    async fn refuse_key_of_objects(&self, name: &str) -> S3Result<()> {
+        let Some(service) = &self.node.config().kms else { return Ok(()) };
+        let unusable = |cause| refused(&SealError::Service(name.to_owned(), cause).into());
+        let key = identify_key(service, name).await.map_err(unusable)?;
+        let registered = self.node.kms_keys().map_err(|error| error::read(&error))?;
+        if registered.iter().any(|registered| is_same_key(&registered.service_key, &key)) {
+            return Err(s3_error!(InvalidArgument, "That key is registered for SSE-KMS. Seal with another key."));
+        }
+        if self.node.needed_kms_keys().iter().flatten().any(|needed| is_same_key(&needed.key.service_key, &key)) {
+            return Err(s3_error!(InvalidArgument, "Stored SSE-KMS versions need that key. Seal with another key."));
+        }
+        Ok(())
     }
 
     fn describe_seal(&self, status: SealStatus) -> S3Result<S3Response<Body>> {

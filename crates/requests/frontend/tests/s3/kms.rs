@@ -20,10 +20,10 @@ const ASK: &str = "x-amz-server-side-encryption";
 const KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CONTEXT: &str = "x-amz-server-side-encryption-context";
 const COPY: &str = "x-amz-copy-source";
-const KEYS: &str = "/_entangle/v1/kms-keys";
+pub(crate) const KEYS: &str = "/_entangle/v1/kms-keys";
 
 /// A node with the buckets `bkt` and `other`, and the keys `red` and `blue`.
-async fn start(cache_s: u32) -> (KeyServer, Server, Client) {
+pub(crate) async fn start(cache_s: u32) -> (KeyServer, Server, Client) {
     let service = KeyServer::start();
     let server = Server::start_with_key_service(Some(service.service()), |_| ()).await;
     let client = server.client();
@@ -34,7 +34,7 @@ async fn start(cache_s: u32) -> (KeyServer, Server, Client) {
     (service, server, client)
 }
 
-async fn register(client: &Client, name: &str, settings: &Value) -> Answer {
+pub(crate) async fn register(client: &Client, name: &str, settings: &Value) -> Answer {
     client.put(&format!("{KEYS}/{name}")).body(settings.to_string()).send().await
 }
 
@@ -46,7 +46,7 @@ async fn set_default(client: &Client, bucket: &str, key: &str) -> Answer {
     client.put(&format!("{bucket}?encryption")).body(document).send().await
 }
 
-fn with_key(request: Request, key: &str) -> Request {
+pub(crate) fn with_key(request: Request, key: &str) -> Request {
     request.header(ASK, "aws:kms").header(KEY, key)
 }
 

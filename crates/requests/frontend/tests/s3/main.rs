@@ -31,6 +31,7 @@ mod inline_limit;
 mod keep_alive;
 mod key_lifecycle;
 mod kms;
+mod kms_checks;
 mod leading_slash;
 mod lifecycle;
 mod listen;

@@ -130,3 +130,61 @@ async fn backups_need_no_key_service_and_open_only_with_it() {
     Ended::of(command).succeeded().unwrap();
     expect_objects(&cluster.client("root-1"), "photos-restored").await;
 }
+
+/// Runs a command of a backup, with the settings of a key service or without.
+fn with_service(cluster: &Groups, line: &str, service: Option<&KeyServer>) -> Ended {
+    let mut command = cluster.place.command(&line.split(' ').collect::<Vec<_>>());
+    command.args(["--key-file", "backup.key"]).envs(service.map(KeyServer::environment).unwrap_or_default());
+    if line.starts_with("backup") {
+        command.args(["--keys", "root-1-keys", "--endpoint", &cluster.endpoint("root-1")]);
+    }
+    Ended::of(command)
+}
+
+#[tokio::test]
+async fn a_drill_and_a_verification_try_the_keys_that_the_backup_needs() {
+    const DRILL: &str = "drill --from repository";
+    const VERIFY: &str = "backup --to repository --verify";
+    let (mut cluster, service) = (Groups::start(&[("root", 1)]).await, KeyServer::start());
+    call(&cluster.client("root-1"), "PUT /photos").await.ok();
+    configure(&mut cluster, &service, "root-1").await;
+    prepare(&cluster).await;
+    std::fs::write(cluster.place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    let expect = |line: &str, service: Option<&KeyServer>, code: i32, text: &str| {
+        let ended = with_service(&cluster, line, service);
+        assert!(ended.code == code && ended.out.contains(text), "{line}: {} {}{}", ended.code, ended.out, ended.err);
+    };
+    expect(VERIFY, Some(&service), 0, "1 backup can be restored\n");
+    expect(DRILL, Some(&service), 0, "The drill passed.");
+    expect(VERIFY, None, 0, "2 SSE-KMS versions were not opened");
+    expect(DRILL, None, 3, "2 SSE-KMS versions were not opened");
+
+    // Only the snapshot keeps the versions of the lost key, beside two that the new key opens.
+    run(&cluster, "snapshot create s3://photos v1").await;
+    service.recreate("app");
+    run(&cluster, &format!("{ADD} --replace")).await;
+    prepare(&cluster).await;
+    expect(&format!("{VERIFY} --keep 2"), Some(&service), 3, "some of 4 versions in photos cannot be read");
+    expect(VERIFY, Some(&service), 3, "4 backups need a KMS key that cannot be used");
+    expect(DRILL, Some(&service), 3, " 2 versions in photos cannot be read");
+    until_printed(&cluster, "status", "4 stored versions need the KMS key app").await;
+}
+
+#[tokio::test]
+async fn a_move_needs_force_if_its_target_lacks_a_key_that_is_no_longer_registered() {
+    let (mut cluster, service) = (Groups::start(&[("root", 1), ("eu", 1)]).await, KeyServer::start());
+    cluster.location("europe", &["eu"], 1);
+    call(&cluster.client("root-1"), "PUT /photos").await.ok();
+    for node in ["root-1", "eu-1"] {
+        configure(&mut cluster, &service, node).await;
+    }
+    prepare(&cluster).await;
+    run(&cluster, "kms remove app").await;
+    until_printed(&cluster, "kms list", "app, version 1 (former)").await;
+    let (other, dry_run) = (KeyServer::start(), "bucket move photos --location europe --dry-run");
+    configure(&mut cluster, &other, "eu-1").await;
+    assert_ne!(
+        until_printed(&cluster, dry_run, "cannot use the KMS key app (version 1), which 2 versions need").await,
+        0
+    );
+}

@@ -239,6 +239,7 @@ impl Sealing {
         // A single node uses the newest version of its build, whatever its epoch says.
         let is_alone = membership.members == [self.group.identity.replica];
         self.sealer.set_stores_usage(is_alone || membership.logic >= catalog::LOGIC_WITH_STORED_USAGE);
+        self.sealer.set_stores_needed_keys(is_alone || membership.logic >= types::versions::LOGIC_WITH_NEEDED_KEYS);
         let _running = self.group.host.stall.sealing.begin();
         let head = self.sealer.seal_all(blocks).map_err(StopReason::ledger)?;
         if blocks.len() > 1 {

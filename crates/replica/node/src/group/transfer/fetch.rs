@@ -268,7 +268,7 @@ impl Fetcher {
         from.take_entries(staged, frontier.size()).await?;
         from.check_digest(marker.digest.clone()).await?;
         // The rows of usage are not transferred.
-        let here = SealMarker { rows_from: staged.entries_from, has_usage: None, ..marker };
+        let here = SealMarker { rows_from: staged.entries_from, has_usage: None, has_needed_keys: None, ..marker };
         let (state, batch) = (staged.state.clone(), StateBatch { writes: Vec::new(), applied: here.to_bytes() });
         blocking(move || state.apply(batch).and_then(|()| state.sync()))
             .await

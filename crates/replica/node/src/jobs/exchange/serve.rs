@@ -37,6 +37,7 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
         Call::Survey(buckets) => {
             ok(Box::pin(crate::jobs::health::survey::of(group, &buckets)).await.map_err(Failure::declined)?)
         }
+        Call::TryKeys(envelopes) => ok(Box::pin(crate::jobs::needed_keys::try_at_members(group, &envelopes)).await),
         Call::Cede(bucket, span, all) => ok(Box::pin(kept::cede(group, bucket, (span, all), from)).await?),
         Call::Keep(bucket) => ok(Box::pin(kept::keep(group, bucket)).await?),
         Call::Released(buckets) if at_root => ok(Box::pin(spares::released(group, &buckets)).await?),

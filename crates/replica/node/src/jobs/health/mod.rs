@@ -14,6 +14,7 @@
 //! | `permit.rs` | whether a member may be stopped |
 //! | `moves.rs` | what restores and moves have left for an administrator |
 //! | `default_keys.rs` | the buckets that cannot use their default KMS key |
+//! | `needed_keys.rs` | the stored versions whose KMS key a member cannot use |
 //! | `runbooks.rs` | the page of the manual for each problem |
 //! | `survey.rs` | whether the group can give or take a bucket |
 //! | `guards.rs` | whether a drain or a replacement lowers a figure for good |
@@ -23,6 +24,7 @@ pub(crate) mod groups;
 pub(crate) mod guards;
 mod lag;
 mod moves;
+mod needed_keys;
 pub(crate) mod permit;
 pub(super) mod promise;
 pub(crate) mod regions;

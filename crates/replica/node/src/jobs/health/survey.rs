@@ -21,11 +21,13 @@ pub(crate) async fn of(group: &Group, buckets: &[(String, Option<Rule>)]) -> Res
     group.cluster.catch_up().await?;
     let facts = Facts::read(group, pulse::refresh(group).await, None).map_err(WriteError::unreadable)?;
     let name = group.cluster.map().group(group.identity.group).map(|own| own.name.clone()).unwrap_or_default();
+    let needed_keys = crate::jobs::needed_keys::of_buckets(group, buckets.iter().map(|(bucket, _)| bucket.as_str()));
     let buckets = buckets.iter().map(|(bucket, rule)| of_bucket(group, &facts, bucket, rule.as_ref()));
     let archive = group.state.read(|rows| query::archive(rows)).map_err(WriteError::unreadable)?;
     let unusable = facts.pulses.values().flat_map(|pulse| pulse.kms_faults.keys());
     let fails_everywhere = |key: &str| facts.pulses.values().all(|pulse| pulse.kms_faults.contains_key(key));
     Ok(Survey {
+        needed_keys,
         unusable_keys: Some(unusable.map(|key| (key.clone(), fails_everywhere(key))).collect()),
         ledger_len: archive.bytes + group.ledger.head().size.saturating_sub(archive.end) * ENTRY_LEN_ESTIMATE,
         health: verdict::without_kms_keys(group, name),

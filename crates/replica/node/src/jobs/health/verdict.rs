@@ -453,6 +453,7 @@ impl Facts {
         });
         texts
             .map(|text| runbooks::UNUSABLE_KMS_KEY.problem(Degraded, text))
+            .chain(super::needed_keys::problems(&self.pulses, &|member| self.label(member)))
             .chain(self.default_key_problem.clone())
             .collect()
     }
