@@ -138,7 +138,7 @@ fn single_sign_on_needs_a_safe_issuer_a_client_and_a_readable_secret() {
     for (variables, expected) in [
         (&[issuer][..], "needs both"),
         (&[(issuer.0, "http://id.example"), id], "https URL"),
-        (&[issuer, id, ("ENTANGLE_ADMIN_OIDC_CA", saved.path().to_str().unwrap())], "no valid PEM"),
+        (&[issuer, id, ("ENTANGLE_ADMIN_OIDC_CA", saved.path().to_str().unwrap())], "no certificate in PEM form"),
         (&[issuer, id, (secret, "hunter2")], "cannot be read"),
     ] {
         let message = load(variables).unwrap_err().to_string();

@@ -137,7 +137,7 @@ fn the_default_profile_is_left_out_if_it_is_meant_for_another_service() {
         (session("default", AWS_SESSION), "", Some("a session token that Entangle did not issue")),
         (key("default", "app"), elsewhere, Some("the endpoint_url of another server")),
         (String::new(), "sso_session = work", Some("uses sso_session")),
-        ("[default".to_owned(), "", Some("~/.aws/credentials has a line")),
+        ("[default".to_owned(), "", Some("~/.aws/credentials cannot be used: line 1")),
     ] {
         let found = Home::new(&credentials, &format!("[default]\n{setting}\n")).resolve_without_flags(&[]).unwrap();
         assert_eq!(found.options.endpoint.to_string(), DEFAULT_ENDPOINT);
