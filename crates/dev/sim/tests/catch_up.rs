@@ -38,6 +38,13 @@ fn a_returning_member_catches_up_under_endless_writes() {
 }
 
 #[test]
+fn a_replay_that_lacks_the_commands_of_a_dead_member_gives_way_to_a_transfer() {
+    let scenario = Scenario { absence: Absence::RebootWithoutCoordinator, ..scenarios(3, (5, 2))[2] };
+    let outcome = run(scenario).unwrap();
+    assert!(outcome.known_max < 700 && outcome.return_ms < 30_000, "{outcome:?}");
+}
+
+#[test]
 #[ignore = "takes minutes"]
 fn it_does_so_with_many_seeds() {
     all_hold(100..130, (3, 1));

@@ -1,6 +1,7 @@
 //! A member that returns fetches only what it has missed: from retained journals, or as a difference of states.
 
-use std::path::Path;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -42,9 +43,10 @@ async fn has_the_last_round(node: &Node) {
     }
 }
 
-fn has_a_first_segment(path: &Path) -> bool {
-    let mut entries = std::fs::read_dir(path).into_iter().flatten().flatten();
-    path.ends_with("segment-0000000000000001") || entries.any(|entry| has_a_first_segment(&entry.path()))
+/// The files of the first segments of all journals below a path.
+fn first_segments(path: &Path) -> Vec<PathBuf> {
+    let below = std::fs::read_dir(path).into_iter().flatten().flatten().flat_map(|entry| first_segments(&entry.path()));
+    below.chain(path.ends_with("segment-0000000000000001").then(|| path.to_owned())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,6 +71,23 @@ async fn a_member_resumes_from_journals_that_outlast_trims_and_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_fetches_the_state_if_a_retained_segment_is_damaged() {
+    let mut group = start(4 << 30).await;
+    group.have_one_ledger().await;
+    group.stop_node(3).await;
+    fill_a_segment(group.node(1)).await;
+    until(async || group.node(1).retained_journal_len() > 0).await;
+    for segment in first_segments(&group.folder().join("1")) {
+        std::fs::File::options().write(true).open(segment).unwrap().write_all_at(&[7; 4096], 8 << 20).unwrap();
+    }
+    group.start_node(3);
+    group.is_ready(3).await;
+    has_the_last_round(group.node(3)).await;
+    assert_eq!(group.node(3).status().counters.installed_states, 1);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_sends_the_difference_and_frees_the_old_state() {
     const OBJECTS: u64 = 6_000;
     const OBJECT_LEN: usize = 2_000;
@@ -87,7 +106,7 @@ async fn a_transfer_sends_the_difference_and_frees_the_old_state() {
         delete(group.node(1), "photos", &(number + 30).to_string()).await;
     }
     fill_a_segment(group.node(1)).await;
-    until(async || !has_a_first_segment(&group.folder().join("1"))).await;
+    until(async || first_segments(&group.folder().join("1")).is_empty()).await;
     group.start_node(3);
     group.is_ready(3).await;
     has_the_last_round(group.node(3)).await;

@@ -27,7 +27,7 @@ impl<W, R> Driver<W, R> {
     #[must_use]
     pub fn handle_fetched(&mut self, now: Now, cut: Option<Timestamp>) -> bool {
         self.context.now = now;
-        Replays::resume(&mut self.peers);
+        Replays::resume_earlier_epochs(&self.context, &mut self.peers);
         self.snapshots.fetched(&self.context, cut, self.progress.cut)
     }
 

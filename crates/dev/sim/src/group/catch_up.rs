@@ -7,6 +7,7 @@ use types::Op;
 
 use super::capacity::Capacity;
 use super::check::{Ask, Checked, Violation, ensure};
+use super::machine::Fate;
 use super::net::Net;
 use super::overload::calm_world;
 use super::panics;
@@ -38,6 +39,9 @@ pub enum Absence {
     Reboot,
     /// The same, and the others restart one after the other before it returns.
     RollingReboot,
+    /// It reboots, and the member that has coordinated most writes is down when it returns, so that it needs a state
+    /// transfer. The group must tolerate two failures.
+    RebootWithoutCoordinator,
     /// Its links carry nothing.
     CutOff,
 }
@@ -84,9 +88,10 @@ pub fn run(scenario: Scenario) -> Result<Outcome, Box<Violation>> {
     panics::watch();
     let played = panics::caught(|| play(&scenario));
     let outcome = played.map_err(|reason| Box::new(Violation { check: "assertion", reason }))??;
-    let replays_long = scenario.has_budget && scenario.away_ms > 4 * scenario.checkpoint_ms;
+    let needs_transfer = !scenario.has_budget || scenario.absence == Absence::RebootWithoutCoordinator;
+    let replays_long = !needs_transfer && scenario.away_ms > 4 * scenario.checkpoint_ms;
     let checks = [
-        (outcome.transfers == u64::from(!scenario.has_budget), "needed too many state transfers"),
+        (outcome.transfers == u64::from(needs_transfer), "had the wrong number of state transfers"),
         (outcome.sent_percent <= 100 + 40 * scenario.group.0 as u64, "was sent more than it had missed"),
         (!replays_long || outcome.known_max <= KNOWN_MAX, "kept too many commands in memory"),
         (!replays_long || outcome.alarms <= 15 * scenario.group.0 as u64, "asked for commands that were on their way"),
@@ -154,6 +159,9 @@ impl Run {
             self.world.crash(member, 0)?;
         }
         self.write_for(away)?;
+        if scenario.absence == Absence::RebootWithoutCoordinator {
+            self.world.retire(0, Fate::Gone)?;
+        }
         for other in (0..member).filter(|_| scenario.absence == Absence::RollingReboot) {
             self.world.crash(other, 0)?;
             self.world.start(other)?;
@@ -191,7 +199,7 @@ impl Run {
 
     fn write_for(&mut self, duration: u64) -> Checked {
         for _ in 0..duration / PUT_INTERVAL {
-            self.put(usize::from(self.puts % 16 == 15))?;
+            self.put(usize::from(self.puts % 16 == 15 || self.world.machines[0].life.is_none()))?;
             let next = self.world.queue.now() + PUT_INTERVAL;
             play_to(&mut self.world, next)?;
         }

@@ -97,8 +97,19 @@ impl FeedTask {
                 FeedStep::Send(piece) => piece,
                 FeedStep::Read { after, until } => {
                     let (reader, group) = (self.reader.clone(), self.group);
-                    let records = tokio::task::spawn_blocking(move || read(&reader, group, after, until)).await??;
-                    self.feed.handle_read(&self.tail.tail.lock(), records)?
+                    let records = tokio::task::spawn_blocking(move || read(&reader, group, after, until)).await?;
+                    let tail = self.tail.tail.lock();
+                    match records {
+                        Ok(records) => self.feed.handle_read(&tail, records)?,
+                        // If the records are trimmed, the reader can do without them: it gets the base, and fetches the state.
+                        Err(error) => match self.feed.handle_read(&tail, Vec::new()) {
+                            Ok(base) => {
+                                tracing::warn!(%error, "the journal that was kept for another member cannot be read; run `entangle scrub`");
+                                base
+                            }
+                            Err(FeedBehind) => return Err(error.into()),
+                        },
+                    }
                 }
                 FeedStep::Wait => {
                     // This cannot fail, since this task keeps the sender alive.
