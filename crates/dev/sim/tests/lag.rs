@@ -24,6 +24,21 @@ fn check_of(ran: Ran) -> Option<&'static str> {
 }
 
 #[test]
+fn a_member_behind_a_narrow_link_is_not_ready_until_it_has_caught_up_under_writes() {
+    for group in [(3, 1), (5, 2)] {
+        let mut scene = after_burst(group, None).unwrap();
+        assert_eq!(scene.readiness(), Some(Readiness::Lagging));
+        scene.run(90, 130).unwrap();
+        assert_eq!((scene.readiness(), scene.onsets), (Some(Readiness::Ready), 1));
+    }
+    let [with, without] = [None, Some(LagMutant::IgnoresLag)].map(|mutant| {
+        let mut scene = LagScene::new(1, (3, 1), (40_000, 2_000), mutant).unwrap();
+        scene.run(25, 4_000).err().map(|violation| violation.check)
+    });
+    assert_eq!((with, without), (None, Some("lag")));
+}
+
+#[test]
 fn a_member_lags_on_when_the_majority_loses_a_member() {
     let mut scene = after_burst((3, 1), None).unwrap();
     scene.kill(1).unwrap();
@@ -57,6 +72,16 @@ fn under_overload_a_somewhat_slower_member_may_fall_further_behind_but_not_witho
 }
 
 #[test]
+fn repeated_bursts_do_not_make_a_member_flap() {
+    let onsets = [None, Some(LagMutant::ReturnsAtOnce)].map(|mutant| {
+        let mut scene = narrow((3, 1), mutant);
+        (0..8).for_each(|_| scene.run(1, 4_000).and_then(|()| scene.run(12, 0)).unwrap());
+        scene.onsets
+    });
+    assert!(onsets[0] <= 4 && onsets[1] >= 7, "{onsets:?}");
+}
+
+#[test]
 fn a_member_whose_writer_has_died_is_ready_once_it_has_the_writes() {
     let run = |mutant| -> Ran {
         let mut scene = after_burst((3, 1), mutant)?;
@@ -66,6 +91,7 @@ fn a_member_whose_writer_has_died_is_ready_once_it_has_the_writes() {
     };
     assert_eq!(run(None).unwrap().readiness(), Some(Readiness::Ready));
     assert_eq!(run(Some(LagMutant::WaitsForDeadWriter)).unwrap().readiness(), Some(Readiness::Lagging));
+    assert_eq!(check_of(run(Some(LagMutant::SkipsCatchUp))), Some("readiness"));
 }
 
 #[test]

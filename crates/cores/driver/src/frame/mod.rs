@@ -95,6 +95,13 @@ pub struct Probe {
     pub progress: Option<JournalProgress>,
 }
 
+impl Probe {
+    /// How long this probe and the one that it echoes were on their way. Zero without an echo.
+    pub(crate) fn round_trip_ns(&self, now_ns: u64) -> u64 {
+        self.echo.map_or(0, |(sent_ns, held_ns)| now_ns.saturating_sub(sent_ns).saturating_sub(held_ns))
+    }
+}
+
 /// How far the journals of two members have been read, from which each derives its lag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct JournalProgress {

@@ -27,8 +27,14 @@ struct Mark {
 }
 
 impl Backlog {
-    /// The writer has announced that a majority has read up to `place`.
-    pub(super) fn announce(&mut self, now_ns: u64, place: Place, is_overloaded: bool, silence_ns_max: u64) {
+    /// The writer has announced that a majority has read up to `place`. The news has taken up to `took_ns`.
+    pub(super) fn announce(
+        &mut self,
+        (now_ns, took_ns): (u64, u64),
+        place: Place,
+        is_overloaded: bool,
+        silence_ns_max: u64,
+    ) {
         // The time of an outage, or of a pause of this process, says nothing about how quickly records arrive.
         if self.is_silent(now_ns, silence_ns_max) {
             self.marks.clear();
@@ -40,7 +46,7 @@ impl Backlog {
         if self.marks.len() == MARKS_MAX {
             self.thin();
         }
-        self.marks.push_back(Mark { place, at_ns: now_ns, is_overloaded });
+        self.marks.push_back(Mark { place, at_ns: now_ns.saturating_sub(took_ns), is_overloaded });
     }
 
     /// Forgets the positions that have been reached.
@@ -87,7 +93,7 @@ mod tests {
     fn a_backlog_of_a_day_takes_bounded_memory_and_keeps_its_age() {
         let mut backlog = Backlog::default();
         for second in 1..=86_400 {
-            backlog.announce(second * SECOND, (Epoch(1), second), false, 5 * SECOND);
+            backlog.announce((second * SECOND, 0), (Epoch(1), second), false, 5 * SECOND);
             assert!(backlog.marks.len() <= MARKS_MAX);
         }
         assert_eq!(backlog.age_ns(), 86_399 * SECOND);
@@ -98,10 +104,10 @@ mod tests {
     #[test]
     fn a_silence_is_no_lag() {
         let mut backlog = Backlog::default();
-        backlog.announce(SECOND, (Epoch(1), 1), false, 5 * SECOND);
-        backlog.announce(2 * SECOND, (Epoch(1), 1), false, 5 * SECOND);
+        backlog.announce((SECOND, 0), (Epoch(1), 1), false, 5 * SECOND);
+        backlog.announce((2 * SECOND, 0), (Epoch(1), 1), false, 5 * SECOND);
         assert_eq!(backlog.age_ns(), SECOND);
-        backlog.announce(60 * SECOND, (Epoch(1), 2), false, 5 * SECOND);
+        backlog.announce((60 * SECOND, 0), (Epoch(1), 2), false, 5 * SECOND);
         assert_eq!(backlog.age_ns(), 0);
     }
 }

@@ -113,7 +113,14 @@ impl LagMeter {
         }
     }
 
-    pub(crate) fn handle_progress<W, R>(&mut self, context: &Context<W, R>, from: ReplicaId, new: JournalProgress) {
+    /// `took_ns` is the round trip of the probe. Fetched commands can hold up the urgent lane for as long as the journal.
+    pub(crate) fn handle_progress<W, R>(
+        &mut self,
+        context: &Context<W, R>,
+        from: ReplicaId,
+        new: JournalProgress,
+        took_ns: u64,
+    ) {
         if !context.membership.has(from) {
             return;
         }
@@ -123,7 +130,7 @@ impl LagMeter {
             self.trend.written(new.written_len.saturating_sub(member.progress.written_len));
         }
         member.backlog.announce(
-            context.now.mono_ns,
+            (context.now.mono_ns, took_ns),
             (new.epoch, new.delivered),
             new.is_overloaded,
             context.timers.lag_ns,

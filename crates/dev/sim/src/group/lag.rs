@@ -62,7 +62,9 @@ impl LagScene {
             (pipe.rate, pipe.queue) = (125 * if to == nodes - 1 { last_kbit } else { kbit }, 50 * MS);
         }
         let net = Net::new(&vec![vec![10 * MS; nodes]; nodes], 0);
-        let world = calm_world(seed, group, catalog::LOGIC_VERSION, net, capacity)?;
+        let mut world = calm_world(seed, group, catalog::LOGIC_VERSION, net, capacity)?;
+        // After a checkpoint of the others, a state transfer would take the place of the backlog.
+        world.plan.checkpoint = 3_600 * SECOND;
         let seen = vec![Seen::default(); nodes];
         let mut scene = Self {
             world,
@@ -157,7 +159,9 @@ impl LagScene {
             self.onsets += u64::from(is_lagging && !before.is_lagging);
             let lacks_state = needs_state_since.is_some_and(|since| since + STATE_WAIT_MAX <= now);
             let is_far_behind = at > 0 && is_written && read(at).is_some_and(|read| read < due);
-            ensure(!(is_ready && is_far_behind), "lag", || format!("r{} is ready, and far behind", at + 1))?;
+            ensure(!(is_ready && is_far_behind), "lag", || {
+                format!("r{} is ready at {} ms, and far behind: {:?}", at + 1, now / MS, life.driver.lag())
+            })?;
             ensure(!(is_ready && lacks_state), "lag", || format!("r{} is ready without a state", at + 1))?;
         }
         Ok(())
