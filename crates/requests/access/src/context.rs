@@ -1,7 +1,7 @@
 //! The state of one request besides the input that s3s parses: its ID, caller, body, and what metrics and logs need.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
@@ -25,6 +25,8 @@ use crate::policy::ConditionValues;
 pub struct RequestContext {
     /// The request ID.
     pub id: RequestId,
+    /// When the head was received.
+    pub arrived: Instant,
     /// The request body.
     pub inbound: Arc<Inbound>,
     /// `None` for an anonymous request.
@@ -97,6 +99,7 @@ impl RequestContext {
     pub fn new(id: RequestId, inbound: Arc<Inbound>) -> Self {
         Self {
             id,
+            arrived: Instant::now(),
             inbound,
             signer: None,
             caller: Caller::default(),

@@ -97,7 +97,6 @@ impl PipelineService {
         peer: Option<IpAddr>,
         groups: Option<Box<GroupAccess>>,
     ) -> Response<CountedBody> {
-        let started = Instant::now();
         let pipeline = &self.0;
         let in_flight = pipeline.metrics.request_started();
         let (mut head, incoming) = request.into_parts();
@@ -106,6 +105,7 @@ impl PipelineService {
         let cors_request = pipeline.cors.note(&head);
         let mut context = RequestContext::new(pipeline.ids.draw(), Inbound::new(&head, incoming));
         (context.delegate, context.groups) = (head.extensions.remove(), groups);
+        let started = context.arrived;
         let logged = pipeline.access_log.as_ref().map(|log| log.begin(&head, source));
         if logged.is_some() {
             context.enable_logging();

@@ -152,7 +152,8 @@ impl S3Api {
         mut items: Vec<DeleteItem>,
     ) -> S3Result<Deletions> {
         old_versions::resolve_items(&self.node, bucket, &mut items).await?;
-        let mut deadline = None;
+        // A deletion has no body, so any operation without one stands for it.
+        let mut deadline = Some(self.node.accept_write(&Op::Barrier, call.context.arrived.elapsed()));
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let (versions, granted) = self.authorize_deletions(call, bucket, &items).await?;
             let items: Vec<DeleteItem> =

@@ -253,6 +253,12 @@ impl Node {
         self.group().writes.write_until(request, until)
     }
 
+    /// The times for [`Self::write_until`] of a request that arrived `age` ago, and whose large bodies are stored.
+    #[must_use]
+    pub fn accept_write(&self, op: &types::Op, age: std::time::Duration) -> crate::Deadline {
+        self.group().writes.begin_after(op, age)
+    }
+
     /// Starts a body for the vault. Dropping the writer abandons it.
     pub fn place(&self) -> Result<BodyWriter, WriteError> {
         BodyWriter::new(self.group().blobs.clone(), false)

@@ -7,6 +7,7 @@ use types::attributes::BucketChange;
 use types::command::{AccessVersion, CopyObject, RequestToken};
 use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
+use types::limits::PROMPT_WRITE_NS_MAX;
 use types::object::Body;
 use types::transaction::Operation;
 use types::versions::{LOGIC_WITH_ACCEPTANCE_TIMES, LOGIC_WITH_DEADLINES};
@@ -137,6 +138,19 @@ impl Writes {
             && let Some(since_ns) = self.readiness.since_quorum_loss_ns().filter(|ns| *ns < BODY_OUTAGE_NS_MAX)
         {
             times.accepted = times.accepted.min(placed_at.max(times.accepted.minus_ns(since_ns)));
+        }
+        times
+    }
+
+    /// The same for a request that has been at this member for `age`, such as in quorum reads. Only the time of its large bodies does
+    /// not count as delay.
+    pub(crate) fn begin_after(&self, op: &Op, age: Duration) -> Deadline {
+        let (mut times, now) = (self.begin_after_bodies(op), self.host.cluster_clock.now());
+        let upload_ns = placed_at(op).map_or(0, |placed_at| now.0.saturating_sub(placed_at.0));
+        let waited_ns = u64::try_from(age.as_nanos()).unwrap_or(u64::MAX).saturating_sub(upload_ns);
+        // A prompt write keeps the time that `begin` gave it, which is not before the writes that this member has executed.
+        if waited_ns > PROMPT_WRITE_NS_MAX {
+            times.accepted = times.accepted.min(now.minus_ns(waited_ns));
         }
         times
     }
