@@ -193,8 +193,6 @@ pub struct Group {
     faults: u32,
     /// Each node's [`NodeConfig::checkpoint_len`].
     pub checkpoint_len: u64,
-    /// Each node's [`NodeConfig::retained_journal_len`].
-    pub retained_journal_len: Option<u64>,
     /// Each node's [`NodeConfig::first_checkpoint_after`].
     pub first_checkpoint_after: Option<Duration>,
     /// Each node's [`NodeConfig::write_timeout`].
@@ -279,7 +277,6 @@ impl Group {
             founders,
             faults,
             checkpoint_len: 256 << 20,
-            retained_journal_len: None,
             first_checkpoint_after: None,
             write_timeout: Duration::from_secs(20),
             placement_renewal: None,
@@ -337,7 +334,6 @@ impl Group {
         config.reserve_len = if self.full == Some(replica) { 1 << 60 } else { 0 };
         config.checkpoint_len = self.checkpoint_len;
         config.first_checkpoint_after = self.first_checkpoint_after.unwrap_or(config.first_checkpoint_after);
-        config.retained_journal_len = self.retained_journal_len.unwrap_or(config.retained_journal_len);
         config.write_timeout = self.write_timeout;
         config.lifecycle_every = Duration::from_millis(50);
         config.flush_delay = self.flush_delay;

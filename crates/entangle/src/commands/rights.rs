@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use api::identity::{NewRights, Rights};
+use serde::Deserialize;
 use serde_json::Value;
 use types::limits::IDENTITY_DOCUMENT_LEN_MAX;
 
@@ -42,16 +43,41 @@ pub(super) async fn warn_of_missing_buckets(remote: &Remote, args: &RightsArgs, 
 pub(super) fn warn_of_dropped_policy(before: Option<&Rights>, new: Option<&NewRights>, console: Console) {
     let is_dropped = new.is_some_and(|new| new.policy.is_none());
     let Some(policy) = before.and_then(|before| before.policy.as_deref()).filter(|_| is_dropped) else { return };
+    let denies = serde_json::from_str::<Policy>(policy).is_ok_and(|policy| match policy.statement {
+        Statements::One(statement) => statement.denies(),
+        Statements::Many(statements) => statements.iter().any(Statement::denies),
+    });
     let policy = serde_json::from_str::<Value>(policy).unwrap_or_default();
-    let statements = match &policy["Statement"] {
-        Value::Array(statements) => &statements[..],
-        statement => std::slice::from_ref(statement),
-    };
-    let denies = statements.iter().any(|statement| statement["Effect"] == "Deny");
     let effect = if denies { ", so its Deny statements no longer apply" } else { "" };
     console.remark(&format!(
         "warning: the new rights have removed the policy{effect}; to keep it, repeat the command with --policy FILE. It was: {policy}"
     ));
+}
+
+/// As much of a policy as shows whether it denies anything.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Policy {
+    statement: Statements,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Statements {
+    Many(Vec<Statement>),
+    One(Statement),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Statement {
+    effect: String,
+}
+
+impl Statement {
+    fn denies(&self) -> bool {
+        self.effect == "Deny"
+    }
 }
 
 /// Turns `LEVEL:BUCKET` into `LEVEL:s3://BUCKET`. The node explains what is wrong with any other text.

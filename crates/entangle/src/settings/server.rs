@@ -42,7 +42,6 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.object_cache_len = settings.memory.objects_len;
     config.reserve_len = settings.disk_reserve_len;
     config.checkpoint_len = settings.disk_journal_len;
-    config.retained_journal_len = settings.disk_retain_len;
     config.write_timeout = settings.write_timeout;
     config.root_age_max = settings.root_age_max;
     config.receipts = settings.receipts && !settings.bench.without_ledger;
@@ -57,6 +56,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.ledger = !settings.bench.without_ledger;
     config.engine = settings.engine;
     config.storage = settings.storage;
+    config.storage.retained_journal_len = settings.disk_retain_len;
     config.storage.journal_segment_len = settings.bench.segment_len.unwrap_or(config.storage.journal_segment_len);
     config.storage.slow_margin = settings.bench.slow_margin;
     config.storage.job_speed = settings.bench.job_speed.unwrap_or(config.storage.job_speed);

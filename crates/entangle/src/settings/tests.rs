@@ -24,7 +24,7 @@ fn nothing_at_all_gives_the_defaults() {
     let node = node::NodeConfig::new("entangle-data");
     assert_eq!(settings.disk_reserve_len, node.reserve_len);
     assert_eq!(settings.disk_journal_len, node.checkpoint_len);
-    assert_eq!(settings.disk_retain_len, node.retained_journal_len);
+    assert_eq!(settings.disk_retain_len, node.storage.retained_journal_len);
     assert_eq!(settings.write_timeout, node.write_timeout);
     assert_eq!(settings.region, node.region);
     assert_eq!(settings.receipts, node.receipts);

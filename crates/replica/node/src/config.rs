@@ -76,7 +76,7 @@ impl WitnessConfig {
     }
 }
 
-/// Settings of scrub, repair, disks and the cache of remote chunks.
+/// Settings of scrub, repair, disks, journals and the cache of remote chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StorageConfig {
     /// Every copy is read once in this time.
@@ -93,6 +93,8 @@ pub struct StorageConfig {
     pub cache_len: u64,
     /// A disk is taken out of service when a system call on it has not returned for this long.
     pub disk_timeout: Duration,
+    /// The bytes of trimmed journal segments that are kept for members that are behind.
+    pub retained_journal_len: u64,
     /// Entries in a segment of the ledger's archive, a multiple of 256.
     pub segment_entries: u64,
     /// After this time, a body that is still arriving is copied to a new placement. At most half of
@@ -117,6 +119,7 @@ impl Default for StorageConfig {
             rate: 32 << 20,
             cache_len: 1 << 30,
             disk_timeout: store::vault::DISK_TIMEOUT,
+            retained_journal_len: 4 << 30,
             segment_entries: 32_768,
             placement_renewal: Duration::from_nanos(types::limits::PLACEMENT_AGE_NS_MAX / 2),
             job_speed: NonZeroU32::MIN,
@@ -153,8 +156,6 @@ pub struct NodeConfig {
     pub receipts: bool,
     /// How much journal may pile up before the state is synced and the journal trimmed, in bytes.
     pub checkpoint_len: u64,
-    /// The bytes of trimmed journal segments that are kept for members that are behind.
-    pub retained_journal_len: u64,
     /// The longest time from a start to the first checkpoint. It is short, because the journal of a member that is always
     /// killed before then only grows.
     pub first_checkpoint_after: Duration,
@@ -203,7 +204,6 @@ impl NodeConfig {
             ledger: true,
             receipts: true,
             checkpoint_len: 4 * types::limits::SEGMENT_LEN,
-            retained_journal_len: 4 << 30,
             first_checkpoint_after: Duration::from_secs(5),
             unsealed_max: types::limits::UNSEALED_MAX,
             lifecycle_every: Duration::from_secs(60),

@@ -16,7 +16,7 @@ const SEGMENT_PUTS: u64 = 640;
 
 async fn start(retained_journal_len: u64) -> Group {
     let mut group = Group::found(3, 1, Duration::ZERO);
-    (group.checkpoint_len, group.retained_journal_len) = (4 << 20, Some(retained_journal_len));
+    (group.checkpoint_len, group.storage.retained_journal_len) = (4 << 20, retained_journal_len);
     (1..=3).for_each(|replica| group.start_node(replica));
     for replica in 1..=3 {
         group.is_ready(replica).await;

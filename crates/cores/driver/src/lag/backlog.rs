@@ -18,6 +18,8 @@ pub(super) struct Backlog {
     /// In rising order.
     marks: VecDeque<Mark>,
     heard_ns: u64,
+    /// How long the last announcement took.
+    took_ns: u64,
 }
 
 struct Mark {
@@ -38,8 +40,11 @@ impl Backlog {
         // The time of an outage, or of a pause of this process, says nothing about how quickly records arrive.
         if self.is_silent(now_ns, silence_ns_max) {
             self.marks.clear();
+            self.took_ns = 0;
         }
         self.heard_ns = now_ns;
+        // A pause of the writer lengthens one round trip, and a full link lengthens all.
+        let took_ns = took_ns.min(core::mem::replace(&mut self.took_ns, took_ns));
         if self.marks.back().is_some_and(|newest| newest.place >= place) {
             return;
         }
@@ -99,6 +104,16 @@ mod tests {
         assert_eq!(backlog.age_ns(), 86_399 * SECOND);
         backlog.advance(|(_, position)| position <= 43_200);
         assert!((41_500..43_200).contains(&(backlog.age_ns() / SECOND)), "{}", backlog.age_ns());
+    }
+
+    #[test]
+    fn only_a_repeated_delay_of_announcements_counts() {
+        let mut backlog = Backlog::default();
+        backlog.announce((10 * SECOND, 8 * SECOND), (Epoch(1), 1), false, 5 * SECOND);
+        assert_eq!(backlog.age_ns(), 0);
+        backlog.advance(|_| true);
+        backlog.announce((11 * SECOND, 7 * SECOND), (Epoch(1), 2), false, 5 * SECOND);
+        assert_eq!(backlog.age_ns(), 7 * SECOND);
     }
 
     #[test]

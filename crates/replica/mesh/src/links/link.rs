@@ -17,7 +17,8 @@ use super::frame::Kind;
 use super::identity::key_exchange_name;
 use super::link_state::{LinkState, Queued, SendError};
 use super::probe::Observation;
-use super::request::{RequestError, Response, SHORT_PRIORITY};
+use super::request::{RequestError, Response};
+use super::send_order::{SHORT_PRIORITY, URGENT_PRIORITY};
 use super::stream::StreamError;
 use super::transfers::Allocator;
 use super::version::TRANSFERS_VERSION;
@@ -25,10 +26,6 @@ use crate::routing::Transport;
 
 /// Seconds of a day.
 const DAY_S: i64 = 24 * 60 * 60;
-/// Data of requests and answers goes after that of the journal, and that after urgent messages.
-pub(super) const URGENT_PRIORITY: i32 = 2;
-/// See [`URGENT_PRIORITY`].
-pub(super) const JOURNAL_PRIORITY: i32 = 1;
 
 /// A link to a peer, while it is up. Clones are the same link.
 #[derive(Clone)]

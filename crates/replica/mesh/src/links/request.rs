@@ -8,14 +8,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use types::limits::MESH_ANSWER_FRAME_LEN_MAX;
 
 use super::frame::{Header, Kind, Reader};
-use super::link::URGENT_PRIORITY;
 use super::link_state::{LinkState, SendError};
 use super::refusal::truncate_reason;
-use super::send_order::{SendOrder, Turn};
+use super::send_order::{SHORT_PRIORITY, SendOrder, Turn, URGENT_PRIORITY};
 use super::stream::{Incoming, Outgoing, StreamError, link_frames};
-
-/// The priority of short requests and answers. Long ones have lower ones.
-pub(super) const SHORT_PRIORITY: i32 = 0;
 
 /// Why a request got no answer, or not all of it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -7,6 +7,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+/// The priority of urgent messages, which go before the journal.
+pub(super) const URGENT_PRIORITY: i32 = 2;
+/// The priority of the journal, which goes before requests and responses.
+pub(super) const JOURNAL_PRIORITY: i32 = 1;
+/// The priority of short requests and responses. Long ones have lower ones.
+pub(super) const SHORT_PRIORITY: i32 = 0;
 /// Messages up to this length have no place in the order, and go before those that have one.
 const SHORT_LEN_MAX: usize = 16 * 1024;
 /// The bytes of one step of priority.

@@ -31,6 +31,7 @@ mod storage;
 pub(crate) mod upkeep;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use bodies::chunk::{PlacedBody, inline_encrypted};
@@ -57,7 +58,7 @@ use crate::group::read::cache::CachedObject;
 use crate::group::read::{AsOf, BodyStream, Position, ReadView};
 use crate::group::runtime;
 use crate::group::watch::{Watch, WatchError, WatchFrom};
-use crate::group::write::accept::WriteRequest;
+use crate::group::write::accept::{Deadline, WriteRequest};
 use crate::group::write::ack::Written;
 use crate::host::keys::Secret;
 use crate::host::memory::{Reservation, Transfer};
@@ -248,14 +249,14 @@ impl Node {
     pub fn write_until(
         &self,
         request: WriteRequest,
-        until: Option<crate::Deadline>,
+        until: Option<Deadline>,
     ) -> impl Future<Output = Result<Written, WriteError>> {
         self.group().writes.write_until(request, until)
     }
 
     /// The times for [`Self::write_until`] of a request that arrived `age` ago, and whose large bodies are stored.
     #[must_use]
-    pub fn accept_write(&self, op: &types::Op, age: std::time::Duration) -> crate::Deadline {
+    pub fn accept_write(&self, op: &Op, age: Duration) -> Deadline {
         self.group().writes.begin_after(op, age)
     }
 

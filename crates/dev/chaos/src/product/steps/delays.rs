@@ -70,13 +70,15 @@ pub(super) fn delay_writes(run: &mut Run, step: &Step) -> Result<()> {
 /// Like [`delay_writes`], but the client writes again at once, and the member returns before the abandoned writes expire.
 pub(super) fn overtake_writes(run: &mut Run, step: &Step) -> Result<()> {
     let Some((member, mut scratch)) = catch_up::prepare(run, step)? else { return Ok(()) };
-    let writes = writes(&scratch);
+    let (abandoned, kept) = (writes(&scratch), writes_after_reads(&scratch));
+    let writes: Vec<_> = abandoned.iter().chain(&kept).collect();
     run.live.inject(Fault { member, damage: Damage::Partitioned })?;
     let (endpoint, began) = (run.live.members[member].node.endpoint(), Instant::now());
     let streams = writes.iter().map(|(_, write)| run.live.begin(&endpoint, ADMIN, write, write.body.len()));
-    let streams = streams.collect::<Result<Vec<_>>>()?;
+    let mut streams = streams.collect::<Result<Vec<_>>>()?;
     std::thread::sleep(CLIENT_TIMEOUT);
-    drop(streams);
+    // A proxy may keep a connection that its client has closed.
+    drop(streams.drain(..abandoned.len()));
     writes.iter().try_for_each(|(key, _)| scratch.put(&mut run.live, key, SMALL + 1))?;
     std::thread::sleep(BRIEF_CUT.saturating_sub(began.elapsed()));
 
@@ -94,6 +96,14 @@ fn writes(scratch: &Scratch) -> [(&'static str, Request); 4] {
         ("large-put", put(&scratch.path("large-put"), content(LARGE - 1))),
         ("delete", delete(&scratch.path("delete"))),
         ("copy", copy(scratch, "copy")),
+    ]
+}
+
+/// Writes for which a member reads from a quorum before it proposes them.
+fn writes_after_reads(scratch: &Scratch) -> [(&'static str, Request); 2] {
+    [
+        ("summed-copy", copy(scratch, "summed-copy").with("x-amz-checksum-algorithm", "SHA256")),
+        ("bypass", delete(&scratch.path("bypass")).with("x-amz-bypass-governance-retention", "true")),
     ]
 }
 

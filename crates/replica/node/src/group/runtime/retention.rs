@@ -44,7 +44,7 @@ impl Loop {
         let host = &self.group.host;
         let retained: u64 = self.journals.by_epoch.values().map(|journal| journal.writer.reader().retained_len()).sum();
         let budget = Budget {
-            configured: host.config.retained_journal_len,
+            configured: host.config.storage.retained_journal_len,
             state: self.group.transfer.state_len(),
             spare: host.space.free().saturating_add(retained).saturating_sub(host.space.reserve()),
         };
