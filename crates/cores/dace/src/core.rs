@@ -15,6 +15,7 @@ use crate::config::{Config, ConfigError, Member, Restore};
 use crate::cut::Cuts;
 use crate::epoch::Span;
 use crate::execute::Frontier;
+use crate::fetch::SentBodies;
 use crate::floors::Floors;
 use crate::grant::Grants;
 use crate::index::{Place, SlotIndex};
@@ -118,6 +119,9 @@ pub struct Core {
     pub(crate) base_counter: u64,
     /// See [`Core::set_replaying`].
     pub(crate) is_replaying: bool,
+    /// The commands of slow coordinators that were fetched ahead of their `Propose`, each with the monotonic time.
+    pub(crate) hedged_fetches: Vec<(CommandId, u64)>,
+    pub(crate) sent_bodies: SentBodies,
     /// The last position passed over because the base covers it.
     pub(crate) passed_over: Option<u64>,
     /// Messages that came before the own `Open` was durable. At most [`types::limits::EARLY_MESSAGES_MAX`].
@@ -226,6 +230,8 @@ impl Core {
             base_opened: (Incarnation(0), Opened::default()),
             base_counter: 0,
             is_replaying: false,
+            hedged_fetches: Vec::new(),
+            sent_bodies: SentBodies::default(),
             passed_over: None,
             early: Vec::new(),
             outputs: VecDeque::new(),

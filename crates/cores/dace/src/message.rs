@@ -13,6 +13,7 @@ use crate::core::Core;
 use crate::index::Place;
 use crate::output::{Output, Record};
 use crate::reconfig::check_body;
+use crate::slow::SlowMutant;
 use crate::status::Phase;
 use crate::stream::Hello;
 use crate::zone::Zone;
@@ -160,7 +161,12 @@ impl Core {
             body_hash: payload.body_hash,
             decision: known.decision.filter(|_| counts).map(|decision| decision.timestamp),
         };
-        self.outputs.push_back(Output::Send { to, message: Message::Fetched(fetched) });
+        let (response, pause_ns) = ((to, id, fetched.decision.is_some()), self.timing.recover_ns / 2);
+        if self.sent_bodies.admit(response, self.clock.mono_ns(), pause_ns)
+            || self.budget.mutant == Some(SlowMutant::AnswersEveryFetch)
+        {
+            self.outputs.push_back(Output::Send { to, message: Message::Fetched(fetched) });
+        }
     }
 
     fn handle_fetch_decision(&mut self, to: ReplicaId, id: CommandId) {

@@ -77,8 +77,12 @@ impl Core {
 
     /// Whether the `Propose` of a command is still to come on a stream that advances.
     pub(crate) fn is_proposal_on_its_way(&self, id: CommandId) -> bool {
-        let is_coming = |member| self.is_advancing(member) && self.journals[member].progress.proposed < id;
-        self.config.member(id.replica).is_some_and(is_coming)
+        self.config.member(id.replica).is_some_and(|member| self.is_advancing(member)) && !self.has_read_proposal(id)
+    }
+
+    /// Whether the stream of a command's coordinator has passed its `Propose`.
+    pub(crate) fn has_read_proposal(&self, id: CommandId) -> bool {
+        self.config.member(id.replica).is_none_or(|member| self.journals[member].progress.proposed >= id)
     }
 
     /// Whether giving up on the fast quorum would gain nothing yet: too few acks are in for the slow path, and the

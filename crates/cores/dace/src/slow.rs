@@ -45,6 +45,10 @@ pub enum SlowMutant {
     NoBudget,
     /// A slow coordinator's command is fetched from others no sooner than any other command.
     NoHedgedFetch,
+    /// Only the budget limits such fetches, and not the backlog of the link.
+    UnlimitedHedgedFetches,
+    /// A repeated fetch gets another copy of the body at once.
+    AnswersEveryFetch,
     /// A slow member recovers the commands of a suspect at once.
     SlowMemberHastens,
     /// A slow member's records postpone timeouts even if none becomes durable.

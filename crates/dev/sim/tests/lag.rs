@@ -1,5 +1,6 @@
 //! A member that cannot vote in time is not ready, and each rule about that is needed.
 
+use dace::SlowMutant;
 use driver::{LagMutant, Readiness};
 use sim::group::Violation;
 use sim::group::lag::LagScene;
@@ -36,6 +37,24 @@ fn a_member_behind_a_narrow_link_is_not_ready_until_it_has_caught_up_under_write
         scene.run(25, 4_000).err().map(|violation| violation.check)
     });
     assert_eq!((with, without), (None, Some("lag")));
+}
+
+#[test]
+fn fetched_commands_do_not_hide_the_lag() {
+    let mut scene = narrow((3, 1), None);
+    scene.hurry_bodies();
+    assert_eq!(scene.run(2, 8_000).and_then(|()| scene.run(10, 0)).unwrap_err().check, "lag");
+}
+
+#[test]
+fn fetches_add_little_to_a_backlog() {
+    let sent = [None, Some(SlowMutant::UnlimitedHedgedFetches), Some(SlowMutant::AnswersEveryFetch)].map(|mutant| {
+        let mut scene = narrow((3, 1), None);
+        scene.slow_mutant = mutant;
+        scene.run(2, 8_000).and_then(|()| scene.run(30, 250)).unwrap();
+        scene.sent_len()
+    });
+    assert!(sent[0] * 11 / 10 < sent[1].min(sent[2]), "{sent:?}");
 }
 
 #[test]

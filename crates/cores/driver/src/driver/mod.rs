@@ -305,7 +305,7 @@ impl<W, R> Driver<W, R> {
             Frame::Probe(probe) => {
                 let is_newest = peers.get(context, from).probes.handle_probe(now.mono_ns, probe);
                 if let Some(progress) = probe.progress.filter(|_| is_newest) {
-                    self.lag.handle_progress(context, from, progress, probe.round_trip_ns(now.mono_ns));
+                    self.lag.handle_progress(context, from, progress);
                 }
             }
             Frame::ClockProbe { sent_ns } => Clocks::handle_probe(context, peers, from, sent_ns),

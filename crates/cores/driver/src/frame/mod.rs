@@ -1,7 +1,7 @@
 //! The frames that replicas of a group send each other (`docs/formats/peer.md`).
 //!
 //! A link has two lanes. The ordered lane is reliable and carries journals. The urgent lane carries everything else; it
-//! keeps the order of frames but may drop them.
+//! keeps the order of frames but may drop them. A fetched command may be dropped too, but [is not urgent](Frame::is_bulky).
 
 mod wire;
 
@@ -58,6 +58,15 @@ pub enum Frame {
     Probe(Probe),
 }
 
+impl Frame {
+    /// Whether the frame carries the body of a fetched command. It then queues on the ordered lane, because on a narrow link it
+    /// would hold up the probes that reveal the reader's lag.
+    #[must_use]
+    pub fn is_bulky(&self) -> bool {
+        matches!(self, Self::Message(_, Message::Fetched(_)))
+    }
+}
+
 /// What a reader has already, so that the writer can leave it out. From cluster version 9 on.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Resume {
@@ -93,13 +102,6 @@ pub struct Probe {
     /// From cluster version 9 on.
     #[n(6)]
     pub progress: Option<JournalProgress>,
-}
-
-impl Probe {
-    /// How long this probe and the one that it echoes were on their way. Zero without an echo.
-    pub(crate) fn round_trip_ns(&self, now_ns: u64) -> u64 {
-        self.echo.map_or(0, |(sent_ns, held_ns)| now_ns.saturating_sub(sent_ns).saturating_sub(held_ns))
-    }
 }
 
 /// How far the journals of two members have been read, from which each derives its lag.

@@ -18,8 +18,6 @@ pub(super) struct Backlog {
     /// In rising order.
     marks: VecDeque<Mark>,
     heard_ns: u64,
-    /// How long the last announcement took.
-    took_ns: u64,
 }
 
 struct Mark {
@@ -29,29 +27,20 @@ struct Mark {
 }
 
 impl Backlog {
-    /// The writer has announced that a majority has read up to `place`. The news has taken up to `took_ns`.
-    pub(super) fn announce(
-        &mut self,
-        (now_ns, took_ns): (u64, u64),
-        place: Place,
-        is_overloaded: bool,
-        silence_ns_max: u64,
-    ) {
+    /// The writer has announced that a majority has read up to `place`.
+    pub(super) fn announce(&mut self, now_ns: u64, place: Place, is_overloaded: bool, silence_ns_max: u64) {
         // The time of an outage, or of a pause of this process, says nothing about how quickly records arrive.
         if self.is_silent(now_ns, silence_ns_max) {
             self.marks.clear();
-            self.took_ns = 0;
         }
         self.heard_ns = now_ns;
-        // A pause of the writer lengthens one round trip, and a full link lengthens all.
-        let took_ns = took_ns.min(core::mem::replace(&mut self.took_ns, took_ns));
         if self.marks.back().is_some_and(|newest| newest.place >= place) {
             return;
         }
         if self.marks.len() == MARKS_MAX {
             self.thin();
         }
-        self.marks.push_back(Mark { place, at_ns: now_ns.saturating_sub(took_ns), is_overloaded });
+        self.marks.push_back(Mark { place, at_ns: now_ns, is_overloaded });
     }
 
     /// Forgets the positions that have been reached.
@@ -98,7 +87,7 @@ mod tests {
     fn a_backlog_of_a_day_takes_bounded_memory_and_keeps_its_age() {
         let mut backlog = Backlog::default();
         for second in 1..=86_400 {
-            backlog.announce((second * SECOND, 0), (Epoch(1), second), false, 5 * SECOND);
+            backlog.announce(second * SECOND, (Epoch(1), second), false, 5 * SECOND);
             assert!(backlog.marks.len() <= MARKS_MAX);
         }
         assert_eq!(backlog.age_ns(), 86_399 * SECOND);
@@ -107,22 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_repeated_delay_of_announcements_counts() {
-        let mut backlog = Backlog::default();
-        backlog.announce((10 * SECOND, 8 * SECOND), (Epoch(1), 1), false, 5 * SECOND);
-        assert_eq!(backlog.age_ns(), 0);
-        backlog.advance(|_| true);
-        backlog.announce((11 * SECOND, 7 * SECOND), (Epoch(1), 2), false, 5 * SECOND);
-        assert_eq!(backlog.age_ns(), 7 * SECOND);
-    }
-
-    #[test]
     fn a_silence_is_no_lag() {
         let mut backlog = Backlog::default();
-        backlog.announce((SECOND, 0), (Epoch(1), 1), false, 5 * SECOND);
-        backlog.announce((2 * SECOND, 0), (Epoch(1), 1), false, 5 * SECOND);
+        backlog.announce(SECOND, (Epoch(1), 1), false, 5 * SECOND);
+        backlog.announce(2 * SECOND, (Epoch(1), 1), false, 5 * SECOND);
         assert_eq!(backlog.age_ns(), SECOND);
-        backlog.announce((60 * SECOND, 0), (Epoch(1), 2), false, 5 * SECOND);
+        backlog.announce(60 * SECOND, (Epoch(1), 2), false, 5 * SECOND);
         assert_eq!(backlog.age_ns(), 0);
     }
 }

@@ -113,14 +113,7 @@ impl LagMeter {
         }
     }
 
-    /// `took_ns` is the round trip of the probe. Fetched commands can hold up the urgent lane for as long as the journal.
-    pub(crate) fn handle_progress<W, R>(
-        &mut self,
-        context: &Context<W, R>,
-        from: ReplicaId,
-        new: JournalProgress,
-        took_ns: u64,
-    ) {
+    pub(crate) fn handle_progress<W, R>(&mut self, context: &Context<W, R>, from: ReplicaId, new: JournalProgress) {
         if !context.membership.has(from) {
             return;
         }
@@ -130,7 +123,7 @@ impl LagMeter {
             self.trend.written(new.written_len.saturating_sub(member.progress.written_len));
         }
         member.backlog.announce(
-            (context.now.mono_ns, took_ns),
+            context.now.mono_ns,
             (new.epoch, new.delivered),
             new.is_overloaded,
             context.timers.lag_ns,

@@ -53,6 +53,8 @@ pub(crate) struct Capacity {
     pub(crate) has_admission: bool,
     /// Whether the cores' timeouts ignore that streams advance.
     pub(crate) ignores_progress: bool,
+    /// A mutant: fetched commands take the urgent lane.
+    pub(crate) hurries_bodies: bool,
     /// The bytes sent on all links.
     pub(crate) sent: u64,
     /// The clients whose puts share a proposal, by the operation of their batch.
@@ -67,6 +69,7 @@ impl Capacity {
             cost: 0,
             has_admission: false,
             ignores_progress: false,
+            hurries_bodies: false,
             sent: 0,
             batches: BTreeMap::new(),
         }

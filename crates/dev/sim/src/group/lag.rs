@@ -2,6 +2,7 @@
 //!
 //! The group runs with the production timers, and all checks of the random runs apply.
 
+use dace::SlowMutant;
 use driver::{LagMutant, Rates, Readiness};
 use types::Op;
 
@@ -39,6 +40,8 @@ pub struct LagScene {
     pub exclusions: u64,
     /// How often any member has begun to lag.
     pub onsets: u64,
+    /// A rule about slow members to remove.
+    pub slow_mutant: Option<SlowMutant>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -76,6 +79,7 @@ impl LagScene {
             seen,
             exclusions: 0,
             onsets: 0,
+            slow_mutant: None,
         };
         scene.run(3, 0)?;
         Ok(scene)
@@ -90,6 +94,7 @@ impl LagScene {
         for step in 1..=seconds * SECOND / STEP {
             for life in self.world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()) {
                 life.driver.set_lag_mutant(self.mutant);
+                life.driver.set_slow_mutant(self.slow_mutant);
             }
             while (self.writes - before) * BODY_LEN * 8 < kbit * step * STEP / MS {
                 self.write()?;
@@ -98,6 +103,17 @@ impl LagScene {
             self.look()?;
         }
         Ok(())
+    }
+
+    /// Removes the rule that fetched commands queue behind the journal.
+    pub fn hurry_bodies(&mut self) {
+        self.world.capacity.hurries_bodies = true;
+    }
+
+    /// The bytes that all links have been given.
+    #[must_use]
+    pub fn sent_len(&self) -> u64 {
+        self.world.capacity.sent
     }
 
     /// Ends the process of a member.

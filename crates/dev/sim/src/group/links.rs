@@ -82,10 +82,11 @@ impl World {
             self.coverage.lost += 1;
             return;
         }
+        let lane = if frame.is_bulky() && !self.capacity.hurries_bodies { Lane::Ordered } else { Lane::Urgent };
         if self.net.orders_urgent
             || matches!(frame, Frame::Hello { .. } | Frame::Want { .. } | Frame::Stop { .. } | Frame::Refused { .. })
         {
-            return self.send_in_order(from, to, Lane::Urgent, frame);
+            return self.send_in_order(from, to, lane, frame);
         }
         if !self.hears(from, to) {
             self.coverage.lost += 1;
@@ -95,7 +96,7 @@ impl World {
         self.coverage.doubled += u64::from(is_doubled);
         for frame in [is_doubled.then(|| frame.clone()), Some(frame)].into_iter().flatten() {
             let now = self.queue.now();
-            let queued = self.capacity.transmit(now, (from, to), Lane::Urgent, &frame);
+            let queued = self.capacity.transmit(now, (from, to), lane, &frame);
             let arrives = self.net.datagram(from, to, now, &mut self.random) + queued;
             self.queue.at(arrives, Event::Arrival { from, to, arrival: Arrival::Stray(connection, Box::new(frame)) });
         }

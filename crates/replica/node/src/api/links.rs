@@ -12,6 +12,7 @@ use mesh::links::{Allocator, Event, Events, Refusal, RefusalKind};
 use parking_lot::Mutex;
 use store::vault::Buffers;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use types::ReplicaId;
@@ -73,7 +74,8 @@ async fn hand_over(peers: &Peers, serving: &Handle, event: Event) {
         Event::Up { peer, link } => {
             let buffers = peers.buffers();
             link.set_allocator(Arc::new(AlignedBuffers(buffers.clone())));
-            peers.up(peer, Arc::new(MeshLink(link, Handle::current(), Mutex::default(), buffers)));
+            let offered = Arc::new(Semaphore::new(OFFERED_LEN_MAX as usize));
+            peers.up(peer, Arc::new(MeshLink(link, Handle::current(), Mutex::default(), buffers, offered)));
         }
         Event::Down { peer, reason } => {
             tracing::info!(%peer, %reason, "the link to a peer is down");
@@ -212,8 +214,12 @@ impl Allocator for AlignedBuffers {
     }
 }
 
-/// A link, the runtime that drives it, its recent round trips and traffic, and the buffers for what it fetches.
-struct MeshLink(mesh::links::Link, Handle, Mutex<(ShortestRoundTrip, Load)>, Buffers);
+/// The bytes of offered frames that may wait for the ordered lane of a link. A longer frame waits alone.
+const OFFERED_LEN_MAX: u32 = 4 << 20;
+
+/// A link, the runtime that drives it, its recent round trips and traffic, the buffers for what it fetches, and what is left of
+/// [`OFFERED_LEN_MAX`].
+struct MeshLink(mesh::links::Link, Handle, Mutex<(ShortestRoundTrip, Load)>, Buffers, Arc<Semaphore>);
 
 impl Link for MeshLink {
     fn send(&self, frame: Bytes) -> BoxFuture<'_, Result<(), LinkClosed>> {
@@ -225,9 +231,19 @@ impl Link for MeshLink {
             // A link that is down loses it, as it may.
             let _ = self.0.send_urgent(frame);
         } else {
-            let link = self.0.clone();
-            self.1.spawn(async move { link.send_journal(frame).await });
+            self.offer(frame);
         }
+    }
+
+    fn offer(&self, frame: Bytes) {
+        let len = u32::try_from(frame.len()).unwrap_or(u32::MAX).min(OFFERED_LEN_MAX);
+        let Ok(permit) = self.4.clone().try_acquire_many_owned(len) else { return };
+        let link = self.0.clone();
+        self.1.spawn(async move {
+            // A link that is down loses it, as it may.
+            let _ = link.send_journal(frame).await;
+            drop(permit);
+        });
     }
 
     fn request(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>> {

@@ -67,6 +67,11 @@ pub trait Link: Send + Sync {
     /// Sends on the urgent lane, or loses it.
     fn send_urgent(&self, frame: Bytes);
 
+    /// Sends on the ordered lane without waiting, or loses it.
+    fn offer(&self, frame: Bytes) {
+        self.send_urgent(frame);
+    }
+
     /// Asks for something and takes the whole answer, of up to `len_max` bytes.
     fn request(&self, request: Bytes, len_max: usize) -> BoxFuture<'_, Result<Bytes, RequestFailed>>;
 

@@ -28,8 +28,10 @@ impl Transport {
     }
 
     pub(super) fn send(&self, to: ReplicaId, frame: &Frame) {
-        if let Some(link) = self.links.get(&to) {
-            link.send_urgent(frame.to_bytes());
+        match self.links.get(&to) {
+            Some(link) if frame.is_bulky() => link.offer(frame.to_bytes()),
+            Some(link) => link.send_urgent(frame.to_bytes()),
+            None => {}
         }
     }
 
