@@ -59,6 +59,10 @@ const SUBRESOURCES: [&str; 40] = [
     "website",
 ];
 
+/// Headers that version 2 of the AWS SDK for JavaScript copies into a URL that it presigns. Nothing evaluates them there.
+const COPIED_HEADERS: [&str; 5] =
+    ["Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Range"];
+
 /// A signature as the request states it: well formed and in time, but not verified yet.
 pub(super) struct Claimed<'a> {
     pub(super) access_key: &'a str,
@@ -148,6 +152,9 @@ impl<'a> Claimed<'a> {
             is_subresource(name)
                 || is_signed_header(&name.to_ascii_lowercase())
                 || unsigned.contains(&name)
+                // AWS's SDKs repeat the name of the operation, also when rclone signs their requests.
+                || name == "x-id"
+                || (self.location == Location::Query && COPIED_HEADERS.contains(&name))
                 || (self.location == Location::Query && matches!(name, "AWSAccessKeyId" | "Expires" | "Signature"))
         };
         let Some((name, _)) = query.pairs().find(|(name, _)| !is_admitted(name)) else { return Ok(()) };

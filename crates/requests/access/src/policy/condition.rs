@@ -142,7 +142,7 @@ impl Test {
                 value.parse().is_ok_and(|address| networks.iter().any(|network| network.contains(address)))
             }
             Self::Text(comparison, templates) => {
-                let lower = (*comparison == Comparison::EqualsIgnoreCase).then(|| value.to_lowercase());
+                let lower = comparison.ignores_case().then(|| value.to_lowercase());
                 templates.iter().any(|template| template.matches(lower.as_deref().unwrap_or(value), query))
             }
             Self::Compare(orderings, bounds) => {
@@ -222,6 +222,13 @@ fn read_one((operator, name): (&str, &str), effect: Effect, node: Node<'_, '_>, 
         Some("GreaterThanEquals") => Some(&[Greater, Equal]),
         _ => None,
     };
+    let negated = operator.contains("Not");
+    // Conditions on a tag find it in any case, so a policy that forbids a name must forbid every spelling of it.
+    let (equals, like) = if key == Key::RequestTagKeys && (effect == Effect::Deny) != negated {
+        (Comparison::EqualsIgnoreCase, Comparison::LikeIgnoreCase)
+    } else {
+        (Comparison::Equals, Comparison::Like)
+    };
     let test = match (operator, key.kind(), orderings) {
         ("Null", ..) if quantifier.is_none() && !if_exists => Test::Null(booleans(node)?),
         (.., orderings) if key == Key::TlsVersion => tls_version(node, orderings.ok_or_else(unsupported)?)?,
@@ -233,17 +240,15 @@ fn read_one((operator, name): (&str, &str), effect: Effect, node: Node<'_, '_>, 
             Test::Compare(orderings, bounds.ok_or_else(invalid)?)
         }
         (_, Kind::Address | Kind::Time, _) => return Err(unsupported()),
-        ("StringEquals" | "StringNotEquals", ..) => texts(node, &key, Comparison::Equals, notes)?,
+        ("StringEquals" | "StringNotEquals", ..) => texts(node, &key, equals, notes)?,
         ("StringEqualsIgnoreCase" | "StringNotEqualsIgnoreCase", ..) => {
             texts(node, &key, Comparison::EqualsIgnoreCase, notes)?
         }
         ("StringLike" | "StringNotLike", ..)
-        | ("ArnEquals" | "ArnNotEquals" | "ArnLike" | "ArnNotLike", Kind::Text, _) => {
-            texts(node, &key, Comparison::Like, notes)?
-        }
+        | ("ArnEquals" | "ArnNotEquals" | "ArnLike" | "ArnNotLike", Kind::Text, _) => texts(node, &key, like, notes)?,
         _ => return Err(unsupported()),
     };
-    Ok(Condition { label, key, effect, test, negated: operator.contains("Not"), if_exists, quantifier })
+    Ok(Condition { label, key, effect, test, negated, if_exists, quantifier })
 }
 
 fn texts(node: Node<'_, '_>, key: &Key, comparison: Comparison, notes: &mut Notes) -> Read<Test> {

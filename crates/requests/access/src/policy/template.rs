@@ -30,17 +30,27 @@ pub(super) enum Comparison {
     Equals,
     /// The text must be in lower case.
     EqualsIgnoreCase,
+    /// With wildcards. The text must be in lower case.
+    LikeIgnoreCase,
 }
 
 impl Comparison {
+    pub(super) fn ignores_case(self) -> bool {
+        matches!(self, Self::EqualsIgnoreCase | Self::LikeIgnoreCase)
+    }
+
     /// The pattern for text that the policy has outside of variables.
     fn pattern(self, text: &str) -> Pattern {
-        if self == Self::Like { Pattern::new(text) } else { self.literal(text) }
+        match self {
+            Self::Like => Pattern::new(text),
+            Self::LikeIgnoreCase => Pattern::new(&text.to_lowercase()),
+            Self::Equals | Self::EqualsIgnoreCase => self.literal(text),
+        }
     }
 
     /// The pattern for the value of a variable. It has no wildcards, or a caller could widen its own rights with a `*`.
     fn literal(self, text: &str) -> Pattern {
-        if self == Self::EqualsIgnoreCase { Pattern::literal(&text.to_lowercase()) } else { Pattern::literal(text) }
+        if self.ignores_case() { Pattern::literal(&text.to_lowercase()) } else { Pattern::literal(text) }
     }
 }
 

@@ -149,3 +149,20 @@ async fn a_key_that_an_action_lacks_gets_a_warning_and_no_value() {
     );
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forbidden_tag_is_forbidden_in_every_spelling() {
+    let (server, admin) = Server::with_bucket().await;
+    for (operator, name, expected) in [
+        ("ForAnyValue:StringEquals", "Scan", [403, 403, 200]),
+        ("ForAnyValue:StringLike", "Sc*", [403, 403, 200]),
+        // A list of permitted names stays exact.
+        ("ForAnyValue:StringNotEquals", "Scan", [200, 403, 403]),
+    ] {
+        deny(&admin, "s3:PutObject*", &json!({ operator: { "s3:RequestObjectTagKeys": name } })).await;
+        for (tags, status) in ["Scan=clean", "sCAN=clean", "other=clean"].into_iter().zip(expected) {
+            admin.put("/bkt/k").header("x-amz-tagging", tags).send().await.expect_status(status);
+        }
+    }
+    server.stop().await;
+}

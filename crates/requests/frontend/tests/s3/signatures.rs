@@ -171,3 +171,16 @@ async fn the_headers_of_cdns_break_no_signature_and_are_not_stored() {
     assert!(client.head("/bkt/k").send().await.headers.values().all(|value| value != "edge"));
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn version_2_admits_and_ignores_what_sdks_add() {
+    let (server, client) = Server::with_bucket().await;
+    let put = client.put("/bkt/k?Cache-Control=no-store&Content-Disposition=inline").body("whole");
+    presigned(put, "PUT", "/bkt/k", 600).send().await.expect_status(200);
+    let read = presigned(client.get("/bkt/k").query("Range", "bytes=0-0"), "GET", "/bkt/k", 600).send().await;
+    assert_eq!(read.expect_status(200).text(), "whole");
+    let read = with_header(&client, "GET", "/bkt/k", 0).query("x-id", "GetObject").send().await.expect_status(200);
+    assert_eq!(read.header("cache-control"), "");
+    with_header(&client, "GET", "/", 0).query("x-id", "ListBuckets").send().await.expect_status(200);
+    server.stop().await;
+}
