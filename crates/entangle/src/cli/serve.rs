@@ -247,6 +247,9 @@ pub(crate) struct ServeArgs {
     /// Absolute path of the program for `command`, and its arguments, separated by commas
     #[arg(long, value_name = "PROGRAM", help_heading = KMS)]
     kms_command: Option<String>,
+    /// Service keys whose loss you accept, separated by commas. Versions that need them fail neither health nor drills
+    #[arg(long, value_name = "KEYS", help_heading = KMS)]
+    kms_abandoned: Option<String>,
     /// Seal the keys directory at the start with this key of the service, or unseal it with `off` [default: leave it as it is]
     #[arg(long, value_name = "NAME", help_heading = KMS)]
     seal_key: Option<String>,
@@ -375,6 +378,7 @@ impl ServeArgs {
             ("kms.ca", &self.kms_ca),
             ("kms.credentials", &self.kms_credentials),
             ("kms.command", &self.kms_command),
+            ("kms.abandoned", &self.kms_abandoned),
             ("seal.key", &self.seal_key),
             ("seal.recovery", &self.seal_recovery),
             ("seal.recovery_file", &self.seal_recovery_file),

@@ -39,7 +39,9 @@ pub(super) async fn run(command: &KmsCommand, console: Console, environment: &En
             let is_one_group = args.node.node.is_some() || args.remote.group.is_some();
             let gaps = if is_one_group { Vec::new() } else { Box::pin(add_groups(&remote, &mut listed)).await? };
             let text = describe(&listed.keys, console.style) + &describe_needed(&listed, &gaps, console.style);
-            Report::done(json!(listed), text)
+            let mut json = json!(listed);
+            json["unknown_because"] = json!(gaps);
+            Report::done(json, text)
         }
         KmsCommand::Remove(args) => {
             Remote::open(&args.remote, environment)?.request(|api| api.remove_kms_key(&args.name)).await?;

@@ -58,6 +58,13 @@ pub(super) fn load(layers: &Layers<'_>, protected: &[&Path]) -> Result<Kms, Fail
     }
     let invalid = |error: node::kms::Error| Failure::usage(error.message);
     let service = config(layers)?.map(KeyService::new).transpose().map_err(invalid)?;
+    let abandoned = layers.text("kms.abandoned");
+    let abandoned: Vec<_> =
+        abandoned.split(',').map(str::trim).filter(|key| !key.is_empty()).map(String::from).collect();
+    if service.is_none() && !abandoned.is_empty() {
+        return Err(Failure::usage("kms.abandoned needs kms.service"));
+    }
+    let service = service.map(|service| service.with_abandoned(abandoned));
     let mode = match (layers.text("seal.key").as_str(), layers.text("seal.recovery").as_str()) {
         ("", "") => Mode::Keep,
         ("off", _) => Mode::Off,

@@ -121,6 +121,7 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("kms.ca", "kms-ca", "ENTANGLE_KMS_CA", ""),
     setting("kms.credentials", "kms-credentials", "ENTANGLE_KMS_CREDENTIALS", ""),
     setting("kms.command", "kms-command", "ENTANGLE_KMS_COMMAND", ""),
+    setting("kms.abandoned", "kms-abandoned", "ENTANGLE_KMS_ABANDONED", ""),
     setting("seal.key", "seal-key", "ENTANGLE_SEAL_KEY", ""),
     setting("seal.recovery", "seal-recovery", "ENTANGLE_SEAL_RECOVERY", ""),
     setting("seal.recovery_file", "seal-recovery-file", "ENTANGLE_SEAL_RECOVERY_FILE", ""),

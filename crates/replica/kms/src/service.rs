@@ -47,7 +47,7 @@ pub enum Config {
 
 /// A client of a key service. It is cheap to clone, and neither caches nor retries.
 #[derive(Clone)]
-pub struct KeyService(Arc<Shared>);
+pub struct KeyService(Arc<Shared>, Arc<[String]>);
 
 struct Shared {
     config: Config,
@@ -73,7 +73,20 @@ impl KeyService {
             Config::Command(words) => Backend::Command(Program::new(&words)?),
         };
         let permits = Arc::new(Semaphore::new(CALLS_MAX));
-        Ok(Self(Arc::new(Shared { config, backend, permits, results: Default::default() })))
+        Ok(Self(Arc::new(Shared { config, backend, permits, results: Default::default() }), Arc::default()))
+    }
+
+    /// Names the keys whose loss the operator has accepted: each is a key of the service, or `KEY@VERSION`.
+    #[must_use]
+    pub fn with_abandoned(self, keys: Vec<String>) -> Self {
+        Self(self.0, keys.into())
+    }
+
+    /// Whether the operator has accepted that nothing under this key can be read. Calls are not affected.
+    #[must_use]
+    pub fn is_abandoned(&self, key: &str, version: Option<u64>) -> bool {
+        let versioned = version.map(|version| format!("{key}@{version}"));
+        self.1.iter().any(|abandoned| abandoned == key || Some(abandoned) == versioned.as_ref())
     }
 
     /// `aws`, `transit` or `command`.
@@ -189,7 +202,7 @@ impl fmt::Debug for KeyService {
 
 impl PartialEq for KeyService {
     fn eq(&self, other: &Self) -> bool {
-        self.0.config == other.0.config
+        self.0.config == other.0.config && self.1 == other.1
     }
 }
 

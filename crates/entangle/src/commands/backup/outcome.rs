@@ -19,6 +19,8 @@ pub(super) struct Outcome {
     pub(super) incomplete: BTreeMap<String, Vec<String>>,
     /// With `--verify`: the SSE-KMS versions of each kept backup that the key service does not open.
     pub(super) unreadable: BTreeMap<String, Vec<Unreadable>>,
+    /// The same for the keys in `kms.abandoned`, which fail no backup.
+    abandoned: BTreeMap<String, Vec<Unreadable>>,
     /// With `--verify` and no key service: the number of SSE-KMS versions in each kept backup that has any.
     untried: BTreeMap<String, u64>,
     pub(super) deleted: Option<Deleted>,
@@ -47,7 +49,7 @@ impl From<Result<Pruned, RepositoryError>> for Deleted {
 
 impl Outcome {
     pub(super) fn new(url: PathBuf, repository: Repository, taken: Taken) -> Self {
-        let (incomplete, unreadable, untried) = Default::default();
+        let (incomplete, unreadable, abandoned, untried) = Default::default();
         Self {
             url,
             repository,
@@ -55,6 +57,7 @@ impl Outcome {
             verified: None,
             incomplete,
             unreadable,
+            abandoned,
             untried,
             deleted: None,
             left: Vec::new(),
@@ -69,7 +72,9 @@ impl Outcome {
                 self.untried.insert(id.clone(), needs.0.values().map(|need| need.versions).sum());
                 continue;
             };
-            let unreadable = trials.sample(needs).await;
+            let (abandoned, unreadable): (Vec<_>, Vec<_>) =
+                trials.sample(needs).await.into_iter().partition(|found| found.is_abandoned);
+            self.abandoned.extend((!abandoned.is_empty()).then(|| (id.clone(), abandoned)));
             self.unreadable.extend((!unreadable.is_empty()).then(|| (id.clone(), unreadable)));
         }
         verified.intact.retain(|id| !self.unreadable.contains_key(id));
@@ -92,6 +97,9 @@ impl Outcome {
             let condition = if self.untried.is_empty() { "" } else { ", if the KMS keys still work" };
             rows.push(("verified", format!("{intact} can be restored{condition}")));
             rows.extend(self.untried.values().max().map(|versions| ("not checked", kms_keys::untried(*versions))));
+            let abandoned = self.abandoned.values().next_back().into_iter().flatten().take(NAMED_MAX);
+            rows.extend(abandoned.map(|key| ("abandoned", escaped(&kms_keys::describe(key)))));
+            report["abandoned"] = json!(self.abandoned);
             report["unreadable"] = json!(self.unreadable);
             report["kms_versions_not_checked"] = json!(self.untried);
             rows.extend(self.incomplete.iter().map(|(id, why)| ("incomplete", format!("{id}: {}", why.join("; ")))));

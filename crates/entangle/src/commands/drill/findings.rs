@@ -51,6 +51,8 @@ impl Findings {
             let named = group.problems.iter().take(NAMED_MAX).map(|problem| style.bad(&escaped(problem)));
             let more = (group.problems.len() > NAMED_MAX).then(|| "… (--json names all)".to_owned());
             rows.extend(named.chain(more).map(|line| (String::new(), line)));
+            let abandoned = group.unreadable.iter().flatten().filter(|found| found.is_abandoned).take(NAMED_MAX);
+            rows.extend(abandoned.map(|found| ("abandoned".to_owned(), escaped(&kms_keys::describe(found)))));
         }
         if !self.is_whole {
             rows.push(("other groups".to_owned(), "not checked, because this is the backup of one group".to_owned()));
@@ -89,7 +91,7 @@ impl GroupFindings {
         let lacking =
             incomplete.iter().map(|bucket| format!("objects of {bucket} that moved to this group are missing"));
         let unopened: Vec<_> = if has_key_service || unreadable.is_empty() {
-            unreadable.iter().map(kms_keys::describe).collect()
+            unreadable.iter().filter(|found| !found.is_abandoned).map(kms_keys::describe).collect()
         } else {
             vec![kms_keys::untried(unreadable.iter().map(Unreadable::versions).sum())]
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use catalog::usage::keys::{Need, Needs, ServiceKey};
+use kms::KeyService;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use types::kms::KeyError;
@@ -115,12 +116,15 @@ impl NeededKeys {
     }
 
     /// A node without a key service hardly has such versions, so it is not pending while it counts.
-    pub(crate) fn findings(&self, has_service: bool) -> Findings {
+    pub(crate) fn findings(&self, service: Option<&KeyService>) -> Findings {
         let state = self.0.lock();
         let fault = |(key, check): (&ServiceKey, &Check)| {
             Some((key.to_string(), check.result.as_ref().err()?.fault.name().to_owned(), check.versions))
         };
-        let faults = state.checks.iter().filter_map(fault).take(FAULTS_MAX).collect();
-        Findings { is_pending: has_service && !state.is_complete, faults }
+        let is_watched =
+            |key: &ServiceKey| !service.is_some_and(|service| service.is_abandoned(&key.service_key, key.version));
+        let watched = state.checks.iter().filter(|(key, _)| is_watched(key));
+        let faults = watched.filter_map(fault).take(FAULTS_MAX).collect();
+        Findings { is_pending: service.is_some() && !state.is_complete, faults }
     }
 }

@@ -34,6 +34,8 @@ pub struct Unreadable {
     pub state: &'static str,
     /// What the key service said.
     pub error: String,
+    /// Whether the operator has accepted their loss, with `kms.abandoned`.
+    pub is_abandoned: bool,
 }
 
 impl Unreadable {
@@ -47,6 +49,7 @@ impl Unreadable {
 /// A key service, and what it has said of each data key so far.
 pub struct KeyTrials {
     keys: DataKeys,
+    service: Option<KeyService>,
     results: HashMap<Envelope, Result<(), KeyError>>,
 }
 
@@ -57,42 +60,44 @@ impl KeyTrials {
     /// Without a service, no key opens anything.
     #[must_use]
     pub fn new(service: Option<KeyService>) -> Self {
-        Self { keys: DataKeys::new(service), results: HashMap::new() }
+        Self { keys: DataKeys::new(service.clone()), service, results: HashMap::new() }
     }
 
     /// Tries the oldest and the newest data key of each key in each bucket.
     #[boxed]
     pub async fn sample(&mut self, needs: &Needs) -> Vec<Unreadable> {
-        by_key(self.failures(needs).await)
+        by_key(self.failures(needs).await, self.service.as_ref())
     }
 
-    /// The same for the rows of a state. Where only one of the two opens, it tries all, so that its numbers are exact. Blocks.
+    /// Tries every data key of a state, except in a bucket where both samples fail. Blocks.
+    ///
+    /// Samples are not enough: a rename or a long upload gives an old data key to a new version, and a key policy can deny one context.
     pub(super) fn examine(&mut self, rows: &dyn StateRead, runtime: &Handle) -> Result<Vec<Unreadable>, ReadError> {
-        let mut failures = runtime.block_on(self.failures(&keys::count(rows)?));
-        let mut failed = BTreeMap::new();
-        if failures.values().any(|(_, is_exact, _)| !is_exact) {
+        let needs = keys::count(rows)?;
+        let mut failures = runtime.block_on(self.failures(&needs));
+        failures.retain(|_, (_, is_exact, _)| *is_exact);
+        let mut counted = Failures::new();
+        if failures.len() < needs.0.len() {
             keys::each(rows, &mut |found| {
                 if let Some((place, need)) = found
-                    && failures.get(&place).is_some_and(|(_, is_exact, _)| !is_exact)
+                    && !failures.contains_key(&place)
+                    && let Err(error) = self.open(need.oldest.envelope, runtime)
                 {
-                    *failed.entry(place).or_insert(0) += u64::from(!self.opens(need.oldest.envelope, runtime));
+                    counted.entry(place).or_insert((0, true, error)).0 += 1;
                 }
                 ControlFlow::Continue(())
             })?;
         }
-        for (place, versions) in failed {
-            failures.entry(place).and_modify(|failure| (failure.0, failure.1) = (versions, true));
-        }
-        failures.retain(|_, (versions, ..)| *versions > 0);
-        Ok(by_key(failures))
+        failures.extend(counted);
+        Ok(by_key(failures, self.service.as_ref()))
     }
 
-    fn opens(&mut self, envelope: Envelope, runtime: &Handle) -> bool {
+    fn open(&mut self, envelope: Envelope, runtime: &Handle) -> Result<(), KeyError> {
         if self.results.len() >= RESULTS_MAX {
             self.results.clear();
         }
         let result = self.results.entry(envelope);
-        result.or_insert_with_key(|envelope| runtime.block_on(try_twice(&self.keys, envelope))).is_ok()
+        result.or_insert_with_key(|envelope| runtime.block_on(try_twice(&self.keys, envelope))).clone()
     }
 
     async fn failures(&mut self, needs: &Needs) -> Failures {
@@ -121,11 +126,12 @@ async fn try_twice(keys: &DataKeys, envelope: &Envelope) -> Result<(), KeyError>
     }
 }
 
-fn by_key(failures: Failures) -> Vec<Unreadable> {
+fn by_key(failures: Failures, service: Option<&KeyService>) -> Vec<Unreadable> {
     let mut keys = BTreeMap::new();
     for ((bucket, key), (versions, is_exact, error)) in failures {
         let ServiceKey { name, service_key, version } = key.clone();
         let unreadable = keys.entry(key).or_insert_with(|| Unreadable {
+            is_abandoned: service.is_some_and(|service| service.is_abandoned(&service_key, version)),
             key: name,
             service_key,
             key_version: version,

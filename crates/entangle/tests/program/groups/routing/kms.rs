@@ -14,11 +14,15 @@ const LENS: [usize; 2] = [10, 300_000];
 
 /// Restarts a node with the key service.
 async fn configure(cluster: &mut Groups, service: &KeyServer, node: &str) {
+    configure_with(cluster, service, node, &[]).await;
+}
+
+async fn configure_with(cluster: &mut Groups, service: &KeyServer, node: &str, more: &[&str]) {
     let flag =
         |(name, value): (&str, String)| format!("--kms-{}={value}", name["ENTANGLE_KMS_".len()..].to_lowercase());
     let flags: Vec<String> = service.environment().into_iter().map(flag).collect();
     cluster.stop(node);
-    cluster.restart(node, &flags.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    cluster.restart(node, &flags.iter().map(String::as_str).chain(more.iter().copied()).collect::<Vec<_>>()).await;
 }
 
 /// Registers the key `app`, and writes objects with it to the bucket `photos`.
@@ -133,12 +137,16 @@ async fn backups_need_no_key_service_and_open_only_with_it() {
 
 /// Runs a command of a backup, with the settings of a key service or without.
 fn with_service(cluster: &Groups, line: &str, service: Option<&KeyServer>) -> Ended {
+    Ended::of(command_with_service(cluster, line, service))
+}
+
+fn command_with_service(cluster: &Groups, line: &str, service: Option<&KeyServer>) -> std::process::Command {
     let mut command = cluster.place.command(&line.split(' ').collect::<Vec<_>>());
     command.args(["--key-file", "backup.key"]).envs(service.map(KeyServer::environment).unwrap_or_default());
     if line.starts_with("backup") {
         command.args(["--keys", "root-1-keys", "--endpoint", &cluster.endpoint("root-1")]);
     }
-    Ended::of(command)
+    command
 }
 
 #[tokio::test]
@@ -187,4 +195,54 @@ async fn a_move_needs_force_if_its_target_lacks_a_key_that_is_no_longer_register
         until_printed(&cluster, dry_run, "cannot use the KMS key app (version 1), which 2 versions need").await,
         0
     );
+}
+
+#[tokio::test]
+async fn a_drill_finds_a_lost_data_key_between_two_that_open() {
+    let (mut cluster, service) = (Groups::start(&[("root", 1)]).await, KeyServer::start());
+    call(&cluster.client("root-1"), "PUT /photos").await.ok();
+    configure(&mut cluster, &service, "root-1").await;
+    run(&cluster, ADD).await;
+    let (client, headers) = (cluster.client("root-1"), [("x-amz-server-side-encryption", "aws:kms"), (KEY, "app")]);
+    let started = served(&client, || request("POST /photos/slow?uploads", &headers)).await;
+    let upload = format!("/photos/slow?uploadId={}", started.element("UploadId"));
+    let part = served(&client, || request(&format!("PUT {upload}&partNumber=1"), &[]).body("x".to_owned())).await;
+    service.recreate("app");
+    run(&cluster, &format!("{ADD} --replace")).await;
+    served(&client, || request("PUT /photos/before", &headers).body("x".to_owned())).await;
+    let part = format!("<Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>", part.header("etag"));
+    let completion = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
+    served(&client, || request(&format!("POST {upload}"), &[]).body(completion.clone())).await;
+    served(&client, || request("PUT /photos/after", &headers).body("x".to_owned())).await;
+    std::fs::write(cluster.place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    assert_eq!(with_service(&cluster, "backup --to repository", None).code, 0);
+    let ended = with_service(&cluster, "drill --from repository", Some(&service));
+    assert!(ended.code == 3 && ended.out.contains(" 1 version in photos cannot be read"), "{}{}", ended.out, ended.err);
+}
+
+#[tokio::test]
+async fn an_abandoned_key_is_reported_and_fails_nothing() {
+    let (mut cluster, service) = (Groups::start(&[("root", 1)]).await, KeyServer::start());
+    call(&cluster.client("root-1"), "PUT /photos").await.ok();
+    configure(&mut cluster, &service, "root-1").await;
+    prepare(&cluster).await;
+    std::fs::write(cluster.place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    assert_eq!(with_service(&cluster, "backup --to repository", None).code, 0);
+    service.recreate("app");
+    run(&cluster, "kms remove app").await;
+    configure(&mut cluster, &service, "root-1").await;
+    until_printed(&cluster, "status", "2 stored versions need the KMS key app").await;
+
+    for (abandoned, code) in [("other,app@7", 3), ("other, app", 0)] {
+        for line in ["drill --from repository", "backup --to repository --verify --keep 1"] {
+            let mut command = command_with_service(&cluster, line, Some(&service));
+            command.env("ENTANGLE_KMS_ABANDONED", abandoned);
+            let Ended { code: found, out, err, .. } = Ended::of(command);
+            assert!(found == code && out.contains("2 versions in photos cannot be read"), "{line}: {found} {out}{err}");
+        }
+    }
+    assert_eq!(std::fs::read_dir(cluster.place.path("repository/backups")).unwrap().count(), 1);
+    configure_with(&mut cluster, &service, "root-1", &["--kms-abandoned=app"]).await;
+    assert_eq!(until_printed(&cluster, "status --check", "healthy").await, 0);
+    until_printed(&cluster, "kms list", "mismatched").await;
 }

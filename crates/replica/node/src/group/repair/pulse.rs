@@ -59,7 +59,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         unreadable_journals: group.links.unreadable().iter().map(|peer| peer.0).collect(),
         seal: host.key_seal.status().state,
         kms_faults: host.data_keys.faults(),
-        needed_keys: host.needed_keys.findings(host.config.kms.is_some()),
+        needed_keys: host.needed_keys.findings(host.config.kms.as_ref()),
         job_faults: host.jobs.faults().into_iter().map(|(job, state)| (job.into(), state.name().into())).collect(),
     }
 }
