@@ -44,7 +44,6 @@ fn each_rule_is_needed() {
             found.is_err_and(|violation| defect.shows_as().contains(&violation.check)) && run(scenario).is_ok()
         };
         let seed = (0..60).step_by(2).find(is_caught);
-        println!("{defect}: seed {seed:?}");
         assert!(seed.is_some(), "no check notices {defect}");
     }
 }
@@ -56,6 +55,9 @@ fn many_seeds() {
         let runs = run_all(seeds, delay);
         let refused: u64 = runs.iter().flat_map(|run| run.overtaken.values()).sum();
         let (written, late) = runs.iter().fold((0, 0), |sum, run| (sum.0 + run.written, sum.1 + run.written_late));
-        println!("{delay:?}: {written} written, {late} of them late; {refused} refused");
+        assert!(
+            written > 0 && late + refused > 0,
+            "{delay:?}: {written} written, {late} of them late; {refused} refused"
+        );
     }
 }

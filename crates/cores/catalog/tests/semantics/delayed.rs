@@ -22,8 +22,8 @@ fn run(world: &mut World, delay_ms: u64, op: Op) -> Outcome {
 
 #[track_caller]
 fn succeeds(world: &mut World, delay_ms: u64, op: Op) {
-    let outcome = run(world, delay_ms, op.clone());
-    assert!(!matches!(outcome, Outcome::Refused(_) | Outcome::Aborted(_)), "{op:?} gave {outcome:?}");
+    let (described, outcome) = (format!("{op:?}"), run(world, delay_ms, op));
+    assert!(!matches!(outcome, Outcome::Refused(_) | Outcome::Aborted(_)), "{described} gave {outcome:?}");
 }
 
 /// A world with an old object, and every kind of write to its key.

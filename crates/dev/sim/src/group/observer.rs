@@ -139,7 +139,7 @@ impl World {
                 }
             }
             Observation::LagChanged(_) => {
-                self.life(at).into_iter().for_each(|life| life.observed.is_only_silent = false)
+                self.life(at).into_iter().for_each(|life| life.observed.is_only_silent = false);
             }
             Observation::Disagreement { peer, .. } => {
                 return violation("epochs", format!("r{at} and r{peer} know different epochs", at = at + 1));

@@ -103,7 +103,7 @@ impl NeededKeys {
         let was_usable = state.checks.insert(key.clone(), check).is_none_or(|before| before.result.is_ok());
         match (result, was_usable) {
             (Err(error), true) => {
-                tracing::warn!(%key, versions = need.versions, %error, "stored versions cannot be read")
+                tracing::warn!(%key, versions = need.versions, %error, "stored versions cannot be read");
             }
             (Ok(()), false) => tracing::info!(%key, "stored versions can be read again"),
             _ => {}

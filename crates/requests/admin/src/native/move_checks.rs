@@ -75,7 +75,7 @@ pub(super) async fn check(node: &Node, journeys: &[Journey], terms: Terms, force
             let name = survey.health.name.as_str();
             match needed {
                 Some(needed) => {
-                    found.objections.extend(move_keys::objections(node, *source, (target, name), needed).await)
+                    found.objections.extend(move_keys::objections(node, *source, (target, name), needed).await);
                 }
                 None => found.warnings.extend(node.key_service_kind().map(|_| {
                     format!(

@@ -26,7 +26,7 @@ pub(super) fn open(
         match open_linked(&stored, folder, options) {
             Ok(state) => return Ok(state),
             Err(error) => {
-                tracing::warn!(%error, "the state transfer cannot start from the local state; fetching all rows")
+                tracing::warn!(%error, "the state transfer cannot start from the local state; fetching all rows");
             }
         }
     }
