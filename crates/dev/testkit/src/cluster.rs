@@ -28,6 +28,7 @@ struct Way {
     is_held: AtomicBool,
     /// Requests and responses that carry a chunk or a shard wait.
     are_bodies_held: AtomicBool,
+    are_requests_late: AtomicBool,
     detour: Mutex<Option<(ReplicaId, Duration)>>,
 }
 
@@ -71,6 +72,9 @@ impl Link for TestLink {
                 return Err(RequestFailed("too long for a request".to_owned()));
             }
             tokio::time::sleep(self.delay).await;
+            if self.way.are_requests_late.load(Ordering::SeqCst) {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
             while self.way.is_cut.load(Ordering::SeqCst) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -131,6 +135,11 @@ impl Net {
     /// From now on one node cannot write or read large bodies at the other, as if only the disk for bodies hung there.
     pub fn hold_bodies(&self, from: u32, to: u32, is_held: bool) {
         self.ways[&(from, to)].are_bodies_held.store(is_held, Ordering::SeqCst);
+    }
+
+    /// From now on one node's requests to the other wait for a second, as they do behind a backlog of the journal.
+    pub fn delay_requests(&self, from: u32, to: u32) {
+        self.ways[&(from, to)].are_requests_late.store(true, Ordering::SeqCst);
     }
 
     /// Sets what a link reports as its [`Link::detour`]. The traffic is not affected.

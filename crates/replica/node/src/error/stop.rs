@@ -9,8 +9,8 @@ use types::{CommandId, ReplicaId};
 pub enum StopReason {
     /// The node was removed from its group. This is not a failure.
     #[error(
-        "this node was removed from its cluster and is no longer needed: it may be shut down, and its data directory \
-         deleted"
+        "this node was removed from its cluster and is no longer needed: it may be shut down. If it was down at the \
+         time, keep its disks until `entangle scrub` reports no loss; then its data directory may be deleted"
     )]
     Removed,
     /// Another member rejects this node for as long as that member runs, because this node's journal was rolled back or replaced.

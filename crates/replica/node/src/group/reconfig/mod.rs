@@ -274,9 +274,12 @@ pub(crate) async fn change(
 /// So the copying waits, unless some object may survive only on that member's disks.
 async fn may_copy_later(group: &Group, present: &Membership, change: Change, force: bool) -> bool {
     let Change::Replace(old, _) = change else { return false };
+    // A member behind a full link runs, although a request to it may wait for long.
+    let is_down = || old != group.identity.replica && !group.links.may_be_up(old);
     present.logic >= catalog::LOGIC_WITH_VAULTS
-        && !succession::responds(group, old).await
-        && (force || secure::are_all_readable(group, present).await)
+        && is_down()
+        && (force || secure::are_all_readable_without(group, present, old).await)
+        && is_down()
 }
 
 /// The maintenance permit was granted for the present roles and `f`. With fewer full members or a lower `f`, stopping its

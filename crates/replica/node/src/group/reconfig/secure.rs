@@ -61,11 +61,11 @@ pub(crate) async fn after(group: &Group, membership: &Membership) -> Result<(), 
     if findings.report.under_replicated == 0 { Ok(()) } else { Err(ChangeError::Unsecured(findings.summary())) }
 }
 
-/// Whether the members and vaults that respond have every object. Lists them, and copies nothing.
-pub(super) async fn are_all_readable(group: &Group, membership: &Membership) -> bool {
+/// Whether the vaults and the members other than `old` have every object. Lists them, and copies nothing.
+pub(super) async fn are_all_readable_without(group: &Group, membership: &Membership, old: ReplicaId) -> bool {
     settle(group, membership).await;
     let findings = Mutex::new(Findings::default());
-    let is_listed = repair::run(group, &Purpose::Assess, &findings).await.is_ok();
+    let is_listed = repair::run(group, &Purpose::Assess(Some(old)), &findings).await.is_ok();
     let report = findings.into_inner().report;
     is_listed && report.lost + report.unavailable == 0
 }

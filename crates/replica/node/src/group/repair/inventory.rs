@@ -202,6 +202,8 @@ impl Inventory {
         if let Purpose::Members(next, _, ignored) = purpose {
             members.extend(next);
             members.retain(|member| !ignored.contains(member));
+        } else if let Purpose::Assess(Some(ignored)) = purpose {
+            members.remove(ignored);
         }
         let shared = Mutex::new((bodies, BTreeSet::new()));
         let of_members: Vec<_> =

@@ -120,7 +120,7 @@ impl<'a> Mender<'a> {
             if let Some(condition) = Box::pin(self.left_in_backup(body, chunk, &found, is_suspect)).await {
                 return condition;
             }
-            if *self.purpose == Purpose::Assess {
+            if matches!(self.purpose, Purpose::Assess(_)) {
                 let condition = self.condition(body, chunk, &wanted, &found, is_sure);
                 self.outcomes.lock().push((chunk, found));
                 return condition;

@@ -67,7 +67,8 @@ pub(crate) enum Purpose {
     /// Moves bodies off this vault, and counts the objects that still depend on it. Removes nothing.
     Without(String),
     /// Lists the members, to learn which of them are needed to read all objects. Writes and removes nothing.
-    Assess,
+    /// The copies of this member do not count.
+    Assess(Option<ReplicaId>),
     /// Fetches from the repository of a restore the bodies whose IDs begin with these bytes, at full speed. Removes nothing.
     Fill(u8, u8),
 }
@@ -276,10 +277,10 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
         _ if group.blobs.vaults()?.handles.is_empty() => Reports::default(),
         Purpose::Repair => Reports::update_survey(group).await?,
         Purpose::VerifyVaults(_) | Purpose::Scrub(_) => Reports::gather(group, true).await,
-        Purpose::Members(..) | Purpose::Without(_) | Purpose::Assess | Purpose::Fill(..) => Reports::default(),
+        Purpose::Members(..) | Purpose::Without(_) | Purpose::Assess(_) | Purpose::Fill(..) => Reports::default(),
     };
     let mut tally = match purpose {
-        Purpose::Repair | Purpose::Scrub(None) | Purpose::Assess => Some(Tally::begin(group).await),
+        Purpose::Repair | Purpose::Scrub(None) | Purpose::Assess(_) => Some(Tally::begin(group).await),
         _ => None,
     };
     let mut scan = None;
@@ -329,7 +330,7 @@ async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> R
             reports::relist(group, prefixes.into_iter().collect()).await;
         }
         // These passes call a chunk healthy without replacing all of its bad copies.
-        let keeps_suspects = matches!(purpose, Purpose::Assess | Purpose::Fill(..) | Purpose::Members(..));
+        let keeps_suspects = matches!(purpose, Purpose::Assess(_) | Purpose::Fill(..) | Purpose::Members(..));
         let cleared = if keeps_suspects { Vec::new() } else { mender.cleared() };
         for batch in cleared.chunks(1000) {
             tell(group, &inventory.membership, &Request::clear(batch.to_vec())).await;

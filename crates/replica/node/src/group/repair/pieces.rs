@@ -36,7 +36,7 @@ impl Search<'_> {
         }
         let wanted = match self.purpose {
             Purpose::Repair => self.changed(bodies, suspects).await,
-            Purpose::Assess => moving(bodies),
+            Purpose::Assess(_) => moving(bodies),
             _ => BodySet { prefixes: self.range.clone().collect(), ..BodySet::default() },
         };
         let chunks = bodies.values().filter(|body| !body.stripes.is_empty()).map(|body| body.found.len() as u64);
@@ -98,7 +98,7 @@ impl Search<'_> {
         bodies: &Mutex<&mut Bodies>,
     ) -> Result<(), VaultFailure> {
         // The probes of a failing vault decide when it works again. Waiting for it here would only delay the pass.
-        if let Some(failure) = vault.outage().filter(|_| matches!(self.purpose, Purpose::Repair | Purpose::Assess)) {
+        if let Some(failure) = vault.outage().filter(|_| matches!(self.purpose, Purpose::Repair | Purpose::Assess(_))) {
             return Err(failure);
         }
         let has_all_bodies = !matches!(self.purpose, Purpose::Scrub(Some(_)));

@@ -301,7 +301,7 @@ async fn assess(
         return Some(report.clone());
     }
     let (began, findings) = (Instant::now(), Mutex::new(Findings::default()));
-    repair::run(&group, &Purpose::Assess, &findings).await.ok()?;
+    repair::run(&group, &Purpose::Assess(None), &findings).await.ok()?;
     let (report, now) = (findings.into_inner().report, Instant::now());
     *slot = (now >= awaited_until).then(|| (now + REUSE_FOR.min(began.elapsed() * 10), report.clone()));
     Some(report).filter(is_exact)
