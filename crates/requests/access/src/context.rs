@@ -121,6 +121,12 @@ impl RequestContext {
         }
     }
 
+    /// For how long the request has been here, apart from the time in which its client sent the body.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        self.arrived.elapsed().saturating_sub(self.inbound.awaited())
+    }
+
     /// Notes who signed the request; `None` for an anonymous one.
     pub fn set_signer(&mut self, signed: Option<(Signer, Caller)>) {
         if let Some((signer, caller)) = signed {

@@ -63,7 +63,7 @@ async fn follow_upload(
     let (mut pending, mut left, mut memory) = (VecDeque::new(), len, None);
     loop {
         let mut needs_memory = false;
-        match channel.receive().await? {
+        match inbound.await_client(channel.receive()).await? {
             UploadCall::Announce(chunk) => {
                 if left == 0 || u64::from(chunk.len) != left.min(CHUNK_LEN as u64) || pending.len() >= PENDING_MAX {
                     return Err(Broken.into());

@@ -153,7 +153,7 @@ impl S3Api {
     ) -> S3Result<Deletions> {
         old_versions::resolve_items(&self.node, bucket, &mut items).await?;
         // A deletion has no body, so any operation without one stands for it.
-        let mut deadline = Some(self.node.accept_write(&Op::Barrier, call.context.arrived.elapsed()));
+        let mut deadline = Some(self.node.accept_write(&Op::Barrier, call.context.delay()));
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let (versions, granted) = self.authorize_deletions(call, bucket, &items).await?;
             let items: Vec<DeleteItem> =

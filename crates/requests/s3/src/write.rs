@@ -45,7 +45,7 @@ impl S3Api {
         if call.acl.is_some_and(|acl| acl != CannedAcl::Private) {
             return Err(unimplemented::header("x-amz-acl"));
         }
-        let mut deadline = Some(self.node.accept_write(op, call.context.arrived.elapsed()));
+        let mut deadline = Some(self.node.accept_write(op, call.context.delay()));
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let versions = self.authorize_write(call, op).await?;
             self.expect_default_keys(call)?;

@@ -254,7 +254,7 @@ impl Node {
         self.group().writes.write_until(request, until)
     }
 
-    /// The times for [`Self::write_until`] of a request that arrived `age` ago, and whose large bodies are stored.
+    /// The times for [`Self::write_until`] of a request that has been held up here for `age`, and whose large bodies are stored.
     #[must_use]
     pub fn accept_write(&self, op: &Op, age: Duration) -> Deadline {
         self.group().writes.begin_after(op, age)

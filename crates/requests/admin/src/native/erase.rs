@@ -113,7 +113,8 @@ impl NativeRoutes {
         // Erasure deletes every version, so it needs the permission to delete versions.
         let permission = context.native_permission();
         let permission = permission.to(Action::DeleteObjectVersion, bucket, key);
-        let mut deadline = None;
+        // An erasure has no body, so any operation without one stands for it.
+        let mut deadline = Some(self.node.accept_write(&Op::Barrier, context.delay()));
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let mut judged = self.administrator_versions(context)?;
             // The key's owner evaluates the rules, which may test its tags. Other shards and former owners have only traces.

@@ -117,7 +117,7 @@ impl NativeRoutes {
         };
         let change = ObjectChange::Import(Box::new(change));
         let op = Op::ChangeObject(ChangeObject { bucket: bucket.to_owned(), key, version: None, change });
-        let mut deadline = None;
+        let mut deadline = Some(self.node.accept_write(&op, context.delay()));
         for _ in 0..AUTHORIZATION_ATTEMPTS_MAX {
             let mut judged = self.administrator_versions(context)?;
             judged.push(match addressed {

@@ -111,6 +111,21 @@ async fn a_slow_upload_outlives_the_idle_time_out() {
     server.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_client_is_not_overtaken_while_it_uploads() {
+    let (server, client) = Server::with_bucket().await;
+    let request = client.put("/bkt/k").body("slow").into_wire();
+    let (head, last) = request.split_at(request.len() - 1);
+    let mut stream = tokio::net::TcpStream::connect(server.address).await.unwrap();
+    stream.write_all(head).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    client.put("/bkt/k").body("quick").send().await.expect_status(200);
+    stream.write_all(last).await.unwrap();
+    read_answer(&mut stream, "PUT").await.expect_status(200);
+    assert_eq!(client.get("/bkt/k").send().await.text(), "slow");
+    server.stop().await;
+}
+
 /// A client that requests large objects and reads nothing cannot hold a connection or memory forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_takes_nothing_of_an_answer_is_given_up() {

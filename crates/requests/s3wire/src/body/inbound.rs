@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use http::header::{EXPECT, TRANSFER_ENCODING};
 use http::request::Parts;
@@ -26,6 +27,7 @@ pub struct Inbound {
     body: Mutex<Option<RequestBody>>,
     fault: Mutex<Option<BodyFault>>,
     received_len: AtomicU64,
+    awaited_ns: AtomicU64,
 }
 
 impl Inbound {
@@ -81,6 +83,19 @@ impl Inbound {
     /// Counts bytes of the body that this process, or a gateway in its place, has received.
     pub fn add_received(&self, len: usize) {
         self.received_len.fetch_add(len as u64, Ordering::Relaxed);
+    }
+
+    /// Waits for more of the body, and counts that time as the client's.
+    pub async fn await_client<T>(&self, more: impl Future<Output = T>) -> T {
+        let began = Instant::now();
+        let received = more.await;
+        self.awaited_ns.fetch_add(u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        received
+    }
+
+    /// For how long the request has waited for its client.
+    pub fn awaited(&self) -> Duration {
+        Duration::from_nanos(self.awaited_ns.load(Ordering::Relaxed))
     }
 
     /// Bytes of the body that were read from the wire.

@@ -171,8 +171,8 @@ impl Payload {
     async fn read(&mut self) -> Result<bool, BodyFault> {
         loop {
             let Some(incoming) = &mut self.incoming else { return Ok(false) };
-            let frame = timeout(self.idle, incoming.frame()).await.map_err(|_| BodyFault::Stalled)?;
-            match frame {
+            let frame = self.inbound.await_client(timeout(self.idle, incoming.frame())).await;
+            match frame.map_err(|_| BodyFault::Stalled)? {
                 None => {
                     self.incoming = None;
                     return Ok(false);
