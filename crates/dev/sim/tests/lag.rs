@@ -79,6 +79,17 @@ fn equal_overload_excludes_nobody() {
 }
 
 #[test]
+fn members_that_each_lag_behind_another_all_keep_serving() {
+    let found = [None, Some(LagMutant::ExcludesAll)].map(|mutant| {
+        let mut scene = LagScene::new(1, (3, 1), (10_000, 10_000), mutant).unwrap();
+        scene.narrow_all_round(1_000);
+        scene.run(14, 6_000).unwrap();
+        (scene.onsets, scene.exclusions)
+    });
+    assert_eq!(found, [(3, 0), (3, 3)]);
+}
+
+#[test]
 fn under_overload_a_somewhat_slower_member_may_fall_further_behind_but_not_without_limit() {
     let onsets = [None, Some(LagMutant::IgnoresOverload)].map(|mutant| {
         let mut scene = LagScene::new(1, (3, 1), (8_000, 4_000), mutant).unwrap();

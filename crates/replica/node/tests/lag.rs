@@ -71,3 +71,33 @@ async fn a_dead_member_with_the_only_copy_of_an_object_is_not_replaced() {
     assert!(refusal.contains("s3://photos/single") && group.node(1).membership().has(ReplicaId(3)), "{refusal}");
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_copy_at_a_member_that_responds_late_is_copied_before_its_replacement() {
+    let group = start(4, StorageConfig::default(), 0).await;
+    put(group.node(3), "photos", "single", &bytes(0, LEN)).await;
+    [1, 2].into_iter().flat_map(|node| chunks(&group, node)).for_each(|path| fs::remove_file(path).unwrap());
+    group.net.delay_requests(1, 3);
+    eventually(async || group.node(1).change(Change::Replace(ReplicaId(3), ReplicaId(4))).await).await;
+    let copies: usize = [1, 2, 4].into_iter().map(|node| chunks(&group, node).len()).sum();
+    assert!(copies >= 2, "the change has ended with {copies} copies");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_members_that_lag_only_behind_each_other_leave_the_group_available() {
+    let group = start(3, eager(), 0).await;
+    for (writer, reader) in [(1, 3), (3, 1)] {
+        group.net.hold(writer, reader, true);
+    }
+    for writer in [1, 3] {
+        put(group.node(writer), "photos", &format!("unread-{writer}"), &bytes(0, 100_000)).await;
+    }
+    within(TIMEOUT, async || (group.node(2).lagging_members().len() == 2).then_some(())).await;
+    assert_eq!(group.node(2).health().cluster.state, HealthState::Degraded);
+    put(group.node(2), "photos", "served", &bytes(0, 100)).await;
+    for (writer, reader) in [(1, 3), (3, 1)] {
+        group.net.hold(writer, reader, false);
+    }
+    group.stop().await;
+}

@@ -174,7 +174,7 @@ impl<W, R> Driver<W, R> {
 
     fn update_readiness(&mut self) {
         let awaits_transfer = self.awaits_transfer();
-        self.readiness.set_behind(&self.context, awaits_transfer, self.lag.lag.is_lagging);
+        self.readiness.set_behind(&self.context, awaits_transfer, self.lag.lag.is_excluded);
         let (context, is_founded) = (&mut self.context, self.bootstrap.is_founded);
         self.readiness.advance(context, &self.peers);
         self.readiness.publish(context, is_founded);

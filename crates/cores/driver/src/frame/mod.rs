@@ -122,6 +122,9 @@ pub struct JournalProgress {
     /// Whether writes have been waiting for admission at the sender for a while.
     #[n(4)]
     pub is_overloaded: bool,
+    /// Whether the sender is itself seconds behind in some journal.
+    #[n(5)]
+    pub is_behind: bool,
 }
 
 /// What a node's clocks showed when a probe arrived.

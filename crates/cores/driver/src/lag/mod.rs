@@ -35,8 +35,10 @@ pub struct Lag {
     /// For how long a majority has had a record that this replica has not read. `None` if the cluster version does not
     /// measure it.
     pub age_ns: Option<u64>,
-    /// Whether the replica is not ready because of its lag. This ends some time after it has caught up.
+    /// Whether the replica counts as down because of its lag. This ends some time after it has caught up.
     pub is_lagging: bool,
+    /// Whether it lags, and leaves its clients to a member that does not.
+    pub is_excluded: bool,
     /// Whether it lags, and has not caught up yet.
     pub is_far_behind: bool,
     /// Present while it lags and records are written faster than they arrive, so that it cannot catch up.
@@ -52,6 +54,8 @@ pub enum LagMutant {
     ComparesWithWriter,
     /// The limit is no higher while the writer is overloaded.
     IgnoresOverload,
+    /// A lagging member is not ready even if all others are behind too.
+    ExcludesAll,
     /// A member returns as soon as it has caught up, however often it has relapsed.
     ReturnsAtOnce,
     /// The backlog of a writer that has died counts for ever.
@@ -148,6 +152,7 @@ impl LagMeter {
             read,
             written_len: self.written_len,
             is_overloaded: self.is_overloaded,
+            is_behind: self.by_member.values().any(|member| member.is_late),
         })
     }
 
@@ -173,10 +178,22 @@ impl LagMeter {
         let is_far_behind = is_lagging && age_ns > caught_up_ns;
         let outpaced = self.trend.update(now_ns, is_far_behind, is_reading, self.mutant);
         let age_ns = (context.membership.logic >= LOGIC_WITH_LAG).then_some(age_ns);
-        let before = core::mem::replace(&mut self.lag, Lag { age_ns, is_lagging, is_far_behind, outpaced });
+        let is_excluded = is_lagging && (self.lag.is_excluded || self.has_substitute(context, peers));
+        let before =
+            core::mem::replace(&mut self.lag, Lag { age_ns, is_lagging, is_excluded, is_far_behind, outpaced });
         if (before.is_lagging, before.outpaced.is_some()) != (is_lagging, outpaced.is_some()) {
             context.observe(Observation::LagChanged(self.lag));
         }
+    }
+
+    /// Whether another member could serve this replica's clients. Two centres that share a narrow link each fall behind the other,
+    /// while each commits with the arbiter.
+    fn has_substitute<W, R>(&self, context: &Context<W, R>, peers: &Peers) -> bool {
+        let can_serve = |(id, member): (&ReplicaId, &Member)| {
+            let is_reachable = peers.by_id.get(id).is_some_and(|peer| peer.health.is_reachable());
+            is_reachable && !member.progress.is_behind && !context.membership.is_arbiter(*id)
+        };
+        self.by_member.iter().any(can_serve) || self.mutant == Some(LagMutant::ExcludesAll)
     }
 
     fn advance_delivered<W, R>(&mut self, context: &Context<W, R>) {

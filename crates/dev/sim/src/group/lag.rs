@@ -32,6 +32,8 @@ pub struct LagScene {
     writes: u64,
     kbit: u64,
     lag_max: u64,
+    /// The first members, which get the writes in turn.
+    writers: u64,
     /// How far a majority had read the first member's journal at each look.
     delivered: Vec<(Instant, u64)>,
     /// Each member at the last look.
@@ -75,6 +77,7 @@ impl LagScene {
             writes: 0,
             kbit,
             lag_max: LAG_MAX,
+            writers: 1,
             delivered: Vec::new(),
             seen,
             exclusions: 0,
@@ -103,6 +106,13 @@ impl LagScene {
             self.look()?;
         }
         Ok(())
+    }
+
+    /// From now on every member gets writes, and its link to the next member carries only `kbit`.
+    pub fn narrow_all_round(&mut self, kbit: u64) {
+        let nodes = self.seen.len();
+        (0..nodes).for_each(|from| self.world.capacity.pipes[from][(from + 1) % nodes].rate = 125 * kbit);
+        self.writers = nodes as u64;
     }
 
     /// Removes the rule that fetched commands queue behind the journal.
@@ -148,12 +158,12 @@ impl LagScene {
 
     fn write(&mut self) -> Checked {
         self.writes += 1;
-        let put = self.world.mix.sized_put(format!("k{}", self.writes % 64), BODY_LEN as usize);
+        let put = self.world.mix.sized_put(format!("k{}", self.writes % (64 * self.writers)), BODY_LEN as usize);
         let mut ask = self.world.mix.write("loader", Op::PutObject(put));
         if let Ask::Write(command) = &mut ask {
             command.request = None;
         }
-        self.world.visitor(0, ask).map(drop)
+        self.world.visitor((self.writes % self.writers) as usize, ask).map(drop)
     }
 
     fn look(&mut self) -> Checked {
@@ -165,7 +175,7 @@ impl LagScene {
         self.delivered.extend(positions.iter().nth_back(self.seen.len() / 2 - 1).map(|position| (now, *position)));
         let due =
             self.delivered.iter().rev().find(|(at, _)| at + self.lag_max <= now).map_or(0, |(_, position)| *position);
-        let is_written = self.world.machines[0].life.is_some();
+        let is_written = self.world.machines[0].life.is_some() && self.writers == 1;
         for (at, life) in lives().filter_map(|(at, life)| Some((at, life?))) {
             let (is_ready, is_lagging, before) =
                 (life.observed.readiness.is_ready(), life.driver.lag().is_lagging, self.seen[at]);

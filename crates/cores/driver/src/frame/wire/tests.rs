@@ -150,6 +150,7 @@ fn frames() -> Vec<Frame> {
                 read: 6,
                 written_len: 9,
                 is_overloaded: true,
+                is_behind: false,
             }),
             ..Probe::default()
         }),

@@ -485,8 +485,11 @@ impl Facts {
         let absent = members.iter().filter(is_absent).count();
         let has_quorum = absent <= self.membership.f as usize;
         let disabled = self.pulses.values().filter(|pulse| pulse.is_disabled() || pulse.behind.cannot_vote()).count();
-        let severity =
-            if has_quorum && absent + disabled > self.membership.f as usize { Unavailable } else { Degraded };
+        // Members that are only far behind may each lack another journal, and a majority has read every one.
+        let is_any_out =
+            absent > 0 || self.pulses.values().any(|pulse| pulse.is_disabled() || pulse.behind.needs_state);
+        let is_stopped = is_any_out && absent + disabled > self.membership.f as usize;
+        let severity = if has_quorum && is_stopped { Unavailable } else { Degraded };
         for member in members {
             let name = self.label(*member);
             let Some(pulse) = self.pulses.get(member) else {
