@@ -1,7 +1,7 @@
 //! Backups, and the three ways to restore one.
 
 use std::fs;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
 
@@ -54,7 +54,8 @@ pub(super) fn expire_prune_locks(run: &Run) -> Result<()> {
     let repository = run.directory.join("repository");
     let files = if repository.is_dir() { testkit::disk::files(&repository) } else { Vec::new() };
     for lock in files.iter().filter(|file| file.to_string_lossy().contains("locks/prune-")) {
-        fs::File::open(lock)?.set_modified(SystemTime::now() - Duration::from_secs(601))?;
+        // The clock of this process is shifted, and that of the file system is not.
+        fs::File::open(lock)?.set_modified(SystemTime::UNIX_EPOCH)?;
     }
     Ok(())
 }
