@@ -22,7 +22,7 @@ from harness.signing import Connection
 MIB, GIB = 1 << 20, 1 << 30
 STATE_BYTES = int(os.environ.get("STATE_MIB", "2048")) * MIB
 LARGE, SMALL = 100_000, 2_000
-MEMBER, LINK_BITS, CLIENTS = 3, 40_000_000, 8
+MEMBER, LINK_BITS, WIDE_BITS, CLIENTS = 3, 40_000_000, 10_000_000_000, 8
 # The other members make a checkpoint and trim their journals within a minute.
 AWAY_S = 70
 
@@ -89,7 +89,8 @@ def come_back(cluster, title, bytes_per_s=0):
 
 def main(binary):
     with grown_cluster(binary, defaults=True) as cluster:
-        cluster.command("heal")
+        for member in cluster.accounts:
+            cluster.command("narrow", member, WIDE_BITS)
         leave_free(cluster, 100 * GIB)
         small_bytes = STATE_BYTES // 20
         put_all(cluster, new_keys(small_bytes // SMALL), SMALL)

@@ -119,6 +119,8 @@ pub struct Core {
     pub(crate) base_counter: u64,
     /// See [`Core::set_replaying`].
     pub(crate) is_replaying: bool,
+    /// See [`Core::set_backlogged`]; a mask of members.
+    pub(crate) backlogged: u64,
     /// The commands of slow coordinators that were fetched ahead of their `Propose`, each with the monotonic time.
     pub(crate) hedged_fetches: Vec<(CommandId, u64)>,
     pub(crate) sent_bodies: SentBodies,
@@ -230,6 +232,7 @@ impl Core {
             base_opened: (Incarnation(0), Opened::default()),
             base_counter: 0,
             is_replaying: false,
+            backlogged: 0,
             hedged_fetches: Vec::new(),
             sent_bodies: SentBodies::default(),
             passed_over: None,

@@ -75,9 +75,17 @@ impl Core {
         self.heeds_progress = false;
     }
 
+    /// Names the writers that are alive, and whose journals reach this replica seconds late. A full link makes them suspects again
+    /// and again, and fetching their commands would fill it further.
+    pub fn set_backlogged(&mut self, writers: &[ReplicaId]) {
+        let members = writers.iter().filter_map(|writer| self.config.member(*writer));
+        self.backlogged = members.fold(0, |mask, member| mask | bit(member));
+    }
+
     /// Whether the `Propose` of a command is still to come on a stream that advances.
     pub(crate) fn is_proposal_on_its_way(&self, id: CommandId) -> bool {
-        self.config.member(id.replica).is_some_and(|member| self.is_advancing(member)) && !self.has_read_proposal(id)
+        let is_coming = |member| self.is_advancing(member) || self.backlogged & bit(member) != 0;
+        self.config.member(id.replica).is_some_and(is_coming) && !self.has_read_proposal(id)
     }
 
     /// Whether the stream of a command's coordinator has passed its `Propose`.

@@ -68,6 +68,24 @@ fn a_command_of_a_slow_coordinator_is_fetched_at_once_although_its_journal_advan
 }
 
 #[test]
+fn the_commands_of_a_suspect_are_not_fetched_while_its_journal_has_a_backlog() {
+    let fetches = [&[ReplicaId(1)][..], &[]].map(|backlogged| {
+        let mut group = Group::new(3, 1);
+        group.start_all();
+        propose(&mut group, 2, vec![Slot(0)]);
+        group.deliver(1, 2).unwrap();
+        group.flush(2, None);
+        group.deliver(2, 3).unwrap();
+        group.core(3).set_backlogged(backlogged);
+        let now = group.node(3).now;
+        group.core(3).suspect(now, ReplicaId(1), true);
+        group.tick(3);
+        group.core(3).counters().fetches
+    });
+    assert_eq!(fetches, [0, 1]);
+}
+
+#[test]
 fn a_slow_member_does_not_hasten_recovery_when_it_suspects_the_coordinator() {
     let recoveries = [None, Some(SlowMutant::SlowMemberHastens)].map(|mutant| {
         let mut group = with_slow_member(2, 2, mutant);

@@ -246,6 +246,11 @@ impl Replica {
         self.served.values_mut().for_each(|served| served.core.set_leases_idle(is_idle));
     }
 
+    /// See [`Core::set_backlogged`].
+    pub fn set_backlogged(&mut self, writers: &[ReplicaId]) {
+        self.served.values_mut().for_each(|served| served.core.set_backlogged(writers));
+    }
+
     /// See [`Core::set_replaying`].
     pub fn set_replaying(&mut self, is_replaying: bool) {
         self.served.values_mut().for_each(|served| served.core.set_replaying(is_replaying));

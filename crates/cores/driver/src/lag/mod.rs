@@ -172,6 +172,8 @@ impl LagMeter {
             age_ns = age_ns.max(member.backlog.age_ns());
             blamed_ns = blamed_ns.max(member.backlog.blamed_ns());
         }
+        let late = self.by_member.iter().filter(|(_, member)| member.is_late && is_reading);
+        context.consensus.set_backlogged(&late.map(|(id, _)| *id).collect::<Vec<_>>());
         let holds = self.mutant != Some(LagMutant::ReturnsAtOnce);
         let is_lagging =
             self.mutant != Some(LagMutant::IgnoresLag) && self.damper.update(now_ns, blamed_ns, limit_ns, holds);
