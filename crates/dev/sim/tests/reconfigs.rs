@@ -88,3 +88,10 @@ fn rules_about_leases_in_reconfigurations_are_missed() {
         assert_eq!(violation.check, "serializability", "{mutant} in seed {}: {violation:?}", options.seed);
     }
 }
+
+/// All processes end just after one member has retired an epoch, and that member's disk is destroyed.
+#[test]
+fn a_starting_member_does_not_wait_for_the_members_of_a_retired_epoch() {
+    let options = Options { has_bodies: true, ..Options::new(654_629_745, 3, 1) };
+    run(options).unwrap_or_else(|failure| panic!("{:?}", failure.violation));
+}

@@ -1,6 +1,8 @@
 //! What replicas tell each other of epochs, and when an epoch is over: its successor has been entered, and `n' - f'`
 //! members of it hold the state at its beginning durably.
 
+use std::collections::BTreeSet;
+
 use types::{Epoch, Now, ReplicaId};
 
 use super::{Replica, ReplicaOutput};
@@ -70,6 +72,7 @@ impl Replica {
         if !self.started {
             self.told_over = self.told_over.max(notice.over);
             self.heard.insert(from, notice.clone());
+            self.told_over = self.told_over.max(self.over_by_heard_haves());
             return true;
         }
         self.now = now;
@@ -91,6 +94,20 @@ impl Replica {
         }
         self.settle();
         true
+    }
+
+    /// The newest epoch that is over by the `Have`s that a replica knows of before its start. The member that saw them first may
+    /// be lost, and the members that could vouch for that epoch may have left on its word.
+    fn over_by_heard_haves(&self) -> Epoch {
+        let has_holders = |next: &&super::Served| {
+            let has_state = |standing: &Standing| standing.have && standing.membership == next.membership;
+            let others = self.heard.iter().filter(|(_, notice)| notice.epochs.iter().any(has_state));
+            let mut holders: BTreeSet<ReplicaId> = others.map(|(from, _)| *from).chain(next.core.haves()).collect();
+            holders.retain(|holder| next.membership.has(*holder));
+            holders.len() >= next.membership.recovery_size()
+        };
+        let newest = self.served.values().rfind(has_holders);
+        Epoch(newest.map_or(0, |next| next.membership.epoch.0.saturating_sub(1)))
     }
 
     /// Whether a notice speaks of epochs as this replica knows them.
