@@ -2,8 +2,8 @@
 
 use dace::SlowMutant;
 use driver::{LagMutant, Readiness};
-use sim::group::Violation;
 use sim::group::lag::LagScene;
+use sim::group::{Options, Violation, run};
 
 type Ran = Result<LagScene, Box<Violation>>;
 
@@ -162,4 +162,12 @@ fn a_need_for_a_state_that_ends_at_once_excludes_nobody() {
         scene.exclusions
     });
     assert_eq!(exclusions, [0, 1]);
+}
+
+#[test]
+fn a_writer_that_hears_nobody_leaves_no_reader_lagging() {
+    for seed in [654_629_435, 654_631_335] {
+        let options = Options { has_bodies: true, ..Options::new(seed, 3, 1) };
+        run(options).unwrap_or_else(|failure| panic!("seed {seed}: {:?}", failure.violation));
+    }
 }

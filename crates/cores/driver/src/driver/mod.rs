@@ -304,7 +304,9 @@ impl<W, R> Driver<W, R> {
             Frame::RoundTrips(report) => self.round_trips.handle_report(&context.membership, from, report),
             Frame::Probe(probe) => {
                 let is_newest = peers.get(context, from).probes.handle_probe(now.mono_ns, probe);
-                if let Some(progress) = probe.progress.filter(|_| is_newest) {
+                // A writer that does not hear this replica opens no stream to it, and is no measure of its lag.
+                let hears = probe.echo.is_some_and(|(_, age_ns)| age_ns <= context.timers.lag_ns);
+                if let Some(progress) = probe.progress.filter(|_| is_newest && hears) {
                     self.lag.handle_progress(context, from, progress);
                 }
             }
