@@ -30,7 +30,8 @@ impl BodyInFlight {
     #[must_use]
     pub fn of(command: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(command);
-        if decoder.array().ok()?? <= FIELD {
+        // The error for another type would allocate.
+        if decoder.datatype().ok()? != Type::Array || decoder.array().ok()?? <= FIELD {
             return None;
         }
         for _ in 0..FIELD {
