@@ -7,7 +7,7 @@ use catalog::usage::keys::{Need, Needs, ServiceKey};
 use kms::KeyService;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use types::kms::KeyError;
+use types::kms::{Envelope, KeyError};
 
 /// Buckets that are named for one key.
 const BUCKETS_MAX: usize = 20;
@@ -46,6 +46,8 @@ struct State {
     is_complete: bool,
     wants_recount: bool,
     checks: BTreeMap<ServiceKey, Check>,
+    /// A data key of each key that the last sweep could not open. The checks try it beside the samples.
+    refused: BTreeMap<ServiceKey, Envelope>,
 }
 
 struct Check {
@@ -108,6 +110,16 @@ impl NeededKeys {
             (Ok(()), false) => tracing::info!(%key, "stored versions can be read again"),
             _ => {}
         }
+    }
+
+    /// The data keys that the last sweep could not open, one for each key.
+    pub(crate) fn refused(&self) -> BTreeMap<ServiceKey, Envelope> {
+        self.0.lock().refused.clone()
+    }
+
+    /// Replaces those data keys.
+    pub(crate) fn set_refused(&self, refused: BTreeMap<ServiceKey, Envelope>) {
+        self.0.lock().refused = refused;
     }
 
     /// Whether a check has asked for new samples since the last call.

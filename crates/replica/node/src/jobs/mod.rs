@@ -20,6 +20,7 @@ mod housekeeping;
 pub(crate) mod job;
 mod journals;
 mod key_seal;
+mod key_sweep;
 pub(crate) mod key_usage;
 pub(crate) mod kms_keys;
 mod lifecycle;

@@ -15,6 +15,7 @@ use types::versions::LOGIC_WITH_NEEDED_KEYS;
 
 use super::background::AtWork;
 use super::job::{Job, JobError, Next, Schedule, Step};
+use super::key_sweep::Sweeps;
 use super::{kms_keys, runner};
 use crate::group::handle::Group;
 use crate::host::data_keys::{BACKGROUND_CALLS_MAX, check_interval};
@@ -35,7 +36,7 @@ const TRIAL_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(6), Duration::
 const TRIED_MAX: usize = 2;
 
 pub(super) fn spawn(group: &Arc<Group>) {
-    runner::start(group, "kms-count", COUNTS, || Counts { paused_until: Instant::now() });
+    runner::start(group, "kms-count", COUNTS, || Counts { paused_until: Instant::now(), sweeps: Sweeps::default() });
     runner::repeat(group, "kms-check-needed", CHECKS, |group| async move {
         let keys = list(&group);
         let due = group.host.needed_keys.due(keys.as_deref());
@@ -93,6 +94,9 @@ async fn check(group: &Group, key: &NeededKey) {
     for envelope in key.need.envelopes() {
         results.push(group.host.data_keys.try_open(&envelope).await);
     }
+    if let Some(envelope) = group.host.needed_keys.refused().get(&key.key) {
+        results.push(group.host.data_keys.try_open(envelope).await);
+    }
     let next = check_interval(kms_keys::cache_s(group, &key.key.name), results.iter().all(Result::is_ok));
     group.host.needed_keys.record(key, &results, next);
 }
@@ -100,6 +104,7 @@ async fn check(group: &Group, key: &NeededKey) {
 /// Counts a state without stored totals: that of an earlier release, a backup or another member.
 struct Counts {
     paused_until: Instant,
+    sweeps: Sweeps,
 }
 
 impl Job for Counts {
@@ -114,6 +119,7 @@ impl Job for Counts {
                 .map_err(|error| JobError::failed(format!("the KMS keys that versions need are unknown: {error}")))?;
             self.paused_until = Instant::now() + began.elapsed() * if is_known { RECOUNT_PAUSE } else { 0 };
         }
+        self.sweeps.run_if_due(group).await?;
         Ok(Next::Done)
     }
 }

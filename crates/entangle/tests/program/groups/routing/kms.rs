@@ -198,7 +198,7 @@ async fn a_move_needs_force_if_its_target_lacks_a_key_that_is_no_longer_register
 }
 
 #[tokio::test]
-async fn a_drill_finds_a_lost_data_key_between_two_that_open() {
+async fn a_drill_and_health_find_a_lost_data_key_between_two_that_open() {
     let (mut cluster, service) = (Groups::start(&[("root", 1)]).await, KeyServer::start());
     call(&cluster.client("root-1"), "PUT /photos").await.ok();
     configure(&mut cluster, &service, "root-1").await;
@@ -218,6 +218,11 @@ async fn a_drill_finds_a_lost_data_key_between_two_that_open() {
     assert_eq!(with_service(&cluster, "backup --to repository", None).code, 0);
     let ended = with_service(&cluster, "drill --from repository", Some(&service));
     assert!(ended.code == 3 && ended.out.contains(" 1 version in photos cannot be read"), "{}{}", ended.out, ended.err);
+
+    configure_with(&mut cluster, &service, "root-1", &["--scrub-period=2s"]).await;
+    until_printed(&cluster, "status", "need the KMS key app").await;
+    served(&cluster.client("root-1"), || request("DELETE /photos/slow", &[])).await;
+    assert_eq!(until_printed(&cluster, "status --check", "healthy").await, 0);
 }
 
 #[tokio::test]
