@@ -12,6 +12,6 @@ pub mod hedge;
 pub mod keys;
 pub mod range;
 pub mod shards;
-pub mod survival;
+pub use placement::survival;
 pub mod task;
 pub mod upkeep;

@@ -127,11 +127,12 @@ impl Applier {
         let (overlay, command) = (rows.overlay, checked.command());
         let changes_history =
             matches!(slots, SlotSet::All) && matches!(command.op, Op::History(_) | Op::DeleteBucket(_) | Op::Group(_));
-        let forwarded = forward_ids(command);
+        let (forwarded, may_share) = (forward_ids(command), crate::churn::may_share(command));
         let (mut execution, mut refused) = self.machine.execute(&self.reads.record(rows), timestamp, id, checked)?;
         let old_values = self.reads.old_values(&execution.writes);
         release_unused_proposal(&mut execution.writes, proposal_len);
         overlay.insert(timestamp, &slots, &execution.writes);
+        overlay.churn().record(&execution.writes, may_share);
         if changes_history {
             overlay.note_history_change();
         }

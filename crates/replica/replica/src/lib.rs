@@ -8,6 +8,7 @@ pub mod apply;
 pub mod archive;
 pub mod backlog;
 pub mod check;
+pub mod churn;
 pub mod error;
 pub mod executor;
 pub mod faults;

@@ -16,6 +16,7 @@ use types::state::{ReadError, StateRead, Table, Visit, Write};
 use types::{Slot, SlotSet, Timestamp};
 
 use super::backlog::Backlog;
+use super::churn::Churn;
 use super::forwards::Forwards;
 use super::gate::{Gate, Generation, SharedGeneration};
 use super::references::ReferenceChanges;
@@ -58,6 +59,7 @@ pub struct Overlay {
     usage: Meter,
     forwards: Forwards,
     references: ReferenceChanges,
+    churn: Churn,
     history_changes: AtomicU64,
 }
 
@@ -91,6 +93,11 @@ impl Overlay {
     /// The large bodies whose references have changed.
     pub fn references(&self) -> &ReferenceChanges {
         &self.references
+    }
+
+    /// How many references have changed.
+    pub fn churn(&self) -> &Churn {
+        &self.churn
     }
 
     /// What is on its way into the ledger.

@@ -8,7 +8,8 @@ const LINES_WARNED: usize = 600;
 const LINES_MAX: usize = 1000;
 
 /// The crates without IO.
-pub(super) const CORES: [&str; 8] = ["types", "dace", "catalog", "ledger", "verify", "detector", "driver", "autopilot"];
+pub(super) const CORES: [&str; 9] =
+    ["types", "dace", "catalog", "ledger", "verify", "detector", "driver", "autopilot", "placement"];
 
 /// Paths that a core's source may not name; `clippy.toml` in each core forbids the commonest calls besides.
 const ABSENT_FROM_CORES: [&str; 12] = [

@@ -13,11 +13,11 @@ use types::storage::Rule;
 use types::versions::LOGIC_WITH_SITES;
 
 use crate::blobs::holders;
-use crate::blobs::shards::layout::{Layout, Roster};
-use crate::blobs::sites::{SiteMember, Sites};
 pub use crate::group::identity::faults_of;
 use crate::jobs::health::regions;
 use crate::net::health::RegionLoss;
+use placement::layout::{Layout, Roster};
+use placement::sites::{SiteMember, Sites};
 
 /// What an exchange between members takes besides the network and flushes, as measured in `bench/results/versus.md`.
 const PROCESSING: Duration = Duration::from_millis(3);

@@ -19,7 +19,6 @@ use super::archive::{ArchiveStatus, RestoreStatus};
 use super::disks::DiskStatus;
 use super::upkeep::{ScrubPace, VaultUpkeep};
 use crate::blobs::health::StorageCounters;
-use crate::blobs::shards::layout::Shortfall;
 use crate::blobs::vaults::{Handle, VaultTraffic};
 use crate::error::WriteError;
 use crate::group::handle::Group;
@@ -34,6 +33,7 @@ use crate::jobs::runner;
 use crate::net::health::ClusterHealth;
 use crate::net::repair::Report;
 use crate::net::requests::Request;
+use placement::layout::Shortfall;
 
 /// Members, large bodies and vaults, as one node sees them.
 #[derive(Clone, Debug, Serialize)]

@@ -22,13 +22,13 @@ use types::limits::CHUNK_LEN;
 use types::object::PlacementId;
 
 use super::shards::Shard;
-use super::shards::layout::Layout;
 use super::topology::{Piece, Stripe, tolerance};
 use super::vaults::{Handle, Vaults, by_code};
 use super::{Blobs, chunks};
 use crate::error::BodyError;
 use crate::host::lifetime::blocking;
 use crate::net::requests::Request;
+use placement::layout::Layout;
 
 /// A search of the likelier place gets this long before the next place is searched too.
 const HEAD_START: Duration = Duration::from_millis(500);

@@ -15,8 +15,8 @@ use super::Blobs;
 use super::hit_rates::HitRates;
 use super::holders::{Candidate, MemberPlan};
 use super::pins::Pins;
-use super::shards::layout::Layout;
 use crate::error::WriteError;
+use placement::layout::Layout;
 
 /// Chunks whose surplus transfers continue in the background. Each keeps its bytes in memory; further ones are cancelled.
 const UNFINISHED_MAX: usize = 4;

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bodies::hedge::{Availability, Piece, Plan, Tolerance};
-use bodies::survival::survived;
+use placement::survival::survived;
 use store::external::Shape;
 use types::ReplicaId;
 use types::object::PlacementId;
 use types::storage::Rule;
 
 use super::shards::Shard;
-use super::shards::layout::{Layout, tolerance};
-use super::sites::Sites;
+use placement::layout::{Layout, tolerance};
+use placement::sites::Sites;
 
 /// A holder is outpaced if its writes take twice as long as those of a spare member, and this much longer.
 const OUTPACED_BY: Duration = Duration::from_millis(50);
@@ -176,7 +176,7 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::blobs::shards::layout::Roster;
+    use placement::layout::Roster;
 
     fn candidate(at: usize, rank_ms: u64) -> Candidate {
         let (member, rank) = (ReplicaId(at as u32 + 1), Some(Duration::from_millis(rank_ms)));

@@ -19,8 +19,9 @@ pub(crate) mod observed;
 pub(crate) mod pins;
 pub(crate) mod released;
 pub(crate) mod renew;
+pub(crate) mod roster;
 pub(crate) mod shards;
-pub(crate) mod sites;
+
 pub(crate) mod store;
 mod successor;
 mod surplus;
@@ -49,9 +50,10 @@ use crate::host::folder::CACHE;
 use crate::host::memory::{Reservation, Transfer};
 use crate::net::Links;
 use health::Health;
+use placement::layout::{Layout, Roster};
+use placement::sites::Sites;
 use renew::Placed;
-use shards::layout::{Layout, Roster};
-use sites::Sites;
+use roster::{read_roster, read_sites};
 use surplus::{Fence, Releasing};
 use topology::Stripe;
 use types::Timestamp;
@@ -185,14 +187,14 @@ impl Blobs {
 
     /// The present members, with their regions and roles.
     pub(crate) fn sites(&self) -> Result<Sites, ReadError> {
-        self.with_rows(|rows| Sites::read(rows, &self.membership()))
+        self.with_rows(|rows| read_sites(rows, &self.membership()))
     }
 
     /// The members of an epoch, as holders of shards.
     pub(crate) fn roster(&self, rows: &dyn StateRead, membership: &Membership) -> Result<Roster, ReadError> {
         // The disks of another node are unknown, so a member that is about to be alone gets full copies.
         if membership.members != [self.replica] {
-            return Roster::read(rows, membership, 1);
+            return read_roster(rows, membership, 1);
         }
         // A second disk turns copies into shards. Like any change of the roster, that must settle before a pass deletes.
         let (disks, since) = {
@@ -202,7 +204,7 @@ impl Blobs {
             }
             (disks, known.1)
         };
-        let mut roster = Roster::read(rows, membership, disks)?;
+        let mut roster = read_roster(rows, membership, disks)?;
         roster.since = roster.since.max(since);
         Ok(roster)
     }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use bodies::chunk::WireChunk;
 use bodies::hedge::{self, Availability, Holder, Plan, Put, Tolerance, Write};
 use bodies::range::BlockHashes;
-use bodies::survival::survived;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use placement::survival::survived;
 use store::external::{ExternalError, Shape, code};
 use store::vault::{Contents, VaultError};
 use tokio::sync::OnceCell;
@@ -21,12 +21,12 @@ use types::{ReplicaId, Timestamp};
 use super::Blobs;
 use super::holders::{Candidate, MemberPlan};
 use super::in_flight::Offer;
-use super::shards::layout::Layout;
 use super::topology::{Piece, Stripe, tolerance};
 use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{AskError, Request};
+use placement::layout::Layout;
 
 /// After this time a push to a silent member has failed.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(120);

@@ -19,13 +19,13 @@ use types::object::PlacementId;
 use types::versions::LOGIC_WITH_SITES;
 use types::{Epoch, ReplicaId, Timestamp};
 
-use super::sites::Sites;
-use super::topology::{copies, ranked};
 use super::{Blobs, ChunkError};
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::net::repair::DiscardOrder;
 use crate::net::requests::Request;
+use placement::sites::Sites;
+use placement::sites::{copies, ranked};
 
 /// A fence lasts this long unless it is renewed or the epoch ends. A change is proposed well within this time.
 const FENCE_FOR: Duration = Duration::from_secs(180);

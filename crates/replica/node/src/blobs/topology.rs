@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bodies::survival::survived;
+use placement::sites::score;
+use placement::survival::survived;
 use store::external::Shape;
-use types::ReplicaId;
 use types::object::PlacementId;
 use types::storage::Rule;
 
@@ -18,24 +18,6 @@ pub(crate) type Piece = (Arc<Handle>, Shape);
 
 pub(crate) fn has(pieces: &[Piece], (vault, shape): &Piece) -> bool {
     pieces.iter().any(|(other, known)| known == shape && other.name() == vault.name())
-}
-
-/// Members in the order in which they should hold a body (rendezvous hashing).
-///
-/// The order of two members never depends on the others. Removal of surplus copies relies on that.
-pub(crate) fn ranked(members: &[ReplicaId], body: PlacementId) -> Vec<ReplicaId> {
-    let mut members = members.to_vec();
-    members.sort_by_cached_key(|member| score(body, &member.0.to_be_bytes()));
-    members
-}
-
-/// Copies of a chunk on the disks of members. One alone would be gone with a member that is removed.
-pub(crate) fn copies(f: u32, members: usize) -> usize {
-    usize::try_from(f.max(1)).map_or(members, |f| members.min(f + 1))
-}
-
-fn score(body: PlacementId, holder: &[u8]) -> [u8; 32] {
-    *blake3::Hasher::new().update(&body.0).update(holder).finalize().as_bytes()
 }
 
 /// A placement rule with its vaults looked up.

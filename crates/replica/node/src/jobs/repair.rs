@@ -14,12 +14,12 @@ use super::health::promise::rules_in_use;
 use super::job::{Job, JobError, Next, Schedule, Step};
 use super::runner;
 use crate::blobs::observed::RulesInUse;
-use crate::blobs::sites::Sites;
 use crate::group::handle::Group;
 use crate::group::repair::{self, Findings, PassError, Purpose, while_running};
 use crate::host::folder::RESTORED;
 use crate::host::lifetime::blocking;
 use crate::net::repair::Report;
+use placement::sites::Sites;
 
 const TICK: Duration = Duration::from_millis(200);
 /// Between two attempts of a restored cluster to leave the folders of its source.

@@ -34,7 +34,6 @@ pub use crate::replica::seal::Sealer;
 
 // Reading what is stored.
 pub use crate::blobs::fetch::Whereabouts;
-pub use crate::blobs::shards::layout::stored_len;
 pub use crate::replica::archive::{ArchiveReader, CurrentState, ReadChunk, tile_roots};
 pub use crate::replica::check::check_ledger;
 pub use crate::replica::log::Files;
@@ -42,3 +41,4 @@ pub use crate::replica::rows::decode as decode_ledger_row;
 pub use crate::replica::usage::keys::decode as decode_needed_key_row;
 pub use crate::replica::usage::stored::decode as decode_usage_row;
 pub use chunks::ChunkReader;
+pub use placement::layout::stored_len;

@@ -4,35 +4,7 @@ use core::fmt;
 
 use types::Timestamp;
 use types::object::PlacementId;
-use types::storage::PIECES_MAX;
-
-/// Which part of a chunk a piece holds.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Shape {
-    /// Data shards of the code.
-    pub data: u8,
-    /// Parity shards of the code.
-    pub parity: u8,
-    /// The number of this shard; data shards come first.
-    pub shard: u8,
-}
-
-impl Shape {
-    /// A full copy.
-    pub const COPY: Self = Self { data: 1, parity: 0, shard: 0 };
-
-    /// Data and parity shards. Pieces with the same code can be combined.
-    #[must_use]
-    pub fn code(self) -> (u8, u8) {
-        (self.data, self.parity)
-    }
-
-    fn is_valid(self) -> bool {
-        let width = usize::from(self.data) + usize::from(self.parity);
-        self == Self::COPY
-            || (self.data > 1 && self.parity > 0 && width <= PIECES_MAX && usize::from(self.shard) < width)
-    }
-}
+pub use types::storage::Shape;
 
 /// Names one piece of one chunk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

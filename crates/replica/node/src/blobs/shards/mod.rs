@@ -3,18 +3,17 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
-//! | `layout.rs` | which member holds which shard, and how many failures some shards survive |
 //! | `holder.rs` | what a member does with its own shards when asked |
 //! | `write.rs`, `read.rs` | writing and reading the shards of a chunk across members |
 
 mod holder;
-pub(crate) mod layout;
+
 mod read;
 mod write;
 
 use std::time::Duration;
 
-use store::external::Shape;
+pub(crate) use placement::layout::Shard;
 use types::ReplicaId;
 
 use super::Blobs;
@@ -22,9 +21,6 @@ use crate::net::RequestFailed;
 use crate::net::requests::{Ask, AskError, Request, Response};
 
 pub(crate) use write::Written;
-
-/// A shard of a chunk on one member.
-pub(crate) type Shard = (ReplicaId, Shape);
 
 /// The longest that a member may take to store or send a shard.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

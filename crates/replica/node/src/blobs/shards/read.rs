@@ -16,11 +16,11 @@ use store::vault::VaultError;
 use types::ReplicaId;
 
 use super::Shard;
-use super::layout::are_enough;
 use crate::blobs::Blobs;
 use crate::blobs::fetch::Failures;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{AskError, Raw, ShardRequest};
+use placement::layout::are_enough;
 
 /// The ranks of members count in steps of this length. Within a step, data shards come first, because they need no decoding.
 const DISTANCE_STEP_MS: u128 = 10;

@@ -14,13 +14,13 @@ use tokio::time::Instant;
 use types::{ReplicaId, Timestamp};
 
 use super::Shard;
-use super::layout::Layout;
 use crate::blobs::Blobs;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::host::lifetime::blocking;
 use crate::net::repair::DiscardOrder;
 use crate::net::requests::ShardRequest;
+use placement::layout::Layout;
 
 /// An order to remove the shards of an incomplete write expires after this time.
 const WITHDRAW_WITHIN_NS: u64 = 5_000_000_000;

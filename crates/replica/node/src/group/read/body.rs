@@ -22,11 +22,11 @@ use super::cache::{CachedObject, Piece};
 use crate::blobs::Blobs;
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::pins::{Pin as BodyPin, Pins};
-use crate::blobs::shards::layout::Layout;
 use crate::blobs::topology::Stripe;
 use crate::error::{BodyError, WriteError};
 use crate::host::keys::{BodyKeyError, ClusterKey};
 use crate::host::memory::{Reservation, Transfer};
+use placement::layout::Layout;
 
 /// Bytes in order. Each piece lies in one chunk, and was verified before it is given.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bodies::chunk::WireChunk;
-use bodies::survival::survived;
+use placement::survival::survived;
 use store::external::Shape;
 use types::ReplicaId;
 use types::object::PlacementId;

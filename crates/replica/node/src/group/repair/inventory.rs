@@ -22,14 +22,14 @@ use super::spool::{BUFFERED_LEN_MAX, Spool};
 use super::{Findings, PassError, Purpose, peers};
 use crate::blobs::backup::Backup;
 use crate::blobs::shards::Shard;
-use crate::blobs::shards::layout::{Layout, Roster, are_enough};
-use crate::blobs::sites::Sites;
 use crate::blobs::topology::{Piece, Stripe, has, tolerance};
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
 use crate::host::{Host, progress};
 use crate::net::requests::{AskError, Request};
+use placement::layout::{Layout, Roster, are_enough};
+use placement::sites::Sites;
 
 /// Chunks and owners in one inventory, about 40 MiB. The range shrinks to fit, down to one first byte.
 const ENTRIES_MAX: usize = 200_000;
@@ -171,7 +171,7 @@ impl Inventory {
             )?,
             _ => group.blobs.roster(&view, &membership)?,
         };
-        let present = Sites::read(&view, &membership)?;
+        let present = crate::blobs::roster::read_sites(&view, &membership)?;
         let grace_ns = u64::try_from(group.host.config.storage.grace.as_nanos()).unwrap_or(u64::MAX);
         let is_roster_settled = roster.since.plus_ns(grace_ns) < now;
         let (host, first, is_change) = (group.host.clone(), *range.start(), matches!(purpose, Purpose::Members(..)));

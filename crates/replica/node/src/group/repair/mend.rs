@@ -21,13 +21,15 @@ use super::retire::{self, Surplus};
 use super::shards::ShardMender;
 use super::{Condition, Findings, Pacer, Purpose, moved, peers};
 use crate::blobs::fetch::Whereabouts;
-use crate::blobs::shards::{Shard, layout};
-use crate::blobs::sites::{Sites, Spread};
+use crate::blobs::shards::Shard;
 use crate::blobs::store::put_pieces;
-use crate::blobs::topology::{Piece, has, ranked, tolerance};
+use crate::blobs::topology::{Piece, has, tolerance};
 use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
 use crate::net::requests::Request;
+use placement::layout;
+use placement::sites::ranked;
+use placement::sites::{Sites, Spread};
 
 /// A member counts as overfull with half as much again as the average, and at least this much more.
 const SKEW_LEN_MIN: u64 = 1 << 30;

@@ -13,12 +13,12 @@ use types::ReplicaId;
 use super::inventory::{Found, Inventory, Tracked};
 use super::{Findings, Purpose, peers};
 use crate::blobs::fetch::Whereabouts;
-use crate::blobs::shards::layout::{Layout, tolerance};
 use crate::blobs::shards::{Shard, Written};
-use crate::blobs::sites::Sites;
 use crate::error::BodyError;
 use crate::group::handle::Group;
 use crate::net::requests::ShardRequest;
+use placement::layout::{Layout, tolerance};
+use placement::sites::Sites;
 
 pub(super) struct ShardMender<'a> {
     pub(super) group: &'a Group,

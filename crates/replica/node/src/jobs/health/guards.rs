@@ -10,11 +10,11 @@ use types::storage::Rule;
 use super::promise::{of_stripe, on_disks, rules_in_use};
 use super::relays;
 use super::verdict::Facts;
-use crate::blobs::shards::layout::Roster;
-use crate::blobs::sites::Sites;
 use crate::group::handle::Group;
 use crate::group::identity::faults_of;
 use crate::group::repair::pulse;
+use placement::layout::Roster;
+use placement::sites::Sites;
 
 /// In a cluster the failure domain is the member, which keeps all its files, so only a single node can lose by a drain.
 pub(crate) fn disk_drain(group: &Group, path: &Path) -> Result<Option<String>, ReadError> {

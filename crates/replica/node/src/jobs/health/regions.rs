@@ -6,9 +6,9 @@ use std::fmt;
 use types::ReplicaId;
 use types::storage::Rule;
 
-use crate::blobs::shards::layout::Roster;
-use crate::blobs::sites::Sites;
 use crate::net::health::RegionLoss;
+use placement::layout::Roster;
+use placement::sites::Sites;
 
 /// See [`RegionLoss::answers`].
 type Answers = [Option<bool>; 3];

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bodies::survival::domains_within;
 use catalog::rows::NodeRow;
 use dace::Membership;
+use placement::survival::domains_within;
 use store::vault::DiskCondition;
 use types::ReplicaId;
 use types::command::PutNode;
@@ -15,7 +15,6 @@ use super::promise::Promise;
 use super::regions::{Situation, Stored};
 use super::runbooks::{self, Problem};
 use super::{lag, relays};
-use crate::blobs::sites::Sites;
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::group::repair::census::degraded_writers;
@@ -24,6 +23,7 @@ use crate::host::key_seal::SealState;
 use crate::net::health::HealthState::{Degraded, Healthy, Unavailable, Unknown};
 use crate::net::health::{Census, GroupVerdict, Margins, RegionCensus, RegionLoss, Tolerance};
 use crate::net::repair::Report;
+use placement::sites::Sites;
 
 /// Problems that a verdict names.
 pub(super) const PROBLEMS_MAX: usize = 20;
@@ -100,7 +100,7 @@ impl Facts {
     pub(super) fn read(group: &Group, pulses: Pulses, report: Option<Report>) -> Result<Self, ReadError> {
         let membership = group.members.current();
         Ok(Self {
-            sites: group.state.read(|rows| Sites::read(rows, &membership))?,
+            sites: group.state.read(|rows| crate::blobs::roster::read_sites(rows, &membership))?,
             membership,
             pulses,
             promise: Promise::of(group)?,

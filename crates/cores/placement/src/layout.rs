@@ -2,46 +2,45 @@
 
 use std::collections::BTreeSet;
 
-use bodies::survival;
-use catalog::query;
-use dace::Membership;
-use store::external::Shape;
 use types::object::PlacementId;
-use types::state::{ReadError, StateRead};
-use types::storage::{PIECES_MAX, Rule};
+use types::storage::{PIECES_MAX, Rule, Shape};
 use types::{ReplicaId, Timestamp};
 
-use super::Shard;
-use crate::blobs::sites::Sites;
-use crate::blobs::topology::copies;
+use crate::sites::{Sites, copies};
+use crate::survival;
+
+/// A shard of a chunk on one member.
+pub type Shard = (ReplicaId, Shape);
 
 /// Everything besides the rule that decides where shards belong.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Roster {
-    pub(crate) sites: Sites,
+pub struct Roster {
+    /// The members.
+    pub sites: Sites,
     /// The member failures that full copies survive.
     tolerated: usize,
     /// The disks of this node. They matter only if it is the one member.
     disks: usize,
     /// When the members or their regions last changed.
-    pub(crate) since: Timestamp,
+    pub since: Timestamp,
 }
 
 /// A code, applied to a roster.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Layout {
+pub struct Layout {
     members: Vec<(ReplicaId, String)>,
     /// Data and parity shards.
-    pub(crate) code: (u8, u8),
+    pub code: (u8, u8),
     /// The failures that a chunk must survive before a write is acknowledged or a member leaves.
-    pub(crate) required: usize,
+    pub required: usize,
     /// The failures that a chunk survives with all its shards.
-    pub(crate) promised: usize,
+    pub promised: usize,
 }
 
 /// Why a code gives less than it should.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Shortfall {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Shortfall {
     #[error(
         "the code {}+{} survives the loss of {survived} of {members} members, and full copies survive {tolerated}",
         code.0, code.1
@@ -54,20 +53,13 @@ pub(crate) enum Shortfall {
 }
 
 impl Roster {
-    pub(crate) fn new(sites: Sites, disks: usize) -> Self {
+    /// `disks` counts only for a single member.
+    pub fn new(sites: Sites, disks: usize) -> Self {
         Self { tolerated: sites.copies(&Rule::MEMBERS).saturating_sub(1), sites, disks, since: Timestamp::ZERO }
     }
 
-    pub(crate) fn read(rows: &dyn StateRead, membership: &Membership, disks: usize) -> Result<Self, ReadError> {
-        let nodes = query::nodes(rows)?;
-        let row_of = |member: ReplicaId| nodes.iter().find(|row| row.node.member.replica == member);
-        let changes = membership.members.iter().filter_map(|member| Some(row_of(*member)?.order.timestamp));
-        let since = changes.chain(membership.entry.map(|entry| entry.at)).max().unwrap_or(Timestamp::ZERO);
-        Ok(Self { since, ..Self::new(Sites::read(rows, membership)?, disks) })
-    }
-
     /// `None` if the rule has no code, or if full copies are stored instead because they survive more.
-    pub(crate) fn layout(&self, rule: &Rule) -> Option<Layout> {
+    pub fn layout(&self, rule: &Rule) -> Option<Layout> {
         let (code, members) = (rule.member_code()?, self.holders());
         if members.len() == 1 {
             return (self.disks > 1).then_some(Layout { members, code, required: 1, promised: code.1.into() });
@@ -77,7 +69,8 @@ impl Roster {
         (promised >= required).then_some(Layout { members, code, required, promised })
     }
 
-    pub(crate) fn shortfall(&self, code: (u8, u8)) -> Option<Shortfall> {
+    /// Why a code survives less than full copies would, if it does.
+    pub fn shortfall(&self, code: (u8, u8)) -> Option<Shortfall> {
         let (members, tolerated, disks) = (self.sites.holders().len(), self.tolerated, self.disks);
         if members == 1 {
             return (disks < width(code)).then_some(Shortfall::Disks { code, disks });
@@ -99,26 +92,28 @@ impl Roster {
 }
 
 impl Layout {
-    pub(crate) fn is_single_node(&self) -> bool {
+    /// Whether the shards go to the disks of one member.
+    pub fn is_single_node(&self) -> bool {
         self.members.len() == 1
     }
 
     /// A change of members asks only that the last member can read the chunk, as it does of full copies.
-    pub(crate) fn for_change(self) -> Self {
+    pub fn for_change(self) -> Self {
         Self { required: if self.is_single_node() { 0 } else { self.required }, ..self }
     }
 
-    pub(crate) fn width(&self) -> usize {
+    /// The number of shards.
+    pub fn width(&self) -> usize {
         width(self.code)
     }
 
     /// The shards that each chunk of a body should have, in their order.
-    pub(crate) fn assign(&self, body: PlacementId) -> Vec<Shard> {
+    pub fn assign(&self, body: PlacementId) -> Vec<Shard> {
         self.plan(body, |_| true)
     }
 
     /// The assigned shards of the usable members. Members without a shard stand in for the others.
-    pub(crate) fn plan(&self, body: PlacementId, is_usable: impl Fn(ReplicaId) -> bool) -> Vec<Shard> {
+    pub fn plan(&self, body: PlacementId, is_usable: impl Fn(ReplicaId) -> bool) -> Vec<Shard> {
         let scores: Vec<Scores> = self.members.iter().map(|(member, _)| scores(body, *member)).collect();
         let mut loads = vec![0; self.members.len()];
         for _ in 0..self.width() {
@@ -140,13 +135,13 @@ impl Layout {
     }
 
     /// Whether these copies and shards survive as many failures as a write must.
-    pub(crate) fn is_safe(&self, copies: &[ReplicaId], shards: &[Shard]) -> bool {
+    pub fn is_safe(&self, copies: &[ReplicaId], shards: &[Shard]) -> bool {
         let members: Vec<ReplicaId> = self.members.iter().map(|(member, _)| *member).collect();
         tolerance(&members, copies, shards) >= Some(self.required)
     }
 
     /// The failures of regions that these copies and shards survive.
-    pub(crate) fn regions_survived(&self, held: impl Iterator<Item = Shard>) -> Option<usize> {
+    pub fn regions_survived(&self, held: impl Iterator<Item = Shard>) -> Option<usize> {
         let region = |member: ReplicaId| self.members.iter().find(|(other, _)| *other == member).map(|(_, name)| name);
         survival::survived(held.map(|(member, shape)| (region(member), shape)))
     }
@@ -163,7 +158,7 @@ impl Layout {
 
 /// How many of `members` may fail before these copies and shards no longer give the chunk; `None` if they do not give it
 /// now. For a single node, how many disks may fail.
-pub(crate) fn tolerance(members: &[ReplicaId], copies: &[ReplicaId], shards: &[Shard]) -> Option<usize> {
+pub fn tolerance(members: &[ReplicaId], copies: &[ReplicaId], shards: &[Shard]) -> Option<usize> {
     let copies = copies.iter().map(|member| (*member, Shape::COPY));
     let held = copies.chain(shards.iter().copied()).filter(|(member, _)| members.contains(member));
     if members.len() > 1 {
@@ -175,7 +170,7 @@ pub(crate) fn tolerance(members: &[ReplicaId], copies: &[ReplicaId], shards: &[S
 }
 
 /// Whether these shards give the chunk.
-pub(crate) fn are_enough(shards: &[Shard]) -> bool {
+pub fn are_enough(shards: &[Shard]) -> bool {
     let shapes: BTreeSet<Shape> = shards.iter().map(|(_, shape)| *shape).collect();
     shapes.iter().any(|one| shapes.iter().filter(|other| other.code() == one.code()).count() >= one.data.into())
 }
@@ -331,6 +326,6 @@ mod tests {
         let shards = layout.assign(PlacementId(std::array::from_fn(|at| at as u8)));
         let holders: Vec<String> = shards.iter().map(|(member, _)| member.0.to_string()).collect();
         let sentence = format!("go to the replicas {}.", holders.join(", "));
-        assert!(include_str!("../../../../../../docs/formats/vault.md").contains(&sentence), "{sentence}");
+        assert!(include_str!("../../../../docs/formats/vault.md").contains(&sentence), "{sentence}");
     }
 }

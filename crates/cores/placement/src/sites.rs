@@ -6,118 +6,121 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bodies::survival::{domains_within, survived};
-use catalog::query;
-use dace::Membership;
-use store::external::Shape;
 use types::ReplicaId;
 use types::object::PlacementId;
-use types::state::{ReadError, StateRead};
-use types::storage::Rule;
-use types::versions::LOGIC_WITH_SITES;
+use types::storage::{Rule, Shape};
 
-use super::topology::{copies, ranked};
+use crate::survival::{domains_within, survived};
 
 /// Two members are equally near if their round trips differ by at most this, plus a tenth.
 const EQUALLY_NEAR: Duration = Duration::from_millis(2);
 
+/// A member of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct SiteMember {
-    pub(crate) id: ReplicaId,
-    pub(crate) region: String,
-    pub(crate) is_arbiter: bool,
+pub struct SiteMember {
+    /// Its replica number.
+    pub id: ReplicaId,
+    /// Its region; empty if none is recorded.
+    pub region: String,
+    /// Whether it votes without storing large bodies.
+    pub is_arbiter: bool,
 }
 
+/// The members of one epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Sites {
-    pub(crate) members: Vec<SiteMember>,
-    pub(crate) f: u32,
+pub struct Sites {
+    /// In the order of the membership.
+    pub members: Vec<SiteMember>,
+    /// The failures that the quorum tolerates.
+    pub f: u32,
     /// False below cluster version 8, whose members place and remove copies without regard to regions, and while the
     /// region of a founder is not recorded yet.
-    pub(crate) spans_regions: bool,
+    pub spans_regions: bool,
 }
 
 /// A number of copies on full members, and of regions that they are in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Spread {
-    pub(crate) copies: usize,
-    pub(crate) regions: usize,
+pub struct Spread {
+    /// The copies.
+    pub copies: usize,
+    /// Their distinct regions.
+    pub regions: usize,
 }
 
 impl Spread {
-    pub(crate) fn covers(self, other: Self) -> bool {
+    /// Whether it has at least the copies and the regions of `other`.
+    pub fn covers(self, other: Self) -> bool {
         self.copies >= other.copies && self.regions >= other.regions
     }
 }
 
 impl Sites {
-    pub(crate) fn new(members: Vec<SiteMember>, f: u32) -> Self {
+    /// Members whose copies span their regions.
+    pub fn new(members: Vec<SiteMember>, f: u32) -> Self {
         Self { members, f, spans_regions: true }
     }
 
-    pub(crate) fn read(rows: &dyn StateRead, membership: &Membership) -> Result<Self, ReadError> {
-        let nodes = query::nodes(rows)?;
-        let member = |id: &ReplicaId| {
-            let row = nodes.iter().find(|row| row.node.member.replica == *id);
-            let region = row.map(|row| row.node.region.clone()).unwrap_or_default();
-            SiteMember { id: *id, region, is_arbiter: membership.is_arbiter(*id) }
+    /// One member for each letter, which is its region, from replica 1 on. A capital letter is an arbiter.
+    pub fn of_letters(regions: &str, f: u32) -> Self {
+        let member = |(id, letter): (u32, char)| SiteMember {
+            id: ReplicaId(id),
+            region: letter.to_ascii_lowercase().to_string(),
+            is_arbiter: letter.is_ascii_uppercase(),
         };
-        let sites = Self::new(membership.members.iter().map(member).collect(), membership.f);
-        let are_known = sites.full().all(|member| nodes.iter().any(|row| row.node.member.replica == member.id));
-        Ok(Self { spans_regions: membership.logic >= LOGIC_WITH_SITES && are_known, ..sites })
+        Self::new((1..).zip(regions.chars()).map(member).collect(), f)
     }
 
     /// The full members.
-    pub(crate) fn holders(&self) -> Vec<ReplicaId> {
+    pub fn holders(&self) -> Vec<ReplicaId> {
         self.full().map(|member| member.id).collect()
     }
 
     /// The regions of all members, arbiters included.
-    pub(crate) fn regions(&self) -> BTreeSet<&str> {
+    pub fn regions(&self) -> BTreeSet<&str> {
         self.members.iter().map(|member| member.region.as_str()).collect()
     }
 
     /// Empty for a node that is not a member.
-    pub(crate) fn region(&self, id: ReplicaId) -> &str {
+    pub fn region(&self, id: ReplicaId) -> &str {
         self.members.iter().find(|member| member.id == id).map_or("", |member| member.region.as_str())
     }
 
     /// Whether regions restrict the choice of holders: there are several, and one has several full members.
-    pub(crate) fn regions_matter(&self) -> bool {
+    pub fn regions_matter(&self) -> bool {
         let all = self.spread(&self.holders());
         1 < all.regions && all.regions < all.copies
     }
 
     /// The full copies that a chunk should have. Under a code, those that it has while it cannot be coded.
-    pub(crate) fn copies(&self, rule: &Rule) -> usize {
+    pub fn copies(&self, rule: &Rule) -> usize {
         let holders = self.full().count();
         rule.member_copies().map_or(copies(self.f, holders), |count| count.min(holders))
     }
 
     /// The fewest copies with which a write is acknowledged.
-    pub(crate) fn min_copies(&self, rule: &Rule) -> usize {
+    pub fn min_copies(&self, rule: &Rule) -> usize {
         self.copies(rule).min(self.holders_after_faults().max(rule.min_copies.map_or(2, usize::from)))
     }
 
     /// The full members that are left at least when `f` members have failed.
-    pub(crate) fn holders_after_faults(&self) -> usize {
+    pub fn holders_after_faults(&self) -> usize {
         self.full().count().saturating_sub(self.f as usize)
     }
 
     /// The spread that this many copies should have.
-    pub(crate) fn wanted(&self, copies: usize) -> Spread {
+    pub fn wanted(&self, copies: usize) -> Spread {
         Spread { copies, regions: self.spread(&self.holders()).regions.min(copies) }
     }
 
     /// The spread of the copies on these nodes. Only full members count.
-    pub(crate) fn spread(&self, nodes: &[ReplicaId]) -> Spread {
+    pub fn spread(&self, nodes: &[ReplicaId]) -> Spread {
         let held = || self.full().filter(|member| nodes.contains(&member.id));
         let regions: BTreeSet<&str> = held().map(|member| self.domain(member.id)).collect();
         Spread { copies: held().count(), regions: regions.len() }
     }
 
     /// Whether this many copies are a majority of the members, and are spread well enough on whichever full members they are.
-    pub(crate) fn any_majority_suffices(&self, copies: usize) -> bool {
+    pub fn any_majority_suffices(&self, copies: usize) -> bool {
         let size = |id: &ReplicaId| self.full().filter(|member| self.domain(member.id) == self.domain(*id)).count();
         let mut crowded_first = self.holders();
         crowded_first.sort_by_key(|id| (Reverse(size(id)), self.domain(*id)));
@@ -126,12 +129,12 @@ impl Sites {
     }
 
     /// The losses of regions that a write waits to survive, even if that takes a slow member: one, or as many as the quorum survives.
-    pub(crate) fn regions_to_survive(&self) -> usize {
+    pub fn regions_to_survive(&self) -> usize {
         domains_within(self.members.iter().map(|member| &member.region), self.f as usize).max(1)
     }
 
     /// Up to `count` full members, in as many regions as possible, and otherwise the first of `preferred`.
-    pub(crate) fn choose(&self, preferred: &[ReplicaId], count: usize) -> Vec<ReplicaId> {
+    pub fn choose(&self, preferred: &[ReplicaId], count: usize) -> Vec<ReplicaId> {
         let mut chosen = Vec::new();
         while chosen.len() < count
             && let Some(next) = self.next_holder(&chosen, preferred)
@@ -142,7 +145,7 @@ impl Sites {
     }
 
     /// The full member that gets the next copy: the first of `preferred` in a region without a copy, or else the first.
-    pub(crate) fn next_holder(&self, held: &[ReplicaId], preferred: &[ReplicaId]) -> Option<ReplicaId> {
+    pub fn next_holder(&self, held: &[ReplicaId], preferred: &[ReplicaId]) -> Option<ReplicaId> {
         let has_copy = |id: ReplicaId| {
             self.full().any(|other| held.contains(&other.id) && self.domain(other.id) == self.domain(id))
         };
@@ -152,7 +155,7 @@ impl Sites {
 
     /// A writer's order of preference: itself, and then the nearest. With several regions, the body's hash orders equally near
     /// members, or one of them would get all remote copies.
-    pub(crate) fn by_distance(
+    pub fn by_distance(
         &self,
         writer: ReplicaId,
         body: PlacementId,
@@ -172,7 +175,7 @@ impl Sites {
     }
 
     /// Whether these copies and shards still give the chunk without a region.
-    pub(crate) fn survives(&self, pieces: &[(ReplicaId, Shape)], lost: &str) -> bool {
+    pub fn survives(&self, pieces: &[(ReplicaId, Shape)], lost: &str) -> bool {
         let is_left = |id: ReplicaId| self.full().any(|member| member.id == id && member.region != lost);
         survived(pieces.iter().copied().filter(|(id, _)| is_left(*id))).is_some()
     }
@@ -186,17 +189,23 @@ impl Sites {
     }
 }
 
-#[cfg(test)]
-impl Sites {
-    /// One member for each letter, which is its region, from replica 1 on. A capital letter is an arbiter.
-    pub(crate) fn of_letters(regions: &str, f: u32) -> Self {
-        let member = |(id, letter): (u32, char)| SiteMember {
-            id: ReplicaId(id),
-            region: letter.to_ascii_lowercase().to_string(),
-            is_arbiter: letter.is_ascii_uppercase(),
-        };
-        Self::new((1..).zip(regions.chars()).map(member).collect(), f)
-    }
+/// Members in the order in which they should hold a body (rendezvous hashing).
+///
+/// The order of two members never depends on the others. Removal of surplus copies relies on that.
+pub fn ranked(members: &[ReplicaId], body: PlacementId) -> Vec<ReplicaId> {
+    let mut members = members.to_vec();
+    members.sort_by_cached_key(|member| score(body, &member.0.to_be_bytes()));
+    members
+}
+
+/// Copies of a chunk on the disks of members. One alone would be gone with a member that is removed.
+pub fn copies(f: u32, members: usize) -> usize {
+    usize::try_from(f.max(1)).map_or(members, |f| members.min(f + 1))
+}
+
+/// The hash by which the holders of a body are ranked. The lowest comes first.
+pub fn score(body: PlacementId, holder: &[u8]) -> [u8; 32] {
+    *blake3::Hasher::new().update(&body.0).update(holder).finalize().as_bytes()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use store::external::Shape;
+use types::storage::Shape;
 
 /// How many domains may fail, whichever they are, before these pieces no longer give the chunk; `None` if they do not give it
 /// now. Exact for full copies and one code, and a lower bound for several codes.
