@@ -7,6 +7,7 @@ mod support;
 // Tests.
 mod disks;
 mod external;
+mod holdings;
 mod journal;
 mod journal_crash;
 mod journal_damage;

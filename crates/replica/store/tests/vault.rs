@@ -135,9 +135,9 @@ async fn what_a_crash_left_half_written_is_removed_and_nothing_else() {
     std::fs::write(&half, "ha").unwrap();
     std::fs::write(&foreign, "mine").unwrap();
     let vault = Vault::local(&path).unwrap();
+    assert_eq!(vault.holdings().await.unwrap()[0xab].files, 1);
     assert!(!half.exists());
     assert!(foreign.exists());
-    assert_eq!(vault.list().await.unwrap().len(), 1);
     vault.get_chunk(&placement, 0).await.unwrap();
 }
 

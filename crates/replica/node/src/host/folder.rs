@@ -51,6 +51,8 @@ pub(crate) const LAST_BACKUP: &str = "last-backup";
 pub(crate) const LEDGER_HASHES: &str = "ledger-hashes";
 /// The file with the progress of the scrub. It holds no data: without it the scrub starts again.
 pub(crate) const SCRUB: &str = "scrub";
+/// The folder with the sums of what each volume should hold. Without it, every directory of the vault is listed once.
+pub(crate) const HOLDINGS: &str = "holdings";
 /// The file that says how far this member has carried out erasures.
 pub(crate) const ERASED: &str = "erased";
 /// The folder with an empty file for each vault whose marker this member has seen.
@@ -70,11 +72,12 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 12] = [
+    const OTHERS: [&str; 13] = [
         CACHE,
         ERASED,
         EVIDENCE,
         HANDOVERS,
+        HOLDINGS,
         KEYS_INSIDE,
         KEY_USAGE,
         LAST_BACKUP,

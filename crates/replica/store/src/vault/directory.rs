@@ -13,6 +13,7 @@ use types::object::Chunk;
 use super::calls::Call;
 use super::contents::{CHECKSUM_LEN, Contents, has_valid_checksum};
 use super::name::Name;
+use super::slots::Slots;
 use super::tag::{TagKey, TagState, TaggedShard};
 use super::{Buffers, SHARD_LEN_MAX, VaultError, direct, io_failed, prepare};
 use crate::external::PieceName;
@@ -52,6 +53,7 @@ impl Verified {
 /// while they are written, so a disk that hangs in `open` or `fsync` does not keep them in memory.
 pub(super) fn write(
     folder: &Path,
+    slots: &Slots,
     name: Name,
     contents: &Weak<Contents>,
     key: Option<&TagKey>,
@@ -59,20 +61,13 @@ pub(super) fn write(
     let path = name.path();
     let number = u64::from(*PROCESS) << 32 | u64::from(STAGED.fetch_add(1, Ordering::Relaxed));
     let (file, staged) = (folder.join(&path), folder.join(format!("{path}#{number}")));
-    let parent = folder.join(&path[..2]);
-    let attempt = || {
-        let mut open = match File::create_new(&staged) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                match fs::create_dir(&parent) {
-                    Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-                    _ => prepare::sync(folder)?,
-                }
-                File::create_new(&staged)?
-            }
-            created => created?,
-        };
+    let mut change = slots.change(folder, name.prefix());
+    let mut open = create(folder, name, &staged).map_err(|error| io_failed(&file, &error))?;
+    change.stage();
+    drop(change);
+    let mut fill = || -> io::Result<u64> {
         // The caller has gone, and does not look at the result.
-        let Some(contents) = contents.upgrade() else { return fs::remove_file(&staged) };
+        let contents = contents.upgrade().ok_or(ErrorKind::Interrupted)?;
         direct::write_all(&open, &contents.bytes)?;
         match (name, key) {
             (Name::Shard(_), _) => {
@@ -86,14 +81,35 @@ pub(super) fn write(
             (Name::Chunk(name), Some(key)) => key.attach(&open, &name.digest, &contents.bytes),
             (Name::Chunk(_), None) => {}
         }
+        let len = contents.total_len() as u64;
         drop(contents);
-        open.sync_all()?;
-        fs::rename(&staged, &file)
+        open.sync_all().map(|()| len)
     };
-    attempt().map_err(|error| {
+    let filled = fill();
+    let mut change = slots.change(folder, name.prefix());
+    change.unstage();
+    let renamed = filled.and_then(|len| {
+        let old = stored_len(&file, name)?;
+        fs::rename(&staged, &file).map(|()| change.replace(name, old, Some(len)))
+    });
+    renamed.map_err(|error| {
         let _ = fs::remove_file(&staged);
         io_failed(&file, &error)
     })
+}
+
+/// Creates a temporary file and, if it is missing, its directory.
+fn create(folder: &Path, name: Name, staged: &Path) -> io::Result<File> {
+    match File::create_new(staged) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            match fs::create_dir(folder.join(format!("{:02x}", name.prefix()))) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+                _ => prepare::sync(folder)?,
+            }
+            File::create_new(staged)
+        }
+        created => created,
+    }
 }
 
 /// Flushes the directory of a file.
@@ -171,11 +187,11 @@ pub(super) fn identity(folder: &Path) -> io::Result<(u64, u64)> {
     fs::metadata(folder).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
-/// Names and lengths of the files under a prefix. With `removes_stale`, also removes what a crash left half written.
+/// Names and lengths of the files under a prefix. With the `slots` of the volume, also removes what a crash left half written.
 pub(super) fn list(
     folder: &Path,
     prefix: u8,
-    removes_stale: bool,
+    slots: Option<&Slots>,
     call: &Call,
 ) -> Result<Vec<(Name, u64)>, VaultError> {
     let directory = folder.join(format!("{prefix:02x}"));
@@ -196,7 +212,8 @@ pub(super) fn list(
                 // A drain or an erasure would otherwise end with this file still there.
                 Err(error) => return Err(io_failed(&entry.path(), &error)),
             }
-        } else if removes_stale && is_stale(&path) {
+        } else if let Some(slots) = slots.filter(|_| is_stale(&path)) {
+            let _change = slots.change(folder, prefix);
             // The next listing tries again.
             let _ = fs::remove_file(entry.path());
         }
@@ -204,13 +221,26 @@ pub(super) fn list(
     Ok(files)
 }
 
-/// Removes a file, and returns the length of its contents if it was there.
-pub(super) fn remove(folder: &Path, name: Name) -> Result<Option<u64>, VaultError> {
+/// Removes a file, and returns whether it was there.
+pub(super) fn remove(folder: &Path, slots: &Slots, name: Name) -> Result<bool, VaultError> {
     let file = folder.join(name.path());
-    match fs::symlink_metadata(&file).and_then(|metadata| fs::remove_file(&file).map(|()| metadata.len())) {
-        Ok(len) => Ok(Some(contents_len(name, len))),
+    let attempt = || {
+        let Some(len) = stored_len(&file, name)? else { return Ok(false) };
+        let mut change = slots.change(folder, name.prefix());
+        fs::remove_file(&file).map(|()| change.replace(name, Some(len), None)).map(|()| true)
+    };
+    match attempt() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        removed => removed.map_err(|error| io_failed(&file, &error)),
+    }
+}
+
+/// The length of the contents of a file, if it exists.
+fn stored_len(file: &Path, name: Name) -> io::Result<Option<u64>> {
+    match fs::symlink_metadata(file) {
+        Ok(metadata) => Ok(Some(contents_len(name, metadata.len()))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(io_failed(&file, &error)),
+        Err(error) => Err(error),
     }
 }
 

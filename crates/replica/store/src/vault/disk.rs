@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::calls::{Call, Calls};
+use super::slots::Slots;
 use super::status::{DiskCondition, DiskStatus};
 use super::{VaultError, prepare};
 use crate::marker::{Marker, MarkerError};
@@ -47,6 +48,7 @@ pub(super) struct Disk {
     lock: Mutex<Option<(files::FileLock, (u64, u64))>>,
     health: Mutex<Health>,
     pub(super) usage: Mutex<Usage>,
+    pub(super) slots: Arc<Slots>,
 }
 
 #[derive(Default)]
@@ -60,16 +62,15 @@ struct Health {
 }
 
 /// Space and traffic.
+#[derive(Default)]
 pub(super) struct Usage {
     pub(super) free_len: u64,
     total_len: u64,
     /// When the file system last refused a file. Without inodes or over a quota, it still reports free bytes.
     refused_at: Option<Instant>,
     device: Option<u64>,
-    /// Files and bytes under each prefix, from its last listing and the changes since.
-    stored: Vec<Option<(u64, u64)>>,
     pub(super) read_len: u64,
-    written_len: u64,
+    pub(super) written_len: u64,
     errors: u64,
 }
 
@@ -82,38 +83,13 @@ impl Usage {
         self.refused_at = Some(Instant::now());
     }
 
-    pub(super) fn listed(&mut self, prefix: u8, files: u64, len: u64) {
-        self.stored[usize::from(prefix)] = Some((files, len));
-    }
-
-    pub(super) fn written(&mut self, prefix: u8, len: u64) {
-        self.written_len += len;
-        if let Some(stored) = &mut self.stored[usize::from(prefix)] {
-            *stored = (stored.0 + 1, stored.1 + len);
-        }
-    }
-
-    pub(super) fn removed(&mut self, prefix: u8, len: u64) {
+    pub(super) fn removed(&mut self) {
         self.refused_at = None;
-        if let Some(stored) = &mut self.stored[usize::from(prefix)] {
-            *stored = (stored.0.saturating_sub(1), stored.1.saturating_sub(len));
-        }
     }
 }
 
 impl Disk {
-    pub(super) fn new(path: PathBuf, marker: Marker, calls: Calls, is_served: bool) -> Arc<Self> {
-        let stored = vec![None; 256];
-        let usage = Usage {
-            free_len: 0,
-            total_len: 0,
-            refused_at: None,
-            device: None,
-            stored,
-            read_len: 0,
-            written_len: 0,
-            errors: 0,
-        };
+    pub(super) fn new(path: PathBuf, marker: Marker, calls: Calls, slots: Slots, is_served: bool) -> Arc<Self> {
         let fault = Some((DiskCondition::Failed, "it has not been checked yet".to_owned()));
         Arc::new(Self {
             path,
@@ -123,7 +99,8 @@ impl Disk {
             is_closed: AtomicBool::new(false),
             lock: Mutex::default(),
             health: Mutex::new(Health { fault, ..Health::default() }),
-            usage: Mutex::new(usage),
+            usage: Mutex::default(),
+            slots: Arc::new(slots),
         })
     }
 
@@ -218,8 +195,7 @@ impl Disk {
     pub(super) fn status(&self, needed_len: u64) -> DiskStatus {
         let (fault, usage) = (self.fault(), self.usage.lock());
         let healthy = if usage.usable_len() < needed_len { DiskCondition::Full } else { DiskCondition::Online };
-        let stored =
-            usage.stored.iter().try_fold((0, 0), |sum, part| part.map(|part| (sum.0 + part.0, sum.1 + part.1)));
+        let stored = self.slots.total();
         DiskStatus {
             path: self.path.clone(),
             condition: fault.as_ref().map_or(healthy, |fault| fault.0),
@@ -251,6 +227,9 @@ impl Disk {
         if health.fault.is_none() {
             let recent = health.hold.filter(|(since, _)| since.elapsed() < 2 * HOLD_MAX);
             health.hold = Some((Instant::now(), recent.map_or(HOLD_MIN, |(_, hold)| (2 * hold).min(HOLD_MAX))));
+        }
+        if !fault.0.is_readable() {
+            self.slots.interrupt();
         }
         health.fault = Some(fault);
     }

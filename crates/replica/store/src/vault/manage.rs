@@ -177,7 +177,7 @@ impl Vault {
         let (old, known) = (self.find(&path)?, registry.clone().unwrap_or_else(Registry::new));
         let (id, data) = (rand::random(), self.volumes.folder().to_owned());
         let present = old.disk.as_ref().map(|disk| disk.marker.clone());
-        let disk = self.volumes.new_disk(&path, known.marker(id));
+        let disk = self.volumes.new_disk(&path, &known, id);
         run(&disk, move |disk, call| match present.map(|marker| marker.check_directory(&disk.path)) {
             Some(Ok(Ok(()))) => Err(DiskError::InService(disk.path.clone())),
             _ => initialize(disk, &known, &data, call),
@@ -206,7 +206,7 @@ impl Vault {
         known.save(self.volumes.folder())?;
         *registry = Some(known.clone());
         let (id, data) = (rand::random(), self.volumes.folder().to_owned());
-        let disk = self.volumes.new_disk(path, known.marker(id));
+        let disk = self.volumes.new_disk(path, &known, id);
         run(&disk, move |disk, call| {
             if creates {
                 fs::create_dir_all(&disk.path).map_err(|error| unusable(&disk.path, &error))?;
@@ -267,6 +267,9 @@ impl Vault {
         self.volumes.changes.fetch_add(1, Ordering::SeqCst);
         if let Some(disk) = old.and_then(|old| old.disk.as_ref()) {
             disk.close();
+            disk.slots.discard();
+            // The tokens would otherwise be those from before the disk was added, although its files are gone.
+            self.volumes.data_directory.slots.renew_tokens();
         }
     }
 }
@@ -336,7 +339,7 @@ fn check_no_foreign_bodies(path: &Path, data_vault: &Path, call: &Call) -> Resul
         return Ok(());
     }
     for prefix in 0..=u8::MAX {
-        if !directory::list(&folder, prefix, false, call)?.is_empty() {
+        if !directory::list(&folder, prefix, None, call)?.is_empty() {
             return Err(unusable(
                 path,
                 &"it holds bodies and has no marker; name a new directory, which may be on the same disk",

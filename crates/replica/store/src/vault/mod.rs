@@ -23,6 +23,7 @@ mod directory;
 mod disk;
 mod encode;
 mod flushes;
+mod holdings;
 mod listing;
 mod locate;
 mod manage;
@@ -32,6 +33,7 @@ mod pairs;
 mod prepare;
 mod read;
 mod registry;
+mod slots;
 mod status;
 mod tag;
 mod volume;
@@ -42,6 +44,7 @@ pub use buffers::Buffers;
 pub use collect::{StoredBody, Swept, collectable};
 pub use contents::Contents;
 pub use encode::encode_shards;
+pub use holdings::Holding;
 pub use locate::LocatedFile;
 pub use manage::{DISKS_MAX, DiskError};
 pub use moves::{FailureDomain, Moved};
@@ -110,22 +113,29 @@ pub enum VaultError {
 }
 
 impl Vault {
-    /// The vault in a local folder, made if it is not there, with its disks. Removes what a crash left half written.
-    ///
-    /// Blocks for as long as it takes to list the folder.
+    /// The vault in a local folder, made if it is not there, with its disks.
     pub fn local(path: impl AsRef<Path>) -> Result<Self, VaultError> {
         Self::local_with_timeout(path, DISK_TIMEOUT)
     }
 
     /// The same with another timeout than [`DISK_TIMEOUT`]. A disk that is unusable is no error: it is out of service.
     pub fn local_with_timeout(path: impl AsRef<Path>, timeout: Duration) -> Result<Self, VaultError> {
-        prepare::prepare(path.as_ref())?;
-        Ok(Self { volumes: Arc::new(Volumes::open(path.as_ref(), Mode::Serve, timeout)?), reserve_len: RESERVE_LEN })
+        Self::open(path.as_ref(), timeout, None)
+    }
+
+    /// The same for a running node, which saves what [`Vault::holdings`] has learned in the directory `holdings`.
+    pub fn served(path: impl AsRef<Path>, timeout: Duration, holdings: &Path) -> Result<Self, VaultError> {
+        Self::open(path.as_ref(), timeout, Some(holdings))
+    }
+
+    fn open(path: &Path, timeout: Duration, holdings: Option<&Path>) -> Result<Self, VaultError> {
+        prepare::prepare(path)?;
+        Ok(Self { volumes: Arc::new(Volumes::open(path, Mode::Serve, timeout, holdings)?), reserve_len: RESERVE_LEN })
     }
 
     /// The vault in a local folder that is one already, with its disks. Nothing is made, removed or locked.
     pub fn existing(path: impl AsRef<Path>) -> Result<Self, VaultError> {
-        let volumes = Volumes::open(path.as_ref(), Mode::Inspect, DISK_TIMEOUT)?;
+        let volumes = Volumes::open(path.as_ref(), Mode::Inspect, DISK_TIMEOUT, None)?;
         Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN })
     }
 

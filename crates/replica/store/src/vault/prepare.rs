@@ -1,4 +1,4 @@
-//! Making a vault's folders, and clearing away what a crash left in them.
+//! Creates and checks the directories of a vault.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,17 +11,12 @@ const VERSION: &str = "entangle vault 1\n";
 /// Releases that know no disks refuse this version. They would take the bodies on the disks for lost.
 const VERSION_WITH_DISKS: &str = "entangle vault 2\n";
 
-/// Makes the folder a vault, or checks that it is one, and removes chunks that were being written.
+/// Makes the folder a vault, or checks that it is one.
 pub(super) fn prepare(folder: &Path) -> Result<(), VaultError> {
     match check(folder) {
-        Err(VaultError::Missing(_)) => return make(folder).map_err(|error| io_failed(folder, &error)),
-        checked => checked?,
-    };
-    for shard in 0..=u8::MAX {
-        let shard = folder.join(format!("{shard:02x}"));
-        sweep(&shard).map_err(|error| io_failed(&shard, &error))?;
+        Err(VaultError::Missing(_)) => make(folder).map_err(|error| io_failed(folder, &error)),
+        checked => checked.map(drop),
     }
-    Ok(())
 }
 
 /// Refuses a folder of another version, or of none. Returns whether the vault has disks.
@@ -61,27 +56,6 @@ pub(super) fn make(folder: &Path) -> io::Result<()> {
 pub(super) fn write_version(folder: &Path, has_disks: bool) -> io::Result<()> {
     let version = if has_disks { VERSION_WITH_DISKS } else { VERSION };
     files::write_durably(&folder.join(VERSION_FILE), version.as_bytes())
-}
-
-/// Removes half-written chunks: names with `#` and a number behind it.
-fn sweep(shard: &Path) -> io::Result<()> {
-    let entries = match fs::read_dir(shard) {
-        // Cleaners and some copy tools drop empty directories. The next write creates it again.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries?,
-    };
-    for entry in entries {
-        let entry = entry?;
-        let name = entry.file_name();
-        let is_half_written = name
-            .to_string_lossy()
-            .rsplit_once('#')
-            .is_some_and(|(_, number)| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()));
-        if is_half_written {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
 }
 
 pub(super) fn sync(folder: &Path) -> io::Result<()> {

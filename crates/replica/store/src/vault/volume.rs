@@ -16,6 +16,7 @@ use super::directory::{ReadOptions, Verified};
 use super::disk::{Disk, VAULT};
 use super::flushes::SharedFlushes;
 use super::name::Name;
+use super::slots::Slots;
 use super::status::DrainStatus;
 use super::tag::TagKey;
 use super::{VaultError, blocking, directory, io_failed, prepare};
@@ -31,6 +32,9 @@ pub(super) struct Volume {
     /// The hash of the path, for ranking.
     pub(super) seed: u64,
     pub(super) running: Outstanding,
+    pub(super) slots: Arc<Slots>,
+    /// Whether listings remove what a crash left half written. Offline tools change nothing.
+    is_served: bool,
     flushes: Arc<SharedFlushes>,
     changes: Arc<Changes>,
 }
@@ -44,13 +48,15 @@ struct Changes {
 }
 
 impl Volume {
-    pub(super) fn data_directory(folder: &Path) -> Arc<Self> {
+    pub(super) fn data_directory(folder: &Path, slots: Slots, is_served: bool) -> Arc<Self> {
         Arc::new(Self {
             folder: folder.into(),
             disk: None,
             drain: Mutex::default(),
             seed: 0,
             running: Outstanding::default(),
+            slots: Arc::new(slots),
+            is_served,
             flushes: Arc::default(),
             changes: Arc::default(),
         })
@@ -61,6 +67,8 @@ impl Volume {
             folder: disk.path.join(VAULT).into(),
             seed: xxhash_rust::xxh3::xxh3_64(disk.path.as_os_str().as_encoded_bytes()),
             running: disk.calls.running.clone(),
+            slots: disk.slots.clone(),
+            is_served: disk.is_served,
             disk: Some(disk),
             drain: Mutex::new(is_draining.then(DrainStatus::default)),
             flushes: Arc::default(),
@@ -93,13 +101,13 @@ impl Volume {
         key: Option<Arc<TagKey>>,
     ) -> Result<(), VaultError> {
         let (len, contents) = (contents.total_len() as u64, Arc::new(contents));
-        let (borrowed, flushes) = (Arc::downgrade(&contents), self.flushes.clone());
+        let (borrowed, flushes, slots) = (Arc::downgrade(&contents), self.flushes.clone(), self.slots.clone());
         let written = self.change(Kind::Write(len.min(nominal_len(name))), move |folder, disk, call| {
             check_mounted(folder, disk)?;
             let free = disk.map_or_else(|| crate::disk::usable_len(folder), Disk::measure);
             check_free(folder, free.map_err(|error| io_failed(folder, &error))?, len, reserve_len)?;
             // The wait for the other writes of a shared flush must not add to this write's time.
-            let write = || directory::write(folder, name, &borrowed, key.as_deref()).map(|()| call.progress());
+            let write = || directory::write(folder, &slots, name, &borrowed, key.as_deref()).map(|()| call.progress());
             let written = flushes.run(name, write, || directory::flush_name(folder, name));
             if let (Some(disk), Err(VaultError::Full(_))) = (disk, &written) {
                 disk.usage.lock().refused();
@@ -110,7 +118,7 @@ impl Volume {
         let written = written.await;
         drop(contents);
         match (&self.disk, &written) {
-            (Some(disk), Ok(())) => disk.usage.lock().written(name.prefix(), len),
+            (Some(disk), Ok(())) => disk.usage.lock().written_len += len,
             (Some(disk), Err(error @ VaultError::Io { .. })) => disk.note_failure(error),
             _ => {}
         }
@@ -157,29 +165,40 @@ impl Volume {
     }
 
     pub(super) async fn list(&self, prefix: u8) -> Result<Vec<(Name, u64)>, VaultError> {
+        let (slots, is_served) = (self.slots.clone(), self.is_served);
         let listed = self.run(Kind::Bulk, move |folder, disk, call| {
-            let listed = directory::list(folder, prefix, disk.is_some_and(|disk| disk.is_served), call);
+            let comparison = slots.compare(folder, prefix);
+            let listed = directory::list(folder, prefix, is_served.then_some(&slots), call);
             // An empty mount point must not pass for an empty disk.
-            check_mounted(folder, disk).and(listed)
+            check_mounted(folder, disk).and(listed).inspect(|files| comparison.finish(files))
         });
         let listed = listed.await;
-        match (&self.disk, &listed) {
-            (Some(disk), Ok(files)) => {
-                disk.usage.lock().listed(prefix, files.len() as u64, files.iter().map(|(_, len)| len).sum());
-            }
-            (Some(disk), Err(error @ VaultError::Io { .. })) => disk.note_failure(error),
-            _ => {}
+        if let (Some(disk), Err(error @ VaultError::Io { .. })) = (&self.disk, &listed) {
+            disk.note_failure(error);
         }
         listed
     }
 
+    /// The prefixes whose slots are unknown, or whose directories something else has changed.
+    pub(super) async fn doubtful_prefixes(&self) -> Result<Vec<u8>, VaultError> {
+        let slots = self.slots.clone();
+        self.run(Kind::Lookup, move |folder, disk, call| {
+            check_mounted(folder, disk)?;
+            slots.resume();
+            let prefixes = (0..=u8::MAX).inspect(|_| call.progress());
+            Ok(prefixes.filter(|prefix| !slots.is_current(folder, *prefix)).collect())
+        })
+        .await
+    }
+
     pub(super) async fn remove(&self, names: Arc<[Name]>) -> Result<(), VaultError> {
+        let slots = self.slots.clone();
         let removed = self.change(Kind::Bulk, move |folder, disk, call| {
             check_mounted(folder, disk)?;
             for name in names.iter() {
                 call.progress();
-                if let Some((len, disk)) = directory::remove(folder, *name)?.zip(disk) {
-                    disk.usage.lock().removed(name.prefix(), len);
+                if let (true, Some(disk)) = (directory::remove(folder, &slots, *name)?, disk) {
+                    disk.usage.lock().removed();
                 }
             }
             // The files are also missing from a mount point whose disk has gone since the first check.
@@ -207,6 +226,7 @@ impl Volume {
         if self.is_healthy() {
             drop(self.changes.running.try_write_until(deadline));
         }
+        self.slots.close();
         if let Some(disk) = &self.disk {
             disk.close();
         }

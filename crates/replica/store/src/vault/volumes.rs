@@ -1,7 +1,7 @@
 //! The volumes of a vault, the order in which they are tried, and the locks that span them.
 
 use std::collections::VecDeque;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,7 +14,8 @@ use super::buffers::Buffers;
 use super::calls::{Calls, Threads};
 use super::disk::Disk;
 use super::name::Name;
-use super::registry::{Registry, Role};
+use super::registry::{DiskId, Registry, Role};
+use super::slots::Slots;
 use super::tag::TagKey;
 use super::volume::Volume;
 use crate::external::PieceName;
@@ -44,6 +45,10 @@ pub(super) struct Volumes {
     pub(super) moves: AtomicU64,
     pub(super) tag_key: OnceLock<Arc<TagKey>>,
     pub(super) buffers: Buffers,
+    /// Held while the slots are compared with the directories.
+    pub(super) comparing: tokio::sync::Mutex<()>,
+    /// The directory in which the slots are saved.
+    holdings: Option<PathBuf>,
     stripes: Vec<tokio::sync::Mutex<()>>,
     /// The good copy is written over the damaged one, instead of to another disk.
     damaged: Mutex<VecDeque<(Name, u64)>>,
@@ -54,10 +59,15 @@ pub(super) struct Volumes {
 
 impl Volumes {
     /// Checks all disks at once. Blocks for at most the timeout of one system call, or of two if disks have moved.
-    pub(super) fn open(folder: &Path, mode: Mode, timeout: Duration) -> Result<Self, VaultError> {
+    pub(super) fn open(
+        folder: &Path,
+        mode: Mode,
+        timeout: Duration,
+        holdings: Option<&Path>,
+    ) -> Result<Self, VaultError> {
         let registry = Registry::load(folder)?;
         let volumes = Self {
-            data_directory: Volume::data_directory(folder),
+            data_directory: Volume::data_directory(folder, open_slots(holdings, "data"), mode == Mode::Serve),
             disks: RwLock::default(),
             registry: Mutex::default(),
             moving: tokio::sync::RwLock::default(),
@@ -65,6 +75,8 @@ impl Volumes {
             moves: AtomicU64::new(0),
             tag_key: OnceLock::new(),
             buffers: Buffers::default(),
+            comparing: tokio::sync::Mutex::default(),
+            holdings: holdings.map(Path::to_owned),
             stripes: (0..STRIPE_LOCKS).map(|_| tokio::sync::Mutex::default()).collect(),
             damaged: Mutex::default(),
             threads: Threads::default(),
@@ -87,7 +99,7 @@ impl Volumes {
     fn open_disks(&self, registry: &Registry) -> Vec<Arc<Disk>> {
         let (mut disks, mut volumes, mut checks) = (Vec::new(), Vec::new(), Vec::new());
         for entry in registry.disks.iter().filter(|entry| entry.role != Role::Removed) {
-            let disk = self.new_disk(&entry.path, registry.marker(entry.id));
+            let disk = self.new_disk(&entry.path, registry, entry.id);
             checks.push(disk.start_check());
             volumes.push(Volume::on_disk(disk.clone(), entry.role == Role::Draining));
             disks.push(disk);
@@ -100,9 +112,10 @@ impl Volumes {
         disks
     }
 
-    pub(super) fn new_disk(&self, path: &Path, marker: Marker) -> Arc<Disk> {
+    pub(super) fn new_disk(&self, path: &Path, registry: &Registry, id: DiskId) -> Arc<Disk> {
         let calls = Calls::new(self.threads.clone(), self.timeout);
-        Disk::new(path.to_owned(), marker, calls, self.mode == Mode::Serve)
+        let slots = open_slots(self.holdings.as_deref(), &hex::encode(id));
+        Disk::new(path.to_owned(), registry.marker(id), calls, slots, self.mode == Mode::Serve)
     }
 
     /// The vault directory in the data directory.
@@ -175,6 +188,10 @@ impl Volumes {
     }
 }
 
+fn open_slots(holdings: Option<&Path>, volume: &str) -> Slots {
+    Slots::open(holdings.map(|directory| directory.join(format!("{volume}.v1"))))
+}
+
 /// Gives each disk the path at which its marker was found, as after a reboot that swapped mount points. Returns whether any
 /// has moved. The list is not saved, since the next start finds the same.
 fn follow_markers(registry: &mut Registry, disks: &[Arc<Disk>]) -> bool {
@@ -215,7 +232,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let volumes = Vault::local(folder.path()).unwrap().volumes;
         let disks = [("/a", 1100), ("/b", 3100), ("/c", 6100), ("/d", 100)].map(|(path, free_len)| {
-            let disk = volumes.new_disk(Path::new(path), Marker::new("test"));
+            let disk = volumes.new_disk(Path::new(path), &Registry::new(), DiskId::default());
             disk.usage.lock().free_len = free_len << 20;
             Volume::on_disk(disk, false)
         });

@@ -134,11 +134,11 @@ pub(crate) fn open_vault(folder: &DataFolder, create: bool, config: &NodeConfig)
     if !create {
         Vault::check_exists(folder.vault()).map_err(refused)?;
     }
-    let vault =
-        Vault::local_with_timeout(folder.vault(), config.storage.disk_timeout).map_err(|error| match error {
-            store::vault::VaultError::Full(_) => StartError::DiskFull { path: folder.vault() },
-            error => StartError::Vault(error.to_string()),
-        })?;
+    let holdings = folder.root().join(crate::host::folder::HOLDINGS);
+    let vault = Vault::served(folder.vault(), config.storage.disk_timeout, &holdings).map_err(|error| match error {
+        store::vault::VaultError::Full(_) => StartError::DiskFull { path: folder.vault() },
+        error => StartError::Vault(error.to_string()),
+    })?;
     if create {
         disks::configure(&vault, &config.disks)?;
     }
