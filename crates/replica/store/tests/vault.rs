@@ -97,9 +97,9 @@ async fn chunks_of_impossible_lengths_are_refused() {
         let put = vault.put_chunk(PlacementId([1; 16]), Timestamp(1), 0, vec![0; len].into()).await;
         assert!(matches!(put, Err(VaultError::Len(found)) if found == len));
     }
-    assert!(matches!(vault.check_room(u64::MAX), Err(VaultError::Full(_))));
-    assert!(vault.check_room(1).is_ok());
-    assert!(matches!(vault.clone().with_reserve(u64::MAX).check_room(1), Err(VaultError::Full(_))));
+    assert!(matches!(vault.admit(u64::MAX), Err(VaultError::Full(_))));
+    assert!(vault.admit(1).is_ok());
+    assert!(matches!(vault.clone().with_reserve(u64::MAX).admit(1), Err(VaultError::Full(_))));
 }
 
 #[tokio::test]

@@ -7,7 +7,6 @@ use async_recursion::async_recursion as boxed;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use store::vault::DiskCondition;
 use types::ReplicaId;
 
 use super::Node;
@@ -119,7 +118,8 @@ pub(super) fn report(group: &Group) -> Value {
         "disks_free_for_moves": pulse.disks_free_for_moves,
         "disk_states": pulse.disk_states,
         "disks": pulse.disks,
-        "capacity": capacity(group),
+        "capacity": pulse.capacity,
+        "space": pulse.space,
         "disk_losses": pulse.disk_losses,
         "suspect_chunks": pulse.suspect_chunks,
         "seal": pulse.seal,
@@ -141,21 +141,6 @@ pub(super) fn report(group: &Group) -> Value {
     })
 }
 
-/// The size of the file systems that take this member's large bodies, without their reserves.
-fn capacity(group: &Group) -> Option<u64> {
-    let (space, disks) = (&group.host.space, group.blobs.vault.disks());
-    if disks.is_empty() {
-        return Some(space.total()?.saturating_sub(space.reserve()));
-    }
-    let mut file_systems = BTreeMap::new();
-    for disk in &disks {
-        if matches!(disk.condition, DiskCondition::Online | DiskCondition::Full) && disk.drain.is_none() {
-            file_systems.insert(disk.shares_file_system_with.as_ref().unwrap_or(&disk.path), disk.total_len);
-        }
-    }
-    Some(file_systems.into_values().map(|len| len.saturating_sub(space.reserve())).fold(0, u64::saturating_add))
-}
-
 async fn report_of(group: &Group, member: ReplicaId) -> Option<Value> {
     if member == group.identity.replica { Some(report(group)) } else { pulse::ask(group, member).await }
 }
@@ -166,6 +151,7 @@ fn for_clients(mut report: Value) -> Option<Value> {
     let fields = report.as_object_mut()?;
     fields.remove("disks_free_for_moves");
     fields.remove("capacity");
+    fields.remove("space");
     fields.remove("job_faults");
     fields.remove("unreadable_journals");
     fields.remove("kms_faults");

@@ -250,7 +250,10 @@ impl Node {
                 VaultState::Draining => "draining",
                 VaultState::Inherited => "inherited",
             },
-            trouble: vault.trouble().map(|(_, reason)| reason),
+            trouble: vault.write_trouble().map(|(_, reason)| match vault.trouble() {
+                Some(_) => reason,
+                None => format!("{reason} (only writes are known to fail)"),
+            }),
             unrecognised: vault.is_unrecognised(),
             monthly: repair.as_ref().and_then(|report| VaultUpkeep::new(config, &scrub, report, vault.name())),
             stored_bytes: repair.as_ref().and_then(|report| report.vault_bytes.get(vault.name()).copied()),

@@ -3,6 +3,7 @@
 use bodies::chunk::WireChunk;
 use bodies::range;
 use bytes::Bytes;
+use placement::space::Class;
 use store::vault::{ChunkName, VaultError};
 use tokio::sync::SemaphorePermit;
 use types::limits::CHUNK_LEN;
@@ -38,17 +39,18 @@ pub(crate) enum ChunkError {
 
 impl Blobs {
     /// Writes a verified chunk to the local vault.
-    pub(crate) async fn put_chunk(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), ChunkError> {
+    pub(crate) async fn put_chunk(&self, chunk: WireChunk, bytes: Bytes, class: Class) -> Result<(), ChunkError> {
         self.host.metrics.placed(bytes.len());
-        let stored = self.vault.put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes).await?;
+        let stored =
+            self.vault.for_class(class).put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes).await?;
         if stored == chunk.chunk { Ok(()) } else { Err(ChunkError::Mismatch) }
     }
 
     /// Stores a chunk that another member pushed.
     pub(crate) async fn take_chunk(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), ChunkError> {
-        self.host.can_store()?;
+        self.host.admit_upload()?;
         let _writing = self.permit_push(chunk)?;
-        self.put_chunk(chunk, bytes).await
+        self.put_chunk(chunk, bytes, Class::Client).await
     }
 
     /// The bytes of a chunk, for another member.
@@ -75,9 +77,9 @@ impl Blobs {
 
     /// Fetches a chunk from the asker and places it, durably.
     pub(crate) async fn keep_chunk(&self, link: &dyn Link, chunk: WireChunk) -> Result<(), ChunkError> {
-        self.host.can_store()?;
+        self.host.admit_upload()?;
         let bytes = fetch(link, chunk).await?;
-        self.put_chunk(chunk, bytes).await
+        self.put_chunk(chunk, bytes, Class::Client).await
     }
 
     /// What a read says of a file. A file that could not be read may be intact, so that is an error: `false` can make a scrub
@@ -111,13 +113,16 @@ impl Blobs {
     }
 
     /// Makes sure that the local vault has a good copy. Returns `false` if no source has one, or the body was erased.
-    pub(crate) async fn acquire(&self, chunk: WireChunk) -> Result<bool, ChunkError> {
-        if self.vault.get_named(chunk.name(), chunk.chunk.len).await.is_ok() {
-            return Ok(true);
-        }
-        self.host.can_store()?;
+    pub(crate) async fn acquire(&self, chunk: WireChunk, class: Class) -> Result<bool, ChunkError> {
+        let class = match self.vault.get_named(chunk.name(), chunk.chunk.len).await {
+            Ok(_) => return Ok(true),
+            // The good copy replaces a file, so it need not stop where repair does.
+            Err(VaultError::Damaged(_)) => class.min(Class::Client),
+            Err(_) => class,
+        };
+        self.admit(class, chunk.chunk.len.into())?;
         let Some(bytes) = self.fetch_from_any(chunk).await else { return Ok(false) };
-        self.rewrite_chunk(chunk, bytes).await
+        self.rewrite_chunk(chunk, bytes, class).await
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use catalog::query;
+use placement::space::Class;
 use tokio::sync::RwLockReadGuard;
 use types::OrderKey;
 use types::limits::PLACEMENT_AGE_NS_MAX;
@@ -30,9 +31,9 @@ impl Blobs {
     }
 
     /// Writes a verified chunk to the local vault unless its body was erased. Returns whether it did.
-    pub(crate) async fn rewrite_chunk(&self, chunk: WireChunk, bytes: Bytes) -> Result<bool, ChunkError> {
+    pub(crate) async fn rewrite_chunk(&self, chunk: WireChunk, bytes: Bytes, class: Class) -> Result<bool, ChunkError> {
         let Some(_permit) = self.permit_rewrite(chunk).await? else { return Ok(false) };
-        self.put_chunk(chunk, bytes).await.map(|()| true)
+        self.put_chunk(chunk, bytes, class).await.map(|()| true)
     }
 
     /// The permit to store what another member has pushed. After a hedge, a push can arrive when its object is already erased.

@@ -15,10 +15,10 @@ use catalog::query;
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
+use placement::space::Class;
 use store::external::{ExternalError, Listing, Shape, code};
 use store::vault::VaultError;
 use types::ReplicaId;
-use types::limits::CHUNK_LEN;
 use types::object::PlacementId;
 
 use super::shards::Shard;
@@ -141,7 +141,7 @@ impl Blobs {
         let is_local = self.is_single_node() && !whereabouts.shards.lock().is_empty();
         if !is_missing {
             self.replace_damaged(chunk, bytes, &local).await;
-        } else if let Some(round) = round.filter(|_| !is_local && self.has_room_to_cache()) {
+        } else if let Some(round) = round.filter(|_| !is_local && self.may_cache()) {
             let insert = move || {
                 // A download can outlast the erasure of its object, which has cleared the cache already. An erasure that
                 // removes the reference after this check also ends the round.
@@ -199,13 +199,6 @@ impl Blobs {
         read.ok_or_else(|| failure.unwrap_or_else(|| VaultError::Missing("the chunk".to_owned())))
     }
 
-    /// The cache gives way long before writes are refused. An arbiter keeps no large bodies, so it caches none.
-    pub(crate) fn has_room_to_cache(&self) -> bool {
-        !self.membership.borrow().is_arbiter(self.replica)
-            && self.host.space.free()
-                > self.host.space.reserve().saturating_mul(2).saturating_add(16 * CHUNK_LEN as u64)
-    }
-
     /// A whole chunk, bypassing the cache.
     pub(crate) async fn read_whole(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, BodyError> {
         match self.vault.get_named(chunk.name(), chunk.chunk.len).await {
@@ -224,7 +217,8 @@ impl Blobs {
 
     pub(crate) async fn replace_damaged(&self, chunk: WireChunk, bytes: Bytes, found: &VaultError) {
         self.health.count(|counters| counters.damaged_copies += 1);
-        match self.rewrite_chunk(chunk, bytes).await {
+        // The good copy replaces a file, so it need not stop where repair does.
+        match self.rewrite_chunk(chunk, bytes, Class::Client).await {
             Ok(false) => {}
             Ok(true) => tracing::warn!("{found}: it was replaced by the copy of another member; check the disk"),
             Err(error) => {

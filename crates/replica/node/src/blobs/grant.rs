@@ -12,7 +12,7 @@ impl Stripe {
     pub(super) fn grant_write(&self, chunk: WireChunk, may_hedge: bool) -> Option<ChunkGrant> {
         let (pieces, _) = self.assign(chunk.placement);
         let is_usable =
-            |(vault, _): &Piece| vault.is_own() && vault.trouble().is_none() && !vault.histories().writes.is_lagging();
+            |(vault, _): &Piece| vault.is_own() && vault.takes_writes() && !vault.histories().writes.is_lagging();
         let mut grant = (pieces.iter().all(is_usable) && self.is_safe(&pieces)).then(|| grant(chunk, &pieces))?;
         let promised = in_vaults(&pieces)?;
         let is_replaceable = |name: &&str| {

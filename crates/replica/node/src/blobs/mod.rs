@@ -22,6 +22,7 @@ pub(crate) mod renew;
 pub(crate) mod roster;
 pub(crate) mod shards;
 
+pub(crate) mod space;
 pub(crate) mod store;
 mod successor;
 mod surplus;

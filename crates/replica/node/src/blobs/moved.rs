@@ -32,7 +32,7 @@ impl Blobs {
         }
         let (stripe, fetch) = (stripe.as_deref(), &fetch);
         let copies = stream::iter(chunks).map(move |(source, name)| async move {
-            self.host.can_store()?;
+            self.host.admit_upload()?;
             let bytes = fetch(source).await?;
             self.host.metrics.placed(bytes.len());
             if self.store((stripe, bucket), name, bytes).await? != source.chunk {

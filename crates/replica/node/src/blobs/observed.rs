@@ -7,12 +7,13 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use placement::space::{Account, Class, LARGE_WRITE_LEN};
 use serde::{Deserialize, Serialize};
 use store::vault::{DiskCondition, Vault};
 use types::ReplicaId;
 use types::storage::Rule;
 
-use crate::host::space::floor;
+use super::space::SpaceReport;
 use crate::net::health::{DiskMark, GroupVerdict};
 use crate::net::repair::Report;
 use crate::replica::gate::SharedGeneration;
@@ -71,7 +72,7 @@ pub(crate) struct Pulse {
     pub(crate) reason: Option<String>,
     pub(crate) disk_free: u64,
     pub(crate) disk_reserve: u64,
-    /// The bytes that moves may still store on its disks for bodies. Absent without such disks, and before release 0.5.0.
+    /// [`SpaceReport::for_moves`], as release 0.5.0 reads it. Absent without such disks, and before release 0.5.0.
     pub(crate) disks_free_for_moves: Option<u64>,
     /// The state of each disk that is not online, by path.
     pub(crate) disk_states: BTreeMap<String, String>,
@@ -107,6 +108,10 @@ pub(crate) struct Pulse {
     pub(crate) is_changing_members: bool,
     /// Absent before release 0.6.0.
     pub(crate) behind: Behind,
+    /// The size of its volumes for large bodies, without their reserves. Absent before release 0.5.0.
+    pub(crate) capacity: Option<u64>,
+    /// Absent before release 0.6.0.
+    pub(crate) space: Option<SpaceReport>,
 }
 
 /// How far a member is behind its group. See [`driver::Lag`].
@@ -155,17 +160,56 @@ impl Pulse {
 
     /// Whether the member refuses requests because of its data disk. It is then no use to a quorum, although it is reachable.
     pub(crate) fn is_disabled(&self) -> bool {
-        self.reason.is_some() && (self.stalled_disk.is_some() || self.disk_free < floor(self.disk_reserve))
+        self.reason.is_some() && (self.stalled_disk.is_some() || self.data_directory().is_used_up())
     }
 
     pub(crate) fn disk_wait(&self) -> Duration {
         Duration::from_millis(self.disk_wait_ms)
     }
 
-    /// Whether its data directory has free space, and so has one of its disks for bodies, if it has any.
+    /// False for a member of a release that cannot be asked.
+    pub(crate) fn reports_space(&self) -> bool {
+        self.space.is_some() || self.disk_free > 0 || self.disk_reserve > 0
+    }
+
+    /// The account of its data directory.
+    pub(crate) fn data_directory(&self) -> Account {
+        let total_len = self.space.map_or(0, |space| space.data_directory_total);
+        Account { total_len, free_len: self.disk_free, in_flight_len: 0, reserve_len: self.disk_reserve }
+    }
+
+    /// Whether it refuses writes of every size.
+    pub(crate) fn is_data_directory_full(&self) -> bool {
+        self.data_directory().admit(Class::Client, 0).is_err()
+    }
+
+    /// Whether it can store a large write.
     pub(crate) fn takes_writes(&self) -> bool {
-        let has_disk = self.disks.is_none_or(|disks| disks == 0 || self.disk_states.len() < disks as usize);
-        has_disk && self.disk_free >= self.disk_reserve
+        !self.is_data_directory_full() && !self.lacks_body_space()
+    }
+
+    /// Whether its volumes for large bodies are full or out of service.
+    pub(crate) fn lacks_body_space(&self) -> bool {
+        self.reports_space() && self.body_free_for(Class::Client) < LARGE_WRITE_LEN
+    }
+
+    /// The bytes of large bodies that it may still store in this class, on all its disks.
+    pub(crate) fn free_for(&self, class: Class) -> u64 {
+        if self.is_data_directory_full() { 0 } else { self.body_free_for(class) }
+    }
+
+    fn body_free_for(&self, class: Class) -> u64 {
+        if let Some(space) = &self.space {
+            return space.free_for(class);
+        }
+        // Release 0.5.0 reports of its disks only which are not online, and what moves may store. Earlier ones omit the latter.
+        let in_directory = self.data_directory().free_for_bodies(class);
+        match self.disks.unwrap_or(0) as usize {
+            0 => in_directory,
+            disks if self.disk_states.len() >= disks => 0,
+            _ if class == Class::Move => self.disks_free_for_moves.unwrap_or(in_directory),
+            _ => self.disks_free_for_moves.unwrap_or(in_directory).max(LARGE_WRITE_LEN),
+        }
     }
 
     pub(crate) fn mark(&self) -> DiskMark {

@@ -10,6 +10,7 @@ use bodies::range::BlockHashes;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use placement::space::Class;
 use placement::survival::survived;
 use store::external::{ExternalError, Shape, code};
 use store::vault::{Contents, VaultError};
@@ -150,7 +151,8 @@ impl Blobs {
             let history = vault.histories().writes.clone();
             Holder { is_avoided: history.is_lagging(), history }
         };
-        let availability = |at: usize| stripe.vaults[at].trouble().map_or(Availability::Up, |_| Availability::Down);
+        let availability =
+            |at: usize| if stripe.vaults[at].takes_writes() { Availability::Up } else { Availability::Down };
         let put = |at: usize, shapes: Vec<Shape>| upload.clone().put(at, shapes);
         let (holders, budget, margin) =
             (stripe.vaults.iter().map(holder).collect(), &self.hedging.writes, self.slow_margin());
@@ -231,7 +233,7 @@ impl MemberUpload {
         });
         let encoded = encoded.await?;
         let own = shapes.into_iter().map(|shape| (shape, encoded[usize::from(shape.shard)].clone())).collect();
-        let (_, failure) = Box::pin(self.blobs.put_at(member, self.chunk, own, false)).await;
+        let (_, failure) = Box::pin(self.blobs.put_at(member, self.chunk, own, Class::Client)).await;
         failure.map_or(Ok(()), |reason| Err(WriteError::Copies(reason)))
     }
 
@@ -282,7 +284,7 @@ impl VaultUpload {
         if failures.iter().any(|failure| matches!(failure.source, ExternalError::Stalled(_))) {
             return WriteError::SlowDown("the link to a vault is too slow");
         }
-        failures.extend(self.stripe.vaults.iter().filter_map(|vault| vault.outage()));
+        failures.extend(self.stripe.vaults.iter().filter_map(|vault| vault.write_outage()));
         let reasons: BTreeSet<String> = failures.iter().map(ToString::to_string).collect();
         WriteError::Vaults(reasons.into_iter().collect::<Vec<_>>().join("; "))
     }

@@ -147,14 +147,24 @@ struct Seen {
     traffic: VaultTraffic,
     /// Moving average of reads.
     latency: Duration,
-    /// Since when requests fail, and the last reason.
+    /// Since when reads, listings or deletions fail, and the last reason.
     down: Option<(Instant, ExternalError)>,
+    /// The same for writes. A full vault refuses only those.
+    refusing: Option<(Instant, ExternalError)>,
     was_marked: bool,
     is_being_checked: bool,
     /// When the last check ended.
     checked_at: Option<Instant>,
     /// When the round trip was measured, and the result.
     measured: Option<(Instant, Duration)>,
+}
+
+impl Seen {
+    /// Since when the vault takes no writes, and why.
+    fn write_fault(&self) -> Option<(Instant, ExternalError)> {
+        let faults = || self.down.iter().chain(&self.refusing);
+        Some((faults().map(|(since, _)| *since).min()?, faults().next()?.1.clone()))
+    }
 }
 
 impl Handle {
@@ -191,12 +201,27 @@ impl Handle {
         VaultTraffic { requests: self.shared.connection.requests(), ..self.shared.seen.lock().traffic }
     }
 
-    /// For how long requests have failed, and why.
+    /// For how long the vault could not be read, listed or deleted from, and why.
     pub(crate) fn trouble(&self) -> Option<(Duration, String)> {
         self.shared.seen.lock().down.as_ref().map(|(since, reason)| (since.elapsed(), reason.to_string()))
     }
 
-    /// The last failure, while requests fail.
+    /// Whether new pieces may go to the vault. One that takes none may still be read and emptied.
+    pub(crate) fn takes_writes(&self) -> bool {
+        self.shared.seen.lock().write_fault().is_none()
+    }
+
+    /// For how long the vault has taken no writes, and why.
+    pub(crate) fn write_trouble(&self) -> Option<(Duration, String)> {
+        self.shared.seen.lock().write_fault().map(|(since, reason)| (since.elapsed(), reason.to_string()))
+    }
+
+    /// The last failure, while the vault takes no writes.
+    pub(crate) fn write_outage(&self) -> Option<VaultFailure> {
+        self.shared.seen.lock().write_fault().map(|(_, reason)| self.failure(reason))
+    }
+
+    /// The last failure, while the vault cannot be read, listed or deleted from.
     pub(crate) fn outage(&self) -> Option<VaultFailure> {
         self.shared.seen.lock().down.as_ref().map(|(_, reason)| self.failure(reason.clone()))
     }
@@ -249,7 +274,7 @@ impl Handle {
             self.shared.connection.put(name, sealed, &progress).await
         };
         tokio::select! {
-            stored = upload => stored.map_err(|error| self.note_down(error))?,
+            stored = upload => stored.map_err(|error| self.note_failed_write(error))?,
             failure = self.hangs(&progress, stripe) => return Err(failure),
         }
         attempt.confirm();
@@ -265,8 +290,7 @@ impl Handle {
     /// Returns once the vault hangs and the others can take a chunk without it.
     async fn hangs(&self, upload: &Progress, stripe: Option<&Stripe>) -> VaultFailure {
         let Some(stripe) = stripe else { return std::future::pending().await };
-        let others =
-            || stripe.vaults.iter().filter(move |other| other.name() != self.name() && other.trouble().is_none());
+        let others = || stripe.vaults.iter().filter(move |other| other.name() != self.name() && other.takes_writes());
         let connections: Vec<_> = others().map(|other| other.shared.connection.clone()).collect();
         loop {
             self.shared.connection.hangs(upload, &connections).await;
@@ -341,15 +365,23 @@ impl Handle {
             self.call(|client| async move { client.delete(&batch).await }).await?;
             self.recognise_again().await?;
         }
+        if !names.is_empty() {
+            // A full vault may have space again.
+            self.check_soon();
+        }
         Ok(())
     }
 
     /// Writes, reads, lists and deletes. With `shared`, also reads the test object that another member wrote.
     pub(crate) async fn probe(&self, shared: Option<[u8; 16]>) -> Result<(), VaultFailure> {
         let (token, is_own) = (random(), self.is_own());
+        if is_own {
+            let written = self.shared.connection.call(|client| async move { client.put_probe(&token).await }).await;
+            written.map_err(|error| self.note_failed_write(error))?;
+        }
+        let was_refusing = self.shared.seen.lock().refusing.take().is_some();
         self.call(|client| async move {
             if is_own {
-                client.put_probe(&token).await?;
                 client.check_probe(&token).await?;
                 client.delete_probe(&token).await?;
             }
@@ -365,10 +397,33 @@ impl Handle {
         })
         .await?;
         self.shared.connection.note_written();
-        if self.shared.seen.lock().down.take().is_some() {
+        if self.shared.seen.lock().down.take().is_some() || was_refusing {
             tracing::info!(vault = self.name(), "the vault works again");
         }
         Ok(())
+    }
+
+    /// Checks whether a vault that refuses writes can be read, listed and deleted from.
+    pub(crate) async fn probe_without_write(&self) -> Result<(), VaultFailure> {
+        let token = random();
+        self.recognise().await?;
+        self.call(|client| async move {
+            client.list(Listing::Body(types::object::PlacementId(token))).next().await.transpose()?;
+            client
+                .delete_probe(&token)
+                .await
+                .or_else(|error| if error == ExternalError::Missing { Ok(()) } else { Err(error) })
+        })
+        .await?;
+        if self.shared.seen.lock().down.take().is_some() {
+            tracing::info!(vault = self.name(), "the vault can be read again, and still refuses writes");
+        }
+        Ok(())
+    }
+
+    /// Whether the last write failed, whatever other requests do.
+    pub(crate) fn has_refused_write(&self) -> bool {
+        self.shared.seen.lock().refusing.is_some()
     }
 
     /// Runs a request that fails if it stalls. A failure marks the vault as down until a probe succeeds.
@@ -483,7 +538,7 @@ impl Handle {
     /// Whether the first check, or a probe of the failing vault, is due. If so, the caller must call `end_check`.
     pub(crate) fn begin_check(&self) -> bool {
         let mut seen = self.shared.seen.lock();
-        let pause = seen.down.as_ref().map(|(since, _)| (since.elapsed() / 10).clamp(PROBE_PAUSE[0], PROBE_PAUSE[1]));
+        let pause = seen.write_fault().map(|(since, _)| (since.elapsed() / 10).clamp(PROBE_PAUSE[0], PROBE_PAUSE[1]));
         let is_due = seen.checked_at.is_none_or(|at| pause.is_some_and(|pause| at.elapsed() >= pause));
         is_due && !std::mem::replace(&mut seen.is_being_checked, true)
     }
@@ -497,7 +552,7 @@ impl Handle {
     /// Ends the pause before the next probe of a failing vault.
     pub(crate) fn check_soon(&self) {
         let mut seen = self.shared.seen.lock();
-        if seen.down.is_some() {
+        if seen.write_fault().is_some() {
             seen.checked_at = None;
         }
     }
@@ -516,6 +571,21 @@ impl Handle {
         }
         let since = seen.down.as_ref().map_or_else(Instant::now, |(since, _)| *since);
         seen.down = Some((since, error.clone()));
+        self.failure(error)
+    }
+
+    /// The next probe finds out whether other requests fail too.
+    fn note_failed_write(&self, error: ExternalError) -> VaultFailure {
+        if matches!(error, ExternalError::Config(_) | ExternalError::Unrecognised(_)) {
+            return self.note_down(error);
+        }
+        let mut seen = self.shared.seen.lock();
+        seen.traffic.errors += 1;
+        if seen.write_fault().is_none() {
+            tracing::warn!(vault = self.name(), %error, "a vault is failing to store pieces");
+        }
+        let since = seen.refusing.as_ref().map_or_else(Instant::now, |(since, _)| *since);
+        seen.refusing = Some((since, error.clone()));
         self.failure(error)
     }
 

@@ -75,7 +75,7 @@ pub struct BodyWriter {
 impl BodyWriter {
     pub(crate) fn new(blobs: Arc<Blobs>, is_encrypted: bool) -> Result<Self, WriteError> {
         blobs.host.running()?;
-        blobs.host.can_store()?;
+        blobs.host.admit_upload()?;
         let permit = blobs
             .bodies
             .clone()
@@ -305,7 +305,7 @@ impl BodyWriter {
     async fn launch(&mut self) -> Result<(), WriteError> {
         let ahead = self.room().await?;
         let admitted = Box::pin(self.admit()).await?;
-        self.blobs.host.can_store()?;
+        self.blobs.host.admit_upload()?;
         let index = self.launched;
         if index == 0 && !self.is_delegated && !self.is_internal {
             self.begin()?;

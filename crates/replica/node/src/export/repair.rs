@@ -6,6 +6,7 @@ use bodies::chunk::WireChunk;
 use bytes::Bytes;
 use ledger::tree::leaf_hash;
 use parking_lot::Mutex;
+use placement::space::Class;
 use store::log::LogRow;
 use types::limits::CHUNK_LEN;
 
@@ -83,7 +84,7 @@ impl Supplier {
 async fn store_chunk(group: &Group, chunk: WireChunk, bytes: Bytes) -> Result<(), ExportError> {
     let membership = group.members.current();
     if !membership.is_arbiter(group.identity.replica) {
-        let stored = group.blobs.rewrite_chunk(chunk, bytes).await;
+        let stored = group.blobs.rewrite_chunk(chunk, bytes, Class::Client).await;
         return stored.map(drop).map_err(|error| ExportError::Unavailable(error.to_string()));
     }
     let Some(_permit) = group.blobs.permit_rewrite(chunk).await? else { return Ok(()) };

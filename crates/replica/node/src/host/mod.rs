@@ -27,6 +27,7 @@ mod writers;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
+use placement::space::Class;
 use store::journal::Statistics;
 use types::GroupId;
 
@@ -138,19 +139,23 @@ impl Host {
         self.writers.lock().statistics()
     }
 
-    /// Checks that there is free space for a write that does not free any.
-    pub(crate) fn has_space(&self) -> Result<(), WriteError> {
-        self.space.check()?;
+    /// Admits a write to the data directory that adds about `len` bytes. Writes that free space are always admitted.
+    pub(crate) fn admit(&self, class: Class, len: u64) -> Result<(), WriteError> {
+        if class == Class::Freeing {
+            return Ok(());
+        }
+        let admitted = self.space.admit(class, len);
+        admitted.map_err(|refusal| WriteError::DiskFull { free: refusal.free_len, reserve: refusal.kept_len })?;
         if self.writers.lock().is_low() {
             return Err(self.disk_full());
         }
         Ok(())
     }
 
-    /// Checks that the disk has free space and has not stalled, before a body is stored.
-    pub(crate) fn can_store(&self) -> Result<(), WriteError> {
+    /// Admits a large body, wherever it is stored. Its command needs a data directory that works and takes writes.
+    pub(crate) fn admit_upload(&self) -> Result<(), WriteError> {
         self.stall.check()?;
-        self.has_space()
+        self.admit(Class::Client, 0)
     }
 
     /// The data directory, for messages that other machines show.

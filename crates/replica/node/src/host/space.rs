@@ -1,46 +1,57 @@
-//! Free disk space. It is measured periodically and checked on every write, so that writes are rejected before a full
-//! disk stalls the journal.
+//! The account of the data directory's volume. It is measured periodically and asked on every write, so that writes are
+//! rejected before a full disk stalls the journal. [`placement::space`] has the rules.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use types::limits::RESERVE_LEN;
+use placement::space::{Account, Class, NoSpace};
 
-use crate::error::WriteError;
-
-/// The free bytes below which a member also stops storing the writes of other members. The rest is for its next start.
-pub(crate) fn floor(reserve: u64) -> u64 {
-    reserve.min(RESERVE_LEN) / 2
-}
-
-/// The free space of the data folder's file system.
+/// The free space of the data directory's file system.
 pub(crate) struct Space {
     folder: PathBuf,
     reserve: u64,
     free: AtomicU64,
     total: AtomicU64,
+    /// The bytes that were admitted since the last measurement began.
+    admitted: AtomicU64,
 }
 
 impl Space {
     pub(crate) fn new(folder: PathBuf, reserve: u64) -> Self {
-        let space = Self { folder, reserve, free: AtomicU64::new(u64::MAX), total: AtomicU64::new(0) };
+        let [free, total, admitted] = [u64::MAX, 0, 0].map(AtomicU64::new);
+        let space = Self { folder, reserve, free, total, admitted };
         space.measure();
         space
     }
 
     /// Asks the file system. An error leaves the last figure: the writes themselves will tell.
     pub(crate) fn measure(&self) {
-        if let Ok(free) = store::disk::usable_len(&self.folder) {
-            self.free.store(free, Ordering::Relaxed);
-        }
-        if let Ok(stat) = rustix::fs::statvfs(&self.folder) {
-            self.total.store(stat.f_blocks.saturating_mul(stat.f_frsize), Ordering::Relaxed);
+        self.admitted.store(0, Ordering::Relaxed);
+        if let Ok(size) = store::disk::measure(&self.folder) {
+            self.free.store(size.free_len, Ordering::Relaxed);
+            self.total.store(size.total_len, Ordering::Relaxed);
         }
     }
 
-    /// The size of the file system, if it has reported one.
-    pub(crate) fn total(&self) -> Option<u64> {
-        Some(self.total.load(Ordering::Relaxed)).filter(|len| *len > 0)
+    /// The account at the last measurement.
+    pub(crate) fn account(&self) -> Account {
+        let total_len = self.total.load(Ordering::Relaxed);
+        Account { total_len, free_len: self.free(), in_flight_len: 0, reserve_len: self.reserve }
+    }
+
+    /// Admits a write and counts it, or refuses it. Measures again when the admitted writes may have used up the last figure.
+    pub(crate) fn admit(&self, class: Class, len: u64) -> Result<(), NoSpace> {
+        let measured = self.account();
+        measured.admit(class, len)?;
+        if len > 0 {
+            let in_flight_len = self.admitted.fetch_add(len, Ordering::Relaxed);
+            if (Account { in_flight_len, ..measured }).admit(class, len).is_err() {
+                self.measure();
+                self.account().admit(class, len)?;
+                self.admitted.fetch_add(len, Ordering::Relaxed);
+            }
+        }
+        Ok(())
     }
 
     /// Free bytes at the last measurement; 0 if the inodes are running out.
@@ -52,13 +63,20 @@ impl Space {
     pub(crate) fn reserve(&self) -> u64 {
         self.reserve
     }
+}
 
-    /// Refuses when less than the reserve is free.
-    pub(crate) fn check(&self) -> Result<(), WriteError> {
-        let free = self.free();
-        if free < self.reserve {
-            return Err(WriteError::DiskFull { free, reserve: self.reserve });
-        }
-        Ok(())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_of_writes_cannot_spend_one_measurement_twice() {
+        let folder = tempfile::tempdir().unwrap();
+        let space = Space::new(folder.path().to_owned(), 1 << 60);
+        // The last measurement allowed 100 bytes, and the next one will allow none.
+        space.free.store((1 << 60) + 100, Ordering::Relaxed);
+        assert!(space.admit(Class::Client, 60).is_ok());
+        assert!(space.admit(Class::Client, 60).is_err());
+        assert!(space.admit(Class::Freeing, 0).is_ok());
     }
 }

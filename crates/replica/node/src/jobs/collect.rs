@@ -123,12 +123,6 @@ pub(super) async fn sweep_released(group: &Group) -> Result<(), VaultError> {
     Ok(())
 }
 
-/// Whether writes are refused, or stored without their code.
-pub(super) fn is_full(group: &Group) -> bool {
-    let vault = &group.blobs.vault;
-    group.host.has_space().is_err() || vault.disks_with_space() < vault.healthy_disks()
-}
-
 /// Takes over the bodies whose last reference a command has removed since the last call.
 pub(super) fn note_released(group: &Group) {
     for body in group.state.overlay.references().take_released().bodies {
@@ -147,7 +141,7 @@ enum Scope {
 
 async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept) -> Result<(), VaultError> {
     let (blobs, failed) = (&group.blobs, |error: &dyn core::fmt::Display| VaultError::Reference(error.to_string()));
-    let (storage, is_full) = (&group.host.config.storage, is_full(group));
+    let (storage, is_full) = (&group.host.config.storage, group.blobs.lacks_space());
     let delay = if is_full { RELEASE_DELAY_FULL } else { RELEASE_DELAY }.min(storage.grace);
     // On a full disk, waiting for a silent member's download would fail every write.
     let silence_max = if is_full { delay } else { storage.repair_after };

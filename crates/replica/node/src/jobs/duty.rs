@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use placement::space::Class;
 use types::ReplicaId;
 use types::versions::LOGIC_WITH_MEASURES;
 
@@ -27,7 +28,7 @@ pub(crate) fn own_fitness(group: &Group) -> Fitness {
         Fitness::CannotWrite
     } else if group.ready().is_err() {
         Fitness::NotServing
-    } else if group.host.has_space().is_err() {
+    } else if group.host.admit(Class::Client, 0).is_err() {
         Fitness::DiskFull
     } else if group.host.stall.decision().is_lagging && group.members.current().logic >= LOGIC_WITH_MEASURES {
         Fitness::Slow

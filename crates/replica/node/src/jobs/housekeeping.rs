@@ -71,7 +71,7 @@ impl Job for ReleasedSweep {
 async fn sweep_if_full(group: AtWork) -> Step {
     let began = Instant::now();
     let pause = || (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY_MAX);
-    if collect::is_full(&group) {
+    if group.blobs.lacks_space() {
         let swept = collect::sweep_disks(&group, collect::Pace::Background).await;
         swept.map_err(|error| JobError::unless_outage(&group, error).retry_after(pause()))?;
     }

@@ -70,7 +70,7 @@ impl JobError {
         let is_member_down = !blobs.health.absent.lock().is_empty();
         let has_outage = is_member_down
             || blobs.vault.disks().iter().any(|disk| disk.problem.is_some())
-            || blobs.vaults().is_ok_and(|vaults| vaults.handles.iter().any(|vault| vault.trouble().is_some()));
+            || blobs.vaults().is_ok_and(|vaults| vaults.handles.iter().any(|vault| !vault.takes_writes()));
         Self { is_failure: !has_outage, ..Self::failed(error) }
     }
 

@@ -42,7 +42,7 @@ pub(super) fn spawn(group: &Arc<Group>) {
 
 /// A failure is recorded in the vault's handle.
 async fn check(group: &Group, vaults: &Arc<Vaults>, vault: &Arc<Handle>) -> Result<(), VaultFailure> {
-    if vault.trouble().is_some() {
+    if !vault.takes_writes() {
         vault.reload().await?;
     }
     let was_marked = vault.was_marked();
@@ -58,7 +58,8 @@ async fn check(group: &Group, vaults: &Arc<Vaults>, vault: &Arc<Handle>) -> Resu
             vault.read_marker().await.map_err(|error| vault.note_down(error))?;
         }
     }
-    if vault.trouble().is_some() { vault.probe(None).await } else { Ok(()) }
+    let probed = if vault.takes_writes() { Ok(()) } else { vault.probe(None).await };
+    if probed.is_err() && vault.has_refused_write() { vault.probe_without_write().await } else { probed }
 }
 
 /// Whether the storage at the location of an unmarked vault is that vault.

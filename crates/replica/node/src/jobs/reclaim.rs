@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use placement::space::Class;
+
 use super::background::AtWork;
 use super::job::{Job, JobError, Next, Schedule, Step};
 use super::runner;
@@ -45,7 +47,7 @@ struct Compaction {
 
 impl Job for Compaction {
     async fn step(&mut self, group: &AtWork) -> Step {
-        let (garbage, is_full) = (group.state.stored().garbage(), group.host.has_space().is_err());
+        let (garbage, is_full) = (group.state.stored().garbage(), group.host.admit(Class::Client, 0).is_err());
         if std::mem::replace(&mut self.seen_len, garbage.len) != garbage.len {
             self.changed_at = Instant::now();
         }

@@ -48,7 +48,7 @@ async fn watch_members(group: AtWork) -> Step {
         let since = |member: ReplicaId| (member, absent.get(&member).copied().unwrap_or_else(Instant::now));
         *absent = members.into_iter().filter(is_absent).map(since).collect();
     }
-    if group.blobs.cache.used_len() > 0 && !group.blobs.has_room_to_cache() {
+    if group.blobs.cache.used_len() > 0 && !group.blobs.may_cache() {
         let blobs = group.blobs.clone();
         let _ = blocking(move || blobs.cache.clear()).await;
     }

@@ -10,6 +10,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use placement::space::Class;
 use store::state::{FjallState, State as _, StateBatch, StateError};
 use tokio::sync::oneshot;
 use types::Timestamp;
@@ -102,7 +103,9 @@ pub(super) async fn rewrite(group: &Arc<Group>, first: impl Fill) -> Result<u32,
 fn copy(group: &Group, folder: &StateFolder, first: &impl Fill) -> Result<FjallState, RewriteError> {
     folder.clear()?;
     let len = group.state.stored().disk_len()?;
-    group.blobs.vault.check_room(len).map_err(|error| RewriteError::NoSpace(error.to_string()))?;
+    group.host.space.measure();
+    let admitted = group.host.space.account().admit(Class::Client, len);
+    admitted.map_err(|error| RewriteError::NoSpace(format!("{len} bytes are needed, {error}")))?;
     let copied = fill(group, folder, first);
     if copied.is_err() {
         // The next one needs the room.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use placement::space::Class;
 use tokio::task::JoinHandle;
 
 use super::background::{AtWork, Background};
@@ -207,7 +208,7 @@ fn after_error(
 
 fn classify(group: &Group, error: JobError) -> StepEnd {
     // Health reports a missing quorum and a full disk by themselves, and must not lag behind when they end.
-    if !error.is_failure || group.readiness.check().is_err() || group.host.has_space().is_err() {
+    if !error.is_failure || group.readiness.check().is_err() || group.host.admit(Class::Client, 0).is_err() {
         return StepEnd::Waiting(error.text);
     }
     StepEnd::Failure(error.text)

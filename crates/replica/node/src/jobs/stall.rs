@@ -13,7 +13,6 @@ use crate::blobs::observed::Pulse;
 use crate::group::handle::Group;
 use crate::group::repair::pulse;
 use crate::host::lifetime::blocking;
-use crate::host::space::floor;
 use crate::host::stall::Decision;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -70,11 +69,11 @@ impl StallCheck {
         self.hang.observe(Sample { flush: waits.journal.max(waits.probe), longest, is_spare }, timeout, now);
 
         // Without the margin, a member near the floor would come and go with every temporary file.
-        let (free, least) = (host.space.free(), floor(host.space.reserve()));
+        let (free, least) = (host.space.free(), host.space.account().floor_len());
         let needed = if self.is_exhausted { least + least / 2 } else { least };
-        let used_up = count(&|peer| peer.disk_free < floor(peer.disk_reserve));
+        let used_up = count(&|peer| peer.data_directory().is_used_up());
         let is_usable = |member: &&ReplicaId| {
-            let is_fit = |peer: &Pulse| peer.stalled_disk.is_none() && peer.disk_free >= floor(peer.disk_reserve);
+            let is_fit = |peer: &Pulse| peer.stalled_disk.is_none() && !peer.data_directory().is_used_up();
             group.links.link_to(**member).is_some() && peers.get(*member).is_none_or(is_fit)
         };
         let lacking = membership.members.len().saturating_sub(1 + membership.members.iter().filter(is_usable).count());
@@ -97,8 +96,7 @@ impl StallCheck {
             is_stalled: self.hang.is_overdue || self.hang.is_refusing,
             refusal: cause.map(|cause| format!("the disk of {} {cause}", host.data_path())),
             is_paused: self.is_exhausted || (self.hang.is_overdue && self.hang.is_refusing && lacks_memory()),
-            is_group_full: count(&|peer| peer.disk_free < 2 * floor(peer.disk_reserve)) > f
-                || (used_up > 0 && lacking > f),
+            is_group_full: count(&|peer| peer.data_directory().is_near_floor()) > f || (used_up > 0 && lacking > f),
             is_lagging: self.observe_slowness(group.links.own_measure().is_slow(), now),
         }
     }

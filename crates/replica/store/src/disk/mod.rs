@@ -14,7 +14,7 @@ mod real;
 pub use files::try_lock;
 pub use mem::MemDisk;
 pub use outstanding::{Operation, Outstanding};
-pub use real::{RealDisk, probe, usable_len};
+pub use real::{RealDisk, Size, measure, probe, usable_len};
 pub(crate) use real::{evict, free_len};
 
 /// Bytes that a disk writes in one piece, as far as this crate relies on it.

@@ -95,6 +95,20 @@ pub(crate) fn free_len(path: &Path) -> io::Result<u64> {
 
 /// The free bytes of a data directory, or 0 if it is about to run out of inodes.
 pub fn usable_len(directory: &Path) -> io::Result<u64> {
+    measure(directory).map(|size| size.free_len)
+}
+
+/// The size of a file system, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Size {
+    /// What an ordinary user may still write.
+    pub free_len: u64,
+    /// All of it.
+    pub total_len: u64,
+}
+
+/// The size of a data directory's file system. Nothing counts as free if it is about to run out of inodes.
+pub fn measure(directory: &Path) -> io::Result<Size> {
     let stat = rustix::fs::statvfs(directory)?;
     let lacks_inodes = match (stat.f_files, stat.f_favail) {
         (0, _) => false,
@@ -102,7 +116,8 @@ pub fn usable_len(directory: &Path) -> io::Result<u64> {
         (_, 0) => tempfile::tempfile_in(directory).is_err_and(|error| super::is_full(&error)),
         (_, free) => free < RESERVE_INODES,
     };
-    Ok(if lacks_inodes { 0 } else { stat.f_bavail.saturating_mul(stat.f_frsize) })
+    let free_len = if lacks_inodes { 0 } else { stat.f_bavail.saturating_mul(stat.f_frsize) };
+    Ok(Size { free_len, total_len: stat.f_blocks.saturating_mul(stat.f_frsize) })
 }
 
 /// Writes and flushes an unnamed file in a directory. Blocks for as long as the disk does.

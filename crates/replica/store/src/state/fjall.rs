@@ -13,6 +13,7 @@ use ::fjall::{
 };
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use placement::space::{Account, Class};
 use types::arena::Arena;
 use types::state::{ReadError, StateRead, Table, Visit};
 
@@ -219,7 +220,7 @@ impl FjallState {
         let stale = keyspace.fragmented_blob_bytes();
         let live = keyspace.disk_space().saturating_sub(stale);
         if stale > live.max(FULL_LEN) && live <= MOVED_LEN_MAX && goes_on() {
-            self.expect_free(2 * live)?;
+            self.admit_compaction(2 * live)?;
             self.move_values(keyspace)?;
             self.compact_files(keyspace, goes_on)?;
         }
@@ -251,7 +252,7 @@ impl FjallState {
 
     fn compact_files(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
         // All keyspaces are flushed, because a write-ahead log is deleted only when none of them needs it.
-        self.expect_free(self.database.write_buffer_size())?;
+        self.admit_compaction(self.database.write_buffer_size())?;
         self.release_replaced(goes_on)?;
         self.tables.iter().try_for_each(|table| self.flush(table, goes_on))?;
         self.release_replaced(goes_on)?;
@@ -261,7 +262,7 @@ impl FjallState {
                 break;
             }
             let before = keyspace.disk_space();
-            self.expect_free(compaction_len(keyspace))?;
+            self.admit_compaction(compaction_len(keyspace))?;
             keyspace.major_compact().map_err(|error| self.failed(error))?;
             self.release_replaced(goes_on)?;
             if keyspace.fragmented_blob_bytes() == 0 || (pass > 0 && keyspace.disk_space() + FULL_LEN > before) {
@@ -287,10 +288,11 @@ impl FjallState {
         Ok(())
     }
 
-    fn expect_free(&self, len: u64) -> Result<(), StateError> {
+    fn admit_compaction(&self, len: u64) -> Result<(), StateError> {
         let free = crate::disk::free_len(Path::new(&*self.folder));
-        let free = free.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
-        if free < len.saturating_add(FULL_LEN) { Err(StateError::Full(self.folder.to_string())) } else { Ok(()) }
+        let free_len = free.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
+        let admitted = Account { free_len, ..Account::default() }.admit(Class::Freeing, len.saturating_add(FULL_LEN));
+        admitted.map_err(|_| StateError::Full(self.folder.to_string()))
     }
 
     fn commit(&self, batch: fjall::OwnedWriteBatch, _writing: &MutexGuard<'_, ()>) -> Result<(), StateError> {

@@ -10,11 +10,14 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use placement::space::Class;
 
 use super::calls::{Call, Calls};
 use super::slots::Slots;
+use super::space::Limit;
 use super::status::{DiskCondition, DiskStatus};
 use super::{VaultError, prepare};
+use crate::disk::Size;
 use crate::marker::{Marker, MarkerError};
 
 /// The vault directory on a disk.
@@ -77,6 +80,10 @@ pub(super) struct Usage {
 impl Usage {
     pub(super) fn usable_len(&self) -> u64 {
         if self.refused_at.is_some_and(|at| at.elapsed() < REFUSAL_HOLD) { 0 } else { self.free_len }
+    }
+
+    pub(super) fn size(&self) -> Size {
+        Size { free_len: self.usable_len(), total_len: self.total_len }
     }
 
     pub(super) fn refused(&mut self) {
@@ -144,12 +151,12 @@ impl Disk {
     }
 
     /// Measures the free space. Blocks.
-    pub(super) fn measure(&self) -> io::Result<u64> {
+    pub(super) fn measure(&self) -> io::Result<Size> {
         let stat = rustix::fs::statvfs(&self.path)?;
         let mut usage = self.usage.lock();
         usage.free_len = stat.f_bavail.saturating_mul(stat.f_frsize);
         usage.total_len = stat.f_blocks.saturating_mul(stat.f_frsize);
-        Ok(usage.free_len)
+        Ok(Size { free_len: usage.free_len, total_len: usage.total_len })
     }
 
     /// Starts a check in the background, which takes the disk out of service or back in.
@@ -192,9 +199,10 @@ impl Disk {
     }
 
     /// The status, without what only the set of disks knows.
-    pub(super) fn status(&self, needed_len: u64) -> DiskStatus {
+    pub(super) fn status(&self, limit: Limit) -> DiskStatus {
         let (fault, usage) = (self.fault(), self.usage.lock());
-        let healthy = if usage.usable_len() < needed_len { DiskCondition::Full } else { DiskCondition::Online };
+        let is_full = limit.account(usage.size()).free_for_bodies(Class::Client) == 0;
+        let healthy = if is_full { DiskCondition::Full } else { DiskCondition::Online };
         let stored = self.slots.total();
         DiskStatus {
             path: self.path.clone(),

@@ -8,8 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use types::limits::CHUNK_LEN;
-
 use super::calls::Call;
 use super::disk::{Disk, IN_USE, VAULT};
 use super::registry::{DiskId, Entry, Registry, Role};
@@ -63,7 +61,7 @@ impl Vault {
         let mut devices = vec![data];
         let mut statuses = Vec::new();
         for (volume, disk) in volumes.iter().filter_map(|volume| Some((volume, volume.disk.as_ref()?))) {
-            let status = disk.status(self.reserve_len.saturating_add(CHUNK_LEN as u64));
+            let status = disk.status(self.limit());
             let device = disk.device().filter(|_| status.condition.is_readable());
             let shared = devices.iter().find(|(other, _)| device.is_some() && *other == device);
             let shares_file_system_with = shared.map(|(_, path)| path.to_path_buf());

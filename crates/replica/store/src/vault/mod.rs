@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use placement::space::Class;
 use types::Timestamp;
 use types::limits::{CHUNK_LEN, RESERVE_LEN};
 use types::object::{Chunk, Placement, PlacementId};
@@ -34,6 +35,7 @@ mod prepare;
 mod read;
 mod registry;
 mod slots;
+mod space;
 mod status;
 mod tag;
 mod volume;
@@ -68,6 +70,8 @@ pub struct Vault {
     volumes: Arc<Volumes>,
     /// Free bytes that bodies leave on each disk.
     reserve_len: u64,
+    /// Decides how much more than the reserve the writes through this handle leave free.
+    class: Class,
 }
 
 /// What can go wrong with a vault.
@@ -130,13 +134,14 @@ impl Vault {
 
     fn open(path: &Path, timeout: Duration, holdings: Option<&Path>) -> Result<Self, VaultError> {
         prepare::prepare(path)?;
-        Ok(Self { volumes: Arc::new(Volumes::open(path, Mode::Serve, timeout, holdings)?), reserve_len: RESERVE_LEN })
+        let volumes = Volumes::open(path, Mode::Serve, timeout, holdings)?;
+        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN, class: Class::Client })
     }
 
     /// The vault in a local folder that is one already, with its disks. Nothing is made, removed or locked.
     pub fn existing(path: impl AsRef<Path>) -> Result<Self, VaultError> {
         let volumes = Volumes::open(path.as_ref(), Mode::Inspect, DISK_TIMEOUT, None)?;
-        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN })
+        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN, class: Class::Client })
     }
 
     /// Fails unless the folder is a vault that this build can open. Does not look at its disks.
@@ -187,7 +192,7 @@ impl Vault {
         if bytes.is_empty() || bytes.len() > CHUNK_LEN {
             return Err(VaultError::Len(bytes.len()));
         }
-        write::chunk(&self.volumes, name, bytes, self.reserve_len).await
+        write::chunk(&self.volumes, name, bytes, self.limit()).await
     }
 
     /// Stores shards of one stripe durably, each on a disk that holds no other shard of that stripe. If such disks run out, the
@@ -199,7 +204,7 @@ impl Vault {
         may_share: bool,
     ) -> Vec<Result<(), VaultError>> {
         let shards: Vec<(PieceName, Contents)> = shards.into_iter().map(|(name, shard)| (name, shard.into())).collect();
-        Box::pin(write::shards(&self.volumes, shards, may_share, self.reserve_len)).await
+        Box::pin(write::shards(&self.volumes, shards, may_share, self.limit())).await
     }
 
     /// Makes a stored chunk durable. A chunk is readable even if the last flush of its write hangs, has failed or never ran.
@@ -307,11 +312,6 @@ impl Vault {
             }
         }
         Ok((chunks, shards))
-    }
-
-    /// Whether this many bytes fit into the data directory and leave the reserve free.
-    pub fn check_room(&self, len: u64) -> Result<(), VaultError> {
-        write::check_data_directory(&self.volumes, len, self.reserve_len)
     }
 
     async fn list_names(&self, prefix: u8) -> Result<listing::Listing, VaultError> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use placement::space::Class;
 use types::object::PlacementId;
 
 use super::directory::ReadOptions;
@@ -19,8 +20,6 @@ use crate::external::PieceName;
 
 /// Damaged files that one pass names.
 const DAMAGED_MAX: usize = 1000;
-/// Files that are moved into the data directory leave this many times the reserve free. At the reserve, all writes stop.
-const DATA_DIRECTORY_RESERVES: u64 = 4;
 
 /// The failures that the files of a vault are placed to survive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -160,7 +159,7 @@ impl Vault {
         }
         if kept.len() < count {
             let len = bytes.len() as u64;
-            kept = write::copies(&self.volumes, name, bytes, (kept, count), self.reserve_len).await?;
+            kept = write::copies(&self.volumes, name, bytes, (kept, count), self.for_move().limit()).await?;
             (moved.files, moved.len) = (moved.files + 1, moved.len + len);
         }
         self.volumes.moves.fetch_add(1, Ordering::SeqCst);
@@ -181,7 +180,7 @@ impl Vault {
     }
 
     async fn check_target(&self, name: Name, may_share: bool) -> Result<(), VaultError> {
-        write::check_room(&self.volumes, types::limits::CHUNK_LEN as u64, self.move_reserve_len())?;
+        self.for_move().admit(types::limits::CHUNK_LEN as u64)?;
         match name {
             Name::Chunk(_) => Ok(()),
             Name::Shard(name) => write::check_stripe(&self.volumes, name, may_share).await,
@@ -189,19 +188,19 @@ impl Vault {
     }
 
     async fn write_moved(&self, name: Name, bytes: Bytes, may_share: bool) -> Result<(), VaultError> {
-        let reserve_len = self.move_reserve_len();
+        let limit = self.for_move().limit();
         match name {
-            Name::Chunk(name) => write::chunk(&self.volumes, name, bytes, reserve_len).await,
+            Name::Chunk(name) => write::chunk(&self.volumes, name, bytes, limit).await,
             Name::Shard(name) => {
                 let shards = vec![(name, Contents::from(bytes))];
-                write::shards(&self.volumes, shards, may_share, reserve_len).await.into_iter().collect()
+                write::shards(&self.volumes, shards, may_share, limit).await.into_iter().collect()
             }
         }
     }
 
-    fn move_reserve_len(&self) -> u64 {
-        let is_data_directory = self.volumes.is_active(&self.volumes.data_directory);
-        self.reserve_len.saturating_mul(if is_data_directory { DATA_DIRECTORY_RESERVES } else { 1 })
+    /// Files that are moved into the data directory must not crowd out the journal. Drains of other disks restore redundancy.
+    fn for_move(&self) -> Self {
+        self.for_class(if self.volumes.is_active(&self.volumes.data_directory) { Class::Move } else { Class::Repair })
     }
 }
 

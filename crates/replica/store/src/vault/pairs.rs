@@ -20,7 +20,7 @@ impl Vault {
         }
         // Otherwise each refused write would leave one copy behind, and retries would fill the last disk.
         self.check_pair()?;
-        write::copies(&self.volumes, Name::Chunk(name), bytes, (Vec::new(), PAIR), self.reserve_len).await.map(drop)
+        write::copies(&self.volumes, Name::Chunk(name), bytes, (Vec::new(), PAIR), self.limit()).await.map(drop)
     }
 
     /// Reads every copy of a chunk that several disks hold, and writes a good copy over each bad one. Returns a result for each
@@ -54,19 +54,9 @@ impl Vault {
         let mut results = Vec::new();
         for disk in bad {
             let key = self.volumes.tag_key.get().cloned();
-            results.push(disk.write(name, bytes.clone().into(), self.reserve_len, key).await);
+            results.push(disk.write(name, bytes.clone().into(), self.limit(), key).await);
         }
         results
-    }
-
-    /// Disks that take writes and are not full. Without disks, the data directory counts as one.
-    #[must_use]
-    pub fn disks_with_space(&self) -> usize {
-        let len = CHUNK_LEN as u64;
-        let has_space = |free: &Option<u64>| {
-            free.map_or_else(|| self.check_room(len).is_ok(), |free| free >= self.reserve_len.saturating_add(len))
-        };
-        self.volumes.writable().iter().map(|volume| volume.free_len()).filter(has_space).count()
     }
 
     pub(super) fn check_pair(&self) -> Result<(), VaultError> {

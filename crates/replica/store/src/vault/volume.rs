@@ -17,6 +17,7 @@ use super::disk::{Disk, VAULT};
 use super::flushes::SharedFlushes;
 use super::name::Name;
 use super::slots::Slots;
+use super::space::{InFlight, Limit};
 use super::status::DrainStatus;
 use super::tag::TagKey;
 use super::{VaultError, blocking, directory, io_failed, prepare};
@@ -35,6 +36,7 @@ pub(super) struct Volume {
     pub(super) slots: Arc<Slots>,
     /// Whether listings remove what a crash left half written. Offline tools change nothing.
     is_served: bool,
+    pub(super) in_flight: Arc<InFlight>,
     flushes: Arc<SharedFlushes>,
     changes: Arc<Changes>,
 }
@@ -57,6 +59,7 @@ impl Volume {
             running: Outstanding::default(),
             slots: Arc::new(slots),
             is_served,
+            in_flight: Arc::default(),
             flushes: Arc::default(),
             changes: Arc::default(),
         })
@@ -71,6 +74,7 @@ impl Volume {
             is_served: disk.is_served,
             disk: Some(disk),
             drain: Mutex::new(is_draining.then(DrainStatus::default)),
+            in_flight: Arc::default(),
             flushes: Arc::default(),
             changes: Arc::default(),
         })
@@ -97,15 +101,16 @@ impl Volume {
         &self,
         name: Name,
         contents: Contents,
-        reserve_len: u64,
+        limit: Limit,
         key: Option<Arc<TagKey>>,
     ) -> Result<(), VaultError> {
         let (len, contents) = (contents.total_len() as u64, Arc::new(contents));
         let (borrowed, flushes, slots) = (Arc::downgrade(&contents), self.flushes.clone(), self.slots.clone());
+        let in_flight = self.in_flight.clone();
         let written = self.change(Kind::Write(len.min(nominal_len(name))), move |folder, disk, call| {
             check_mounted(folder, disk)?;
-            let free = disk.map_or_else(|| crate::disk::usable_len(folder), Disk::measure);
-            check_free(folder, free.map_err(|error| io_failed(folder, &error))?, len, reserve_len)?;
+            let measure = || disk.map_or_else(|| crate::disk::measure(folder), Disk::measure);
+            let _claim = in_flight.claim(folder, (limit, len), measure)?;
             // The wait for the other writes of a shared flush must not add to this write's time.
             let write = || directory::write(folder, &slots, name, &borrowed, key.as_deref()).map(|()| call.progress());
             let written = flushes.run(name, write, || directory::flush_name(folder, name));
@@ -261,15 +266,6 @@ impl Volume {
         let result = Box::pin(disk.calls.run(kind, move |call| act(&folder, Some(&shared), call))).await;
         result.unwrap_or_else(|error| Err(disk.offline(&disk.fault().map_or(error.to_string(), |fault| fault.1))))
     }
-}
-
-/// Fails unless `len` more bytes leave the reserve free.
-pub(super) fn check_free(folder: &Path, free: u64, len: u64, reserve: u64) -> Result<(), VaultError> {
-    if free < reserve.saturating_add(len) {
-        let folder = folder.display();
-        return Err(VaultError::Full(format!("{folder} ({free} bytes are free and {reserve} are kept in reserve)")));
-    }
-    Ok(())
 }
 
 /// The length of a full chunk, or of a shard's part of it. Counting the hashes that follow would cost a shard a further permit.

@@ -8,21 +8,17 @@ use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::name::Name;
-use super::volume::{Volume, check_free};
+use super::space::Limit;
+use super::volume::Volume;
 use super::volumes::Volumes;
-use super::{ChunkName, Contents, SHARD_LEN_MAX, VaultError, io_failed};
+use super::{ChunkName, Contents, SHARD_LEN_MAX, VaultError};
 use crate::external::{PieceName, Shape};
 
 /// How long a write of shards waits for a further disk to say what it holds.
 const SURVEY_WAIT: Duration = Duration::from_millis(500);
 
-pub(super) async fn chunk(
-    volumes: &Volumes,
-    name: ChunkName,
-    bytes: Bytes,
-    reserve_len: u64,
-) -> Result<(), VaultError> {
-    copies(volumes, Name::Chunk(name), bytes, (Vec::new(), 1), reserve_len).await.map(drop)
+pub(super) async fn chunk(volumes: &Volumes, name: ChunkName, bytes: Bytes, limit: Limit) -> Result<(), VaultError> {
+    copies(volumes, Name::Chunk(name), bytes, (Vec::new(), 1), limit).await.map(drop)
 }
 
 /// Writes a file to further volumes until `count` of them hold it, including the `holders` so far. Returns all holders.
@@ -31,15 +27,15 @@ pub(super) async fn copies(
     name: Name,
     bytes: Bytes,
     (mut holders, count): (Vec<Arc<Volume>>, usize),
-    reserve_len: u64,
+    limit: Limit,
 ) -> Result<Vec<Arc<Volume>>, VaultError> {
     let (mut tried, mut failure) = (holders.clone(), None);
     while holders.len() < count {
         let mut untried = volumes.writable();
         untried.retain(|volume| !contains(&tried, volume));
-        volumes.rank(&mut untried, name, reserve_len);
+        volumes.rank(&mut untried, name, limit.reserve_len);
         let Some(volume) = untried.into_iter().next() else { return Err(failure.unwrap_or_else(|| no_disk(volumes))) };
-        match write(volumes, &volume, name, bytes.clone().into(), reserve_len).await {
+        match write(volumes, &volume, name, bytes.clone().into(), limit).await {
             Ok(()) => holders.push(volume.clone()),
             Err(error) => failure = Some(error),
         }
@@ -52,7 +48,7 @@ pub(super) async fn shards(
     volumes: &Volumes,
     shards: Vec<(PieceName, Contents)>,
     may_share: bool,
-    reserve_len: u64,
+    limit: Limit,
 ) -> Vec<Result<(), VaultError>> {
     let Some(first) = shards.first().map(|(name, _)| *name) else { return Vec::new() };
     let stripe = stripe_of(first);
@@ -64,10 +60,9 @@ pub(super) async fn shards(
         let mut writes = Vec::new();
         for index in std::mem::take(&mut pending) {
             let (name, shard) = (Name::Shard(shards[index].0), shards[index].1.clone());
-            match take_best(volumes, &mut candidates, name, may_share, reserve_len) {
+            match take_best(volumes, &mut candidates, name, may_share, limit.reserve_len) {
                 Some(volume) => {
-                    writes
-                        .push(async move { (index, write(volumes, &volume, name, shard, reserve_len).await, volume) });
+                    writes.push(async move { (index, write(volumes, &volume, name, shard, limit).await, volume) });
                 }
                 None if results[index].is_ok() => results[index] = Err(no_disk(volumes)),
                 // Keeps the error of the disk that was tried.
@@ -91,35 +86,14 @@ pub(super) async fn check_stripe(volumes: &Volumes, name: PieceName, may_share: 
     take_best(volumes, &mut candidates, Name::Shard(name), may_share, 0).map(|_| ()).ok_or_else(|| no_disk(volumes))
 }
 
-pub(super) fn check_data_directory(volumes: &Volumes, len: u64, reserve_len: u64) -> Result<(), VaultError> {
-    let folder = volumes.folder();
-    check_free(folder, crate::disk::usable_len(folder).map_err(|error| io_failed(folder, &error))?, len, reserve_len)
-}
-
-/// Fails unless the writable volumes have this many bytes above their reserves.
-pub(super) fn check_room(volumes: &Volumes, len: u64, reserve_len: u64) -> Result<(), VaultError> {
-    let writable = volumes.writable();
-    if writable.is_empty() {
-        return Err(no_disk(volumes));
-    }
-    let Some(free) = writable.iter().map(|volume| volume.free_len()).collect::<Option<Vec<u64>>>() else {
-        return check_data_directory(volumes, len, reserve_len);
-    };
-    let usable = free.iter().fold(0, |sum: u64, free| sum.saturating_add(free.saturating_sub(reserve_len)));
-    if usable < len {
-        return Err(VaultError::Full(format!("the disks ({usable} bytes are free above their reserves)")));
-    }
-    Ok(())
-}
-
 async fn write(
     volumes: &Volumes,
     volume: &Arc<Volume>,
     name: Name,
     contents: Contents,
-    reserve_len: u64,
+    limit: Limit,
 ) -> Result<(), VaultError> {
-    volume.write(name, contents, reserve_len, volumes.tag_key.get().cloned()).await?;
+    volume.write(name, contents, limit, volumes.tag_key.get().cloned()).await?;
     // A drain that began meanwhile may have listed the disk already, and would report it empty.
     if volume.disk.is_some() && !volumes.is_active(volume) {
         return Err(VaultError::NoDisk(format!("{} is being drained", volume.folder.display())));
@@ -182,7 +156,7 @@ pub(super) fn contains(volumes: &[Arc<Volume>], volume: &Arc<Volume>) -> bool {
     volumes.iter().any(|known| known.folder == volume.folder)
 }
 
-fn no_disk(volumes: &Volumes) -> VaultError {
+pub(super) fn no_disk(volumes: &Volumes) -> VaultError {
     let reason = match volumes.writable().len() {
         0 => "none is healthy".to_owned(),
         1 => "the only usable one holds another shard or copy of the chunk".to_owned(),

@@ -6,6 +6,7 @@ use bodies::chunk::WireChunk;
 use bodies::range::hashes_len;
 use bodies::shards::{shapes, stored_len};
 use bytes::Bytes;
+use placement::space::Class;
 use store::external::{PieceName, Shape};
 use store::vault::{Contents, VaultError};
 use types::Timestamp;
@@ -21,7 +22,8 @@ impl Blobs {
         Ok(match request {
             ShardRequest::Put(chunk, shape, shard, is_repair, _) => {
                 let _writing = self.permit_push(chunk)?;
-                let stored = self.keep_shards(chunk, vec![(checked(shape)?, shard)], is_repair).await?;
+                let class = if is_repair { Class::Repair } else { Class::Client };
+                let stored = self.keep_shards(chunk, vec![(checked(shape)?, shard)], class).await?;
                 stored.into_iter().collect::<Result<(), _>>().map(|()| Bytes::new())?
             }
             ShardRequest::Give(chunk, shape, range, reply) => {
@@ -38,22 +40,26 @@ impl Blobs {
         })
     }
 
-    /// Stores shards of one chunk durably, and returns a result for each.
+    /// Stores shards of one chunk durably, and returns a result for each. Only a client's shards are new: the others may have been erased.
     pub(super) async fn keep_shards(
         &self,
         chunk: WireChunk,
         shards: Vec<(Shape, Contents)>,
-        is_repair: bool,
+        class: Class,
     ) -> Result<Vec<Result<(), VaultError>>, ChunkError> {
-        self.host.can_store()?;
+        self.host.admit_upload()?;
         if shards.iter().any(|(shape, shard)| shard.total_len() != stored_len(chunk.chunk, *shape)) {
             return Err(ChunkError::Mismatch);
         }
-        let _permit = if is_repair { Some(self.permit_rewrite(chunk).await?.ok_or(ChunkError::Erased)?) } else { None };
+        let _permit = if class > Class::Client {
+            Some(self.permit_rewrite(chunk).await?.ok_or(ChunkError::Erased)?)
+        } else {
+            None
+        };
         // In a cluster the failure domain is the member, so two of its shards may share a disk.
         let may_share = !self.is_single_node();
         let named: Vec<_> = shards.into_iter().map(|(shape, shard)| (chunk.piece(shape), shard)).collect();
-        Ok(self.vault.put_shards(named, may_share).await)
+        Ok(self.vault.for_class(class).put_shards(named, may_share).await)
     }
 
     /// Removes this member's shards of the first `chunks` chunks of a body that no command will name.
@@ -99,6 +105,11 @@ impl Blobs {
         Ok(bytes)
     }
 
+    /// The disks of this member that can take a shard of this class now.
+    pub(super) fn disks_with_space(&self, class: Class) -> u64 {
+        if self.host.admit_upload().is_ok() { self.vault.for_class(class).disks_with_space() as u64 } else { 0 }
+    }
+
     /// The asker or this member may lag and not know the newest code, so the codes of both count.
     async fn locate_shards(&self, chunk: WireChunk, asked: Vec<(u8, u8)>) -> Located {
         let codes: BTreeSet<(u8, u8)> = asked.into_iter().chain(self.codes()).collect();
@@ -107,7 +118,7 @@ impl Blobs {
             let found = self.vault.find_shards(shapes(code).map(|shape| chunk.piece(shape)).collect()).await;
             shapes_found.extend(found.into_iter().map(|name| WireShape::from(name.shape)));
         }
-        let disks = if self.host.can_store().is_ok() { self.vault.disks_with_space() as u64 } else { 0 };
+        let disks = self.disks_with_space(Class::Repair);
         Located { shapes: shapes_found, outage: self.vault.outage(), disks_with_space: Some(disks) }
     }
 }

@@ -8,6 +8,7 @@ use bodies::range::BlockHashes;
 use bodies::shards;
 use bytes::Bytes;
 use futures::future::join_all;
+use placement::space::Class;
 use store::external::Shape;
 use store::vault::Contents;
 use tokio::time::Instant;
@@ -45,7 +46,7 @@ impl Blobs {
         shards.truncate(self.vault.disks_with_space());
         if layout.is_safe(&[], &shards) {
             let encoded = self.encode(chunk, bytes.clone(), Some(hashes), layout.code).await?;
-            stored = self.put_shards(chunk, &shards, &encoded, false).await.stored;
+            stored = self.put_shards(chunk, &shards, &encoded, Class::Client).await.stored;
         }
         if !layout.is_safe(&[], &stored) {
             // Repair codes the chunk once all disks work.
@@ -83,9 +84,23 @@ impl Blobs {
     }
 
     /// A holder of these shards that says that it lacks the space or the disks for them.
-    pub(crate) async fn full_holder(&self, layout: &Layout, chunk: WireChunk, shards: &[Shard]) -> Option<ReplicaId> {
+    pub(crate) async fn full_holder(
+        &self,
+        layout: &Layout,
+        chunk: WireChunk,
+        shards: &[Shard],
+        class: Class,
+    ) -> Option<ReplicaId> {
         let needed = if layout.is_single_node() { layout.width() as u64 } else { 1 };
         let ask = |member: ReplicaId| async move {
+            if member == self.replica {
+                return (self.disks_with_space(class) < needed).then_some(member);
+            }
+            let reported = self.health.observed.members.lock().get(&member).map(|(_, pulse)| pulse.free_for(class));
+            // The response below is about repair, which stops later than moves.
+            if class == Class::Move && reported == Some(0) {
+                return Some(member);
+            }
             let response = self.ask_holder(member, ShardRequest::locate(chunk, Vec::new())).await;
             (response.ok()?.disks_with_space? < needed).then_some(member)
         };
@@ -94,16 +109,18 @@ impl Blobs {
         join_all(asked).await.into_iter().flatten().next()
     }
 
-    /// Encodes a verified chunk again, and writes these shards of one code unless its body was erased.
+    /// Encodes a verified chunk again, and writes these shards of one code unless its body was erased. `class` is
+    /// [`Class::Repair`] or [`Class::Move`]; other members treat both as repair.
     pub(crate) async fn rewrite_shards(
         &self,
         chunk: WireChunk,
         shards: &[Shard],
         bytes: Bytes,
+        class: Class,
     ) -> Result<Written, WriteError> {
         let Some((_, shape)) = shards.first() else { return Ok(Written::default()) };
         let encoded = self.encode(chunk, bytes, None, shape.code()).await?;
-        Ok(self.put_shards(chunk, shards, &encoded, true).await)
+        Ok(self.put_shards(chunk, shards, &encoded, class).await)
     }
 
     /// All shards of a chunk whose digest this node has computed or verified.
@@ -126,12 +143,12 @@ impl Blobs {
         Ok(encoded)
     }
 
-    async fn put_shards(&self, chunk: WireChunk, shards: &[Shard], encoded: &[Contents], is_repair: bool) -> Written {
+    async fn put_shards(&self, chunk: WireChunk, shards: &[Shard], encoded: &[Contents], class: Class) -> Written {
         let mut by_member: BTreeMap<ReplicaId, Vec<(Shape, Contents)>> = BTreeMap::new();
         for (member, shape) in shards {
             by_member.entry(*member).or_default().push((*shape, encoded[usize::from(shape.shard)].clone()));
         }
-        let put = |(member, own)| async move { (member, self.put_at(member, chunk, own, is_repair).await) };
+        let put = |(member, own)| async move { (member, self.put_at(member, chunk, own, class).await) };
         let puts: Vec<_> = by_member.into_iter().map(put).collect();
         let mut written = Written::default();
         for (member, (shapes, failure)) in join_all(puts).await {
@@ -147,12 +164,12 @@ impl Blobs {
         member: ReplicaId,
         chunk: WireChunk,
         shards: Vec<(Shape, Contents)>,
-        is_repair: bool,
+        class: Class,
     ) -> (Vec<Shape>, Option<String>) {
         let (mut stored, mut failure) = (Vec::new(), None);
         if member == self.replica {
             let shapes: Vec<Shape> = shards.iter().map(|(shape, _)| *shape).collect();
-            let results = match self.keep_shards(chunk, shards, is_repair).await {
+            let results = match self.keep_shards(chunk, shards, class).await {
                 Ok(results) => results,
                 Err(error) => return (stored, Some(error.to_string())),
             };
@@ -166,7 +183,7 @@ impl Blobs {
         }
         // One after the other, so that the member sees which disks have a shard already.
         for (shape, shard) in shards {
-            let request = ShardRequest::put(chunk, shape.into(), shard, is_repair);
+            let request = ShardRequest::put(chunk, shape.into(), shard, class > Class::Client);
             match self.ask_holder(member, request).await {
                 Ok(_) => stored.push(shape),
                 Err(error) => return (stored, Some(error.to_string())),

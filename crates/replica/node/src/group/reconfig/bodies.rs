@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use bodies::chunk::WireChunk;
 use catalog::query;
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
+use placement::space::Class;
 use store::vault::{ChunkName, VaultError};
 use types::ReplicaId;
 use types::state::ReadError;
@@ -63,9 +64,9 @@ pub(crate) async fn hold_all(group: &Group) -> Result<u64, HoldError> {
     let missing = blocking(walk).await??;
     let count = missing.len() as u64;
     let fetch = |chunk: WireChunk| async move {
-        group.host.has_space()?;
+        group.host.admit(Class::Client, 0)?;
         let bytes = group.blobs.fetch_from_any(chunk).await.ok_or(HoldError::Unavailable)?;
-        Ok::<(), HoldError>(group.blobs.rewrite_chunk(chunk, bytes).await.map(drop)?)
+        Ok::<(), HoldError>(group.blobs.rewrite_chunk(chunk, bytes, Class::Repair).await.map(drop)?)
     };
     stream::iter(missing.into_iter().map(fetch)).buffer_unordered(AT_A_TIME).try_collect::<Vec<()>>().await?;
     Ok(count)

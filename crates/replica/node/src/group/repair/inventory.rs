@@ -12,6 +12,7 @@ use catalog::query::{self, BodyOwner};
 use dace::Membership;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use placement::space::Class;
 use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead};
 use types::storage::Rule;
@@ -298,7 +299,7 @@ fn scan_catalog(host: &Host, view: &dyn StateRead, range: RangeInclusive<u8>) ->
         if host.advance().is_err() {
             return ControlFlow::Break(());
         }
-        spool.push(owner, &placement, || host.has_space().is_ok().then_some(host.config.data.as_path()));
+        spool.push(owner, &placement, || host.admit(Class::Client, 0).is_ok().then_some(host.config.data.as_path()));
         ControlFlow::Continue(())
     })?;
     host.running()?;

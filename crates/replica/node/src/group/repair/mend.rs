@@ -9,6 +9,7 @@ use bodies::upkeep::listings::BodySet;
 use catalog::query;
 use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
+use placement::space::Class;
 use store::external::{ExternalError, Shape};
 use types::ReplicaId;
 use types::object::PlacementId;
@@ -466,7 +467,7 @@ impl<'a> Mender<'a> {
                 }
                 // Full copies stay until all shards exist, so a part of the shards would only take space.
                 if !found.members.is_empty()
-                    && let Some(member) = self.group.blobs.full_holder(layout, chunk, &missing).await
+                    && let Some(member) = self.group.blobs.full_holder(layout, chunk, &missing, Class::Repair).await
                 {
                     self.findings.lock().problem(&format_args!("member {member}: too few disks have space for shards"));
                     break;

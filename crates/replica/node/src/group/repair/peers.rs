@@ -9,6 +9,7 @@ use bodies::upkeep::deletion::{Readers, Rules};
 use bytes::Bytes;
 use catalog::rows::VaultRow;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
+use placement::space::Class;
 use types::object::PlacementId;
 use types::storage::{VaultSpec, VaultState};
 use types::{Epoch, ReplicaId};
@@ -83,7 +84,7 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
             respond(reply, bodies)
         }
         Request::Confirm(chunk, epoch, reply) => respond(reply, blobs.confirm(chunk, epoch).await?),
-        Request::Fetch(chunk, reply) => respond(reply, blobs.acquire(chunk).await?),
+        Request::Fetch(chunk, reply) => respond(reply, blobs.acquire(chunk, Class::Repair).await?),
         Request::ReleaseChunk(chunk, reply) => respond(reply, blobs.release(chunk).await?),
         Request::ReleaseCopy(chunk, keepers, epoch, generation, reply) => {
             respond(reply, Box::pin(blobs.release_copy(chunk, &keepers, (epoch, generation))).await?)

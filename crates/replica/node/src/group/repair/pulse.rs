@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use serde::Deserialize as _;
 use serde_json::Value;
-use store::vault::{DiskCondition, DiskStatus};
+use store::vault::DiskCondition;
 use types::ReplicaId;
 pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 
 use crate::blobs::observed::{Detour, Pulse};
+use crate::blobs::space::SpaceReport;
 use crate::group::handle::Group;
 use crate::net::health::DiskMark;
 use crate::net::requests::Request;
@@ -37,12 +38,16 @@ pub(crate) fn own(group: &Group) -> Pulse {
     let has_region_conflict = blobs.health.observed.has_region_conflict.load(Ordering::Relaxed);
     // In this order, so that a change that ends in between shows in one of the two.
     let (is_changing_members, epoch) = (group.members.is_change_announced(), group.members.current().epoch.0);
+    let data_directory = host.space.account();
+    let space = SpaceReport::of(data_directory, &blobs.body_volumes(&disks));
     Pulse {
         started_ms: host.started_ms,
         reason: group.ready().err().map(|error| error.to_string()),
-        disk_free: host.space.free(),
-        disk_reserve: host.space.reserve(),
-        disks_free_for_moves: disks_free_for_moves(&disks, host.space.reserve()),
+        disk_free: data_directory.free_len,
+        disk_reserve: data_directory.reserve_len,
+        capacity: (data_directory.total_len > 0).then_some(space.capacity),
+        space: Some(space),
+        disks_free_for_moves: (!disks.is_empty()).then_some(space.for_moves),
         disk_states: impaired.map(|disk| (disk.path.display().to_string(), disk.condition.name().to_owned())).collect(),
         disks: Some(disks.len() as u32),
         disk_losses: Some(blobs.health.observed.disk_losses(&blobs.vault)),
@@ -73,23 +78,6 @@ fn detours(group: &Group) -> Vec<Detour> {
         Some(Detour { peer: peer.0, relay, age_ms: age.as_millis() as u64 })
     };
     group.members.current().members.iter().filter_map(to).collect()
-}
-
-/// Moves leave half as much again as the reserve, for the writes of clients.
-pub(crate) fn free_for_moves(free: u64, reserve: u64) -> u64 {
-    free.saturating_sub(reserve.saturating_add(reserve / 2))
-}
-
-fn disks_free_for_moves(disks: &[DiskStatus], reserve: u64) -> Option<u64> {
-    let (mut separate, mut shared) = (0_u64, 0);
-    for disk in disks.iter().filter(|disk| disk.condition == DiskCondition::Online && disk.drain.is_none()) {
-        let len = free_for_moves(disk.free_len, reserve);
-        match disk.shares_file_system_with {
-            None => separate = separate.saturating_add(len),
-            Some(_) => shared = len.max(shared),
-        }
-    }
-    (!disks.is_empty()).then_some(separate.max(shared))
 }
 
 /// The age of the oldest unfinished operation on each part of the data directory.

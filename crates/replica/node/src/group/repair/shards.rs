@@ -7,6 +7,7 @@
 use bodies::chunk::WireChunk;
 use bodies::shards;
 use parking_lot::Mutex;
+use placement::space::Class;
 use store::external::Shape;
 use types::ReplicaId;
 
@@ -76,7 +77,8 @@ impl ShardMender<'_> {
     ) -> Result<Written, BodyError> {
         let blobs = &self.group.blobs;
         let whereabouts = Whereabouts::at(found.pieces.clone()).with_shards(found.shards.clone());
-        let written = blobs.rewrite_shards(chunk, shards, blobs.read_whole(chunk, &whereabouts).await?).await;
+        let written =
+            blobs.rewrite_shards(chunk, shards, blobs.read_whole(chunk, &whereabouts).await?, Class::Repair).await;
         let mut findings = self.findings.lock();
         let Ok(written) = written.map_err(|error| findings.problem(&error)) else { return Ok(Written::default()) };
         for (member, failure) in &written.failures {

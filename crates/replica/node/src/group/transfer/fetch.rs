@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use ledger::Entry;
 use ledger::tree::Frontier;
+use placement::space::Class;
 use store::log::LogFiles;
 use store::state::{FjallState, State as _, StateBatch};
 use types::Timestamp;
@@ -281,7 +282,7 @@ impl Fetcher {
 
     async fn begin(&self, entries_from: u64) -> Result<Staged, FetchError> {
         let folder = free_folder(&self.state.folder(), self.handed.lock().upgrade().as_deref());
-        self.host.has_space().map_err(not_stored)?;
+        self.host.admit(Class::Client, 0).map_err(not_stored)?;
         let options = stagger_of(&self.host.config).state_options(self.host.config.state_cache_len);
         let (present, to) = (self.state.clone(), folder.clone());
         let is_seeded = !self.distrusts_local_rows.load(Ordering::Relaxed);

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use minicbor::bytes::ByteVec;
+use placement::space::Class;
 use store::state::FjallState;
 use types::limits::{SNAPSHOT_PIECE_LEN_MAX, SNAPSHOT_SPAN_LEN};
 use types::state::{ReadError, StateRead as _, Table, Write};
@@ -166,7 +167,7 @@ impl TableCopy<'_> {
     /// Stores the first piece of each range. Returns what is left of the ranges.
     async fn store(&self, pieces: Vec<(Range, Rows)>) -> Result<Vec<Range>, FetchError> {
         let (host, table) = (&self.source.peer.host, self.table);
-        host.has_space().map_err(not_stored)?;
+        host.admit(Class::Client, 0).map_err(not_stored)?;
         let (mut covered, mut left) = (Vec::with_capacity(pieces.len()), Vec::new());
         for ((after, until), piece) in pieces {
             if !piece.is_between(after.as_deref(), until.as_deref()) || (piece.rows.is_empty() && !piece.is_last) {

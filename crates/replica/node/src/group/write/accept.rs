@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use placement::space::Class;
 use tokio::sync::oneshot;
-use types::attributes::BucketChange;
+use types::attributes::{BucketChange, ObjectChange};
 use types::command::{AccessVersion, CopyObject, RequestToken};
 use types::groups::{GroupOp, MoveStep};
 use types::history::Change;
@@ -67,11 +68,14 @@ pub(crate) struct Accepted {
     pub(super) answered: oneshot::Receiver<Result<Answer, WriteError>>,
 }
 
-/// Whether an operation frees space, and so is taken even when the disk is full; or says who may do what, which cannot wait.
-fn frees_space(op: &Op) -> bool {
-    match op {
+/// An operation counts as freeing if it deletes, if a deletion may need it, or if it says who may do what, which cannot wait.
+fn class_of(op: &Op) -> Class {
+    let is_freeing = match op {
         Op::DeleteObjects(_) | Op::DeleteBucket(_) | Op::AbortUpload(_) | Op::DeleteAccessKey(_) | Op::Erase(_) => true,
         Op::ChangeIdentity(_) => true,
+        Op::ChangeObject(object) => {
+            matches!(object.change, ObjectChange::LegalHold(false) | ObjectChange::Retention { bypass: true, .. })
+        }
         // Garbage collection and erasures wait for executed time, which only a command advances.
         Op::Barrier => true,
         // So that bodies can move to a vault, and events are not delivered again and again.
@@ -90,9 +94,17 @@ fn frees_space(op: &Op) -> bool {
             configure.change.is_about_access() || matches!(configure.change, BucketChange::Lifecycle(_))
         }
         Op::Transact(transact) => transact.operations.iter().all(|part| matches!(part, Operation::Delete { .. })),
+        // Otherwise they would be accepted and then wait for space.
+        Op::History(history)
+            if matches!(history.change, Change::Rollback(_) | Change::Recover { .. } | Change::Detach) =>
+        {
+            return Class::Move;
+        }
+        // A `Settle` serves a write that was admitted already, or the job of rollbacks, which checks the space itself.
         Op::History(history) => matches!(
             history.change,
             Change::Delete { .. }
+                | Change::Settle { .. }
                 | Change::Unseal { .. }
                 | Change::SetWindow { .. }
                 | Change::DiscardFormerWindow
@@ -103,6 +115,19 @@ fn frees_space(op: &Op) -> bool {
                 | Change::Prune(_)
         ),
         _ => false,
+    };
+    if is_freeing { Class::Freeing } else { Class::Client }
+}
+
+/// The bytes of the small bodies that an operation adds to the state.
+fn inline_len(op: &Op) -> u64 {
+    let of_body = |body: &Body| if matches!(body, Body::Placed(_)) { 0 } else { body.len() };
+    let of_operation = |operation: &Operation| if let Operation::Put(put) = operation { of_body(&put.body) } else { 0 };
+    match op {
+        Op::PutObject(put) => of_body(&put.body),
+        Op::UploadPart(part) => of_body(&part.body),
+        Op::Transact(transact) => transact.operations.iter().map(of_operation).sum(),
+        _ => 0,
     }
 }
 
@@ -165,8 +190,9 @@ impl Writes {
         if matches!(request.op, Op::Erase(_)) && self.host.config.engine != Engine::Dace {
             return Err(WriteError::NoErasure);
         }
-        if !frees_space(&request.op) {
-            self.host.has_space()?;
+        let class = class_of(&request.op);
+        if class != Class::Freeing {
+            self.host.admit(class, inline_len(&request.op))?;
             self.host.stall.check_group_space()?;
         }
         let counted = self.count(&request.op)?;

@@ -42,7 +42,7 @@ pub(crate) fn vault_drain(group: &Group, name: &str) -> Result<Option<String>, R
         let rest = stripe.without(name);
         // The catalog and the count below take every vault for working.
         if stripe.vaults.iter().any(|vault| vault.name() == name && vault.trouble().is_none())
-            && let Some(failing) = rest.vaults.iter().find(|vault| vault.trouble().is_some())
+            && let Some(failing) = rest.vaults.iter().find(|vault| !vault.takes_writes())
         {
             return Ok(Some(format!(
                 "the vault {} of {} is failing; repair or drain it before {name}, or use --force",

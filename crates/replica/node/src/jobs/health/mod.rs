@@ -15,6 +15,7 @@
 //! | `moves.rs` | what restores and moves have left for an administrator |
 //! | `default_keys.rs` | the buckets that cannot use their default KMS key |
 //! | `needed_keys.rs` | the stored versions whose KMS key a member cannot use |
+//! | `space.rs` | which members are full, and whether repair has space |
 //! | `runbooks.rs` | the page of the manual for each problem |
 //! | `survey.rs` | whether the group can give or take a bucket |
 //! | `guards.rs` | whether a drain or a replacement lowers a figure for good |
@@ -30,6 +31,7 @@ pub(super) mod promise;
 pub(crate) mod regions;
 mod relays;
 mod runbooks;
+mod space;
 pub(crate) mod survey;
 mod verdict;
 

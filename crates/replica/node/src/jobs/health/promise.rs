@@ -55,7 +55,7 @@ impl Promise {
             let layout = roster.layout(rule).filter(|layout| !layout.is_single_node() || membership.members.len() == 1);
             let (intact, present) = match (stripe, layout) {
                 (Some(stripe), _) => {
-                    let failing = stripe.vaults.iter().filter(|vault| vault.trouble().is_some()).count();
+                    let failing = stripe.vaults.iter().filter(|vault| !vault.takes_writes()).count();
                     let intact = of_stripe(&stripe);
                     (intact, intact.after(0, failing as u32))
                 }
@@ -127,7 +127,7 @@ fn read_rules(group: &Group, rows: &dyn StateRead) -> Result<Vec<(Rule, String)>
 
 fn placement(rule: &Rule, stripe: Option<&Stripe>) -> Placement {
     let vaults = stripe.into_iter().flat_map(|stripe| &stripe.vaults);
-    let vaults = vaults.map(|vault| (vault.region().to_owned(), vault.trouble().is_none())).collect();
+    let vaults = vaults.map(|vault| (vault.region().to_owned(), vault.takes_writes())).collect();
     Placement { rule: rule.clone(), vaults }
 }
 

@@ -1,13 +1,13 @@
 //! Whether this group can give or take buckets: its health, its free space, and the redundancy that each bucket has or would get.
 
 use catalog::query;
+use placement::space::Class;
 use types::ReplicaId;
 use types::state::ReadError;
 use types::storage::{Rule, VaultState};
 
 use super::regions::planned;
 use super::verdict::{self, Facts};
-use crate::blobs::observed::Pulse;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, Pulses};
@@ -39,21 +39,16 @@ pub(crate) async fn of(group: &Group, buckets: &[(String, Option<Rule>)]) -> Res
 
 /// The bytes that moves may still store on each full member.
 pub(crate) fn free_len(group: &Group, pulses: &Pulses) -> u64 {
-    free_on_holders(pulses, group.identity.replica, &group.members.current().arbiters)
+    free_on_holders(pulses, &group.members.current().arbiters)
 }
 
-fn free_on_holders(pulses: &Pulses, own: ReplicaId, arbiters: &[ReplicaId]) -> u64 {
-    let in_directory = |pulse: &Pulse| pulse::free_for_moves(pulse.disk_free, pulse.disk_reserve);
+fn free_on_holders(pulses: &Pulses, arbiters: &[ReplicaId]) -> u64 {
     // Arbiters store the rows and the small bodies too.
-    if pulses.values().any(|pulse| in_directory(pulse) == 0) {
+    if pulses.values().any(|pulse| pulse.data_directory().free_for(Class::Move) == 0) {
         return 0;
     }
-    // Older members do not report their disks for bodies, so the disks of a full member stand for those of all.
-    let sample = pulses.get(&own).filter(|_| !arbiters.contains(&own));
     let holders = pulses.iter().filter(|(member, _)| !arbiters.contains(member));
-    let free =
-        holders.map(|(_, pulse)| sample.unwrap_or(pulse).disks_free_for_moves.unwrap_or_else(|| in_directory(pulse)));
-    free.min().unwrap_or(0)
+    holders.map(|(_, pulse)| pulse.free_for(Class::Move)).min().unwrap_or(0)
 }
 
 fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>) -> Result<BucketSurvey, ReadError> {
@@ -103,19 +98,21 @@ fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::blobs::observed::Pulse;
 
     #[test]
     fn the_small_disk_of_an_arbiter_limits_moves_only_when_it_is_nearly_full() {
         let (full, arbiter) = (ReplicaId(1), ReplicaId(2));
-        let pulse = |disk_free, disks_free_for_moves| Pulse {
-            disk_free,
-            disk_reserve: 10,
-            disks_free_for_moves,
+        let pulse = |free_mib: u64, disks_mib: Option<u64>| Pulse {
+            disk_free: free_mib << 20,
+            disk_reserve: 100 << 20,
+            disks: Some(disks_mib.is_some().into()),
+            disks_free_for_moves: disks_mib.map(|mib| mib << 20),
             ..Pulse::default()
         };
-        for (on_arbiter, on_disks, expected) in [(20, None, 985), (20, Some(5000), 5000), (15, Some(5000), 0)] {
+        for (on_arbiter, on_disks, expected) in [(200, None, 850), (200, Some(5000), 5000), (150, Some(5000), 0)] {
             let pulses = Pulses::from([(full, pulse(1000, on_disks)), (arbiter, pulse(on_arbiter, None))]);
-            assert_eq!([full, arbiter].map(|own| free_on_holders(&pulses, own, &[arbiter])), [expected; 2]);
+            assert_eq!(free_on_holders(&pulses, &[arbiter]) >> 20, expected);
         }
     }
 }

@@ -14,7 +14,8 @@ use types::state::ReadError;
 use super::promise::Promise;
 use super::regions::{Situation, Stored};
 use super::runbooks::{self, Problem};
-use super::{lag, relays};
+use super::{lag, relays, space};
+use crate::blobs::observed::Pulse;
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::group::repair::census::degraded_writers;
@@ -195,7 +196,10 @@ impl Facts {
 
     /// The members that are ready, but have no working disk with free space.
     fn full(&self) -> Vec<ReplicaId> {
-        let full = self.pulses.iter().filter(|(_, pulse)| !pulse.is_down() && !pulse.takes_writes());
+        let is_full = |member: &ReplicaId, pulse: &Pulse| {
+            if self.membership.is_arbiter(*member) { pulse.is_data_directory_full() } else { !pulse.takes_writes() }
+        };
+        let full = self.pulses.iter().filter(|(member, pulse)| !pulse.is_down() && is_full(member, pulse));
         full.map(|(member, _)| *member).collect()
     }
 
@@ -338,6 +342,7 @@ impl Facts {
         for vault in self.vaults.handles.iter().filter(|vault| vault.trouble().is_some()) {
             problems.push(runbooks::FAILING_VAULT.problem(Degraded, format!("the vault {0} is failing (`entangle vault list{scope}` shows why; if it is gone, run `entangle vault remove {0}{scope}`)", vault.name())));
         }
+        problems.extend(self.vaults.handles.iter().filter_map(|vault| space::of_vault(vault, &scope)));
         let segments = self.report.segments.unwrap_or_default();
         for (state, (all, segments), condition, runbook) in [
             (
@@ -370,6 +375,10 @@ impl Facts {
                 problems
                     .extend((count > 0).then(|| runbook.problem(state, format!("{count} {noun}{verb} {condition}"))));
             }
+        }
+        if self.report.under_replicated > 0 {
+            let holders = self.pulses.iter().filter(|(member, _)| self.membership.is_holder(**member));
+            problems.extend(space::of_repair(holders.map(|(member, pulse)| (self.label(*member), pulse))));
         }
         problems.extend(self.move_problems.iter().cloned());
         problems.extend(self.spread_problems());
@@ -535,12 +544,7 @@ impl Facts {
                 );
                 problems.push(runbooks::DIFFERENT_HISTORIES.problem(Degraded, text));
             }
-            if pulse.disk_free < pulse.disk_reserve {
-                problems.push(runbooks::FULL_CLUSTER.problem(
-                    Degraded,
-                    format!("the data directory of {name} is full (enlarge its volume, or delete objects)"),
-                ));
-            }
+            problems.extend(space::of_member(&name, pulse, self.membership.is_arbiter(*member)));
             if pulse.suspect_chunks > 0 {
                 let mut problem = format!(
                     "{name} has found damaged or unreadable data that is not repaired yet (run `entangle scrub`)"
