@@ -2,6 +2,17 @@
 //! the facts and performs the decisions. This crate does no IO.
 
 pub mod layout;
+#[cfg(test)]
+mod simulation;
 pub mod sites;
 pub mod space;
 pub mod survival;
+
+pub mod balance;
+pub mod census;
+mod mutant;
+pub mod pace;
+pub mod piece;
+pub mod queue;
+pub mod removal;
+pub mod repair;

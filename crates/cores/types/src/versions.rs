@@ -188,3 +188,5 @@ pub const LOGIC_WITH_STRICT_EXECUTION: u32 = 9;
 pub const LOGIC_WITH_LAG: u32 = 9;
 /// The cluster version whose members store which KMS keys their versions need, and try such keys before a move.
 pub const LOGIC_WITH_NEEDED_KEYS: u32 = 9;
+/// Members give repair their tokens and their load, keep its records, and make the pieces that it orders.
+pub const LOGIC_WITH_REPAIR_QUEUES: u32 = 9;

@@ -283,9 +283,12 @@ pub(crate) struct ServeArgs {
     /// Time after a change of members or placement before old copies are deleted; use the same on all members [default: 10m]
     #[arg(long, value_name = "TIME", help_heading = REPAIR)]
     repair_grace: Option<String>,
-    /// Bytes per second for the background scrub, and for repair [default: 32MiB]
+    /// Bytes per second for this member's part in repair, and for the scrub of each disk; `auto` repairs with what clients leave free, and scrubs at 32MiB [default: auto]
     #[arg(long, value_name = "SIZE", help_heading = REPAIR)]
     repair_rate: Option<String>,
+    /// Bytes per second that background repair sends from one region to another [default: 32MiB]
+    #[arg(long, value_name = "SIZE", help_heading = REPAIR)]
+    repair_region_rate: Option<String>,
 
     /// Log level, or a filter such as `info,gateway=debug` [default: info]
     #[arg(long, value_name = "FILTER", help_heading = LOGGING)]
@@ -387,6 +390,7 @@ impl ServeArgs {
             ("repair.after", &self.repair_after),
             ("repair.grace", &self.repair_grace),
             ("repair.rate", &self.repair_rate),
+            ("repair.region_rate", &self.repair_region_rate),
             ("disk.cache", &self.disk_cache),
             ("log.filter", &self.log),
             ("log.format", &self.log_format),

@@ -122,6 +122,9 @@ fn warn_of_measurements(settings: &Settings) {
     if let Some(len) = settings.bench.segment_len {
         tracing::warn!("ENTANGLE_TEST_SEGMENT_MIB: new journal segments have {} MiB, for tests", len >> 20);
     }
+    if let Some(bodies) = settings.bench.small_store_bodies {
+        tracing::warn!("ENTANGLE_TEST_SMALL_STORE: repair takes a store of {bodies} bodies for a large one, for tests");
+    }
     if !settings.bench.flush_delay.is_zero() {
         tracing::warn!(
             "ENTANGLE_FLUSH_DELAY_MS: every flush is delayed by {:?}, for measurements",

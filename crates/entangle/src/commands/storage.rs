@@ -212,6 +212,16 @@ fn restore_progress(restore: &Restore, style: Style) -> String {
     format!("{amount} from {}{}", escaped(&restore.repository), waiting.unwrap_or_default())
 }
 
+/// What waits in the queue of repair, and for how long.
+fn queued(report: &RepairReport) -> impl Iterator<Item = String> + use<> {
+    let work =
+        [(report.repair_bytes, "rebuild", report.repair_seconds), (report.move_bytes, "move", report.queue_seconds)];
+    work.into_iter().filter_map(|(len, verb, seconds)| {
+        let time = seconds.map(|seconds| format!(", about {} left", span(seconds))).unwrap_or_default();
+        Some(format!("{} to {verb}{time}", bytes(len.filter(|len| *len > 0)?)))
+    })
+}
+
 /// Members, objects, scrub and vaults.
 fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     let (reachable, absent) = (health.reachable, health.unreachable.len() as u64);
@@ -231,6 +241,7 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     } else if health.repair.is_some() && !health.repair_is_current {
         state.push_str("; the newest placement is not applied yet");
     }
+    state.extend(health.repair.iter().flat_map(queued).map(|work| format!("; {work}")));
     let mut scrub =
         health.scrubbed_ms.map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", age(at)));
     if health.restore.is_some() {

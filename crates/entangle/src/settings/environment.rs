@@ -23,6 +23,7 @@ const OTHERS: &[&str] = &[
     "ENTANGLE_BENCH_LEDGER",
     "ENTANGLE_TEST_JOB_SPEED",
     "ENTANGLE_TEST_SEGMENT_MIB",
+    "ENTANGLE_TEST_SMALL_STORE",
     "ENTANGLE_TEST_SLOW_MARGIN_MS",
     #[cfg(feature = "faults")]
     "ENTANGLE_FAULTS",

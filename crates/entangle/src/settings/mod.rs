@@ -129,7 +129,8 @@ pub(crate) const TABLE: &[Setting] = &[
     setting("repair.interval", "repair-interval", "ENTANGLE_REPAIR_INTERVAL", "5m"),
     setting("repair.after", "repair-after", "ENTANGLE_REPAIR_AFTER", "10m"),
     setting("repair.grace", "repair-grace", "ENTANGLE_REPAIR_GRACE", "10m"),
-    setting("repair.rate", "repair-rate", "ENTANGLE_REPAIR_RATE", "32MiB"),
+    setting("repair.rate", "repair-rate", "ENTANGLE_REPAIR_RATE", "auto"),
+    setting("repair.region_rate", "repair-region-rate", "ENTANGLE_REPAIR_REGION_RATE", "32MiB"),
     setting("disk.cache", "disk-cache", "ENTANGLE_DISK_CACHE", "1GiB"),
     setting("log.filter", "log", "ENTANGLE_LOG", "info"),
     setting("log.format", "log-format", "ENTANGLE_LOG_FORMAT", "auto"),
@@ -252,6 +253,8 @@ pub(crate) struct Bench {
     pub(crate) slow_margin: Duration,
     /// See [`node::StorageConfig::journal_segment_len`].
     pub(crate) segment_len: Option<u64>,
+    /// See [`node::StorageConfig::small_store_bodies`].
+    pub(crate) small_store_bodies: Option<u64>,
 }
 
 impl Settings {
@@ -265,6 +268,8 @@ impl Settings {
         let data = PathBuf::from(layers.text("data"));
         let keys = keys_folder(layers.optional("keys").map(|keys| keys.text.into()), &data)?;
         let witnesses = witnesses::parse(&layers.find("ledger.witnesses"))?;
+        let repair_rate = Some(layers.find("repair.rate")).filter(|found| found.text != "auto");
+        let repair_rate = repair_rate.as_ref().map(parse::size).transpose()?;
         Ok(Self {
             disks: parse::paths(&layers.find("disks")),
             region: region(&layers.find("region"))?,
@@ -314,7 +319,9 @@ impl Settings {
                 repair_every: parse::duration(&layers.find("repair.interval"))?,
                 repair_after: parse::duration(&layers.find("repair.after"))?,
                 grace: parse::duration(&layers.find("repair.grace"))?,
-                rate: parse::size(&layers.find("repair.rate"))?,
+                rate: repair_rate.unwrap_or(node::StorageConfig::default().rate),
+                is_rate_fixed: repair_rate.is_some(),
+                region_rate: parse::size(&layers.find("repair.region_rate"))?,
                 cache_len: parse::size(&layers.find("disk.cache"))?,
                 segment_entries: parse::segment_entries(&layers.find("ledger.segment"))?,
                 ..node::StorageConfig::default()
@@ -436,6 +443,10 @@ fn bench(environment: &Environment) -> Result<Bench, Failure> {
         let mib = text.parse::<u64>().ok().filter(|mib| (8..=64).contains(mib));
         let wrong = || Failure::usage(format!("ENTANGLE_TEST_SEGMENT_MIB: {text:?} is not a number from 8 to 64"));
         bench.segment_len = Some(mib.ok_or_else(wrong)? << 20);
+    }
+    if let Some(text) = environment.get("ENTANGLE_TEST_SMALL_STORE") {
+        let wrong = |_| Failure::usage(format!("ENTANGLE_TEST_SMALL_STORE: {text:?} is not a number of bodies"));
+        bench.small_store_bodies = Some(text.parse().map_err(wrong)?);
     }
     match environment.get("ENTANGLE_BENCH_LEDGER") {
         None | Some("on") => {}

@@ -57,6 +57,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.engine = settings.engine;
     config.storage = settings.storage;
     config.storage.retained_journal_len = settings.disk_retain_len;
+    config.storage.small_store_bodies = settings.bench.small_store_bodies.unwrap_or(config.storage.small_store_bodies);
     config.storage.journal_segment_len = settings.bench.segment_len.unwrap_or(config.storage.journal_segment_len);
     config.storage.slow_margin = settings.bench.slow_margin;
     config.storage.job_speed = settings.bench.job_speed.unwrap_or(config.storage.job_speed);

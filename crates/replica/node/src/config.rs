@@ -81,14 +81,20 @@ impl WitnessConfig {
 pub struct StorageConfig {
     /// Every copy is read once in this time.
     pub scrub_period: Duration,
-    /// The pause between two repair passes, which compare listings.
+    /// The pause between two rounds of repair, which compare what the members hold with the last measurement.
     pub repair_every: Duration,
     /// How long a member or a vault may be unreachable before its copies are rebuilt elsewhere.
     pub repair_after: Duration,
     /// How long members and placement rules must be unchanged before bodies are rebalanced and old copies deleted.
     pub grace: Duration,
-    /// Bytes per second of the background scrub, and of background repair.
+    /// Bytes per second of the background scrub.
     pub rate: u64,
+    /// Whether `rate` also limits this member's part in background repair. Otherwise repair uses what clients leave free.
+    pub is_rate_fixed: bool,
+    /// Bytes per second of background repair from one region to another.
+    pub region_rate: u64,
+    /// With fewer large bodies, every round of repair measures all of them.
+    pub small_store_bodies: u64,
     /// Bytes of the disk cache of remote chunks.
     pub cache_len: u64,
     /// A disk is taken out of service when a system call on it has not returned for this long.
@@ -117,6 +123,9 @@ impl Default for StorageConfig {
             repair_after: Duration::from_secs(600),
             grace: Duration::from_secs(600),
             rate: 32 << 20,
+            is_rate_fixed: false,
+            region_rate: 32 << 20,
+            small_store_bodies: 1024,
             cache_len: 1 << 30,
             disk_timeout: store::vault::DISK_TIMEOUT,
             retained_journal_len: 4 << 30,

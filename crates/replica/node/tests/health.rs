@@ -103,7 +103,7 @@ async fn beside_a_full_member_no_other_may_be_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_permit_sees_files_that_no_repair_pass_has_missed_yet() {
     // At this rate a pass repairs one chunk and then waits, so it cannot undo the loss.
-    let group = shards::start(3, 3, StorageConfig { rate: 1, ..StorageConfig::default() }).await;
+    let group = shards::start(3, 3, StorageConfig { rate: 1, is_rate_fixed: true, ..StorageConfig::default() }).await;
     set_code(group.node(1), "photos", 2, 1).await;
     put_coded(&group, 4).await;
     chunks(&group, 3).iter().for_each(|path| fs::remove_file(path).unwrap());

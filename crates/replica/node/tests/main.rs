@@ -39,6 +39,7 @@ mod node;
 #[cfg(feature = "raft")]
 mod raft;
 mod recovery_with_arbiters;
+mod repair;
 mod repository;
 mod rescue;
 mod retries;

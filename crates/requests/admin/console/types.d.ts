@@ -30,6 +30,10 @@ interface RepairReport {
   damaged: number;
   member_bytes: Record<string, number>;
   shard_bytes?: number;
+  repair_bytes?: number;
+  move_bytes?: number;
+  repair_seconds?: number | null;
+  queue_seconds?: number | null;
   running_percent: number | null;
 }
 

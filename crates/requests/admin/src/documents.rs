@@ -105,7 +105,7 @@ pub(crate) fn health(health: node::HealthStatus) -> storage::Health {
             decoded_chunks: Some(decoded_chunks),
             repaired_metadata: Some(repaired_metadata),
             restored_bytes: Some(restored_bytes),
-        }),
+        } without measured_prefixes),
         garbage_bytes: Some(garbage_bytes),
         archive: archive.map(|of| {
             // The route `storage` lists the gaps.
@@ -246,7 +246,9 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         shard_bytes,
         restoring,
         restoring_bytes,
+        remaining,
     } = report;
+    let remaining = remaining.unwrap_or_default();
     let member_bytes = member_bytes.into_iter().map(|(replica, bytes)| (replica.to_string(), bytes)).collect();
     storage::RepairReport {
         checked_ms,
@@ -265,6 +267,10 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         shard_bytes: Some(shard_bytes.unwrap_or(0)),
         restoring: Some(restoring.unwrap_or(0)),
         restoring_bytes: Some(restoring_bytes.unwrap_or(0)),
+        repair_bytes: Some(remaining.repair_len),
+        move_bytes: Some(remaining.move_len),
+        repair_seconds: remaining.repair_seconds,
+        queue_seconds: remaining.seconds,
         running_percent,
     }
 }

@@ -292,6 +292,14 @@ pub struct RepairReport {
     pub restoring: Option<u64>,
     /// The part of `bytes` that is theirs. Since 0.4.0.
     pub restoring_bytes: Option<u64>,
+    /// The bytes of the chunks that wait in the queue for more redundancy. Since 0.6.0, like the next three.
+    pub repair_bytes: Option<u64>,
+    /// The bytes of the chunks that wait to be moved or recoded.
+    pub move_bytes: Option<u64>,
+    /// The estimated time until `repair_bytes` are done; `null` until a rate is known.
+    pub repair_seconds: Option<u64>,
+    /// The estimated time until the queue is empty.
+    pub queue_seconds: Option<u64>,
 }
 
 /// A vault, and a node's traffic with it since the node's start.

@@ -69,6 +69,7 @@ impl Recipe {
             ("ENTANGLE_DISK_RESERVE", "16MiB"),
             ("ENTANGLE_DISK_RETAIN", "16MiB"),
             ("ENTANGLE_TEST_SEGMENT_MIB", "8"),
+            ("ENTANGLE_TEST_SMALL_STORE", "0"),
         ],
     };
 

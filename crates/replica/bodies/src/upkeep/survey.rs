@@ -64,6 +64,17 @@ impl Survey {
         self.missed.entry(vault.to_owned()).or_default().extend(prefixes);
     }
 
+    /// The first bytes under which [`Survey::take`] would return something.
+    pub fn pending(&self, works: impl Fn(&str) -> bool) -> BTreeSet<u8> {
+        let missed = self.missed.iter().filter(|(vault, _)| works(vault)).flat_map(|(_, prefixes)| prefixes);
+        self.unsettled
+            .bodies
+            .iter()
+            .map(|body| body.0[0])
+            .chain(self.unsettled.prefixes.iter().chain(missed).copied())
+            .collect()
+    }
+
     /// Removes and returns what has to be listed in a range of first bytes. `works` is `None` for a vault that is gone.
     pub fn take(&mut self, range: &RangeInclusive<u8>, works: impl Fn(&str) -> Option<bool>) -> BodySet {
         self.missed.retain(|vault, prefixes| {

@@ -10,8 +10,10 @@ use parking_lot::Mutex;
 use types::ReplicaId;
 use types::object::PlacementId;
 
+use super::doubts::Doubts;
 use super::metadata::MetadataHealth;
 use super::observed::Observed;
+use super::records::Records;
 use crate::net::repair::Report;
 
 /// Suspect chunks that are remembered; the next scrub finds any others again.
@@ -36,6 +38,8 @@ pub struct StorageCounters {
     pub repaired_copies: u64,
     /// Surplus copies and shards that this node removed.
     pub removed_copies: u64,
+    /// Prefixes that this node has listed in rounds of repair.
+    pub measured_prefixes: u64,
     /// Chunks of uploads that were stored as full copies, because too few members or disks worked for their code.
     pub uncoded_chunks: u64,
     /// Chunks that were read from members with the help of parity shards.
@@ -51,6 +55,8 @@ pub(crate) struct Health {
     /// Chunks whose listing cannot be trusted. Repair passes read all their copies.
     pub(crate) suspects: Mutex<BTreeSet<(PlacementId, u32)>>,
     pub(crate) report: Mutex<Option<Report>>,
+    pub(crate) records: Mutex<Records>,
+    pub(crate) doubts: Doubts,
     /// When each 256th of the bodies was last scrubbed, in Unix milliseconds; 0: never.
     pub(crate) scrubbed_ms: Mutex<Vec<u64>>,
     /// Since when each unreachable member has been so.
@@ -75,6 +81,8 @@ impl Default for Health {
             counters: Mutex::default(),
             suspects: Mutex::default(),
             report: Mutex::default(),
+            records: Mutex::default(),
+            doubts: Doubts::default(),
             scrubbed_ms: Mutex::new(vec![0; 256]),
             absent: Mutex::default(),
             scrub_since_ms: Mutex::default(),

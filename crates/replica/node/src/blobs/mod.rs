@@ -4,6 +4,7 @@
 mod admission;
 pub(crate) mod backup;
 mod chunks;
+mod doubts;
 mod erased;
 pub(crate) mod fetch;
 mod filling;
@@ -17,6 +18,8 @@ pub(crate) mod metadata;
 mod moved;
 pub(crate) mod observed;
 pub(crate) mod pins;
+mod rebuild;
+pub(crate) mod records;
 pub(crate) mod released;
 pub(crate) mod renew;
 pub(crate) mod roster;

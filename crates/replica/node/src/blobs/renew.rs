@@ -51,6 +51,8 @@ struct At {
     is_named: bool,
     /// Whether a chunk got fewer copies or regions than its placement wants.
     is_degraded: bool,
+    /// Whether a chunk may have other pieces than its placement wants, so that repair has to look at it.
+    is_inexact: bool,
     /// Whether it will replace copies that exist already: those of a moved object, or the ledger's entries.
     replaces_copies: bool,
     /// Present until the write that names the body has seen that it has its copies.
@@ -66,6 +68,7 @@ impl At {
             since: Instant::now(),
             is_named: false,
             is_degraded: false,
+            is_inexact: false,
             replaces_copies: false,
             in_flight: None,
         }
@@ -107,7 +110,11 @@ impl Placed {
     }
 
     pub(super) fn note_degraded(&self, id: PlacementId) {
-        self.0.lock().entry(id).and_modify(|at| at.is_degraded = true);
+        self.0.lock().entry(id).and_modify(|at| (at.is_degraded, at.is_inexact) = (true, true));
+    }
+
+    pub(super) fn note_inexact(&self, id: PlacementId) {
+        self.0.lock().entry(id).and_modify(|at| at.is_inexact = true);
     }
 
     pub(crate) fn forget(&self, id: PlacementId) {
@@ -135,6 +142,20 @@ impl Blobs {
         if !self.stripe(bucket).is_ok_and(|wanted| rule(wanted.as_deref()) == rule(stored)) {
             self.health.survey.lock().distrust(self.host.config.write_timeout * 2);
         }
+    }
+
+    /// Has repair measure the prefix of a body that is not, or may not be, where the present rules want it.
+    fn doubt_if_inexact(&self, id: PlacementId) -> bool {
+        let Some((is_inexact, since)) = self.placed.0.lock().get(&id).map(|at| (at.is_inexact, at.since)) else {
+            return false;
+        };
+        let has_new_rules =
+            || !self.vaults().is_ok_and(|vaults| self.health.age_of(vaults.row.generation) >= since.elapsed());
+        let is_doubtful = is_inexact || has_new_rules();
+        if is_doubtful {
+            self.health.doubts.raise(id.0[0], self.host.config.write_timeout);
+        }
+        is_doubtful
     }
 
     /// Reads a chunk of a body that this node has just stored.
@@ -284,6 +305,9 @@ impl<'a> Named<'a> {
                 blobs.compare_rules(old.as_deref(), bucket);
             }
             if is_current {
+                if blobs.doubt_if_inexact(body.id) {
+                    blobs.health.doubts.save(&blobs.host.config.data).await;
+                }
                 return Ok(());
             }
             let new = blobs.stripe(bucket).map_err(failed)?;
@@ -295,7 +319,8 @@ impl<'a> Named<'a> {
             let again = stream::iter((0..).take(body.chunks.len())).map(again);
             again.buffer_unordered(COPIES_AT_ONCE).try_collect::<()>().await?;
             if let Some(at) = blobs.placed.0.lock().get_mut(&body.id) {
-                (at.epoch, at.stripe) = (epoch, new);
+                // The first pieces may still be there.
+                (at.epoch, at.stripe, at.is_inexact) = (epoch, new, true);
             }
         }
     }
@@ -304,6 +329,7 @@ impl<'a> Named<'a> {
 impl Drop for Named<'_> {
     fn drop(&mut self) {
         for (_, body) in &self.bodies {
+            self.blobs.doubt_if_inexact(body.id);
             let at = self.blobs.placed.0.lock().remove(&body.id);
             // Counted only now, so that a repair pass that has read the count also finds the body in the catalog.
             if at.as_ref().is_some_and(|at| at.is_degraded) {

@@ -127,6 +127,14 @@ impl Blobs {
         if plan.is_degraded(&written.stored) {
             self.placed.note_degraded(chunk.placement);
         }
+        // A shard that a hedge has put elsewhere costs no redundancy, and can wait for the next regular measurement.
+        let is_incomplete = |layout: &Layout| {
+            let mut holders = layout.assign(chunk.placement).into_iter().map(|(member, _)| member);
+            shards.len() < layout.width() || holders.any(|member| self.availability(member) == Availability::Down)
+        };
+        if layout.as_ref().is_some_and(is_incomplete) {
+            self.placed.note_inexact(chunk.placement);
+        }
         if layout.as_ref().is_some_and(|layout| !layout.is_safe(&[], &shards)) {
             // A late shard may still complete the code.
             if is_finished {

@@ -16,10 +16,6 @@ use crate::net::health::Margins;
 /// A piece of a chunk in one vault.
 pub(crate) type Piece = (Arc<Handle>, Shape);
 
-pub(crate) fn has(pieces: &[Piece], (vault, shape): &Piece) -> bool {
-    pieces.iter().any(|(other, known)| known == shape && other.name() == vault.name())
-}
-
 /// A placement rule with its vaults looked up.
 #[derive(Clone)]
 pub(crate) struct Stripe {

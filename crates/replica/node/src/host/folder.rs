@@ -53,6 +53,10 @@ pub(crate) const LEDGER_HASHES: &str = "ledger-hashes";
 pub(crate) const SCRUB: &str = "scrub";
 /// The folder with the sums of what each volume should hold. Without it, every directory of the vault is listed once.
 pub(crate) const HOLDINGS: &str = "holdings";
+/// What repair has measured.
+pub(crate) const REPAIR: &str = "repair";
+/// Where repair must measure again.
+pub(crate) const DOUBTS: &str = "doubts";
 /// The file that says how far this member has carried out erasures.
 pub(crate) const ERASED: &str = "erased";
 /// The folder with an empty file for each vault whose marker this member has seen.

@@ -21,7 +21,7 @@ const MOVE_EVERY: Duration = Duration::from_secs(3600);
 /// The shortest pause after a pass that left files behind, and the pause after a disk was refused.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// The disks and their faults. A change calls for a pass of moves, and for a repair pass.
+/// The disks and their faults. A change calls for a pass of moves.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(super) struct DiskSituation {
     changes: u64,
@@ -32,10 +32,6 @@ impl DiskSituation {
     pub(super) fn of(vault: &Vault) -> Self {
         let faulty = vault.disks().into_iter().filter(|disk| disk.problem.is_some());
         Self { changes: vault.disk_changes(), faults: faulty.map(|disk| (disk.path, disk.condition)).collect() }
-    }
-
-    pub(super) fn has_more_faults_than(&self, earlier: &Self) -> bool {
-        self.faults.len() > earlier.faults.len()
     }
 }
 

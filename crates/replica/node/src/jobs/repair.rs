@@ -1,25 +1,26 @@
-//! Background repair. Every member watches its peers; the member on duty runs the passes, and so does a member
-//! whose own disks have changed.
+//! Background repair. Every member watches its peers and keeps the records. The member on duty runs the rounds that measure,
+//! and beside them the queue that mends.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use placement::sites::Sites;
 use types::storage::ConfigureStorage;
 use types::{Epoch, Op, Outcome, ReplicaId};
 
 use super::background::AtWork;
-use super::disks::DiskSituation;
 use super::health::promise::rules_in_use;
 use super::job::{Job, JobError, Next, Schedule, Step};
 use super::runner;
 use crate::blobs::observed::RulesInUse;
+use crate::blobs::records::Records;
 use crate::group::handle::Group;
-use crate::group::repair::{self, Findings, PassError, Purpose, while_running};
-use crate::host::folder::RESTORED;
+use crate::group::repair::backlog::Backlog;
+use crate::group::repair::rounds::{Rounds, Scope};
+use crate::group::repair::{self, PassError, pulse, while_running};
+use crate::host::folder::{REPAIR, RESTORED, write_durably};
 use crate::host::lifetime::blocking;
-use crate::net::repair::Report;
-use placement::sites::Sites;
 
 const TICK: Duration = Duration::from_millis(200);
 /// Between two attempts of a restored cluster to leave the folders of its source.
@@ -29,15 +30,52 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// In a cluster with vaults, a member waits this long, or `repair_after`, before it stands in for an earlier one. Its first
 /// pass lists every vault, which a brief suspicion must not cause.
 const TAKE_OVER_AFTER: Duration = Duration::from_secs(60);
-/// Passes for one change of disks, while they leave objects short of copies. A member may have been suspected during the first.
-const DISK_PASSES_MAX: u32 = 3;
-/// Objects that one pass names in the log.
-const LOGGED_MAX: usize = 10;
+/// While measuring has to pause, a round that only confirms the records runs at most this often.
+const CONFIRM_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) fn spawn(group: &Arc<Group>) {
+    let (data, health) = (&group.host.config.data, &group.blobs.health);
+    *health.records.lock() = Records::from_file(&std::fs::read(data.join(REPAIR)).unwrap_or_default());
+    health.doubts.load(data);
     runner::repeat(group, "member-watch", Schedule::every(TICK), watch_members);
+    runner::repeat(group, "repair-records", Schedule::every(TICK), keep_records);
     runner::repeat(group, "restore-detach", Schedule::every(DETACH_EVERY).at_start().cancellable(), detach_restored);
-    runner::start(group, "repair", Schedule::every(TICK), Passes::new);
+    let backlog = Arc::new(Backlog::default());
+    let for_rounds = backlog.clone();
+    runner::start(group, "repair", Schedule::every(TICK), move || Measuring::new(for_rounds.clone()));
+    runner::repeat(group, "repair-queue", Schedule::every(TICK), move |group| work_off(group, backlog.clone()));
+}
+
+/// Counts the changed references, and saves the records and the doubts.
+async fn keep_records(group: AtWork) -> Step {
+    let (config, health) = (&group.host.config, &group.blobs.health);
+    let changes = group.state.overlay.churn().take();
+    health.records.lock().add_changes(&changes.counts);
+    // With one placement, a body is as well placed for one bucket as for another.
+    if !changes.shared.is_empty() && !rules_in_use(&group).is_ok_and(|rules| rules.len() < 2) {
+        changes.shared.into_iter().for_each(|prefix| health.doubts.raise(prefix, Duration::ZERO));
+        // Nor may repair take such a body to be in the vaults of its new bucket.
+        health.survey.lock().distrust(config.write_timeout);
+    }
+    health.doubts.save(&config.data).await;
+    let unsaved = health.records.lock().take_unsaved();
+    if let Some(contents) = unsaved {
+        // Without the file, a restart only measures more.
+        let path = config.data.join(REPAIR);
+        let _ = blocking(move || write_durably(&path, &contents)).await?;
+    }
+    Ok(Next::Done)
+}
+
+async fn work_off(group: AtWork, backlog: Arc<Backlog>) -> Step {
+    if backlog.is_empty() {
+        return Ok(if group.duty.is_mine() { Next::NotDue } else { Next::OffDuty });
+    }
+    let problem = while_running(&group.host, Box::pin(backlog.work_off(&group))).await?;
+    if let Some(problem) = problem {
+        tracing::warn!(problem, "some pieces could not be written; the next round of repair tries again");
+    }
+    Ok(Next::Done)
 }
 
 async fn watch_members(group: AtWork) -> Step {
@@ -80,7 +118,7 @@ async fn detach_restored(group: AtWork) -> Step {
     Ok(Next::Done)
 }
 
-/// A pass begins at once when any of this changes.
+/// A round begins at once when any of this changes.
 #[derive(PartialEq, Eq)]
 struct Situation {
     epoch: Epoch,
@@ -88,7 +126,11 @@ struct Situation {
     sites: Sites,
     /// Unreachable members and vaults, and whether each has been so for `repair_after`.
     down: Vec<(String, bool)>,
+    disks: BTreeMap<ReplicaId, Disks>,
 }
+
+/// The number of a member's disks, how often one was lost, and the states of those that are not online.
+type Disks = (Option<u32>, Option<u32>, BTreeMap<String, String>);
 
 impl Situation {
     fn of(group: &Group) -> Option<Self> {
@@ -103,117 +145,102 @@ impl Situation {
             generation: vaults.row.generation,
             sites: group.blobs.sites().ok()?,
             down,
+            disks: pulse::recent(group)
+                .into_iter()
+                .map(|(id, pulse)| (id, (pulse.disks, pulse.disk_losses, pulse.disk_states)))
+                .collect(),
         })
     }
 }
 
-/// Decides when a pass runs.
-struct Passes {
+/// Decides when a round runs.
+struct Measuring {
+    backlog: Arc<Backlog>,
+    rounds: Rounds,
     known: Option<Situation>,
-    known_disks: DiskSituation,
     known_uncounted: Vec<(ReplicaId, u64)>,
     known_rules: RulesInUse,
-    disk_passes_left: u32,
+    /// A placement has gone out of use, and the records may still count its objects.
+    has_unused_rule: bool,
+
     due: Instant,
+    /// Before this time, a round measures nothing.
     earliest: Instant,
-    /// When the last pass on duty ended.
     ended: Instant,
+    confirmed: Instant,
     off_duty_at: Instant,
 }
 
-impl Job for Passes {
+impl Job for Measuring {
     async fn step(&mut self, group: &AtWork) -> Step {
-        let (disks, storage) = (DiskSituation::of(&group.blobs.vault), &group.host.config.storage);
-        if disks != self.known_disks {
-            // The rebuild of a lost disk does not wait for the pause after an earlier pass.
-            if disks.has_more_faults_than(&self.known_disks) {
-                self.earliest = Instant::now();
-            }
-            (self.known_disks, self.disk_passes_left) = (disks, DISK_PASSES_MAX);
-        }
-        if self.disk_passes_left > 0 && Instant::now() >= self.earliest && group.readiness.check().is_ok() {
-            return self.pass_for_disks(group).await;
-        }
         if !group.duty.is_mine() {
+            self.backlog.clear();
             (self.known, self.off_duty_at) = (None, Instant::now());
-            return Ok(if self.disk_passes_left > 0 { Next::NotDue } else { Next::OffDuty });
+            return Ok(Next::OffDuty);
         }
         let stands_in = !group.duty.is_first_choice();
         let has_vaults = group.blobs.vaults().is_ok_and(|vaults| !vaults.handles.is_empty());
-        if stands_in && has_vaults && self.off_duty_at.elapsed() < TAKE_OVER_AFTER.min(storage.repair_after) {
+        if stands_in
+            && has_vaults
+            && self.off_duty_at.elapsed() < TAKE_OVER_AFTER.min(group.host.config.storage.repair_after)
+        {
             return Ok(Next::NotDue);
         }
-        self.pass_if_due(group).await
-    }
-}
-
-impl Passes {
-    fn new() -> Self {
-        Self {
-            known: None,
-            known_disks: DiskSituation::default(),
-            known_uncounted: Vec::new(),
-            known_rules: RulesInUse::default(),
-            disk_passes_left: 0,
-            due: Instant::now(),
-            earliest: Instant::now(),
-            ended: Instant::now(),
-            off_duty_at: Instant::now(),
-        }
-    }
-
-    async fn pass_for_disks(&mut self, group: &Group) -> Step {
-        let (began, passed) = (Instant::now(), pass(group).await);
-        let pause = if passed.is_ok() { began.elapsed() * 4 } else { RETRY_AFTER };
-        self.earliest = Instant::now() + pause.min(group.host.config.storage.repair_every);
-        if passed.is_ok() {
-            let report = group.blobs.health.report.lock();
-            let is_short = report.as_ref().is_some_and(|report| report.under_replicated + report.unavailable > 0);
-            self.disk_passes_left = if is_short { self.disk_passes_left - 1 } else { 0 };
-        }
-        passed
-    }
-
-    async fn pass_if_due(&mut self, group: &Group) -> Step {
-        // A pass would not count the copies of a busy member that is suspected for a moment.
+        // A round would not count the copies of a busy member that is suspected for a moment.
         let is_in_doubt = |member: &ReplicaId| !group.links.is_up(*member) && group.links.may_be_up(*member);
         if group.members.current().members.iter().any(is_in_doubt) {
             return Ok(Next::NotDue);
         }
+        Box::pin(self.run_if_due(group)).await
+    }
+}
+
+impl Measuring {
+    fn new(backlog: Arc<Backlog>) -> Self {
+        let now = Instant::now();
+        Self {
+            backlog,
+            rounds: Rounds::default(),
+            known: None,
+            known_uncounted: Vec::new(),
+            known_rules: RulesInUse::default(),
+            has_unused_rule: false,
+
+            due: now,
+            earliest: now,
+            ended: now,
+            confirmed: now,
+            off_duty_at: now,
+        }
+    }
+
+    async fn run_if_due(&mut self, group: &Group) -> Step {
         let (began, situation, config) = (Instant::now(), Situation::of(group), &group.host.config);
-        // The census still counts the objects of a placement that no bucket has any more.
-        if let Ok(rules) = rules_in_use(group) {
-            if self.known_rules.iter().any(|(known, _)| rules.iter().all(|(rule, _)| rule != known)) {
-                self.due = began;
-            }
-            self.known_rules = rules;
-        }
-        // Writes during an outage lack copies, which should not wait for the next regular pass once all members are back.
-        if group.blobs.health.absent.lock().is_empty() {
-            let (pulses, soon) = (repair::pulse::recent(group), self.ended + RETRY_AFTER);
-            let census = group.blobs.health.report.lock().as_ref().and_then(|report| report.census.clone());
-            if !repair::census::degraded_writers(census.as_ref(), &pulses).is_empty() {
-                self.due = self.due.min(soon);
-            }
-            if situation != self.known && pulses.values().any(|pulse| pulse.degraded_writes > 0) {
-                self.earliest = self.earliest.min(soon);
-            }
-        }
-        // A member that has restarted counts as a failure until a pass has listed it.
+        self.advance_times(group, situation.as_ref());
+        // A member that has restarted counts as a failure until a round has compared its tokens.
         let (uncounted, is_known) = (repair::census::uncounted(group), situation == self.known);
         self.known_uncounted.retain(|member| uncounted.contains(member));
-        if began < self.earliest || (is_known && uncounted == self.known_uncounted && began < self.due) {
+        if is_known && uncounted == self.known_uncounted && began < self.due {
             return Ok(Next::NotDue);
         }
-        // A pass for another reason may come before such a member can be listed, and is then repeated once.
+        if began < self.earliest {
+            if !uncounted.is_empty() && self.confirmed.elapsed() >= CONFIRM_EVERY {
+                self.confirmed = began;
+                self.round(group, Scope::Confirm).await?;
+            }
+            return Ok(Next::NotDue);
+        }
+        // A round for another reason may come before such a member can be listed, and is then repeated once.
         self.known_uncounted = if is_known { uncounted } else { Vec::new() };
         let has_new_epoch =
             self.known.as_ref().zip(situation.as_ref()).is_some_and(|(old, new)| old.epoch != new.epoch);
-        let (passed, interval) = (pass(group).await, config.job_interval(config.storage.repair_every));
-        let pause = match passed {
+        let ended = self.round(group, if self.has_unused_rule { Scope::All } else { Scope::Stale }).await;
+        self.has_unused_rule &= ended.is_err();
+        let interval = config.job_interval(config.storage.repair_every);
+        let pause = match ended {
             // A write that timed out may still execute, with its body on members of the old epoch.
             Ok(_) if has_new_epoch => interval.min(config.write_timeout),
-            // The passes are what shows the progress of a restore.
+            // The rounds are what shows the progress of a restore.
             Ok(_) if group.blobs.vaults().is_ok_and(|vaults| vaults.backup.is_some()) => DETACH_EVERY,
             Ok(_) => interval,
             Err(_) => interval.min(RETRY_AFTER),
@@ -221,7 +248,52 @@ impl Passes {
         // A flapping link must not keep the cluster listing without a pause.
         self.earliest = Instant::now() + (began.elapsed() * 4).min(config.storage.repair_every);
         (self.known, self.due, self.ended) = (situation, Instant::now() + pause, Instant::now());
-        passed
+        ended
+    }
+
+    /// Brings the next round forward for the events that should not wait for it.
+    fn advance_times(&mut self, group: &Group, situation: Option<&Situation>) {
+        let (now, soon) = (Instant::now(), self.ended + RETRY_AFTER);
+        if let Ok(rules) = rules_in_use(group) {
+            if self.known_rules.iter().any(|(known, _)| rules.iter().all(|(rule, _)| rule != known)) {
+                (self.due, self.has_unused_rule) = (now, true);
+            }
+            self.known_rules = rules;
+        }
+        // The rebuild of a lost disk does not wait for the pause after an earlier round.
+        let losses = |situation: &Situation| situation.disks.values().filter_map(|(_, losses, _)| *losses).sum::<u32>();
+        if self.known.as_ref().zip(situation).is_some_and(|(old, new)| losses(new) > losses(old)) {
+            self.earliest = now;
+        }
+        if self.backlog.needs_refill() {
+            self.due = now;
+        }
+        let census = group.blobs.health.report.lock().as_ref().and_then(|report| report.census.clone());
+        // Writes during an outage lack copies, which should not wait for the next regular round once all members are back.
+        if group.blobs.health.absent.lock().is_empty() {
+            let pulses = pulse::recent(group);
+            if !repair::census::degraded_writers(census.as_ref(), &pulses).is_empty() {
+                self.due = self.due.min(soon);
+            }
+            if situation != self.known.as_ref() && pulses.values().any(|pulse| pulse.degraded_writes > 0) {
+                self.earliest = self.earliest.min(soon);
+            }
+        }
+    }
+
+    async fn round(&mut self, group: &Group, scope: Scope) -> Step {
+        let backlog = &self.backlog;
+        let progress = async {
+            loop {
+                tokio::time::sleep(RETRY_AFTER).await;
+                backlog.publish_progress(group).await;
+            }
+        };
+        tokio::select! {
+            ended = while_running(&group.host, Box::pin(self.rounds.run(group, backlog, scope))) => ended??,
+            never = progress => return never,
+        };
+        Ok(Next::Done)
     }
 }
 
@@ -231,58 +303,6 @@ impl From<PassError> for JobError {
             PassError::Node(error) => error.into(),
             PassError::Outdated(_) | PassError::Cancelled => Self::waiting(error),
             PassError::Read(error) => error.into(),
-        }
-    }
-}
-
-async fn pass(group: &Group) -> Step {
-    let findings = Mutex::new(Findings::default());
-    let mut running = repair::run(group, &Purpose::Repair, &findings);
-    let progress = async {
-        loop {
-            tokio::time::sleep(RETRY_AFTER).await;
-            let mut report = group.blobs.health.report.lock().clone().unwrap_or_default();
-            report.running_percent = findings.lock().report.running_percent;
-            repair::publish(group, report).await;
-        }
-    };
-    tokio::select! {
-        ended = &mut running => ended?,
-        never = progress => return never,
-    }
-    let Findings { mut report, objects, .. } = findings.lock().clone();
-    keep_inherited(group, &mut report);
-    if report.repaired > 0 || report.under_replicated > 0 {
-        tracing::info!(
-            repaired = report.repaired,
-            damaged = report.damaged,
-            under_replicated = report.under_replicated,
-            "repair pass"
-        );
-    }
-    for object in objects.iter().take(LOGGED_MAX) {
-        let (bucket, version, condition) = (&object.bucket, &object.version, object.condition);
-        tracing::error!(
-            bucket,
-            version,
-            ?condition,
-            "an object has no good copy; `entangle scrub` lists all such objects"
-        );
-    }
-    while_running(&group.host, Box::pin(repair::publish(group, report))).await?;
-    Ok(Next::Done)
-}
-
-/// No placement names an inherited vault, so only a pass that lists it learns what it holds.
-fn keep_inherited(group: &Group, report: &mut Report) {
-    let (Ok(vaults), Some(before)) = (group.blobs.vaults(), group.blobs.health.report.lock().clone()) else { return };
-    for name in vaults.handles.iter().filter(|vault| !vault.is_own()).map(|vault| vault.name()) {
-        if let (Some(len), Some(known)) = (report.vault_bytes.get_mut(name), before.vault_bytes.get(name)) {
-            *len = (*len).max(*known);
-        }
-        let known = before.vault_loads.as_ref().and_then(|loads| loads.get(name));
-        if let Some((load, known)) = report.vault_loads.as_mut().and_then(|loads| loads.get_mut(name)).zip(known) {
-            load.pieces = load.pieces.max(known.pieces);
         }
     }
 }

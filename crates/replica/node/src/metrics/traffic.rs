@@ -59,6 +59,8 @@ struct Window {
     counts: VecDeque<(u64, [u32; 3])>,
     /// The second and the latency of reads, and of writes.
     samples: [VecDeque<(u64, Duration)>; 2],
+    /// The requests, and the samples of reads and of writes, since the last call of [`Traffic::take_recent`].
+    recent: (u32, [usize; 2]),
 }
 
 impl Default for Traffic {
@@ -74,6 +76,22 @@ impl Traffic {
         self.window.lock().record(self.started.elapsed().as_secs(), served, latency);
     }
 
+    /// The requests since the last call, and the median latency of the reads and of the writes among them. Requests that are
+    /// more than two seconds old do not count.
+    pub(crate) fn take_recent(&self) -> (u32, [Option<Duration>; 2]) {
+        let mut window = self.window.lock();
+        let ((requests, counts), since_s) =
+            (std::mem::take(&mut window.recent), self.started.elapsed().as_secs().saturating_sub(2));
+        let median = |kind: usize| {
+            let recent = window.samples[kind].iter().rev().take(counts[kind]).filter(|(second, _)| *second >= since_s);
+            let mut latencies: Vec<Duration> = recent.map(|(_, latency)| *latency).collect();
+            latencies.sort_unstable();
+            latencies.get(latencies.len() / 2).copied()
+        };
+        let is_recent = window.counts.back().is_some_and(|(second, _)| *second >= since_s);
+        (if is_recent { requests } else { 0 }, [median(0), median(1)])
+    }
+
     /// Summarizes the last two minutes.
     #[must_use]
     pub fn report(&self) -> TrafficReport {
@@ -87,6 +105,7 @@ impl Window {
             self.counts.retain(|(second, _)| second + WINDOW_S >= now_s);
             self.counts.push_back((now_s, [0; 3]));
         }
+        self.recent.0 = self.recent.0.saturating_add(1);
         if let Some((_, counts)) = self.counts.back_mut() {
             counts[served as usize] = counts[served as usize].saturating_add(1);
         }
@@ -95,6 +114,7 @@ impl Window {
                 samples.pop_front();
             }
             samples.push_back((now_s, latency));
+            self.recent.1[served as usize] = self.recent.1[served as usize].saturating_add(1);
         }
     }
 

@@ -95,6 +95,39 @@ pub struct Report {
     #[n(19)]
     #[serde(skip)]
     pub segments: Option<SegmentCounts>,
+    /// The work that waits in the queue of repair; absent if there is none, and before release 0.6.0.
+    #[n(20)]
+    pub remaining: Option<Remaining>,
+}
+
+/// See [`Report::remaining`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode, serde::Serialize)]
+pub struct Remaining {
+    /// The bytes of the chunks that wait for more redundancy.
+    #[n(0)]
+    pub repair_len: u64,
+    /// The bytes of the chunks that wait to be moved or recoded.
+    #[n(1)]
+    pub move_len: u64,
+    /// How long the first kind will take at the recent rate, if one is known.
+    #[n(2)]
+    pub repair_seconds: Option<u64>,
+    /// The same for both kinds.
+    #[n(3)]
+    pub seconds: Option<u64>,
+}
+
+/// The response to `RepairRequest::Shards`.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(crate) struct Rebuilt {
+    /// Whether the chunk could be read.
+    #[n(0)]
+    pub(crate) is_readable: bool,
+    #[n(1)]
+    pub(crate) stored: Vec<(ReplicaId, WireShape)>,
+    /// Why members have not stored their shards.
+    #[n(2)]
+    pub(crate) failures: Vec<(ReplicaId, String)>,
 }
 
 /// See [`Report::segments`].
@@ -161,13 +194,6 @@ pub(crate) struct Checking {
     /// Present once a check has ended that began after the ticket was issued.
     #[n(1)]
     pub(crate) report: Option<MetadataReport>,
-}
-
-impl Report {
-    pub(crate) fn add_shard(&mut self, member: ReplicaId, len: u64) {
-        *self.member_bytes.entry(member.0).or_default() += len;
-        *self.shard_bytes.get_or_insert_default() += len;
-    }
 }
 
 /// The scrub's work in one vault.

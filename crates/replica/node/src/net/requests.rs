@@ -62,6 +62,8 @@ requests! {
         #[n(34)] Vaults(#[n(0)] VaultRequest),
         /// A request about the shards on the peer's disks. From cluster version 6 on.
         #[n(35)] Shards(#[n(0)] ShardRequest),
+        /// A request of background repair. From cluster version 9 on.
+        #[n(36)] Repair(#[n(0)] RepairRequest),
     }
     /// The bytes of a chunk.
     0 Give = give(0 chunk: WireChunk) -> Raw, CHUNK_LEN;
@@ -193,6 +195,22 @@ requests! {
     3 Confirm = confirm(0 chunk: WireChunk, 1 shape: WireShape, 2 epoch: Option<Epoch>) -> bool, SHORT;
     /// Whether the order was carried out.
     4 Discard = discard(0 order: DiscardOrder) -> bool, SHORT;
+}
+
+requests! {
+    enum RepairRequest in Request::Repair {}
+
+    /// The peer's token for each first byte of placement IDs.
+    0 Tokens = tokens() -> Vec<u64>, 4096;
+    /// Keep these records for the next member on duty.
+    1 Share = share(0 records: Vec<(u8, placement::census::Record)>) -> bool, SHORT;
+    /// The peer's rate, and its clients' requests since the last such request.
+    2 Load = load() -> placement::pace::Load, SHORT;
+    /// Get a good copy, if possible from this member: whether that worked.
+    3 Copy = copy(0 chunk: WireChunk, 1 source: Option<types::ReplicaId>, 2 class: placement::space::Class) -> bool, SHORT;
+    /// Read the chunk, which has the second list of shards, and store the first list at its members.
+    4 Shards = shards(0 chunk: WireChunk, 1 missing: Vec<(types::ReplicaId, WireShape)>, 2 known: Vec<(types::ReplicaId, WireShape)>,
+        3 class: placement::space::Class) -> super::repair::Rebuilt, 64 << 10;
 }
 
 requests! {

@@ -40,7 +40,7 @@ export function storagePage({ session, signal }) {
         stat(
           "Too few copies",
           count(repair?.under_replicated),
-          repair?.moving ? `${count(repair.moving)} more are moving` : "repaired automatically",
+          queued(repair) || (repair?.moving ? `${count(repair.moving)} more are moving` : "repaired automatically"),
         ),
         stat("Unavailable", count(repair?.unavailable), "no reachable copy"),
         stat("Lost", count(repair?.lost), "no good copy anywhere"),
@@ -442,4 +442,16 @@ export function editPlacement(storage, bucket) {
       reload();
     },
   );
+}
+
+/**
+ * What waits in the queue of repair, and for how long.
+ * @param {RepairReport | null | undefined} repair
+ */
+function queued(repair) {
+  /** @type {(size: number | undefined, verb: string, seconds: number | null | undefined) => string[]} */
+  const work = (size, verb, seconds) =>
+    size ? [`${bytes(size)} to ${verb}${seconds == null ? "" : `, about ${duration(seconds)} left`}`] : [];
+  const rebuilds = work(repair?.repair_bytes, "rebuild", repair?.repair_seconds);
+  return [...rebuilds, ...work(repair?.move_bytes, "move", repair?.queue_seconds)].join("; ");
 }

@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
 type Row<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<u64>);
 
-const OF_NODE: [Row<HealthStatus>; 33] = [
+const OF_NODE: [Row<HealthStatus>; 37] = [
     ("members_reachable", Gauge, "Members that this node reaches", |health| Some(health.reachable as u64)),
     ("objects_under_replicated", Gauge, "Objects that lack copies", |health| {
         Some(health.repair.as_ref()?.under_replicated)
@@ -20,6 +20,18 @@ const OF_NODE: [Row<HealthStatus>; 33] = [
     ("objects_lost", Gauge, "Objects without any good copy", |health| Some(health.repair.as_ref()?.lost)),
     ("objects_moving", Gauge, "Objects not yet where their placement says", |health| {
         Some(health.repair.as_ref()?.moving)
+    }),
+    ("repair_queued_bytes", Gauge, "Bytes of the chunks that wait for more redundancy", |health| {
+        Some(health.repair.as_ref()?.remaining.unwrap_or_default().repair_len)
+    }),
+    ("repair_queued_move_bytes", Gauge, "Bytes of the chunks that wait to be moved or recoded", |health| {
+        Some(health.repair.as_ref()?.remaining.unwrap_or_default().move_len)
+    }),
+    ("repair_remaining_seconds", Gauge, "Estimated time until the queued chunks have their redundancy", |health| {
+        health.repair.as_ref()?.remaining?.repair_seconds
+    }),
+    ("repair_measured_prefixes", Counter, "Prefixes that this member has listed in rounds of repair", |health| {
+        Some(health.counters.measured_prefixes)
     }),
     ("repair_checked_milliseconds", Gauge, "End of the last repair pass, unix milliseconds", |health| {
         Some(health.repair.as_ref()?.checked_ms)

@@ -20,8 +20,6 @@ use super::Blobs;
 use crate::net::RequestFailed;
 use crate::net::requests::{Ask, AskError, Request, Response};
 
-pub(crate) use write::Written;
-
 /// The longest that a member may take to store or send a shard.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -48,6 +48,9 @@ impl Blobs {
             let encoded = self.encode(chunk, bytes.clone(), Some(hashes), layout.code).await?;
             stored = self.put_shards(chunk, &shards, &encoded, Class::Client).await.stored;
         }
+        if stored.len() < layout.width() {
+            self.placed.note_inexact(chunk.placement);
+        }
         if !layout.is_safe(&[], &stored) {
             // Repair codes the chunk once all disks work.
             let pair = Box::pin(self.vault.put_pair(chunk.name(), bytes)).await;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
 use bodies::shards;
@@ -12,6 +12,10 @@ use catalog::query::{self, BodyOwner};
 use dace::Membership;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use placement::balance::Balance;
+use placement::layout::{Layout, Roster};
+use placement::piece::{Piece, Pieces};
+use placement::repair::{Goal, Options, VaultGoal, VaultView, View};
 use placement::space::Class;
 use types::object::{Placement, PlacementId};
 use types::state::{ReadError, StateRead};
@@ -19,18 +23,16 @@ use types::storage::Rule;
 use types::{ReplicaId, Timestamp};
 
 use super::pieces::Search;
+use super::reports::Reports;
 use super::spool::{BUFFERED_LEN_MAX, Spool};
-use super::{Findings, PassError, Purpose, peers};
-use crate::blobs::backup::Backup;
-use crate::blobs::shards::Shard;
-use crate::blobs::topology::{Piece, Stripe, has, tolerance};
-use crate::blobs::vaults::Vaults;
+use super::{Findings, PassError, Purpose, holdings, peers};
+use crate::blobs::roster::read_sites;
+use crate::blobs::topology::Stripe;
+use crate::blobs::vaults::{Handle, Vaults};
 use crate::group::handle::Group;
 use crate::host::lifetime::blocking;
 use crate::host::{Host, progress};
 use crate::net::requests::{AskError, Request};
-use placement::layout::{Layout, Roster, are_enough};
-use placement::sites::Sites;
 
 /// Chunks and owners in one inventory, about 40 MiB. The range shrinks to fit, down to one first byte.
 const ENTRIES_MAX: usize = 200_000;
@@ -39,221 +41,261 @@ const ENTRIES_MAX: usize = 200_000;
 pub(super) struct Tracked {
     pub(super) placement: Placement,
     pub(super) owners: Vec<BodyOwner>,
-    /// Copies in different buckets share a body, which then follows the rules of all of them.
-    pub(super) stripes: Vec<Arc<Stripe>>,
-    /// The codes in which the members store it.
-    pub(super) layouts: Vec<Arc<Layout>>,
-    /// Whether the members store full copies.
-    pub(super) is_for_members: bool,
-    /// The most full copies that one of its rules wants on the members, if any wants some.
-    pub(super) copies: Option<usize>,
-    /// It belongs in vaults, which a restored copy may not write before its release. Until then it stays in the repository.
-    pub(super) awaits_release: bool,
-    /// One for each chunk.
-    pub(super) found: Vec<Found>,
-}
-
-/// The copies and pieces of a chunk that are listed, or that background repair takes to be there.
-#[derive(Clone, Default)]
-pub(super) struct Found {
-    pub(super) members: Vec<ReplicaId>,
-    pub(super) pieces: Vec<Piece>,
-    /// Listed pieces that were read and are damaged.
-    pub(super) damaged: Vec<Piece>,
-    /// The shards on members, and those of them that were read and are damaged.
-    pub(super) shards: Vec<Shard>,
-    pub(super) damaged_shards: Vec<Shard>,
-}
-
-impl Found {
-    pub(super) fn is_readable(&self) -> bool {
-        self.is_readable_on_members() || tolerance(&self.pieces).is_some()
-    }
-
-    pub(super) fn is_readable_on_members(&self) -> bool {
-        !self.members.is_empty() || are_enough(&self.shards)
-    }
-
-    /// Whether `other` has each of these copies, pieces and shards.
-    pub(super) fn is_within(&self, other: &Self) -> bool {
-        self.members.iter().all(|member| other.members.contains(member))
-            && self.pieces.iter().all(|piece| has(&other.pieces, piece))
-            && self.shards.iter().all(|shard| other.shards.contains(shard))
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.members.len() + self.pieces.len() + self.shards.len()
-    }
-}
-
-impl Tracked {
-    /// Whether it was placed before the restore.
-    fn is_before(&self, backup: &Backup) -> bool {
-        self.placement.placed_at < backup.source.restored_at
-    }
-
-    /// The shards that each chunk should have on the members.
-    pub(super) fn wanted_shards(&self) -> Vec<Shard> {
-        self.layouts.iter().flat_map(|layout| layout.assign(self.placement.id)).collect()
-    }
-
-    /// The pieces that each chunk should have.
-    pub(super) fn wanted(&self) -> Vec<Piece> {
-        let mut wanted = Vec::new();
-        for piece in self.stripes.iter().flat_map(|stripe| stripe.assign(self.placement.id).0) {
-            if !has(&wanted, &piece) {
-                wanted.push(piece);
-            }
-        }
-        wanted
-    }
-
-    pub(super) fn chunk(&self, index: u32) -> Option<WireChunk> {
-        let Placement { id, placed_at, chunks } = &self.placement;
-        Some(WireChunk::new(*id, *placed_at, index, *chunks.get(index as usize)?))
-    }
-}
-
-pub(super) struct Inventory {
-    pub(super) bodies: BTreeMap<PlacementId, Tracked>,
-    /// The last first byte of the IDs that it covers.
-    pub(super) last: u8,
-    pub(super) membership: Arc<Membership>,
-    pub(super) vaults: Arc<Vaults>,
-    /// The references were read after this instant. The rules were read no earlier, and had been known for `rules_age`.
-    pub(super) taken_at: Timestamp,
-    pub(super) rules_age: Duration,
-    /// The members that should hold shards, and whether they have been the same for the grace period.
-    pub(super) roster: Roster,
-    pub(super) is_roster_settled: bool,
-    /// The members of the present epoch. Before a change of members, the roster has those of the next one.
-    pub(super) present: Sites,
-    pub(super) listed_members: BTreeSet<ReplicaId>,
-    /// A listed member has a disk out of service.
-    pub(super) has_outage: bool,
-    pub(super) listed_vaults: BTreeSet<String>,
-    pub(super) suspects: BTreeSet<(PlacementId, u32)>,
+    pub(super) goal: Goal,
+    /// For each chunk, the pieces that are listed, or that background repair takes to be in the vaults.
+    pub(super) listed: Vec<Pieces>,
 }
 
 pub(super) type Bodies = BTreeMap<PlacementId, Tracked>;
+
+pub(super) type Chunks = BTreeSet<(PlacementId, u32)>;
+
+pub(super) struct Inventory {
+    pub(super) bodies: Bodies,
+    /// The first bytes of the IDs that it covers.
+    pub(super) range: RangeInclusive<u8>,
+    pub(super) context: Arc<Context>,
+}
+
+/// What all repairs of an inventory share.
+pub(super) struct Context {
+    pub(super) purpose: Purpose,
+    pub(super) options: Options,
+    pub(super) membership: Arc<Membership>,
+    pub(super) vaults: Arc<Vaults>,
+    pub(super) roster: Roster,
+    pub(super) view: View,
+    /// The references were read after this instant, and the rules no earlier.
+    pub(super) taken_at: Timestamp,
+    /// Whether a write that began under earlier members or rules may still take effect.
+    pub(super) is_recent_change: bool,
+    pub(super) suspects: Chunks,
+    /// The chunks whose loss is accepted.
+    pub(super) accepted: Chunks,
+    pub(super) reports: Arc<Reports>,
+    /// The members that the census counts.
+    pub(super) counted: BTreeSet<ReplicaId>,
+}
+
+/// Takes the inventories of some first bytes, in their order.
+pub(super) struct Inventories<'a> {
+    pub(super) group: &'a Group,
+    pub(super) purpose: &'a Purpose,
+    pub(super) findings: &'a Mutex<Findings>,
+    pub(super) reports: Arc<Reports>,
+    pub(super) counted: BTreeSet<ReplicaId>,
+    /// The first bytes that are left.
+    pub(super) prefixes: BTreeSet<u8>,
+    /// Set if full copies are to move to emptier members.
+    pub(super) balance: Option<Balance>,
+    pub(super) scan: Option<Scan>,
+}
 
 /// A scan of the catalog, which began after `taken_at`.
 #[derive(Clone)]
 pub(super) struct Scan {
     spool: Arc<Spool>,
     taken_at: Timestamp,
+    pub(super) took: Duration,
 }
 
-impl Inventory {
-    /// Whether every member, disk and vault was listed.
-    pub(super) fn is_complete(&self) -> bool {
-        self.membership.members.iter().all(|member| self.listed_members.contains(member))
-            && self.listed_vaults.len() == self.vaults.handles.len()
-            && !self.has_outage
+impl Tracked {
+    pub(super) fn chunk(&self, index: u32) -> Option<WireChunk> {
+        let Placement { id, placed_at, chunks } = &self.placement;
+        Some(WireChunk::new(*id, *placed_at, index, *chunks.get(index as usize)?))
+    }
+}
+
+impl Context {
+    /// The vault at a position of the view.
+    pub(super) fn vault(&self, position: u16) -> &Arc<Handle> {
+        &self.vaults.handles[usize::from(position)]
     }
 
-    /// Covers the beginning of `range`. `scanned` is the scan of the pass, and is replaced if it does not reach that far.
-    pub(super) async fn take(
-        group: &Group,
-        purpose: &Purpose,
-        range: RangeInclusive<u8>,
-        scanned: &mut Option<Scan>,
-        findings: &Mutex<Findings>,
-    ) -> Result<Self, PassError> {
+    /// The view, with the present states of the vaults and of this node's disks.
+    pub(super) fn present_view(&self, group: &Group) -> View {
+        let mut view = self.view.clone();
+        let patience =
+            if self.purpose.is_background() { group.host.config.storage.repair_after } else { Duration::ZERO };
+        for (seen, vault) in view.vaults.iter_mut().zip(&self.vaults.handles) {
+            seen.is_writable = vault.takes_writes();
+            seen.is_given_up = vault.trouble().is_some_and(|(lasted, _)| lasted >= patience);
+        }
+        View { disks: group.blobs.vault.healthy_disks(), ..view }
+    }
+}
+
+impl Inventories<'_> {
+    /// The next run of consecutive first bytes, or as much of it as fits in memory.
+    pub(super) async fn next(&mut self) -> Result<Option<Inventory>, PassError> {
+        let Some(first) = self.prefixes.first().copied() else { return Ok(None) };
+        let (group, purpose, storage) = (self.group, self.purpose, &self.group.host.config.storage);
         let now = group.host.cluster_clock.now();
         group.reads.catch_up_everywhere().await?;
-        let (membership, view) = (group.members.current(), group.state.view());
-        let vaults = group.blobs.vaults_in(&view)?;
+        let (membership, rows) = (group.members.current(), group.state.view());
+        let vaults = group.blobs.vaults_in(&rows)?;
         let rules_age = group.blobs.health.age_of(vaults.row.generation);
         let roster = match purpose {
             Purpose::Members(next, f, _) => group.blobs.roster(
-                &view,
+                &rows,
                 &Membership { members: next.clone(), f: *f, arbiters: Vec::new(), ..(*membership).clone() },
             )?,
-            _ => group.blobs.roster(&view, &membership)?,
+            _ => group.blobs.roster(&rows, &membership)?,
         };
-        let present = crate::blobs::roster::read_sites(&view, &membership)?;
-        let grace_ns = u64::try_from(group.host.config.storage.grace.as_nanos()).unwrap_or(u64::MAX);
-        let is_roster_settled = roster.since.plus_ns(grace_ns) < now;
-        let (host, first, is_change) = (group.host.clone(), *range.start(), matches!(purpose, Purpose::Members(..)));
-        let targets = Targets { vaults: vaults.clone(), roster: roster.clone(), is_change };
-        let earlier = scanned.take().filter(|scan| scan.spool.covers(first));
+        let (present, accepted) = (read_sites(&rows, &membership)?, query::accepted_losses(&rows)?);
+        let options = purpose.options(&vaults);
+        let epoch_began = membership.entry.map(|entry| entry.at);
+        let settled_before =
+            Timestamp(now.0.saturating_sub(u64::try_from(storage.grace.as_nanos()).unwrap_or(u64::MAX)));
+        let targets = Targets {
+            vaults: vaults.clone(),
+            roster: roster.clone(),
+            is_change: options.is_change,
+            epoch_began,
+            settled_before,
+        };
+        let (mut bodies, last, taken_at) = self.load(rows, targets, first, now).await?;
+        self.prefixes.retain(|prefix| *prefix > last);
+
+        let (listed, has_outage, mut suspects) = self.list_members(&membership, first..=last, &mut bodies).await?;
+        // A body that is newer than the scan is not checked, so it must stay suspect for the next pass.
+        suspects.retain(|(body, _)| bodies.contains_key(body) || !is_referenced(group, *body));
+        let search = Search { group, purpose, vaults: &vaults, range: first..=last, findings: self.findings };
+        let listed_vaults = Box::pin(search.run(&mut bodies, &suspects)).await;
+
+        let has_lasted =
+            |time: Duration| roster.since.plus_ns(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)) < now;
+        let mut awaited = if purpose.is_background() { holdings::awaited(group) } else { Vec::new() };
+        awaited.retain(|member| !listed.contains(member) && membership.is_holder(*member));
+        let view = View {
+            balance: self.balance.clone().unwrap_or_else(|| holdings::balance(group, &roster.sites, &listed)),
+            is_complete: membership.members.iter().all(|member| listed.contains(member))
+                && listed_vaults.len() == vaults.handles.len()
+                && !has_outage,
+            vaults: vaults.handles.iter().map(|vault| view_of(vault, listed_vaults.contains(vault.name()))).collect(),
+            sites: roster.sites.clone(),
+            present,
+            listed,
+            awaited,
+            is_roster_settled: has_lasted(storage.grace),
+            are_rules_settled: rules_age >= storage.grace,
+            disks: group.blobs.vault.healthy_disks(),
+            is_restoring: vaults.backup.is_some(),
+        };
+        let write_time = group.host.config.write_timeout;
+        let context = Context {
+            is_recent_change: rules_age < write_time || !has_lasted(write_time),
+            purpose: purpose.clone(),
+            options,
+            membership,
+            vaults,
+            roster,
+            view,
+            taken_at,
+            suspects,
+            accepted,
+            reports: self.reports.clone(),
+            counted: self.counted.clone(),
+        };
+        Ok(Some(Inventory { bodies, range: first..=last, context: Arc::new(context) }))
+    }
+
+    /// The bodies from `first` on, the last first byte among them, and the time of their scan. The catalog is scanned again
+    /// only if the last scan does not reach that far.
+    async fn load(
+        &mut self,
+        rows: impl StateRead + Send + 'static,
+        targets: Targets,
+        first: u8,
+        now: Timestamp,
+    ) -> Result<(Bodies, u8, Timestamp), PassError> {
+        let (host, prefixes) = (self.group.host.clone(), self.prefixes.clone());
+        let earlier = self.scan.take().filter(|scan| scan.spool.covers(first));
         let read = move || {
-            let is_earlier = earlier.is_some();
+            let (is_earlier, began) = (earlier.is_some(), Instant::now());
             let scan = match earlier {
                 Some(scan) => scan,
-                None => Scan { spool: Arc::new(scan_catalog(&host, &view, range)?), taken_at: now },
+                None => Scan {
+                    spool: Arc::new(scan_catalog(&host, &rows, &prefixes)?),
+                    taken_at: now,
+                    took: began.elapsed(),
+                },
             };
-            let (mut bodies, last) = load(&scan.spool, &view, &targets, first)?;
+            let range = scan.spool.range_from(first, ENTRIES_MAX);
+            let last = range.take_while(|prefix| prefixes.contains(prefix)).last().unwrap_or(first);
+            let mut bodies = load(&scan.spool, &rows, &targets, first..=last)?;
             if is_earlier {
                 // Repair would write pieces of a body that was deleted since the scan, and nothing would collect them.
-                bodies.retain(|body, _| query::body_referenced(&view, *body).unwrap_or(true));
+                bodies.retain(|body, _| query::body_referenced(&rows, *body).unwrap_or(true));
             }
             Ok::<_, PassError>((scan, bodies, last))
         };
         let (scan, mut bodies, last) = blocking(read).await??;
-        let taken_at = scanned.insert(scan).taken_at;
-        if let Purpose::Scrub(Some((bucket, prefix))) = purpose {
+        if let Purpose::Scrub(Some((bucket, prefix))) = self.purpose {
             bodies.retain(|_, body| {
                 body.owners.retain(|owner| owner.bucket == *bucket && owner.key.starts_with(prefix));
                 !body.owners.is_empty()
             });
         }
+        Ok((bodies, last, self.scan.insert(scan).taken_at))
+    }
+
+    /// Adds the members' files to the bodies. Returns the members that were listed, whether one of them has a disk out of
+    /// service, and their suspects.
+    async fn list_members(
+        &self,
+        membership: &Membership,
+        range: RangeInclusive<u8>,
+        bodies: &mut Bodies,
+    ) -> Result<(BTreeSet<ReplicaId>, bool, Chunks), PassError> {
         let mut members: BTreeSet<ReplicaId> = membership.members.iter().copied().collect();
-        if let Purpose::Members(next, _, ignored) = purpose {
+        if let Purpose::Members(next, _, ignored) = self.purpose {
             members.extend(next);
             members.retain(|member| !ignored.contains(member));
-        } else if let Purpose::Assess(Some(ignored)) = purpose {
+        } else if let Purpose::Assess(Some(ignored)) = self.purpose {
             members.remove(ignored);
         }
-        let shared = Mutex::new((bodies, BTreeSet::new()));
-        let of_members: Vec<_> =
-            members.iter().map(|member| list_member(group, *member, first..=last, &shared)).collect();
-        let (of_members, mut listed_members, mut has_outage) = (join_all(of_members).await, BTreeSet::new(), false);
-        findings.lock().report.generation = vaults.row.generation;
-        for (member, listed) in members.into_iter().zip(of_members) {
-            match listed {
-                Ok(Listed { copies_len, shards_len, outage }) => {
-                    listed_members.insert(member);
+        let shared = Mutex::new((bodies, Chunks::new()));
+        let lists: Vec<_> =
+            members.iter().map(|member| list_member(self.group, *member, range.clone(), &shared)).collect();
+        let (outages, mut listed, mut has_outage) = (join_all(lists).await, BTreeSet::new(), false);
+        for (member, outage) in members.into_iter().zip(outages) {
+            match outage {
+                Ok(outage) => {
+                    listed.insert(member);
                     has_outage |= outage.is_some();
-                    outage.inspect(|outage| findings.lock().problem(&format_args!("member {member}: {outage}")));
-                    let report = &mut findings.lock().report;
-                    *report.member_bytes.entry(member.0).or_default() += copies_len;
-                    if shards_len > 0 {
-                        report.add_shard(member, shards_len);
-                    }
+                    outage.inspect(|outage| self.findings.lock().problem(&format_args!("member {member}: {outage}")));
                 }
                 // Its copies cannot be counted, and treating them as missing would copy everything.
                 Err(AskError::Failed(_))
                     if membership.logic < catalog::LOGIC_WITH_VAULTS
-                        && group.links.is_up(member)
-                        && !matches!(purpose, Purpose::Members(..)) =>
+                        && self.group.links.is_up(member)
+                        && !matches!(self.purpose, Purpose::Members(..)) =>
                 {
                     return Err(PassError::Outdated(member));
                 }
-                Err(error) => findings.lock().problem(&format_args!("member {member}: {error}")),
+                Err(error) => self.findings.lock().problem(&format_args!("member {member}: {error}")),
             }
         }
-        let (mut bodies, mut suspects) = shared.into_inner();
-        // A body that is newer than the scan is not checked, so it must stay suspect for the next pass.
-        suspects.retain(|(body, _)| bodies.contains_key(body) || !is_referenced(group, *body));
-        let search = Search { group, purpose, vaults: &vaults, range: first..=last, findings };
-        let listed_vaults = Box::pin(search.run(&mut bodies, &suspects)).await;
-        Ok(Self {
-            bodies,
-            last,
-            membership,
-            vaults,
-            taken_at,
-            rules_age,
-            roster,
-            is_roster_settled,
-            present,
-            listed_members,
-            has_outage,
-            listed_vaults,
-            suspects,
-        })
+        Ok((listed, has_outage, shared.into_inner().1))
+    }
+}
+
+/// The position of a vault in a view.
+pub(super) fn position(vaults: &Vaults, name: &str) -> Option<u16> {
+    u16::try_from(vaults.handles.iter().position(|vault| vault.name() == name)?).ok()
+}
+
+fn view_of(vault: &Handle, is_listed: bool) -> VaultView {
+    let spec = &vault.row.spec;
+    VaultView {
+        name: vault.name().to_owned(),
+        region: vault.region().to_owned(),
+        location: format!("{} {:?}", spec.url, spec.endpoint),
+        is_own: vault.is_own(),
+        is_listed,
+        is_writable: false,
+        is_given_up: false,
     }
 }
 
@@ -267,6 +309,9 @@ struct Targets {
     vaults: Arc<Vaults>,
     roster: Roster,
     is_change: bool,
+    epoch_began: Option<Timestamp>,
+    /// The start of the grace period that ends now.
+    settled_before: Timestamp,
 }
 
 enum Target {
@@ -291,109 +336,105 @@ impl Targets {
         };
         Ok(Target::Shards(Arc::new(if self.is_change { layout.for_change() } else { layout })))
     }
+
+    /// Adds the rule of one more bucket to the goal of a body.
+    fn apply(&self, target: &Target, body: &mut Tracked) {
+        let restored_at = self.vaults.backup.as_ref().map(|backup| backup.source.restored_at);
+        match target {
+            Target::AwaitsRelease if Some(body.placement.placed_at) < restored_at => body.goal.awaits_release = true,
+            Target::AwaitsRelease => body.goal.add_copies(self.roster.sites.copies(&Rule::MEMBERS)),
+            Target::Copies(count) => body.goal.add_copies(*count),
+            Target::Shards(layout) => body.goal.add_layout(layout),
+            Target::Vaults(stripe) => {
+                let (pieces, spares) = stripe.assign(body.placement.id);
+                let at = |vault: &Arc<Handle>| position(&self.vaults, vault.name());
+                body.goal.add_stripe(VaultGoal {
+                    pieces: pieces
+                        .iter()
+                        .filter_map(|(vault, shape)| Some(Piece::in_vault(at(vault)?, *shape)))
+                        .collect(),
+                    spares: spares.iter().filter_map(at).collect(),
+                    parity: stripe.rule.parity.into(),
+                });
+            }
+        }
+    }
 }
 
-fn scan_catalog(host: &Host, view: &dyn StateRead, range: RangeInclusive<u8>) -> Result<Spool, PassError> {
-    let mut spool = Spool::new(range, BUFFERED_LEN_MAX);
-    query::each_body(view, |owner, placement| {
+fn scan_catalog(host: &Host, rows: &dyn StateRead, prefixes: &BTreeSet<u8>) -> Result<Spool, PassError> {
+    let (first, last) = (prefixes.first().copied().unwrap_or(0), prefixes.last().copied().unwrap_or(0));
+    let mut spool = Spool::new(first..=last, BUFFERED_LEN_MAX);
+    query::each_body(rows, |owner, placement| {
         if host.advance().is_err() {
             return ControlFlow::Break(());
         }
-        spool.push(owner, &placement, || host.admit(Class::Client, 0).is_ok().then_some(host.config.data.as_path()));
+        if prefixes.contains(&placement.id.0[0]) {
+            spool
+                .push(owner, &placement, || host.admit(Class::Client, 0).is_ok().then_some(host.config.data.as_path()));
+        }
         ControlFlow::Continue(())
     })?;
     host.running()?;
     Ok(spool)
 }
 
-/// The bodies from the first byte `first` on that fit in memory, and the last first byte among them. A body that the scan has
-/// visited several times is tracked once.
-fn load(spool: &Spool, view: &dyn StateRead, targets: &Targets, first: u8) -> Result<(Bodies, u8), ReadError> {
+/// A body that the scan has visited several times is tracked once.
+fn load(
+    spool: &Spool,
+    rows: &dyn StateRead,
+    targets: &Targets,
+    range: RangeInclusive<u8>,
+) -> Result<Bodies, ReadError> {
     let (mut bodies, mut of_buckets) = (Bodies::new(), HashMap::<String, Target>::new());
-    let range = spool.range_from(first, ENTRIES_MAX);
-    for prefix in range.clone() {
+    for prefix in range {
         spool.read(prefix, |owner, placement| {
             if !of_buckets.contains_key(&owner.bucket) {
-                of_buckets.insert(owner.bucket.clone(), targets.of(view, &owner.bucket)?);
+                of_buckets.insert(owner.bucket.clone(), targets.of(rows, &owner.bucket)?);
             }
             let body = bodies.entry(placement.id).or_insert_with(|| {
-                let found = vec![Found::default(); placement.chunks.len()];
-                Tracked {
-                    placement,
-                    owners: Vec::new(),
-                    stripes: Vec::new(),
-                    layouts: Vec::new(),
-                    is_for_members: false,
-                    copies: None,
-                    awaits_release: false,
-                    found,
-                }
+                let goal =
+                    Goal { predates_epoch: Some(placement.placed_at) < targets.epoch_began, ..Goal::new(placement.id) };
+                Tracked { listed: vec![Pieces::default(); placement.chunks.len()], placement, owners: Vec::new(), goal }
             });
-            match &of_buckets[&owner.bucket] {
-                Target::AwaitsRelease
-                    if targets.vaults.backup.as_ref().is_some_and(|backup| body.is_before(backup)) =>
-                {
-                    body.awaits_release = true;
-                }
-                Target::Copies(count) => (body.is_for_members, body.copies) = (true, body.copies.max(Some(*count))),
-                Target::AwaitsRelease => body.is_for_members = true,
-                Target::Shards(layout) if !body.layouts.contains(layout) => body.layouts.push(layout.clone()),
-                Target::Vaults(stripe) if body.stripes.iter().all(|known| known.rule != stripe.rule) => {
-                    body.stripes.push(stripe.clone());
-                }
-                Target::Shards(_) | Target::Vaults(_) => {}
-            }
+            targets.apply(&of_buckets[&owner.bucket], body);
+            body.goal.has_new_reference |= owner.order.timestamp >= targets.settled_before;
             body.owners.push(owner);
             Ok(())
         })?;
     }
-    Ok((bodies, *range.end()))
+    Ok(bodies)
 }
 
-type Shared = Mutex<(Bodies, BTreeSet<(PlacementId, u32)>)>;
-
-/// The referenced bytes on a member, and why it may have more.
-#[derive(Default)]
-struct Listed {
-    copies_len: u64,
-    shards_len: u64,
-    outage: Option<String>,
-}
-
-/// A file of the wrong length counts as missing.
+/// Returns why the member may have more files than it lists. A file of the wrong length counts as missing.
 async fn list_member(
     group: &Group,
     member: ReplicaId,
     range: RangeInclusive<u8>,
-    shared: &Shared,
-) -> Result<Listed, AskError> {
-    let ((mut first, last), mut listed) = (range.into_inner(), Listed::default());
+    shared: &Mutex<(&mut Bodies, Chunks)>,
+) -> Result<Option<String>, AskError> {
+    let ((mut first, last), mut outage) = (range.into_inner(), None);
     loop {
         let page = peers::ask(group, member, &Request::list_chunks(first, last)).await?;
         let (bodies, suspects) = &mut *shared.lock();
         progress::advance();
         suspects.extend(page.suspects);
-        listed.outage = listed.outage.or(page.outage);
+        outage = outage.or(page.outage);
         for (id, index, len) in page.chunks {
             if let Some(body) = bodies.get_mut(&id)
                 && body.chunk(index).is_some_and(|chunk| u64::from(chunk.chunk.len) == len)
-                && !body.found[index as usize].members.contains(&member)
             {
-                body.found[index as usize].members.push(member);
-                listed.copies_len += len;
+                body.listed[index as usize].add(Piece::copy(member));
             }
         }
         for (id, index, shape, len) in page.shards.unwrap_or_default() {
             if let Some((body, shape)) = bodies.get_mut(&id).zip(shape.shard())
                 && body.chunk(index).is_some_and(|chunk| shards::stored_len(chunk.chunk, shape) as u64 == len)
-                && !body.found[index as usize].shards.contains(&(member, shape))
             {
-                body.found[index as usize].shards.push((member, shape));
-                listed.shards_len += len;
+                body.listed[index as usize].add(Piece::on((member, shape)));
             }
         }
         if page.last >= last {
-            return Ok(listed);
+            return Ok(outage);
         }
         first = page.last.max(first) + 1;
     }

@@ -1,61 +1,64 @@
-//! Repair passes. A pass joins the catalog with the contents of all members and vaults, writes what is missing, and removes
-//! what is surplus. Background repair, `entangle scrub`, membership changes and vault removal all run one.
+//! Performs the repairs that the crate `placement` decides.
 //!
-//! Passes may run concurrently on any members: writing a copy is idempotent, and `blobs::surplus` and `retire` explain
-//! why removals are safe.
+//! An *inventory* joins the catalog with the listings of members and vaults, and gives each chunk a [`placement::repair::Repair`].
+//! A *pass* takes every chunk to its end, for a scrub, a change of members or the removal of a vault. Background repair
+//! separates the two halves: a *round* measures the prefixes that may have changed, and leaves the transfers to a queue.
+//!
+//! | file | purpose |
+//! | --- | --- |
+//! | `inventory.rs`, `spool.rs`, `pieces.rs` | the catalog, joined with the files of members and the pieces in vaults |
+//! | `perform.rs`, `write.rs`, `moved.rs`, `retire.rs` | the steps of a repair |
+//! | `lanes.rs` | the limits on transfers |
+//! | `account.rs`, `census.rs`, `findings.rs` | the results, as tallies, as a report and as named objects |
+//! | `pass.rs` | a pass |
+//! | `holdings.rs`, `rounds.rs`, `backlog.rs` | what may have changed, a round, and the queue |
+//! | `peers.rs`, `reports.rs`, `pulse.rs`, `metadata.rs` | requests between members |
 
+mod account;
+pub(crate) mod backlog;
 pub(crate) mod census;
+mod findings;
+mod holdings;
 mod inventory;
-mod mend;
+mod lanes;
 pub(crate) mod metadata;
 mod moved;
+mod pass;
 pub(crate) mod peers;
+mod perform;
 mod pieces;
 pub(crate) mod pulse;
 pub(crate) mod reports;
 mod retire;
-mod shards;
+pub(crate) mod rounds;
 mod spool;
+mod write;
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bodies::chunk::WireChunk;
-use catalog::query::{self, BodyOwner};
 use dace::Membership;
-use futures::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
-use types::object::PlacementId;
+pub use placement::repair::Condition;
+use placement::repair::Options;
+use types::ReplicaId;
 use types::state::ReadError;
-use types::{OrderKey, ReplicaId};
 
+use crate::blobs::vaults::Vaults;
 use crate::error::WriteError;
 use crate::group::handle::Group;
+use crate::host::Host;
 use crate::host::lifetime::Stopping;
-use crate::host::pacing::RateLimit;
-use crate::host::{Host, clock, progress};
-use crate::net::repair::{MetadataReport, Report};
+use crate::net::repair::Report;
 use crate::net::requests::{Ask, Request};
-use census::Tally;
-use inventory::{Inventory, Tracked};
-use mend::Mender;
+use findings::NAMED_MAX;
+pub use findings::{Affected, Findings};
 pub use metadata::MetadataTotals;
-use reports::Reports;
-
-/// Chunks that are checked or copied at once.
-const CHUNKS_AT_ONCE: usize = 8;
-/// Chunks between two rounds of removals.
-const BATCH_CHUNKS: usize = 256;
-/// Objects that a pass names; it counts the others.
-const NAMED_MAX: usize = 10_000;
-/// Beyond this many, an object with several bad parts is counted once for each.
-const DISTINCT_MAX: usize = 1_000_000;
 
 /// What a pass is for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// Background repair: rate-limited, and it waits for members that have only just become unreachable.
+    /// A round of background repair.
     Repair,
     /// Reads the pieces in external vaults of the bodies whose ID begins with this byte.
     VerifyVaults(u8),
@@ -73,143 +76,26 @@ pub(crate) enum Purpose {
     Fill(u8, u8),
 }
 
-/// How an object stands, from best to worst.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Condition {
-    /// It is where its placement says.
-    Healthy,
-    /// It has enough redundancy elsewhere.
-    Moving,
-    /// It is readable, with too little redundancy.
-    UnderReplicated,
-    /// It is read from the repository from which the cluster was restored.
-    Restoring,
-    /// No good copy is on the members and vaults that could be reached.
-    Unavailable,
-    /// No good copy is anywhere.
-    Lost,
-}
-
-/// An object that a pass could not repair.
-#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
-pub struct Affected {
-    /// Its bucket.
-    pub bucket: String,
-    /// Its key.
-    pub key: String,
-    /// Its version ID, or the upload ID.
-    pub version: String,
-    /// It is a multipart upload in progress.
-    pub upload: bool,
-    /// What is wrong.
-    pub condition: Condition,
-}
-
-/// What a pass has found so far.
-#[derive(Clone, Debug, Default, serde::Serialize)]
-pub struct Findings {
-    /// The totals.
-    #[serde(flatten)]
-    pub report: Report,
-    /// Lost and unavailable objects, and for a change also the others in its way; at most 10,000.
-    pub objects: Vec<Affected>,
-    /// Why members or vaults could not be listed or written; at most 20.
-    pub problems: BTreeSet<String>,
-    /// What a scrub has found in the members' states and ledgers, once it has come to them.
-    pub metadata: Option<MetadataTotals>,
-    /// The chunks without a good copy, which a backup may have; at most 10,000.
-    #[serde(skip)]
-    pub(crate) lost_chunks: Vec<WireChunk>,
-    /// The chunks whose loss was accepted before the pass, and those of them that still have no good copy.
-    #[serde(skip)]
-    pub(crate) accepted_before: BTreeSet<(PlacementId, u32)>,
-    #[serde(skip)]
-    pub(crate) accepted_chunks: BTreeSet<(PlacementId, u32)>,
-    /// The ledger entries that are damaged at every member; `None` unless every member has checked its files.
-    #[serde(skip)]
-    pub(crate) lost_entries: Option<BTreeSet<u64>>,
-    /// The inline bodies of which each member has no good copy; `None` unless every member has checked its own.
-    #[serde(skip)]
-    pub(crate) lost_bodies: Option<Vec<BTreeSet<(PlacementId, u32)>>>,
-    /// What each member has reported of its own files.
-    #[serde(skip)]
-    pub(crate) member_reports: Vec<MetadataReport>,
-    /// A member, a disk or a vault could not be listed, or a copy could not be read.
-    #[serde(skip)]
-    pub(crate) is_partial: bool,
-    /// Ends the pass between two batches. Dropping the pass instead could release a fence while a copy is being removed.
-    #[serde(skip)]
-    pub(crate) is_cancelled: bool,
-    #[serde(skip)]
-    counted: HashSet<(OrderKey, Condition)>,
-    #[serde(skip)]
-    named: HashSet<(OrderKey, Condition)>,
-}
-
-impl Findings {
-    /// The first few objects and the reasons, for an error message.
-    pub(crate) fn summary(&self) -> String {
-        let report = &self.report;
-        let count = report.lost + report.unavailable + report.under_replicated + report.moving;
-        let name = |object: &Affected| {
-            let condition = match object.condition {
-                Condition::Lost => "lost",
-                Condition::Unavailable => "no good copy can be reached",
-                _ => "could not be copied",
-            };
-            if object.bucket.is_empty() {
-                return format!("{} ({condition})", object.key);
-            }
-            format!("s3://{}/{} (version {}, {condition})", object.bucket, object.key.escape_debug(), object.version)
-        };
-        let mut parts: Vec<String> = self.objects.iter().take(10).map(name).collect();
-        if count > parts.len() as u64 {
-            parts.push(format!("{} more, see `entangle scrub`", count - parts.len() as u64));
-        }
-        [parts.join(", ")].into_iter().chain(self.problems.iter().take(3).cloned()).collect::<Vec<_>>().join("; ")
-    }
-
-    fn problem(&mut self, problem: &dyn std::fmt::Display) {
-        if self.problems.len() < 20 {
-            self.problems.insert(problem.to_string());
+impl Purpose {
+    fn options(&self, vaults: &Vaults) -> Options {
+        match self {
+            Self::Repair => Options::REPAIR,
+            Self::VerifyVaults(_) => Options::VERIFY_VAULTS,
+            Self::Scrub(_) => Options::SCRUB,
+            Self::Members(..) => Options::CHANGE,
+            // A vault that is gone has no position, and then no piece matches.
+            Self::Without(name) => Options {
+                leaving_vault: Some(inventory::position(vaults, name).unwrap_or(u16::MAX)),
+                ..Options::COMPLETE
+            },
+            Self::Assess(_) => Options::ASSESS,
+            Self::Fill(..) => Options::FILL,
         }
     }
 
-    fn add(&mut self, owner: &BodyOwner, condition: Condition, names_all: bool) {
-        if condition == Condition::Healthy || self.counted.contains(&(owner.order, condition)) {
-            return;
-        }
-        if self.counted.len() < DISTINCT_MAX {
-            self.counted.insert((owner.order, condition));
-        }
-        *match condition {
-            Condition::Healthy | Condition::Moving => &mut self.report.moving,
-            Condition::UnderReplicated => &mut self.report.under_replicated,
-            Condition::Restoring => self.report.restoring.get_or_insert_default(),
-            Condition::Unavailable => &mut self.report.unavailable,
-            Condition::Lost => &mut self.report.lost,
-        } += 1;
-        if owner.bucket.is_empty() {
-            let segments = self.report.segments.get_or_insert_default();
-            match condition {
-                Condition::Lost => segments.lost += 1,
-                Condition::Unavailable => segments.unavailable += 1,
-                Condition::UnderReplicated => segments.under_replicated += 1,
-                Condition::Restoring => segments.restoring += 1,
-                Condition::Healthy | Condition::Moving => {}
-            }
-        }
-        if names_all || condition >= Condition::Unavailable {
-            self.name(owner, condition);
-        }
-    }
-
-    fn name(&mut self, owner: &BodyOwner, condition: Condition) {
-        if self.objects.len() < NAMED_MAX && self.named.insert((owner.order, condition)) {
-            let (bucket, key, version) = (owner.bucket.clone(), owner.key.clone(), owner.version());
-            self.objects.push(Affected { bucket, key, version, upload: owner.is_upload, condition });
-        }
+    /// Whether nobody waits for it. It then has a rate, and waits for holders that have only just become unreachable.
+    fn is_background(&self) -> bool {
+        matches!(self, Self::Repair | Self::VerifyVaults(_))
     }
 }
 
@@ -232,24 +118,6 @@ impl From<Stopping> for PassError {
     }
 }
 
-/// Limits the bytes per second that background work has each member move.
-pub(crate) struct Pacer {
-    rate: u64,
-    limits: Mutex<BTreeMap<ReplicaId, Arc<RateLimit>>>,
-}
-
-impl Pacer {
-    pub(crate) fn new(rate: u64) -> Self {
-        Self { rate, limits: Mutex::default() }
-    }
-
-    pub(crate) async fn admit(&self, member: ReplicaId, len: u64) {
-        let new = || Arc::new(RateLimit::new(Some(self.rate)));
-        let limit = self.limits.lock().entry(member).or_insert_with(new).clone();
-        limit.admit(len).await;
-    }
-}
-
 /// Runs `work` unless the node stops first.
 pub(crate) async fn while_running<T>(host: &Host, work: impl Future<Output = T>) -> Result<T, WriteError> {
     host.lifetime.unless_stopped(work).await.map_err(|_| host.stop_error())
@@ -261,131 +129,7 @@ pub(crate) fn run<'a>(
     purpose: &'a Purpose,
     findings: &'a Mutex<Findings>,
 ) -> futures::future::BoxFuture<'a, Result<(), PassError>> {
-    Box::pin(async move { while_running(&group.host, Box::pin(pass(group, purpose, findings))).await? })
-}
-
-async fn pass(group: &Group, purpose: &Purpose, findings: &Mutex<Findings>) -> Result<(), PassError> {
-    let pacer = matches!(purpose, Purpose::Repair | Purpose::VerifyVaults(_))
-        .then(|| Pacer::new(group.host.config.storage.rate));
-    let (mut first, last) = match *purpose {
-        Purpose::VerifyVaults(prefix) => (prefix, prefix),
-        Purpose::Fill(first, last) => (first, last),
-        _ => (0, u8::MAX),
-    };
-    findings.lock().report.running_percent = Some(0);
-    let reports = match purpose {
-        _ if group.blobs.vaults()?.handles.is_empty() => Reports::default(),
-        Purpose::Repair => Reports::update_survey(group).await?,
-        Purpose::VerifyVaults(_) | Purpose::Scrub(_) => Reports::gather(group, true).await,
-        Purpose::Members(..) | Purpose::Without(_) | Purpose::Assess(_) | Purpose::Fill(..) => Reports::default(),
-    };
-    let mut tally = match purpose {
-        Purpose::Repair | Purpose::Scrub(None) | Purpose::Assess(_) => Some(Tally::begin(group).await),
-        _ => None,
-    };
-    let mut scan = None;
-    loop {
-        let is_first = scan.is_none();
-        let inventory = Inventory::take(group, purpose, first..=last, &mut scan, findings).await?;
-        findings.lock().is_partial |= !inventory.is_complete();
-        if is_first {
-            findings.lock().accepted_before = group.state.read(|rows| query::accepted_losses(rows))?;
-        }
-        tally.iter_mut().for_each(|tally| tally.note_listings(&inventory));
-        let mender = Mender::new(group, purpose, &inventory, &reports, pacer.as_ref(), findings);
-        let mut bodies = inventory.bodies.values();
-        loop {
-            if findings.lock().is_cancelled {
-                return Err(PassError::Cancelled);
-            }
-            let mut batch: Vec<(&Tracked, u32)> = Vec::new();
-            while batch.len() < BATCH_CHUNKS
-                && let Some(body) = bodies.next()
-            {
-                batch.extend((0..).take(body.found.len()).map(|index| (body, index)));
-            }
-            let Some(&(end, _)) = batch.last() else { break };
-            let work: Vec<_> = batch.iter().map(|(body, index)| mender.mend(body, *index)).collect();
-            let conditions: Vec<Condition> =
-                stream::iter(work).buffered(CHUNKS_AT_ONCE).inspect(|_| progress::advance()).collect().await;
-            // Outdated metadata refers to bodies that are rightly gone.
-            if conditions.contains(&Condition::Unavailable) {
-                group.readiness.check_soon().await?;
-            }
-            let (outcomes, repaired) = (mender.take_outcomes(), findings.lock().report.repaired);
-            if let Some(tally) = &mut tally {
-                tally.add(outcomes, repaired).await;
-            }
-            mender.retire().await;
-            progress::reach_prefix(end.placement.id.0[0]);
-            record(&mut findings.lock(), purpose, &batch, &conditions, inventory.vaults.backup.is_some());
-            findings.lock().report.running_percent = u8::try_from(u32::from(end.placement.id.0[0]) * 100 / 256).ok();
-        }
-        let unsettled = mender.take_unsettled();
-        if *purpose == Purpose::Repair {
-            group.blobs.health.survey.lock().unsettled.merge(unsettled);
-        } else if !unsettled.bodies.is_empty() {
-            let prefixes: BTreeSet<u8> =
-                unsettled.bodies.iter().map(|body| body.0[0]).chain(unsettled.prefixes).collect();
-            reports::relist(group, prefixes.into_iter().collect()).await;
-        }
-        // These passes call a chunk healthy without replacing all of its bad copies.
-        let keeps_suspects = matches!(purpose, Purpose::Assess(_) | Purpose::Fill(..) | Purpose::Members(..));
-        let cleared = if keeps_suspects { Vec::new() } else { mender.cleared() };
-        for batch in cleared.chunks(1000) {
-            tell(group, &inventory.membership, &Request::clear(batch.to_vec())).await;
-        }
-        if inventory.last == last {
-            break;
-        }
-        first = inventory.last + 1;
-    }
-    let report = &mut findings.lock().report;
-    for (name, load) in report.vault_loads.iter_mut().flatten() {
-        let own = group.identity.replica;
-        let (reader, is_remote) = reports.reader(name, own).unwrap_or((own, true));
-        (load.reader, load.is_remote) = (reader.0, is_remote);
-    }
-    report.census = tally.map(Tally::finish);
-    (report.checked_ms, report.running_percent) = (clock::now().wall_ns / 1_000_000, None);
-    Ok(())
-}
-
-fn record(
-    findings: &mut Findings,
-    purpose: &Purpose,
-    batch: &[(&Tracked, u32)],
-    conditions: &[Condition],
-    is_restoring: bool,
-) {
-    let mut worst: BTreeMap<PlacementId, (&Tracked, Condition)> = BTreeMap::new();
-    for ((body, index), condition) in batch.iter().zip(conditions) {
-        if let Some(chunk) = body.chunk(*index) {
-            if *condition == Condition::Lost && findings.lost_chunks.len() < NAMED_MAX {
-                findings.lost_chunks.push(chunk);
-            }
-            if *condition >= Condition::Unavailable && findings.accepted_before.contains(&(chunk.placement, *index)) {
-                findings.accepted_chunks.insert((chunk.placement, *index));
-                if matches!(purpose, Purpose::Scrub(_)) {
-                    body.owners.iter().for_each(|owner| findings.name(owner, Condition::Lost));
-                }
-                continue;
-            }
-            // What the repository of a restore lacks has not been fetched either.
-            if *condition == Condition::Restoring || (is_restoring && *condition == Condition::Lost) {
-                *findings.report.restoring_bytes.get_or_insert_default() += u64::from(chunk.chunk.len);
-            }
-        }
-        let known = worst.entry(body.placement.id).or_insert((body, *condition));
-        known.1 = known.1.max(*condition);
-    }
-    for (body, condition) in worst.into_values() {
-        findings.report.bodies += 1;
-        findings.report.bytes += body.placement.len();
-        for owner in &body.owners {
-            findings.add(owner, condition, matches!(purpose, Purpose::Members(..) | Purpose::Without(_)));
-        }
-    }
+    Box::pin(async move { while_running(&group.host, Box::pin(pass::run(group, purpose, findings))).await? })
 }
 
 /// Sends a request to all members, this one included, and ignores the responses.

@@ -9,10 +9,11 @@ use store::external::{ExternalError, Listing};
 use types::ReplicaId;
 use types::state::ReadError;
 
-use super::inventory::Found;
+use super::inventory::position;
 use super::peers;
-use crate::blobs::topology::has;
-use crate::blobs::vaults::VaultFailure;
+use placement::piece::{Piece, Pieces};
+
+use crate::blobs::vaults::{VaultFailure, Vaults};
 use crate::group::handle::Group;
 use crate::net::requests::{AskError, Request, ShardRequest};
 
@@ -25,22 +26,24 @@ pub(super) enum SearchError {
     Vault(#[from] VaultFailure),
     #[error(transparent)]
     Read(#[from] ReadError),
+    #[error("a vault was added during the pass")]
+    NewVault,
 }
 
-/// Adds to `found` the good copies and shards on the present members that are not in `listed`.
+/// Adds to `found` the good copies and shards on the present members that are not in `good`.
 pub(super) async fn search_members(
     group: &Group,
     chunk: WireChunk,
-    listed: &Found,
-    found: &mut Found,
+    good: &Pieces,
+    found: &mut Pieces,
 ) -> Result<(), SearchError> {
     let codes = group.blobs.codes();
     for member in group.members.current().members.clone() {
         let failed = |error| SearchError::Member(member, error);
-        if !listed.members.contains(&member)
+        if !good.has(Piece::copy(member))
             && peers::ask(group, member, &Request::confirm(chunk, None)).await.map_err(failed)?
         {
-            found.members.push(member);
+            found.add(Piece::copy(member));
         }
         if codes.is_empty() {
             continue;
@@ -48,21 +51,22 @@ pub(super) async fn search_members(
         let located = peers::ask(group, member, &ShardRequest::locate(chunk, codes.clone())).await.map_err(failed)?;
         for shape in located.shapes.iter().filter_map(|shape| shape.shard()).collect::<Vec<_>>() {
             let confirm = ShardRequest::confirm(chunk, shape.into(), None);
-            let is_known = listed.shards.contains(&(member, shape)) || found.shards.contains(&(member, shape));
+            let is_known = good.has(Piece::on((member, shape)));
             if !is_known && peers::ask(group, member, &confirm).await.map_err(failed)? {
-                found.shards.push((member, shape));
+                found.add(Piece::on((member, shape)));
             }
         }
     }
     Ok(())
 }
 
-/// The same for the pieces in the present vaults.
+/// The same for the pieces in the present vaults. `known` gives the positions of the pieces.
 pub(super) async fn search_vaults(
     group: &Group,
+    known: &Vaults,
     chunk: WireChunk,
-    listed: &Found,
-    found: &mut Found,
+    good: &Pieces,
+    found: &mut Pieces,
 ) -> Result<(), SearchError> {
     let (vaults, plan) = (group.blobs.vaults()?, [Listing::Body(chunk.placement)]);
     for vault in &vaults.handles {
@@ -73,12 +77,12 @@ pub(super) async fn search_vaults(
         });
         listing.await?;
         for shape in shapes {
-            let piece = (vault.clone(), shape);
-            if has(&listed.pieces, &piece) || has(&found.pieces, &piece) {
+            let piece = Piece::in_vault(position(known, vault.name()).ok_or(SearchError::NewVault)?, shape);
+            if good.has(piece) {
                 continue;
             }
             match vault.get(chunk, shape, None).await {
-                Ok(_) => found.pieces.push(piece),
+                Ok(_) => drop(found.add(piece)),
                 Err(VaultFailure { source: ExternalError::Missing | ExternalError::Damaged, .. }) => {}
                 Err(failure) => return Err(failure.into()),
             }

@@ -15,12 +15,13 @@ use types::storage::{VaultSpec, VaultState};
 use types::{Epoch, ReplicaId};
 
 use crate::blobs::ChunkError;
+use crate::blobs::fetch::Whereabouts;
 use crate::blobs::renew::WritesInFlight;
 use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
 use crate::net::RequestFailed;
-use crate::net::repair::ChunkPage;
-use crate::net::requests::{Ask, AskError, Request, Response, respond};
+use crate::net::repair::{ChunkPage, WireShape};
+use crate::net::requests::{Ask, AskError, RepairRequest, Request, Response, respond};
 
 /// Enough for a member to fetch a chunk, with one source that does not respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
@@ -70,6 +71,7 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         Request::TestVault(spec, token, reply) => respond(reply, test_vault(group, spec, token).await),
         Request::Vaults(request) => Box::pin(super::reports::serve(group, request)).await?,
         Request::Shards(request) => Box::pin(blobs.serve_shards(request)).await?,
+        Request::Repair(request) => Box::pin(serve_repair(group, request)).await?,
         Request::CheckMetadata(ticket, reply) => respond(reply, health.metadata.lock().check(ticket, true)),
         Request::InUse(mut bodies, reply) => {
             // A member that lags may still find the body in its state. One that is not ready may never catch up, for example on a
@@ -120,6 +122,31 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
             respond(reply, true)
         }
         _ => return Err(ServeError::Unexpected),
+    })
+}
+
+async fn serve_repair(group: &Group, request: RepairRequest) -> Result<Bytes, ServeError> {
+    let blobs = &group.blobs;
+    Ok(match request {
+        RepairRequest::Tokens(reply) => {
+            respond(reply, super::holdings::own_tokens(group).await.map_err(ChunkError::from)?)
+        }
+        RepairRequest::Share(records, reply) => {
+            blobs.health.records.lock().receive(records);
+            respond(reply, true)
+        }
+        RepairRequest::Load(reply) => respond(reply, super::lanes::own_load(group)),
+        RepairRequest::Copy(chunk, source, class, reply) => {
+            respond(reply, blobs.copy_from(chunk, source, class).await?)
+        }
+        RepairRequest::Shards(chunk, missing, known, class, reply) => {
+            let shards = |all: Vec<(ReplicaId, WireShape)>| {
+                let checked = all.into_iter().map(|(member, shape)| Some((member, shape.shard()?)));
+                checked.collect::<Option<Vec<_>>>().ok_or(ChunkError::Mismatch)
+            };
+            let whereabouts = Whereabouts::default().with_shards(shards(known)?);
+            respond(reply, blobs.rebuild_shards(chunk, &shards(missing)?, &whereabouts, class).await)
+        }
     })
 }
 

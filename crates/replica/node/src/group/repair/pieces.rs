@@ -17,7 +17,7 @@ use super::inventory::{Bodies, Tracked, is_referenced};
 use super::{Findings, Purpose};
 use crate::blobs::vaults::{Handle, VaultFailure, Vaults};
 use crate::group::handle::Group;
-use crate::host::keys::random;
+use placement::piece::Piece;
 
 pub(super) struct Search<'a> {
     pub(super) group: &'a Group,
@@ -35,16 +35,16 @@ impl Search<'_> {
             return BTreeSet::new();
         }
         let wanted = match self.purpose {
-            Purpose::Repair => self.changed(bodies, suspects).await,
+            Purpose::Repair => self.changed(bodies, suspects),
             Purpose::Assess(_) => moving(bodies),
             _ => BodySet { prefixes: self.range.clone().collect(), ..BodySet::default() },
         };
-        let chunks = bodies.values().filter(|body| !body.stripes.is_empty()).map(|body| body.found.len() as u64);
+        let chunks = bodies.values().filter(|body| !body.goal.stripes.is_empty()).map(|body| body.listed.len() as u64);
         let pieces = chunks.sum::<u64>() * 256 / self.range.len() as u64;
         let plan = listings::plan(&wanted, pieces, self.range == (0..=u8::MAX));
         let listed = {
             let bodies = Mutex::new(&mut *bodies);
-            let lists: Vec<_> = self.vaults.handles.iter().map(|vault| self.list(vault, &plan, &bodies)).collect();
+            let lists: Vec<_> = (0..).zip(&self.vaults.handles).map(|vault| self.list(vault, &plan, &bodies)).collect();
             join_all(lists).await
         };
         let (covered, mut known) = (listings::coverage(&plan), BTreeSet::new());
@@ -59,16 +59,16 @@ impl Search<'_> {
         }
         let is_listed = |id: &PlacementId| covered.prefixes.contains(&id.0[0]) || covered.bodies.contains(id);
         for (_, body) in bodies.iter_mut().filter(|(id, _)| !is_listed(id)) {
-            let mut assumed = body.wanted();
-            assumed.retain(|(vault, _)| known.contains(vault.name()));
-            body.found.iter_mut().for_each(|found| found.pieces.clone_from(&assumed));
+            let is_known = |piece: &Piece| {
+                piece.vault().is_some_and(|at| known.contains(self.vaults.handles[usize::from(at)].name()))
+            };
+            body.listed.iter_mut().for_each(|listed| listed.extend(body.goal.wanted.iter().filter(is_known)));
         }
-        self.count(bodies, &known);
         known
     }
 
     /// What background repair must list.
-    async fn changed(&self, bodies: &Bodies, suspects: &BTreeSet<(PlacementId, u32)>) -> BodySet {
+    fn changed(&self, bodies: &Bodies, suspects: &BTreeSet<(PlacementId, u32)>) -> BodySet {
         let survey = &self.group.blobs.health.survey;
         let works = |name: &str| self.vaults.named(name).map(|vault| vault.trouble().is_none());
         let mut wanted = survey.lock().take(&self.range, works);
@@ -80,20 +80,12 @@ impl Search<'_> {
             }
         }
         wanted.merge(moving(bodies));
-        if *self.range.start() == 0 && survey.lock().begin_sample(self.group.host.config.storage.repair_every) {
-            let working = self.vaults.own().filter(|vault| vault.trouble().is_none());
-            let samples: Vec<_> = working.map(|vault| sample(vault, bodies, &wanted)).collect();
-            if join_all(samples).await.iter().any(|is_there| matches!(is_there, Ok(false))) {
-                survey.lock().unsettled.prefixes.extend((0..=u8::MAX).filter(|prefix| !self.range.contains(prefix)));
-                wanted.prefixes.extend(self.range.clone());
-            }
-        }
         wanted
     }
 
     async fn list(
         &self,
-        vault: &Arc<Handle>,
+        (position, vault): (u16, &Arc<Handle>),
         plan: &[Listing],
         bodies: &Mutex<&mut Bodies>,
     ) -> Result<(), VaultFailure> {
@@ -107,7 +99,7 @@ impl Search<'_> {
                 if let Some(chunk) = body.chunk(name.index)
                     && (chunk.piece(name.shape), Some(stored_len(chunk, name.shape) as u64)) == (name, len)
                 {
-                    body.found[name.index as usize].pieces.push((vault.clone(), name.shape));
+                    body.listed[name.index as usize].add(Piece::in_vault(position, name.shape));
                 }
             }
             None if has_all_bodies && vault.is_own() => {
@@ -117,55 +109,13 @@ impl Search<'_> {
         });
         listed.await
     }
-
-    fn count(&self, bodies: &Bodies, known: &BTreeSet<String>) {
-        let mut totals: Vec<(&str, u64, u64)> = known.iter().map(|name| (name.as_str(), 0, 0)).collect();
-        for body in bodies.values() {
-            for (chunk, found) in (0..).map_while(|index| body.chunk(index)).zip(&body.found) {
-                for (vault, shape) in &found.pieces {
-                    if let Some((_, pieces, len)) = totals.iter_mut().find(|(name, ..)| *name == vault.name()) {
-                        *pieces += 1;
-                        *len += stored_len(chunk, *shape) as u64;
-                    }
-                }
-            }
-        }
-        let report = &mut self.findings.lock().report;
-        for (name, pieces, len) in totals {
-            *report.vault_bytes.entry(name.to_owned()).or_default() += len;
-            report.vault_loads.get_or_insert_default().entry(name.to_owned()).or_default().pieces += pieces;
-        }
-    }
 }
 
 /// The bodies that are on their way between the members and the vaults, or have no copy on the members that respond.
 fn moving(bodies: &Bodies) -> BodySet {
-    let is_moving = |body: &&Tracked| {
-        let is_for_members = body.is_for_members || !body.layouts.is_empty();
-        body.found.iter().any(|found| found.is_readable_on_members() != is_for_members)
-    };
+    let is_moving =
+        |body: &&Tracked| body.listed.iter().any(|listed| listed.is_readable_on_members() != body.goal.is_on_members());
     let mut moving = BodySet::default();
     bodies.values().filter(is_moving).for_each(|body| moving.insert(body.placement.id));
     moving
-}
-
-/// Looks for one random piece that is taken to be in a vault, or else for its marker. This one request finds a vault that
-/// was emptied or lost.
-async fn sample(vault: &Arc<Handle>, bodies: &Bodies, listed: &BodySet) -> Result<bool, VaultFailure> {
-    let start = PlacementId(random());
-    let is_assumed = |id: &PlacementId| !listed.prefixes.contains(&id.0[0]) && !listed.bodies.contains(id);
-    let piece =
-        bodies.range(start..).chain(bodies.range(..start)).filter(|(id, _)| is_assumed(id)).find_map(|(_, body)| {
-            let (_, shape) = body.wanted().into_iter().find(|(holder, _)| holder.name() == vault.name())?;
-            let index = u32::from_be_bytes(random()).checked_rem(u32::try_from(body.found.len()).ok()?)?;
-            Some((body.chunk(index)?, shape))
-        });
-    let is_there = match piece {
-        Some((chunk, shape)) => vault.has(chunk, shape).await?,
-        None => false,
-    };
-    if !is_there {
-        vault.recognise().await?;
-    }
-    Ok(is_there || piece.is_none())
 }

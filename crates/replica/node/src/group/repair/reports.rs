@@ -13,8 +13,8 @@ use types::ReplicaId;
 use super::peers::{self, ServeError};
 use super::{PassError, tell};
 use crate::blobs::ChunkError;
-use crate::blobs::topology::Piece;
-use crate::blobs::vaults::VaultFailure;
+
+use crate::blobs::vaults::{Handle, VaultFailure};
 use crate::group::handle::Group;
 use crate::net::repair::{PieceState, VaultDistance, VaultsReport};
 use crate::net::requests::{VaultRequest, respond};
@@ -87,7 +87,7 @@ pub(super) async fn verify_at(
     group: &Group,
     reader: ReplicaId,
     chunk: WireChunk,
-    (vault, shape): &Piece,
+    (vault, shape): (&Handle, &Shape),
 ) -> Result<(), VaultFailure> {
     if reader != group.identity.replica {
         let request = VaultRequest::verify(vault.name().to_owned(), chunk, (shape.data, shape.parity, shape.shard));
