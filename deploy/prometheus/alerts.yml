@@ -159,8 +159,27 @@ groups:
           summary: The disk of {{ $labels.instance }} will be full within a day
           runbook_url: docs/troubleshooting.md#entanglediskfillingup
 
+      - alert: EntangleGroupFillingUp
+        expr: min by (job, group) (entangle_group_full_in_seconds) > 0 < 7 * 24 * 3600
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: A member of the group {{ $labels.group }} will be full within a week
+          runbook_url: docs/troubleshooting.md#entanglegroupfillingup
+
+      - alert: EntangleNoSpaceForRepair
+        expr: max by (job, group) (entangle_group_rebuild_shortfall_bytes) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The group {{ $labels.group }} lacks the space to restore redundancy after a failure
+          runbook_url: docs/troubleshooting.md#entanglenospaceforrepair
+
+      # Nodes before release 0.6.0 lack entangle_disk_full.
       - alert: EntangleDiskFull
-        expr: entangle_disk_free_bytes < entangle_disk_reserve_bytes
+        expr: entangle_disk_full == 1 or entangle_disk_free_bytes < entangle_disk_reserve_bytes
         for: 1m
         labels:
           severity: critical
@@ -389,7 +408,8 @@ groups:
       - alert: EntangleQuotaNearlyFull
         expr: |-
           sum by (job, bucket) (max by (job, bucket, number) (
-            entangle_bucket_bytes * on (job, instance) group_left (number) entangle_group_info{number!="1"} or on (job, instance) entangle_bucket_bytes
+            (entangle_bucket_bytes + entangle_bucket_upload_bytes or entangle_bucket_bytes) * on (job, instance) group_left (number) entangle_group_info{number!="1"}
+            or on (job, instance) (entangle_bucket_bytes + entangle_bucket_upload_bytes or entangle_bucket_bytes)
           )) / max by (job, bucket) (entangle_bucket_quota_bytes) > 0.9
           or sum by (job, bucket) (max by (job, bucket, number) (
             entangle_bucket_objects * on (job, instance) group_left (number) entangle_group_info{number!="1"} or on (job, instance) entangle_bucket_objects

@@ -268,6 +268,64 @@ tests:
               summary: bad refuses writes because its disk is full
               runbook_url: docs/troubleshooting.md#entanglediskfull
 
+  - name: EntangleDiskFull above the reserve
+    interval: 1m
+    input_series:
+      - { series: 'entangle_disk_full{instance="bad"}', values: 1+0x90 }
+      - { series: 'entangle_disk_full{instance="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleDiskFull
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: bad }
+            exp_annotations:
+              summary: bad refuses writes because its disk is full
+              runbook_url: docs/troubleshooting.md#entanglediskfull
+
+  - name: EntangleGroupFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_full_in_seconds{group="bad"}', values: 500000+0x90 }
+      - { series: 'entangle_group_full_in_seconds{group="good"}', values: 700000+0x90 }
+      - { series: 'entangle_group_full_in_seconds{group="full"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleGroupFillingUp
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, group: bad }
+            exp_annotations:
+              summary: A member of the group bad will be full within a week
+              runbook_url: docs/troubleshooting.md#entanglegroupfillingup
+
+  - name: EntangleNoSpaceForRepair
+    interval: 1m
+    input_series:
+      - { series: 'entangle_group_rebuild_shortfall_bytes{group="bad"}', values: 5+0x90 }
+      - { series: 'entangle_group_rebuild_shortfall_bytes{group="good"}', values: 0+0x90 }
+    alert_rule_test:
+      - alertname: EntangleNoSpaceForRepair
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, group: bad }
+            exp_annotations:
+              summary: The group bad lacks the space to restore redundancy after a failure
+              runbook_url: docs/troubleshooting.md#entanglenospaceforrepair
+
+  - name: EntangleQuotaNearlyFull with unfinished uploads
+    interval: 1m
+    input_series:
+      - { series: 'entangle_bucket_bytes{bucket="bad"}', values: 50+0x90 }
+      - { series: 'entangle_bucket_upload_bytes{bucket="bad"}', values: 45+0x90 }
+      - { series: 'entangle_bucket_quota_bytes{bucket="bad"}', values: 100+0x90 }
+    alert_rule_test:
+      - alertname: EntangleQuotaNearlyFull
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, bucket: bad }
+            exp_annotations:
+              summary: The bucket bad has used over 90 % of its quota
+              runbook_url: docs/troubleshooting.md#entanglequotanearlyfull
+
   - name: EntangleSlowDisk
     interval: 1m
     input_series:

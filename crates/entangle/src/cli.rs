@@ -50,9 +50,9 @@ pub(crate) use groups::{
     LocationCommand, TokenArgs,
 };
 pub(crate) use identity::{
-    BucketCommand, BucketDeleteArgs, BucketInlineLimitArgs, BucketQuotaArgs, ClusterRotateKeysArgs, KeyArgs,
-    KeysAddArgs, KeysCommand, KeysRecoverArgs, KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs, RolesAddArgs,
-    RolesCommand,
+    BucketCommand, BucketDeleteArgs, BucketInlineLimitArgs, BucketQuotaArgs, BucketUploadsArgs, ClusterRotateKeysArgs,
+    KeyArgs, KeysAddArgs, KeysCommand, KeysRecoverArgs, KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs,
+    RolesAddArgs, RolesCommand,
 };
 pub(crate) use kms_keys::KmsCommand;
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};

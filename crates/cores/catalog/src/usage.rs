@@ -2,6 +2,7 @@
 //! adds them up for itself.
 
 pub mod keys;
+pub mod uploads;
 
 use core::ops::ControlFlow;
 

@@ -11,6 +11,8 @@
 //!
 //! So background work never takes the space that clients need, and clients never take the space that deletions need.
 
+pub mod outlook;
+
 use minicbor::{Decode, Encode};
 use types::limits::{CHUNK_LEN, RESERVE_LEN};
 
@@ -93,6 +95,11 @@ impl Account {
         self.reserve_len.saturating_add(self.step_len().saturating_mul(steps))
     }
 
+    /// The bytes that all files on the volume take.
+    pub fn used_len(&self) -> u64 {
+        self.total_len.saturating_sub(self.free_len)
+    }
+
     /// The size of the volume without its reserve.
     pub fn capacity_len(&self) -> u64 {
         self.total_len.saturating_sub(self.reserve_len)
@@ -106,6 +113,16 @@ impl Account {
     /// Whether less than the floor is free.
     pub fn is_used_up(&self) -> bool {
         self.free_len < self.floor_len()
+    }
+
+    /// Whether a volume that was used up has enough again: half as much again as the floor.
+    pub fn has_recovered(&self) -> bool {
+        self.free_len >= self.floor_len() + self.floor_len() / 2
+    }
+
+    /// Whether half of the floor is free, which a member may use while its group needs it for a quorum.
+    pub fn has_half_floor(&self) -> bool {
+        self.free_len >= self.floor_len() / 2
     }
 
     /// Whether the writes of other members have begun to use up the volume: less than twice the floor is free.

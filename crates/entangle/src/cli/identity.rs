@@ -67,6 +67,8 @@ pub(crate) enum BucketCommand {
     List(ListArgs),
     /// Set the quota of a bucket
     Quota(BucketQuotaArgs),
+    /// List a bucket's unfinished multipart uploads, or abort them
+    Uploads(BucketUploadsArgs),
     /// Set the size up to which a bucket's new objects are stored on every member
     InlineLimit(BucketInlineLimitArgs),
     /// Set whether a bucket ignores the leading slash of a key, as MinIO does
@@ -246,6 +248,24 @@ pub(crate) struct BucketQuotaArgs {
     /// Limit on object versions, or `none`
     #[arg(long, value_name = "N", group = "limit")]
     pub(crate) objects: Option<String>,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// `entangle bucket uploads`
+#[derive(Args, Debug)]
+pub(crate) struct BucketUploadsArgs {
+    /// Bucket name
+    pub(crate) bucket: String,
+    /// Only uploads whose key begins with this text
+    #[arg(long, value_name = "PREFIX")]
+    pub(crate) prefix: Option<String>,
+    /// Only uploads that have got no part for this long, such as `1h`; `0s` includes running ones
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub(crate) idle: Option<Duration>,
+    /// Abort these uploads and delete their parts; needs `--idle`
+    #[arg(long, requires = "idle")]
+    pub(crate) abort: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -1,7 +1,8 @@
 //! `entangle bucket create`, `list`, `quota`, `inline-limit` and `leading-slash`
 
-use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetLeadingSlash, SetQuota};
+use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetLeadingSlash, SetQuota, UsageWithUploads};
 use api::groups::GroupName;
+use client::Parsed;
 use serde_json::json;
 
 use crate::bucket_path;
@@ -18,12 +19,14 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     match command {
         BucketCommand::List(args) => {
-            let usage = Remote::open(&args.remote, environment)?.request(|api| api.usage()).await?;
+            let response = Remote::open(&args.remote, environment)?.request(|api| api.usage()).await?;
+            let response = Parsed::<UsageWithUploads>::from_json(response.into_json())?;
+            let (usage, uploads) = (&response.usage, describe_uploads(&response, console));
             let total = counted(usage.buckets.len() as u64, "bucket", "buckets");
             let retained = describe_retained(usage.retained_quotas.as_deref().unwrap_or_default(), console);
             let missing = describe_missing(usage.missing_groups.as_deref().unwrap_or_default(), console);
-            let text = format!("{total}\n{}{missing}{retained}", describe(&usage.buckets, console));
-            Ok(Report::done(usage.into_json(), text))
+            let text = format!("{total}\n{}{missing}{uploads}{retained}", describe(&usage.buckets, console));
+            Ok(Report::done(response.into_json(), text))
         }
         BucketCommand::Create(args) => create(args, environment).await,
         BucketCommand::Delete(args) => Box::pin(super::delete_bucket::run(args, console, environment)).await,
@@ -31,6 +34,7 @@ pub(super) async fn run(
         BucketCommand::Move(args) => Box::pin(super::moves::run(args, None, console, environment)).await,
         BucketCommand::Split(args) => Box::pin(super::moves::run(&args.moved, Some(args), console, environment)).await,
         BucketCommand::Restore(args) => Box::pin(super::restore_bucket::run(args, console, environment)).await,
+        BucketCommand::Uploads(args) => Box::pin(super::uploads::run(args, console, environment)).await,
         BucketCommand::Quota(args) => set_quota(args, console, environment).await,
         BucketCommand::InlineLimit(args) => set_inline_limit(args, console, environment).await,
         BucketCommand::LeadingSlash(args) => {
@@ -171,6 +175,17 @@ fn describe_public(Public { list, read, write }: Public, console: Console) -> St
         return String::new();
     }
     format!("  {}", console.style.bad(&format!("public: {}", allowed.join(", "))))
+}
+
+fn describe_uploads(usage: &UsageWithUploads, console: Console) -> String {
+    if usage.upload_bytes.is_empty() {
+        return String::new();
+    }
+    let rows: Vec<_> = usage.upload_bytes.iter().map(|(bucket, len)| (escaped(bucket), bytes(*len))).collect();
+    format!(
+        "\nUnfinished uploads, which count towards quotas (see `entangle bucket uploads`)\n{}",
+        columns(console.style, &rows)
+    )
 }
 
 fn describe_retained(quotas: &[RetainedQuota], console: Console) -> String {

@@ -1,6 +1,6 @@
 //! The table of members in `entangle status`.
 
-use api::status::{MemberHealth, SlowMembers, Status};
+use api::status::{GroupSpace, MemberHealth, SlowMembers, Status};
 
 use crate::console::{Align, Style, bytes, escaped, table};
 
@@ -8,7 +8,13 @@ use crate::console::{Align, Style, bytes, escaped, table};
 const CLOCK_OFFSET_MS_MAX: u64 = 500;
 
 /// One row for each member, and below them what is wrong. Empty for a single node that describes only itself.
-pub(super) fn describe(status: &Status, slow: &SlowMembers, arbiters: &[u32], style: Style) -> String {
+pub(super) fn describe(
+    status: &Status,
+    slow: &SlowMembers,
+    arbiters: &[u32],
+    space: Option<&GroupSpace>,
+    style: Style,
+) -> String {
     let members = status.member_health.as_deref().unwrap_or_default();
     let name = |replica: u32| {
         let mesh = status.mesh.as_ref();
@@ -18,7 +24,8 @@ pub(super) fn describe(status: &Status, slow: &SlowMembers, arbiters: &[u32], st
         name.map_or_else(|| format!("r{replica}{role}"), |name| format!("{} (r{replica}{role})", escaped(name)))
     };
     let has_others = members.iter().any(|member| member.replica != status.replica);
-    let mut text = if has_others { members_table(members, slow, name, style) } else { String::new() };
+    let full = space.map_or(&[][..], |space| space.full_members.as_slice());
+    let mut text = if has_others { members_table(members, slow, full, name, style) } else { String::new() };
     if let Some(clock) = status.clock.as_ref().filter(|clock| clock.cluster_time_offset_ms > 60_000 && !clock.wrong) {
         let ahead = offset(clock.cluster_time_offset_ms);
         text.push_str(&format!("  writes are stamped {ahead} from this node's clock: cluster time never goes back\n"));
@@ -26,11 +33,19 @@ pub(super) fn describe(status: &Status, slow: &SlowMembers, arbiters: &[u32], st
     text
 }
 
-fn members_table(members: &[MemberHealth], slow: &SlowMembers, name: impl Fn(u32) -> String, style: Style) -> String {
+fn members_table(
+    members: &[MemberHealth],
+    slow: &SlowMembers,
+    full: &[u32],
+    name: impl Fn(u32) -> String,
+    style: Style,
+) -> String {
     let (mut rows, mut notes) = (Vec::new(), String::new());
     for member in members {
         let name = name(member.replica);
-        let is_full = member.disk_free.zip(member.disk_reserve).is_some_and(|(free, reserve)| free < reserve);
+        // A node before release 0.6.0 names no full members.
+        let is_full = full.contains(&member.replica)
+            || member.disk_free.zip(member.disk_reserve).is_some_and(|(free, reserve)| free < reserve);
         let state = match member.ready {
             _ if !member.responding => "not responding",
             None => "unknown",
@@ -107,7 +122,7 @@ mod tests {
         let mut slow = SlowMembers::default();
         (slow.slow_members, slow.lagging_members) = (vec![3, 4, 5, 6], vec![4, 6]);
         assert_eq!(
-            members_table(&members, &slow, |replica| format!("r{replica}"), Style::default()),
+            members_table(&members, &slow, &[], |replica| format!("r{replica}"), Style::default()),
             "
   member           state  version  free space  clock offset
   r1               ready    0.3.0     3.0 GiB          0 ms

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::health::{ClusterHealth, HealthState, RegionLoss, RegionLosses};
 use api::mesh::{PeerLink, RoundTrip};
-use api::status::{Arbiters, Peer, SlowMembers, Status, Witness};
+use api::status::{Arbiters, GroupSpaces, Peer, SlowMembers, Status, Witness};
 use client::Parsed;
 use serde_json::json;
 
@@ -22,8 +22,12 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let regions = response.region_losses.clone();
     let response = Parsed::<Arbiters>::from_json(response.into_json())?;
     let arbiters = response.arbiters.clone();
+    let response = Parsed::<GroupSpaces>::from_json(response.into_json())?;
+    let spaces = response.group_space.clone();
+    let own = spaces.iter().find(|space| space.group == status.group);
     let response = Parsed::<SlowMembers>::from_json(response.into_json())?;
-    let members = super::member_health::describe(&status, &response, &arbiters, console.style);
+    let members = super::member_health::describe(&status, &response, &arbiters, own, console.style)
+        + &super::space::describe(&spaces, status.groups.is_some(), console.style);
     let endpoint = remote.client.endpoint().to_string();
     let seal = if console.json { None } else { Box::pin(super::seal::describe_status(&remote, status.replica)).await };
     let mut text = describe(&status, &members, &regions, &endpoint, seal, args.verbose, console.style);

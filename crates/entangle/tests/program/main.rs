@@ -53,6 +53,7 @@ mod scrub;
 mod seal;
 mod serving;
 mod snapshots;
+mod space;
 mod stalls;
 mod tcp_fallback;
 mod variables;

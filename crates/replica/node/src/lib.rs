@@ -118,7 +118,7 @@ pub use jobs::health::permit::StopRefusal;
 pub use jobs::rotation::RotationError;
 pub use kms;
 pub use net::groups::{BucketMove, GroupMoves};
-pub use net::health::{Census, ClusterHealth, GroupVerdict, HealthState, RegionLoss, Tolerance};
+pub use net::health::{Census, ClusterHealth, GroupSpace, GroupVerdict, HealthState, RegionLoss, Tolerance};
 pub use net::repair::{Report as RepairReport, SegmentCounts, VaultLoad};
 pub use net::survey::{BucketSurvey, KeyTrial, Redundancy, Survey};
 pub use store::vault::DiskError;

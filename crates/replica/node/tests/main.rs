@@ -47,6 +47,7 @@ mod rollback;
 mod shards;
 mod shards_on_disks;
 mod sites;
+mod space;
 mod storage;
 mod tamper;
 mod transactions;

@@ -306,6 +306,7 @@ impl<S: State + ?Sized> Sealer<S> {
         writes.extend(expired.map(|key| Write { table: Table::Retry, key, value: None }));
         writes.extend(overlay.usage().take_rows(self.state.as_ref(), self.stores_usage)?);
         writes.extend(overlay.usage().keys.take_rows(self.state.as_ref(), self.stores_needed_keys)?);
+        overlay.usage().uploads.end_batch(self.state.as_ref());
         self.note_changes(&writes);
         self.state.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
         drop(sealing);

@@ -5,12 +5,14 @@
 
 pub mod keys;
 pub mod stored;
+pub mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
 
 use self::keys::KeyMeter;
+use self::uploads::UploadMeter;
 
 /// What a bucket stores: all object versions, without delete markers and incomplete multipart uploads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -48,6 +50,8 @@ impl Totals {
 pub struct Meter {
     /// The KMS keys that the versions need.
     pub keys: KeyMeter,
+    /// The parts of unfinished multipart uploads.
+    pub uploads: UploadMeter,
     sealing: Mutex<()>,
     state: Mutex<State>,
 }
@@ -73,6 +77,7 @@ impl Meter {
     /// Records that a catalog row changes.
     pub fn record(&self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         self.keys.record(key, old, new);
+        self.uploads.record(key, old, new);
         if let Some((bucket, len)) = old.and_then(|value| catalog::usage::of_row(key, value)) {
             self.state.lock().totals.add(bucket, Usage { objects: 1_u64.wrapping_neg(), bytes: len.wrapping_neg() });
         }
@@ -90,6 +95,7 @@ impl Meter {
     /// Discards the totals, because the stored state was replaced. Returns the new round.
     pub fn reset(&self) -> u64 {
         self.keys.reset();
+        self.uploads.reset();
         let mut state = self.state.lock();
         *state = State { round: state.round + 1, ..State::default() };
         state.round

@@ -10,6 +10,8 @@ const CLOCK_OFFSET_MS_MAX = 500;
 const TARGET_LAG_MS_MAX = 60_000;
 /** As in the alert EntangleBackupOld. */
 const BACKUP_AGE_MS_MAX = 48 * 3600_000;
+/** As in the alert EntangleGroupFillingUp. */
+const FULL_IN_S_MIN = 7 * 86_400;
 /** A change that has waited longer for a group, or a longer silence of the root, is a problem. */
 export const GROUP_LAG_MS_MAX = 30_000;
 /** A node that takes longer to return its status counts as down. */
@@ -31,8 +33,18 @@ export const status = () => latest;
  */
 export const activity = { members: [] };
 
-/** @param {Pick<Activity, "disk_free" | "disk_reserve">} report */
-export const isFull = (report) => report.disk_free < report.disk_reserve;
+/**
+ * The space of the group that the pages show.
+ * @param {Status} status
+ */
+export const spaceOf = ({ group, group_space }) => group_space?.find((space) => space.group === group);
+
+/**
+ * Whether a member refuses writes for lack of space.
+ * @param {Status} status
+ * @param {number} replica
+ */
+export const isFull = (status, replica) => spaceOf(status)?.full_members.includes(replica) ?? false;
 
 /**
  * Makes the pages about members, storage and the ledger show another group.
@@ -167,7 +179,7 @@ export function problemsOf(status) {
     let advice = hasQuorum
       ? "A member that has just started becomes ready by itself. A node that has only joined must be added as a member."
       : "Start the other members or repair the network. If they are lost for good, rebuild the cluster with “entangle cluster rescue”.";
-    if (hasQuorum && isFull(space)) advice = "Enlarge the volume of its data directory.";
+    if (hasQuorum && isFull(status, status.replica)) advice = "Enlarge the volume of its data directory.";
     if (status.clock.wrong) advice = "Correct its clock. It then resumes by itself.";
     add("bad", `This node refuses requests: ${status.reason}`, advice, hasQuorum ? undefined : "runbooks/lost-quorum");
   }
@@ -202,10 +214,10 @@ export function problemsOf(status) {
         "Open Storage in the console of that member.",
         "runbooks/lost-disk",
       );
-    if (report.disk_free < 2 * report.disk_reserve && !own) {
+    if (report.disk_free < 2 * report.disk_reserve && !own && !isFull(status, replica)) {
       const advice = `Add space or delete objects. It refuses writes below ${bytes(report.disk_reserve)}.`;
       add(
-        isFull(report) ? "bad" : "warn",
+        report.disk_free < report.disk_reserve ? "bad" : "warn",
         `Only ${bytes(report.disk_free)} is free on ${name}`,
         advice,
         "runbooks/full-cluster",
@@ -224,7 +236,15 @@ export function problemsOf(status) {
       add("warn", `${from.name} reaches ${to.name} over TCP`, cause);
     }
   }
-  if (space.disk_free < 2 * space.disk_reserve) {
+  for (const { name } of members.filter(({ replica }) => isFull(status, replica)))
+    add("bad", `${name} is full`, "It refuses large writes. Add space or delete objects.", "runbooks/full-cluster");
+  for (const { full_in_seconds, first_full } of status.group_space ?? []) {
+    if (full_in_seconds && full_in_seconds < FULL_IN_S_MIN) {
+      const title = `${first_full} will be full in about ${duration(full_in_seconds)}`;
+      add("warn", title, "That assumes the growth of the last day. Add space or delete objects.", "space");
+    }
+  }
+  if (space.disk_free < 2 * space.disk_reserve && !isFull(status, status.replica)) {
     const advice = `Add space or delete objects. Writes are refused below ${bytes(space.disk_reserve)}.`;
     add(
       space.disk_free < space.disk_reserve ? "bad" : "warn",

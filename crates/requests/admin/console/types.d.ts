@@ -175,6 +175,17 @@ interface Target {
   trouble: string | null;
 }
 
+interface GroupSpace {
+  group: number;
+  name: string;
+  capacity_bytes: number;
+  available_bytes: number;
+  full_in_seconds: number | null;
+  first_full: string | null;
+  full_members: number[];
+  rebuild_shortfall_bytes: number | null;
+}
+
 interface Status {
   version: string;
   quarantined?: boolean;
@@ -182,6 +193,7 @@ interface Status {
   lagging_members?: number[];
   arbiters?: number[];
   region_losses?: RegionLoss[];
+  group_space?: GroupSpace[];
   ready: boolean;
   reason: string | null;
   group: number;

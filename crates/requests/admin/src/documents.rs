@@ -81,6 +81,18 @@ pub(crate) fn status(node: node::NodeStatus) -> status::Status {
     }
 }
 
+pub(crate) fn group_space(verdict: node::GroupVerdict) -> Option<status::GroupSpace> {
+    let node::GroupSpace { capacity_len, available_len, full_in_s, first_full, full_members, rebuild_shortfall_len } =
+        verdict.space?;
+    let mut space = status::GroupSpace::default();
+    (space.group, space.name) = (verdict.id, verdict.name);
+    (space.capacity_bytes, space.available_bytes) = (capacity_len, available_len);
+    (space.full_in_seconds, space.first_full) = (full_in_s, first_full);
+    space.full_members = full_members.iter().map(|member| member.0).collect();
+    space.rebuild_shortfall_bytes = rebuild_shortfall_len;
+    Some(space)
+}
+
 pub(crate) fn member_health(member: node::MemberHealth) -> status::MemberHealth {
     convert!(member, node::MemberHealth => status::MemberHealth {
         replica, responding, ready, reason, version, disk_free, disk_reserve, disk_states, clock_offset_ms,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::health::RegionLosses;
 use api::mesh::Mesh;
-use api::status::{Arbiters, SlowMembers, Status};
+use api::status::{Arbiters, GroupSpaces, SlowMembers, Status};
 use api::tokens::Gateways;
 use node::Node;
 use types::ReplicaId;
@@ -77,6 +77,8 @@ pub(crate) struct NativeStatus {
     regions: RegionLosses,
     #[serde(flatten)]
     roles: Arbiters,
+    #[serde(flatten)]
+    spaces: GroupSpaces,
 }
 
 impl NativeStatus {
@@ -85,10 +87,12 @@ impl NativeStatus {
         let mut slow = SlowMembers::default();
         slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
         slow.lagging_members.extend(node.lagging_members().iter().map(|member| member.0));
-        let mut regions = RegionLosses::default();
-        regions.region_losses.extend(node.health().cluster.region_losses().into_iter().map(documents::region_loss));
+        let (health, mut regions, mut spaces) =
+            (node.health().cluster, RegionLosses::default(), GroupSpaces::default());
+        regions.region_losses.extend(health.region_losses().into_iter().map(documents::region_loss));
+        spaces.group_space.extend(health.groups.into_iter().filter_map(documents::group_space));
         let mut roles = Arbiters::default();
         roles.arbiters.extend(node.membership().arbiters.iter().map(|member| member.0));
-        Self { status, slow, regions, roles }
+        Self { status, slow, regions, roles, spaces }
     }
 }

@@ -1,5 +1,7 @@
 //! The routes `usage`, `quotas`, `inline-limits` and `leading-slashes`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::groups::GroupName;
@@ -14,6 +16,24 @@ pub struct Usage {
     /// The groups that did not respond; absent if all did. Without the root group, buckets may be missing too. Since 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_groups: Option<Vec<GroupName>>,
+}
+
+/// The response of `GET usage`, with the unfinished multipart uploads. Since 0.6.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UsageWithUploads {
+    /// The fields that every release sends.
+    #[serde(flatten)]
+    pub usage: Usage,
+    /// The bytes of unfinished uploads by bucket, in the groups that have counted them; absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub upload_bytes: BTreeMap<String, u64>,
+}
+
+impl From<Usage> for UsageWithUploads {
+    fn from(usage: Usage) -> Self {
+        Self { usage, upload_bytes: BTreeMap::new() }
+    }
 }
 
 /// The quota that the next bucket of a name gets.

@@ -146,6 +146,38 @@ pub struct SlowMembers {
     pub lagging_members: Vec<u32>,
 }
 
+/// The space of each group. Parse it from the same JSON as [`Status`]. Since 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GroupSpaces {
+    /// The groups that have reported their space; absent if none has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub group_space: Vec<GroupSpace>,
+}
+
+/// The space of the members of a group that respond. Bytes count every copy. Since 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GroupSpace {
+    /// The number of the group.
+    pub group: u32,
+    /// Its name.
+    pub name: String,
+    /// The size of the volumes for large bodies, without their reserves.
+    pub capacity_bytes: u64,
+    /// What clients may still store on them.
+    pub available_bytes: u64,
+    /// The time until the first member is full, at the growth of the last day. It is 0 if a member is full, 31,536,000 for a year
+    /// or more, and `null` while unknown.
+    pub full_in_seconds: Option<u64>,
+    /// The name of that member, unless it takes a year.
+    pub first_full: Option<String>,
+    /// The members that refuse writes for lack of space.
+    pub full_members: Vec<u32>,
+    /// What repair would lack after the member failures that the group tolerates; `null` while unknown.
+    pub rebuild_shortfall_bytes: Option<u64>,
+}
+
 /// The members that are arbiters. Parse it from the same JSON as [`Status`]. Since 0.5.0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]

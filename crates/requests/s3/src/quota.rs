@@ -21,6 +21,17 @@ pub(crate) struct Growth<'a> {
     added: Usage,
     /// The keys whose version `null` it replaces or deletes, unless the bucket keeps versions.
     replaced: BTreeSet<&'a str>,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Kind {
+    #[default]
+    Objects,
+    /// A part of a multipart upload.
+    Part,
+    /// The object that an upload becomes. Its parts have their space already, so unfinished uploads do not count against it.
+    Completion,
 }
 
 impl<'a> Growth<'a> {
@@ -46,43 +57,47 @@ impl S3Api {
         if !self.has_quota(bucket)? {
             return Ok(());
         }
-        let len = match op {
-            Op::PutObject(put) => Some(put.len),
-            // Parts count only once their upload is complete, but none is accepted that could not become an object.
-            Op::UploadPart(part) => Some(part.len),
-            Op::CopyObject(copy) => Some(self.source_len(copy)?),
-            Op::CompleteUpload(complete) => self.completed_len(complete)?,
-            _ => None,
+        let (kind, len) = match op {
+            Op::PutObject(put) => (Kind::Objects, Some(put.len)),
+            Op::UploadPart(part) => (Kind::Part, Some(part.len)),
+            Op::CopyObject(copy) => (Kind::Objects, Some(self.source_len(copy)?)),
+            Op::CompleteUpload(complete) => (Kind::Completion, self.completed_len(complete)?),
+            _ => return Ok(()),
         };
-        len.map_or(Ok(()), |len| self.check_growth(bucket, &Growth::object(key, len)))
+        len.map_or(Ok(()), |len| self.check_growth(bucket, &Growth { kind, ..Growth::object(key, len) }))
     }
 
     pub(crate) fn check_growth(&self, bucket: &str, growth: &Growth<'_>) -> S3Result<()> {
         let row = self.node.bucket(bucket).map_err(|error| error::read(&error))?;
         let Some(row) = row.filter(|row| row.quota != Quota::default()) else { return Ok(()) };
         let Some(used) = self.node.quota_usage(bucket) else { return Ok(()) };
-        let mut added = growth.added;
+        let mut freed = Usage::default();
         for key in growth.replaced.iter().filter(|_| row.versioning != Versioning::Enabled) {
             let old =
                 self.node.object(bucket, key, Some(VersionSelector::Null)).map_err(|error| error::read(&error))?;
             if let Some(old) = old.filter(|old| !old.row.marker) {
-                added =
-                    Usage { objects: added.objects.saturating_sub(1), bytes: added.bytes.saturating_sub(old.row.len) };
+                freed = Usage { objects: freed.objects + 1, bytes: freed.bytes.saturating_add(old.row.len) };
             }
         }
-        for (unit, limit, used, added) in [
-            ("bytes", row.quota.bytes, used.bytes, added.bytes),
-            ("objects", row.quota.objects, used.objects, added.objects),
-        ] {
-            if let Some(limit) = limit.filter(|limit| added > 0 && used.saturating_add(added) > *limit) {
-                let message = format!(
-                    "The bucket {bucket} has a quota of {limit} {unit}; it stores {used}, and this request adds {added}. Delete objects \
-                     or old versions, or ask an administrator to raise the quota."
-                );
-                return Err(error::custom("QuotaExceeded", StatusCode::FORBIDDEN, message));
-            }
+        let in_uploads = self.node.upload_len(bucket).filter(|_| growth.kind != Kind::Completion).unwrap_or(0);
+        // The object that an upload replaces makes up for all of its parts together, and not for each of them.
+        let (earlier_parts, used_bytes) =
+            (if growth.kind == Kind::Part { in_uploads } else { 0 }, used.bytes.saturating_add(in_uploads));
+        let added_bytes = growth.added.bytes.saturating_sub(freed.bytes);
+        let grows = growth.added.bytes.saturating_add(earlier_parts) > freed.bytes;
+        if let Some(limit) = row
+            .quota
+            .bytes
+            .filter(|limit| grows && used_bytes.saturating_add(growth.added.bytes).saturating_sub(freed.bytes) > *limit)
+        {
+            let added = if growth.kind == Kind::Part { growth.added.bytes } else { added_bytes };
+            return Err(exceeded(bucket, (limit, "bytes"), (used_bytes, in_uploads), added));
         }
-        Ok(())
+        let added = growth.added.objects.saturating_sub(freed.objects);
+        match row.quota.objects.filter(|limit| added > 0 && used.objects.saturating_add(added) > *limit) {
+            Some(limit) => Err(exceeded(bucket, (limit, "objects"), (used.objects, 0), added)),
+            None => Ok(()),
+        }
     }
 
     fn check_transaction(&self, operations: &[Operation]) -> S3Result<()> {
@@ -126,4 +141,17 @@ impl S3Api {
         }
         Ok(Some(len))
     }
+}
+
+fn exceeded(bucket: &str, (limit, unit): (u64, &str), (used, in_uploads): (u64, u64), added: u64) -> s3s::S3Error {
+    let uploads = if in_uploads == 0 {
+        String::new()
+    } else {
+        format!(" ({in_uploads} in unfinished multipart uploads, which can be aborted)")
+    };
+    let message = format!(
+        "The bucket {bucket} has a quota of {limit} {unit}; it stores {used}{uploads}, and this request adds {added}. Delete objects \
+         or old versions, or ask an administrator to raise the quota."
+    );
+    error::custom("QuotaExceeded", StatusCode::FORBIDDEN, message)
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use async_recursion::async_recursion as boxed;
 use futures::future::join_all;
+use placement::space::Class;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use types::ReplicaId;
@@ -71,6 +72,19 @@ impl Node {
         let mut pulses = pulse::recent(self.group());
         pulses.retain(|_, pulse| pulse.behind.is_lagging || pulse.behind.needs_state);
         pulses.into_keys().collect()
+    }
+
+    /// The bytes of large bodies that clients, repair and moves may still store on this node.
+    #[must_use]
+    pub fn available_space(&self) -> [u64; 3] {
+        let pulse = pulse::own(self.group());
+        [Class::Client, Class::Repair, Class::Move].map(|class| pulse.free_for(class))
+    }
+
+    /// Whether this node refuses writes for lack of space.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        pulse::own(self.group()).is_full(self.membership().is_arbiter(self.replica()))
     }
 
     /// How far this node is behind the majority of its group.

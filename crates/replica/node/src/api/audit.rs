@@ -56,6 +56,12 @@ impl Node {
         self.group().cluster.usage(bucket)
     }
 
+    /// The bytes of a bucket's unfinished multipart uploads in this group; `None` while the node counts them.
+    #[must_use]
+    pub fn upload_len(&self, bucket: &str) -> Option<u64> {
+        self.group().state.overlay.usage().uploads.of(bucket)
+    }
+
     /// Waits until the ledger and the usage of buckets have the writes that this node has executed. Gives up after a second,
     /// so that a node without a quorum can still show what it has.
     #[boxed]

@@ -135,7 +135,7 @@ impl Node {
         Box::pin(self.group().cluster.await_groups(op)).await
     }
 
-    /// [`Node::usage`] plus what the other shards of a bucket with a quota held a few seconds ago.
+    /// [`Node::usage`] plus what the other shards of a bucket with a quota held a few seconds ago, including their unfinished uploads.
     #[must_use]
     pub fn quota_usage(&self, bucket: &str) -> Option<Usage> {
         self.usage(bucket).map(|own| self.group().cluster.shards.add_to(bucket, own))

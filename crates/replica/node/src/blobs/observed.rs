@@ -183,6 +183,13 @@ impl Pulse {
         self.data_directory().admit(Class::Client, 0).is_err()
     }
 
+    /// Whether it refuses writes for lack of space, and not because its disks have failed.
+    pub(crate) fn is_full(&self, is_arbiter: bool) -> bool {
+        let is_cause =
+            self.disk_states.is_empty() || self.disk_states.values().any(|state| state == DiskCondition::Full.name());
+        self.is_data_directory_full() || (!is_arbiter && self.lacks_body_space() && is_cause)
+    }
+
     /// Whether it can store a large write.
     pub(crate) fn takes_writes(&self) -> bool {
         !self.is_data_directory_full() && !self.lacks_body_space()

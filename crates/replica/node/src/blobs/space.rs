@@ -1,6 +1,6 @@
 //! The space of this member for large bodies: whether a chunk fits, and the figures that the member reports.
 
-use placement::space::{Account, Class};
+use placement::space::{Account, Class, outlook};
 use serde::{Deserialize, Serialize};
 use store::vault::{DiskCondition, DiskStatus};
 use types::limits::CHUNK_LEN;
@@ -21,10 +21,13 @@ pub(crate) struct SpaceReport {
     pub(crate) for_clients: u64,
     pub(crate) for_repair: u64,
     pub(crate) for_moves: u64,
+    /// The seconds until the data directory or those volumes are full, at the growth of the last day.
+    pub(crate) full_in_s: Option<u64>,
 }
 
 impl SpaceReport {
-    pub(crate) fn of(data_directory: Account, volumes: &[Account]) -> Self {
+    /// `growth_per_day` is that of the data directory, and that of the volumes.
+    pub(crate) fn of(data_directory: Account, volumes: &[Account], growth_per_day: Option<[u64; 2]>) -> Self {
         let sum = |len: &dyn Fn(&Account) -> u64| volumes.iter().map(len).fold(0, u64::saturating_add);
         let free_for = |class| sum(&|volume| volume.free_for_bodies(class));
         Self {
@@ -33,6 +36,10 @@ impl SpaceReport {
             for_clients: free_for(Class::Client),
             for_repair: free_for(Class::Repair),
             for_moves: free_for(Class::Move),
+            full_in_s: growth_per_day.map(|[in_directory, on_volumes]| {
+                outlook::full_in_s(data_directory.free_for(Class::Client), in_directory)
+                    .min(outlook::full_in_s(free_for(Class::Client), on_volumes))
+            }),
         }
     }
 
@@ -63,6 +70,17 @@ impl Blobs {
             && self.host.space.account().admit(Class::Move, CACHE_MARGIN_LEN).is_ok()
     }
 
+    /// The used bytes of the data directory's volume, and of the volumes for large bodies. `None` while a disk is out of
+    /// service, because its return would look like growth.
+    pub(crate) fn used_len(&self) -> Option<[u64; 2]> {
+        let disks = self.vault.disks();
+        let on_volumes = self.body_volumes(&disks).iter().map(Account::used_len).fold(0, u64::saturating_add);
+        disks
+            .iter()
+            .all(|disk| disk.drain.is_some() || is_in_service(disk))
+            .then(|| [self.host.space.account().used_len(), on_volumes])
+    }
+
     /// The accounts of the file systems that take large bodies, given the vault's disks.
     pub(crate) fn body_volumes(&self, disks: &[DiskStatus]) -> Vec<Account> {
         body_volumes(self.host.space.account(), disks)
@@ -75,9 +93,13 @@ fn body_volumes(data_directory: Account, disks: &[DiskStatus]) -> Vec<Account> {
         return vec![data_directory];
     }
     let mut file_systems = std::collections::BTreeMap::new();
-    for disk in active().filter(|disk| matches!(disk.condition, DiskCondition::Online | DiskCondition::Full)) {
+    for disk in active().filter(|disk| is_in_service(disk)) {
         let account = Account { total_len: disk.total_len, free_len: disk.free_len, ..data_directory };
         file_systems.insert(disk.shares_file_system_with.as_ref().unwrap_or(&disk.path), account);
     }
     file_systems.into_values().collect()
+}
+
+fn is_in_service(disk: &DiskStatus) -> bool {
+    matches!(disk.condition, DiskCondition::Online | DiskCondition::Full)
 }

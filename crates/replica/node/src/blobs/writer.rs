@@ -441,6 +441,7 @@ impl Drop for BodyWriter {
                 if let Err(error) = blobs.vault.delete_chunks(id, placed_at, chunks).await.and(shards) {
                     tracing::debug!(%error, "an abandoned body was not removed; garbage collection will remove it");
                 }
+                blobs.announce_abandoned(id).await;
             });
         }
     }

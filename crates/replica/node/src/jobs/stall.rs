@@ -69,8 +69,8 @@ impl StallCheck {
         self.hang.observe(Sample { flush: waits.journal.max(waits.probe), longest, is_spare }, timeout, now);
 
         // Without the margin, a member near the floor would come and go with every temporary file.
-        let (free, least) = (host.space.free(), host.space.account().floor_len());
-        let needed = if self.is_exhausted { least + least / 2 } else { least };
+        let account = host.space.account();
+        let is_short = if self.is_exhausted { !account.has_recovered() } else { account.is_used_up() };
         let used_up = count(&|peer| peer.data_directory().is_used_up());
         let is_usable = |member: &&ReplicaId| {
             let is_fit = |peer: &Pulse| peer.stalled_disk.is_none() && !peer.data_directory().is_used_up();
@@ -78,11 +78,14 @@ impl StallCheck {
         };
         let lacking = membership.members.len().saturating_sub(1 + membership.members.iter().filter(is_usable).count());
         // A member that the group needs continues, so that reads and deletes work. The others then accept nothing else.
-        let is_needed = used_up >= f || (lacking >= f && free >= least / 2);
-        self.is_exhausted = free < needed && !is_needed;
+        let is_needed = used_up >= f || (lacking >= f && account.has_half_floor());
+        self.is_exhausted = is_short && !is_needed;
 
         let cause = if self.is_exhausted {
-            Some(format!("has only {} MiB free, so the node has stopped storing its cluster's writes", free >> 20))
+            Some(format!(
+                "has only {} MiB free, so the node has stopped storing its cluster's writes",
+                account.free_len >> 20
+            ))
         } else if !self.hang.is_refusing {
             None
         } else if self.hang.is_overdue {

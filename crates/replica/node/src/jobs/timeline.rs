@@ -22,7 +22,7 @@ pub(super) fn spawn(group: &Arc<Group>) {
         Err(error) => tracing::warn!(%error, "the timeline cannot be read; the console's graphs start empty"),
     }
     runner::repeat(group, "timeline", Schedule::every(SAMPLE_EVERY).unscaled(), |group| async move {
-        sample(&group.host);
+        sample(&group.host, group.blobs.used_len());
         Ok(Next::Done)
     });
     runner::repeat(group, "timeline-save", Schedule::every(SAVE_EVERY).unscaled(), |group| async move {
@@ -37,14 +37,14 @@ pub(crate) fn finish(host: &Host) {
     if !host.holds_folder() || host.metrics.timeline.is_empty() {
         return;
     }
-    sample(host);
+    sample(host, None);
     if let Err(error) = save(host) {
         tracing::warn!(%error, "the timeline could not be saved");
     }
 }
 
-fn sample(host: &Host) {
-    host.metrics.timeline.take_sample(clock::now().wall_ns / 1_000_000, host.space.free());
+fn sample(host: &Host, used: Option<[u64; 2]>) {
+    host.metrics.timeline.take_sample(clock::now().wall_ns / 1_000_000, host.space.free(), used);
 }
 
 fn save(host: &Host) -> io::Result<()> {

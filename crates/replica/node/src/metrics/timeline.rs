@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use placement::space::outlook;
 
 use super::traffic::{Latency, Served};
 
@@ -19,6 +20,7 @@ const BUCKETS: usize = 256;
 pub struct Timeline {
     current: Mutex<Tally>,
     samples: Mutex<VecDeque<Sample>>,
+    growth_per_day: Mutex<Option<[u64; 2]>>,
 }
 
 /// The summary of about one minute.
@@ -34,6 +36,8 @@ pub struct Sample {
     pub latencies: [Option<Latency>; 2],
     /// Free bytes of the data directory's file system at its end.
     pub disk_free: u64,
+    /// The used bytes of that file system, and of the volumes for large bodies.
+    pub used: Option<[u64; 2]>,
 }
 
 impl Timeline {
@@ -59,11 +63,17 @@ impl Timeline {
     }
 
     /// Turns the requests since the last sample into a new one.
-    pub(crate) fn take_sample(&self, end_ms: u64, disk_free: u64) {
+    pub(crate) fn take_sample(&self, end_ms: u64, disk_free: u64, used: Option<[u64; 2]>) {
         let Tally { began, counts, histograms } = std::mem::take(&mut *self.current.lock());
         let duration_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
         let latencies = histograms.map(|histogram| percentiles(&histogram));
-        self.push(Sample { end_ms, duration_ms, counts, latencies, disk_free });
+        self.push(Sample { end_ms, duration_ms, counts, latencies, disk_free, used });
+        self.fit_growth();
+    }
+
+    /// The trend of [`Sample::used`], in bytes. `None` while the samples are too few.
+    pub(crate) fn growth_per_day(&self) -> Option<[u64; 2]> {
+        *self.growth_per_day.lock()
     }
 
     /// The text of the file `timeline` (`docs/formats/health.md`).
@@ -76,7 +86,17 @@ impl Timeline {
         let mut lines = text.lines();
         if lines.next() == Some(HEADER) {
             lines.filter_map(Sample::parse).for_each(|sample| self.push(sample));
+            self.fit_growth();
         }
+    }
+
+    fn fit_growth(&self) {
+        let samples = self.after(0);
+        let [directory, bodies] = [0, 1].map(|at| {
+            let points = samples.iter().filter_map(|sample| Some((sample.end_ms / 1000, sample.used?[at])));
+            outlook::growth_per_day(&points.collect::<Vec<_>>())
+        });
+        *self.growth_per_day.lock() = directory.zip(bodies).map(<[u64; 2]>::from);
     }
 
     fn push(&self, sample: Sample) {
@@ -93,12 +113,13 @@ impl Timeline {
 
 impl Sample {
     fn line(&self) -> String {
-        let Self { end_ms, duration_ms, counts: [reads, writes, errors], latencies, disk_free } = self;
+        let Self { end_ms, duration_ms, counts: [reads, writes, errors], latencies, disk_free, used } = self;
         let [read, write] = latencies.map(|latency| {
             let (p50_us, p99_us) = latency.map_or((0, 0), |latency| (latency.p50_us, latency.p99_us));
             format!("{p50_us} {p99_us}")
         });
-        format!("{end_ms} {duration_ms} {reads} {writes} {errors} {read} {write} {disk_free}\n")
+        let used = used.map(|[directory, bodies]| format!(" {directory} {bodies}")).unwrap_or_default();
+        format!("{end_ms} {duration_ms} {reads} {writes} {errors} {read} {write} {disk_free}{used}\n")
     }
 
     fn parse(line: &str) -> Option<Self> {
@@ -111,6 +132,7 @@ impl Sample {
             counts: [next()?, next()?, next()?],
             latencies: [latency(next()?, next()?), latency(next()?, next()?)],
             disk_free: next()?,
+            used: next().zip(next()).map(<[u64; 2]>::from),
         })
     }
 }
@@ -153,8 +175,8 @@ mod tests {
         timeline.record(Served::Write, Some(Duration::MAX));
         timeline.record(Served::Read, None);
         timeline.record(Served::Failed, Some(Duration::from_secs(9)));
-        timeline.take_sample(1, 7);
-        timeline.take_sample(2, 7);
+        timeline.take_sample(1, 7, None);
+        timeline.take_sample(2, 7, None);
         let (busy, idle) = (timeline.after(0)[0], timeline.after(1)[0]);
         assert_eq!((busy.counts, busy.latencies[0]), ([1, 1001, 1], None));
         let write = busy.latencies[1].unwrap();
@@ -165,9 +187,9 @@ mod tests {
     #[test]
     fn samples_are_limited_and_stay_in_order_when_the_clock_goes_back() {
         let timeline = Timeline::default();
-        (1..=2000).for_each(|end_ms| timeline.take_sample(end_ms, 0));
+        (1..=2000).for_each(|end_ms| timeline.take_sample(end_ms, 0, None));
         assert_eq!(timeline.after(0).len(), SAMPLES_MAX);
-        timeline.take_sample(563, 0);
+        timeline.take_sample(563, 0, None);
         assert_eq!(timeline.after(0).iter().map(|sample| sample.end_ms).collect::<Vec<_>>(), [561, 562, 563]);
     }
 
@@ -180,5 +202,13 @@ mod tests {
         timeline.load(&format!("{text}1800000060000 60000 12\nnoise\n"));
         assert_eq!(timeline.after(0)[0].latencies, [Some(Latency { p50_us: 410, p99_us: 2900 }), None]);
         assert_eq!(timeline.to_text(), text);
+    }
+
+    #[test]
+    fn the_growth_of_the_used_space_survives_a_restart() {
+        let (timeline, restarted) = (Timeline::default(), Timeline::default());
+        (1..=61).for_each(|minute| timeline.take_sample(minute * 60_000, 0, Some([minute, 10 * minute])));
+        restarted.load(&timeline.to_text());
+        assert_eq!([timeline.growth_per_day(), restarted.growth_per_day()], [Some([1440, 14_400]); 2]);
     }
 }

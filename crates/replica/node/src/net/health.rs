@@ -233,6 +233,33 @@ pub struct GroupVerdict {
     #[n(6)]
     #[serde(skip)]
     pub regions: Option<Vec<RegionLoss>>,
+    /// Absent if the group has not reported, as before release 0.6.0.
+    #[n(7)]
+    #[serde(skip)]
+    pub space: Option<GroupSpace>,
+}
+
+/// The space of the members of a group that respond. Lengths are bytes on their volumes, so they count every copy.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct GroupSpace {
+    /// The size of the volumes for large bodies, without their reserves.
+    #[n(0)]
+    pub capacity_len: u64,
+    /// What clients may still store on them.
+    #[n(1)]
+    pub available_len: u64,
+    /// The seconds until the first member is full: 0 if one is, and at most a year. `None` means unknown.
+    #[n(2)]
+    pub full_in_s: Option<u64>,
+    /// The name of that member, unless it takes a year.
+    #[n(3)]
+    pub first_full: Option<String>,
+    /// The members that refuse writes for lack of space.
+    #[n(4)]
+    pub full_members: Vec<ReplicaId>,
+    /// What repair would lack after the member failures that the group tolerates. `None` means unknown.
+    #[n(5)]
+    pub rebuild_shortfall_len: Option<u64>,
 }
 
 /// The health of the whole cluster, as one node sees it.
@@ -309,6 +336,7 @@ mod tests {
             problems: Vec::new(),
             sealed: None,
             regions: None,
+            space: None,
         }
     }
 

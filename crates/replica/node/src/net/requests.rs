@@ -195,6 +195,8 @@ requests! {
     3 Confirm = confirm(0 chunk: WireChunk, 1 shape: WireShape, 2 epoch: Option<Epoch>) -> bool, SHORT;
     /// Whether the order was carried out.
     4 Discard = discard(0 order: DiscardOrder) -> bool, SHORT;
+    /// No command will name this body, so its shards and copies are garbage. From cluster version 9 on.
+    10 Abandon = abandon(0 body: PlacementId) -> Raw, 0;
 }
 
 requests! {

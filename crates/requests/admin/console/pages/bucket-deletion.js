@@ -1,4 +1,4 @@
-// The dialogs that empty a bucket and delete it.
+// The dialogs that abort a bucket's uploads, empty it and delete it.
 
 import { ApiError, get, request } from "../api.js";
 import { checkbox, confirm } from "../dialogs.js";
@@ -8,6 +8,16 @@ import { estimate, progress } from "../progress.js";
 import { go, href, reload } from "../router.js";
 import { abortUploads, address, BYPASS_GOVERNANCE, call, list, removeAll } from "../s3.js";
 import { toast } from "../ui.js";
+
+/** @param {string} bucket */
+export function abortAllUploads(bucket) {
+  const closed = new AbortController();
+  confirm(
+    { title: "Abort all unfinished uploads?", action: "Abort uploads" },
+    "Their parts are deleted, and uploads that are still running fail. “entangle bucket uploads” can abort only idle ones.",
+    () => abortUploads(bucket, closed.signal).finally(reload),
+  ).addEventListener("close", () => closed.abort());
+}
 
 /** @param {string} bucket */
 export async function emptyBucket(bucket) {

@@ -55,7 +55,7 @@ export function membersPage({ session, signal }) {
             isSlow && badge("warn", "Slow"),
             member.up && now.lagging_members?.includes(member.replica) && badge("bad", "Lagging"),
             stalledDiskOf(member.replica) && badge("bad", "Disk stalled"),
-            report && isFull(report) && badge("bad", "Disk full"),
+            isFull(now, member.replica) && badge("bad", "Disk full"),
             isInMaintenance && badge("info", "Maintenance"),
           ),
           h("div", "muted small", report?.reason),

@@ -2,9 +2,9 @@
 
 import { get, repeat } from "../api.js";
 import { bars, diagram, legend, mean, rateChart } from "../charts.js";
-import { activity, limitOf, membersOf, problemsOf, status, toleranceOf, verdictOf } from "../cluster.js";
+import { activity, limitOf, membersOf, problemsOf, spaceOf, status, toleranceOf, verdictOf } from "../cluster.js";
 import { h } from "../dom.js";
-import { ago, bytes, count, counted, decimal, microseconds } from "../format.js";
+import { ago, bytes, count, counted, decimal, duration, microseconds } from "../format.js";
 import { icon } from "../icons.js";
 import { href } from "../router.js";
 import { badge, card, heading, live, name, stat, table } from "../ui.js";
@@ -79,9 +79,22 @@ function health(now) {
   const problems = problemsOf(now).map(({ title, advice }) => h("li", "", h("strong", "", title, ". "), advice));
   const backup = cluster?.last_backup_ms ? ago(cluster.last_backup_ms) : "none recorded";
   const figures = h("p", "", `Further failures tolerated: ${toleranceOf(cluster)}. Last backup: ${backup}.`);
+  const space = describeSpace(spaceOf(now));
   const list = problems.length > 0 && h("ul", "", problems);
-  const text = h("div", "", h("h2", "", word), h("p", "", margin), figures, list);
+  const text = h("div", "", h("h2", "", word), h("p", "", margin), figures, space, list);
   return h("section", { class: `notice verdict ${tone}`, "aria-label": "Health" }, icon(tone), text);
+}
+
+/** @param {GroupSpace | undefined} space */
+function describeSpace(space) {
+  if (!space) return false;
+  const { full_in_seconds: seconds, first_full: member, rebuild_shortfall_bytes: shortfall } = space;
+  let estimate = member ? `${member} will be full in about ${duration(seconds ?? 0)}` : "Not full within a year";
+  if (seconds === 0) estimate = `${member} has none left`;
+  if (seconds == null) estimate = "No estimate yet of when it will be full";
+  const repair = shortfall ? ` After the tolerated failures, repair would lack ${bytes(shortfall)}.` : "";
+  const available = `${bytes(space.available_bytes)} of ${bytes(space.capacity_bytes)}`;
+  return h("p", "", `Available space: ${available}. ${estimate}.${repair}`);
 }
 
 /** @param {Activity[]} activity */

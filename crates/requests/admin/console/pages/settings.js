@@ -9,7 +9,7 @@ import { href, reload } from "../router.js";
 import { readRules } from "../rule-store.js";
 import { address, call, childrenOf, sendDocument, xml } from "../s3.js";
 import { badge, button, loaded, name, toast } from "../ui.js";
-import { deleteBucket, emptyBucket } from "./bucket-deletion.js";
+import { abortAllUploads, deleteBucket, emptyBucket } from "./bucket-deletion.js";
 import { LIFECYCLE_RULES } from "./lifecycle.js";
 import { NOTIFICATION_RULES } from "./notifications.js";
 import { rulesPage } from "./rules.js";
@@ -230,6 +230,14 @@ export function settingsTab(view, bucket, usage) {
         const index = root && textOf(root, "Suffix");
         const note = root && (index ? `Index document ${index}` : `Redirects to ${textOf(root, "HostName")}`);
         return [h("div", "inline", toggle(!!root), note && name(note)), edit("website")];
+      }),
+      row("Unfinished uploads", "The parts of multipart uploads take space, and count towards the quota.", async () => {
+        const root = await read("uploads");
+        const { length } = childrenOf(root, "Upload");
+        if (!length) return [h("span", "muted", "None")];
+        const more = textOf(root, "IsTruncated") === "true" ? "Over " : "";
+        const abort = button("Abort uploads", () => abortAllUploads(bucket), { style: "caution" });
+        return [more + counted(length, "upload"), abort];
       }),
       row("Empty this bucket", "Deletes all objects, versions and unfinished uploads.", async () => [
         "",

@@ -10,6 +10,7 @@ mod links;
 mod peers;
 mod redundancy;
 mod seal;
+mod space;
 mod stalls;
 mod targets;
 mod time;

@@ -52,6 +52,7 @@ pub(super) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorE
             }
         }
     }
+    super::space::encode(node, health, encoder)?;
     encode_regions(&health.region_losses(), encoder)
 }
 

@@ -12,9 +12,12 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 type Value = fn(&Node, &str, &BucketRow) -> Option<u64>;
 
-const GAUGES: [(&str, &str, Value); 7] = [
+const GAUGES: [(&str, &str, Value); 8] = [
     ("bucket_objects", "Object versions in a bucket", |node, name, _| Some(node.usage(name)?.objects)),
     ("bucket_bytes", "Bytes of the object versions in a bucket", |node, name, _| Some(node.usage(name)?.bytes)),
+    ("bucket_upload_bytes", "Bytes of the unfinished multipart uploads in a bucket", |node, name, _| {
+        node.upload_len(name)
+    }),
     ("bucket_quota_objects", "The quota of a bucket, in object versions", |_, _, row| row.quota.objects),
     ("bucket_quota_bytes", "The quota of a bucket, in bytes", |_, _, row| row.quota.bytes),
     ("bucket_retained_objects", "Object versions that only a bucket's history holds", |node, name, row| {

@@ -3,7 +3,7 @@
 mod sum;
 
 use access::{Action, Exposure, RequestContext, reads};
-use api::buckets::{Bucket, Public, RetainedQuota, SetQuota, Shard, Usage};
+use api::buckets::{Bucket, Public, RetainedQuota, SetQuota, Shard, Usage, UsageWithUploads};
 use catalog::query;
 use catalog::rows::BucketRow;
 use http::StatusCode;
@@ -26,12 +26,26 @@ impl NativeRoutes {
         context: &RequestContext,
         others: Option<&Others<'_>>,
     ) -> S3Result<S3Response<Body>> {
-        let own = self.own_usage(context).await?;
+        let mut own = UsageWithUploads::from(self.own_usage(context).await?);
+        // A group that has moved a bucket away may keep a spare copy of its uploads.
+        let is_here = |bucket: &&Bucket| {
+            bucket
+                .shards
+                .as_ref()
+                .is_none_or(|shards| shards.iter().any(|shard| shard.group.id == self.node.group_id().0))
+        };
+        let uploads =
+            |bucket: &Bucket| Some((bucket.name.clone(), self.node.upload_len(&bucket.name).filter(|len| *len > 0)?));
+        own.upload_bytes = own.usage.buckets.iter().filter(is_here).filter_map(uploads).collect();
         let Some(others) = others else { return json(StatusCode::OK, &own) };
         let map = self.node.map();
-        let reports = others.read("usage").await.into_iter().map(|(group, report)| (group.id, report.ok()));
+        let reports =
+            others.read::<UsageWithUploads>("usage").await.into_iter().map(|(group, report)| (group.id, report.ok()));
         let reports = reports.chain([(self.node.group_id(), Some(own))]);
-        json(StatusCode::OK, &sum::merge(reports.map(|(id, report)| (name_of(&map, id), report)).collect()))
+        json(
+            StatusCode::OK,
+            &sum::merge_with_uploads(reports.map(|(id, report)| (name_of(&map, id), report)).collect()),
+        )
     }
 
     /// Principals with the monitor right see all buckets. Others see the buckets that they may list without a prefix.

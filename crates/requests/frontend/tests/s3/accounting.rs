@@ -19,25 +19,68 @@ async fn wait_for_usage(admin: &Client, objects: u64, bytes: u64) {
     within(PATIENCE, is_reached).await;
 }
 
+async fn wait_for_uploads(admin: &Client, bytes: u64) {
+    let is_reached = async || {
+        let usage = parse(&admin.get("/_entangle/v1/usage").send().await);
+        (usage["upload_bytes"]["bkt"].as_u64().unwrap_or(0) == bytes).then_some(())
+    };
+    within(PATIENCE, is_reached).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quota_counts_the_parts_of_unfinished_uploads() {
+    let (server, admin) = Server::with_bucket().await;
+    native(&admin, "PUT", "quotas/bkt", &json!({ "bytes": 100 })).send().await.expect_status(200);
+    let begin = async || format!("/bkt/a?uploadId={}", admin.post("/bkt/a?uploads").send().await.element("UploadId"));
+    let part = |upload: &str, number: &str| admin.put(upload).query("partNumber", number).body(vec![0; 60]).send();
+    let upload = begin().await;
+    let first = part(&upload, "1").await.expect_status(200);
+    wait_for_uploads(&admin, 60).await;
+    part(&upload, "2").await.expect_error(403, "QuotaExceeded");
+    let refused = admin.put("/bkt/b").body(vec![0; 41]).send().await.expect_error(403, "QuotaExceeded");
+    assert!(refused.element("Message").contains("60 in unfinished multipart uploads"), "{}", refused.text());
+
+    // The parts do not count against their own completion.
+    let parts = format!(
+        "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
+        first.header("etag")
+    );
+    admin.post(&upload).body(parts).send().await.expect_status(200);
+    wait_for_usage(&admin, 1, 60).await;
+    wait_for_uploads(&admin, 0).await;
+
+    // The object that an upload would replace makes up for its size once.
+    let upload = begin().await;
+    part(&upload, "1").await.expect_status(200);
+    wait_for_uploads(&admin, 60).await;
+    part(&upload, "2").await.expect_error(403, "QuotaExceeded");
+    admin.delete(&upload).send().await.expect_status(204);
+    wait_for_uploads(&admin, 0).await;
+    admin.put("/bkt/b").body(vec![0; 40]).send().await.expect_status(200);
+    server.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quota_refuses_growth_and_nothing_else() {
     let (server, admin) = Server::with_bucket().await;
-    native(&admin, "PUT", "quotas/bkt", &json!({ "bytes": 100, "objects": 3 })).send().await.expect_status(200);
     let put = |key: &str, len| admin.put(&format!("/bkt/{key}")).body(vec![0; len]).send();
     let upload = format!("/bkt/parts?uploadId={}", admin.post("/bkt/parts?uploads").send().await.element("UploadId"));
     let part = admin.put(&upload).query("partNumber", "1").body(vec![0; 50]).send().await.expect_status(200);
     put("a", 60).await.expect_status(200);
+    native(&admin, "PUT", "quotas/bkt", &json!({ "bytes": 100, "objects": 3 })).send().await.expect_status(200);
     wait_for_usage(&admin, 1, 60).await;
     let parts = format!(
         "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
         part.header("etag")
     );
     let copy = json!({ "copy": { "source": { "bucket": "bkt", "key": "a" }, "bucket": "bkt", "key": "b" } });
+    admin.post(&upload).body(parts).send().await.expect_error(403, "QuotaExceeded");
+    admin.delete(&upload).send().await.expect_status(204);
+    wait_for_uploads(&admin, 0).await;
     for request in [
         admin.put("/bkt/b").body(vec![0; 41]),
         admin.put("/_entangle/v1/o/bkt/b").body(vec![0; 41]),
         admin.put("/bkt/b").header("x-amz-copy-source", "/bkt/a"),
-        admin.post(&upload).body(parts),
         native(&admin, "POST", "txn", &json!({ "operations": [copy] })),
     ] {
         let refused = request.send().await.expect_error(403, "QuotaExceeded");

@@ -11,6 +11,7 @@ use store::external::{PieceName, Shape};
 use store::vault::{Contents, VaultError};
 use types::Timestamp;
 use types::object::PlacementId;
+use types::versions::LOGIC_WITH_ABANDONED_BODIES;
 
 use crate::blobs::{Blobs, ChunkError};
 use crate::net::repair::{Located, WireShape};
@@ -37,6 +38,10 @@ impl Blobs {
                 respond(reply, is_good && self.is_reliable(epoch).await)
             }
             ShardRequest::Discard(order, reply) => respond(reply, self.discard_coded(&order).await?),
+            ShardRequest::Abandon(body, _) => {
+                self.released.insert(body, Some(std::time::Instant::now()));
+                Bytes::new()
+            }
         })
     }
 
@@ -60,6 +65,16 @@ impl Blobs {
         let may_share = !self.is_single_node();
         let named: Vec<_> = shards.into_iter().map(|(shape, shard)| (chunk.piece(shape), shard)).collect();
         Ok(self.vault.for_class(class).put_shards(named, may_share).await)
+    }
+
+    /// Tells the members that no command will name a body. One that misses this keeps its pieces for two hours.
+    pub(in crate::blobs) async fn announce_abandoned(&self, body: PlacementId) {
+        let membership = self.membership();
+        if membership.logic >= LOGIC_WITH_ABANDONED_BODIES {
+            let others = membership.holders().into_iter().filter(|member| *member != self.replica);
+            let asked: Vec<_> = others.map(|member| self.ask_holder(member, ShardRequest::abandon(body))).collect();
+            futures::future::join_all(asked).await;
+        }
     }
 
     /// Removes this member's shards of the first `chunks` chunks of a body that no command will name.

@@ -39,7 +39,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
     // In this order, so that a change that ends in between shows in one of the two.
     let (is_changing_members, epoch) = (group.members.is_change_announced(), group.members.current().epoch.0);
     let data_directory = host.space.account();
-    let space = SpaceReport::of(data_directory, &blobs.body_volumes(&disks));
+    let space = SpaceReport::of(data_directory, &blobs.body_volumes(&disks), host.metrics.timeline.growth_per_day());
     Pulse {
         started_ms: host.started_ms,
         reason: group.ready().err().map(|error| error.to_string()),

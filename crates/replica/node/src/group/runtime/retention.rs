@@ -1,5 +1,6 @@
 //! Applies the budget of bytes to the journal segments that are kept for members that are behind.
 
+use placement::space::{Account, Class};
 use store::journal::Retain;
 use types::limits::SEGMENT_LEN;
 
@@ -43,10 +44,11 @@ impl Loop {
         self.journals.retention_due_ns = clock::now().mono_ns + UPDATE_NS;
         let host = &self.group.host;
         let retained: u64 = self.journals.by_epoch.values().map(|journal| journal.writer.reader().retained_len()).sum();
+        let account = host.space.account();
         let budget = Budget {
             configured: host.config.storage.retained_journal_len,
             state: self.group.transfer.state_len(),
-            spare: host.space.free().saturating_add(retained).saturating_sub(host.space.reserve()),
+            spare: Account { free_len: account.free_len.saturating_add(retained), ..account }.free_for(Class::Client),
         };
         for journal in self.journals.by_epoch.values_mut() {
             let Some(wanted) = journal.retention else { continue };

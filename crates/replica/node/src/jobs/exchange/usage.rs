@@ -79,6 +79,9 @@ async fn ask(group: &Group, other: GroupId, buckets: &BTreeSet<String>) {
 pub(super) fn serve(group: &Group, buckets: &[String]) -> Result<Figures, Failure> {
     // A member that is catching up would report too little.
     group.readiness.check().map_err(Failure::declined)?;
-    let of = |bucket: &String| group.cluster.usage(bucket).map(|usage| (usage.objects, usage.bytes));
+    let of = |bucket: &String| {
+        let (usage, upload_len) = (group.cluster.usage(bucket)?, group.state.overlay.usage().uploads.of(bucket)?);
+        Some((usage.objects, usage.bytes.saturating_add(upload_len)))
+    };
     Ok(buckets.iter().take(BUCKETS_MAX).map(of).collect())
 }

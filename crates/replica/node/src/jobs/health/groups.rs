@@ -156,5 +156,6 @@ fn unmeasured(id: GroupId, name: &str, problem: Problem) -> GroupVerdict {
         problems: vec![problem.into_text()],
         sealed: None,
         regions: None,
+        space: None,
     }
 }

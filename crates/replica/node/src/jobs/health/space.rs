@@ -1,11 +1,49 @@
-//! What the free space of the members means for health: which of them are full, and whether repair has space to work.
+//! What the free space of the members means for health: which of them are full or will be, and whether repair has space to work.
 
+use placement::space::outlook::{self, Load};
 use placement::space::{Class, LARGE_WRITE_LEN};
+use types::ReplicaId;
 
 use super::runbooks::{self, Problem};
+use super::verdict::Facts;
 use crate::blobs::observed::Pulse;
 use crate::blobs::vaults::Handle;
 use crate::net::health::HealthState::Degraded;
+use crate::net::health::{GroupSpace, Tolerance};
+use crate::net::repair::Report;
+
+/// The space of the group, now and after the failures that it `tolerates`.
+pub(super) fn of_group(facts: &Facts, report: &Report, tolerates: Option<Tolerance>) -> GroupSpace {
+    let (membership, pulses) = (&facts.membership, &facts.pulses);
+    let holders = || pulses.iter().filter(|(member, _)| membership.is_holder(**member));
+    let sum = |len: fn(&Pulse) -> u64| holders().map(|(_, pulse)| len(pulse)).fold(0, u64::saturating_add);
+    let is_full =
+        |member: &ReplicaId| pulses.get(member).is_some_and(|pulse| pulse.is_full(membership.is_arbiter(*member)));
+    let estimate = |member: &ReplicaId| match pulses.get(member)? {
+        _ if is_full(member) => Some(0),
+        pulse if pulse.lacks_body_space() && membership.is_holder(*member) => None,
+        pulse => pulse.space?.full_in_s,
+    };
+    let full_in_s = outlook::earliest(membership.members.iter().map(estimate));
+    let first = |seconds| membership.members.iter().find(|member| estimate(member) == Some(seconds));
+    let load = |(member, pulse): (&ReplicaId, &Pulse)| Load {
+        stored_len: report.member_bytes.get(&member.0).copied().unwrap_or(0),
+        free_len: pulse.free_for(Class::Repair),
+    };
+    let loads: Vec<Load> = holders().map(load).collect();
+    GroupSpace {
+        capacity_len: sum(|pulse| pulse.capacity.unwrap_or(0)),
+        available_len: sum(|pulse| pulse.free_for(Class::Client)),
+        full_in_s,
+        first_full: full_in_s
+            .filter(|seconds| *seconds < outlook::HORIZON_S)
+            .and_then(first)
+            .map(|member| facts.label(*member)),
+        full_members: membership.members.iter().copied().filter(is_full).collect(),
+        rebuild_shortfall_len: tolerates
+            .map(|tolerates| outlook::rebuild_shortfall(&loads, tolerates.members as usize)),
+    }
+}
 
 /// The problem of a member that refuses writes for lack of space. A full disk for bodies has a problem of its own.
 pub(super) fn of_member(name: &str, pulse: &Pulse, is_arbiter: bool) -> Option<Problem> {

@@ -46,14 +46,14 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
     let sealed = pulses.values().any(|pulse| pulse.seal != SealState::Plain).then_some(true);
     let facts = Facts::read(group, pulses, report);
     let regions = facts.as_ref().ok().and_then(|facts| facts.region_losses(&group.host.config.region));
-    let (mut problems, tolerates) = match facts {
+    let (mut problems, tolerates) = match &facts {
         Ok(facts) => (
             [
                 facts.problems(group),
                 facts.job_problems(),
-                kms_problems(&facts),
+                kms_problems(facts),
                 facts.seal_problems(),
-                relays::problems(&facts),
+                relays::problems(facts),
                 facts.region_problems(),
             ]
             .concat(),
@@ -73,6 +73,7 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
         problems: problems.into_iter().take(PROBLEMS_MAX).map(Problem::into_text).collect(),
         sealed,
         regions,
+        space: facts.ok().map(|facts| space::of_group(&facts, &facts.report, tolerates)),
     }
 }
 

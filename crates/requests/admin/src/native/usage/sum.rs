@@ -3,13 +3,28 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use api::buckets::{Bucket, Shard, Usage};
+use api::buckets::{Bucket, Shard, Usage, UsageWithUploads};
 use api::groups::GroupName;
 use types::GroupId;
 
+/// [`merge`], and the sums of the groups' unfinished uploads.
+pub(super) fn merge_with_uploads(reports: Vec<(GroupName, Option<UsageWithUploads>)>) -> UsageWithUploads {
+    let mut upload_bytes = BTreeMap::<String, u64>::new();
+    for (bucket, len) in
+        reports.iter().filter_map(|(_, report)| report.as_ref()).flat_map(|report| &report.upload_bytes)
+    {
+        let total = upload_bytes.entry(bucket.clone()).or_default();
+        *total = total.saturating_add(*len);
+    }
+    let reports = reports.into_iter().map(|(group, report)| (group, report.map(|report| report.usage)));
+    let mut merged = UsageWithUploads::from(merge(reports.collect()));
+    merged.upload_bytes = upload_bytes;
+    merged
+}
+
 /// One list of buckets from the reports of all groups; a report is `None` if its group has not responded. The root decides which
 /// buckets exist. Without its report, the list has those that the other groups know.
-pub(super) fn merge(mut reports: Vec<(GroupName, Option<Usage>)>) -> Usage {
+fn merge(mut reports: Vec<(GroupName, Option<Usage>)>) -> Usage {
     reports.sort_by_key(|(group, _)| group.id);
     let has_root = reports.first().is_some_and(|(group, report)| group.id == GroupId::ROOT.0 && report.is_some());
     let (mut buckets, mut retained_quotas, mut missing) = (BTreeMap::<String, Bucket>::new(), None, Vec::new());
