@@ -87,6 +87,7 @@ pub fn logic_needed(op: &Op) -> u32 {
         Op::Group(op) if matches!(**op, GroupOp::BeginBackup(_) | GroupOp::CompleteBackup(..)) => {
             return LOGIC_WITH_BACKUP_RECORDS;
         }
+        Op::ConfigureStorage(ConfigureStorage::SetMemberPolicy { .. }) => return LOGIC_WITH_MEMBER_POLICY,
         Op::ConfigureStorage(ConfigureStorage::SetInlineLimit(_)) => return LOGIC_WITH_SITES,
         Op::ConfigureStorage(ConfigureStorage::SetRule { rule: Some(rule), .. }) if counts_copies(rule) => {
             return LOGIC_WITH_SITES;

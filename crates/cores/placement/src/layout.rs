@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use types::object::PlacementId;
-use types::storage::{PIECES_MAX, Rule, Shape};
+use types::storage::{MemberPolicy, MemberShare, PIECES_MAX, Rule, Shape};
 use types::{ReplicaId, Timestamp};
 
+use crate::policy::faults_for;
+use crate::ranking::{Dealer, by_weight, most_in_region};
 use crate::sites::{Sites, copies};
 use crate::survival;
 
@@ -21,14 +23,14 @@ pub struct Roster {
     tolerated: usize,
     /// The disks of this node. They matter only if it is the one member.
     disks: usize,
-    /// When the members or their regions last changed.
+    /// When the members, their regions or their shares last changed.
     pub since: Timestamp,
 }
 
 /// A code, applied to a roster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Layout {
-    members: Vec<(ReplicaId, String)>,
+    members: Vec<(MemberShare, String)>,
     /// Data and parity shards.
     pub code: (u8, u8),
     /// The failures that a chunk must survive before a write is acknowledged or a member leaves.
@@ -58,15 +60,15 @@ impl Roster {
         Self { tolerated: sites.copies(&Rule::MEMBERS).saturating_sub(1), sites, disks, since: Timestamp::ZERO }
     }
 
-    /// `None` if the rule has no code, or if full copies are stored instead because they survive more.
+    /// `None` if the rule has no code, or if full copies are stored instead.
     pub fn layout(&self, rule: &Rule) -> Option<Layout> {
         let (code, members) = (rule.member_code()?, self.holders());
         if members.len() == 1 {
             return (self.disks > 1).then_some(Layout { members, code, required: 1, promised: code.1.into() });
         }
-        let required = rule.accepted.map_or(self.tolerated, |accepted| self.tolerated.min(accepted.into()));
         let promised = survived(code, members.len());
-        (promised >= required).then_some(Layout { members, code, required, promised })
+        let required = required(rule, promised, self.tolerated, self.sites.policy.as_ref())?;
+        Some(Layout { members, code, required, promised })
     }
 
     /// Why a code survives less than full copies would, if it does.
@@ -79,15 +81,19 @@ impl Roster {
         if survived < tolerated {
             return Some(Shortfall::Members { code, members, survived, tolerated });
         }
-        // Bodies differ in which region gets the most shards, but not in how many those are.
-        let shards = Layout { members: self.holders(), code, required: 0, promised: 0 }.assign(PlacementId([0; 16]));
-        let is_fatal = |region: &str| !self.sites.survives(&shards, region);
+        let is_fatal = |region: &str| self.depends_on(code, region);
         (self.sites.regions_matter() && self.sites.regions().into_iter().any(is_fatal))
             .then_some(Shortfall::Regions { code })
     }
 
-    fn holders(&self) -> Vec<(ReplicaId, String)> {
-        self.sites.holders().into_iter().map(|id| (id, self.sites.region(id).to_owned())).collect()
+    /// Whether some body has more shards of this code in the region than it can do without.
+    pub(crate) fn depends_on(&self, code: (u8, u8), region: &str) -> bool {
+        let regions: Vec<&str> = self.sites.holders().into_iter().map(|id| self.sites.region(id)).collect();
+        most_in_region(&regions, width(code), region) > code.1.into()
+    }
+
+    fn holders(&self) -> Vec<(MemberShare, String)> {
+        self.sites.holders().into_iter().map(|id| (self.sites.share(id), self.sites.region(id).to_owned())).collect()
     }
 }
 
@@ -114,45 +120,35 @@ impl Layout {
 
     /// The assigned shards of the usable members. Members without a shard stand in for the others.
     pub fn plan(&self, body: PlacementId, is_usable: impl Fn(ReplicaId) -> bool) -> Vec<Shard> {
-        let scores: Vec<Scores> = self.members.iter().map(|(member, _)| scores(body, *member)).collect();
-        let mut loads = vec![0; self.members.len()];
-        for _ in 0..self.width() {
-            let Some(next) = self.least_loaded(&loads, &scores, 0..loads.len()) else { return Vec::new() };
-            loads[next] += 1;
-        }
-        let holders = match_shards(self.width(), loads.clone(), &scores);
-        let (data, parity) = self.code;
+        let scores: Vec<Scores> = self.members.iter().map(|(share, _)| scores(body, share.identity)).collect();
+        let draws = self.members.iter().zip(&scores).map(|((share, _), scores)| (share.weight, scores[PIECES_MAX]));
+        // Every member gets the same number of shards, and the ranks decide who gets the rest.
+        let rest = self.width().checked_rem(self.members.len()).unwrap_or(0);
+        let ranks = by_weight(&draws.collect::<Vec<_>>(), rest);
+        let mut dealer = Dealer::new(self.members.iter().map(|(_, region)| region.as_str()).zip(ranks));
+        dealer.deal(self.width());
+        let holders = match_shards(self.width(), dealer.loads.clone(), &scores);
+        let ((data, parity), member) = (self.code, |at: usize| self.members[at].0.member);
         let mut shards = Vec::new();
-        for (shard, mut at) in (0..).zip(holders) {
-            if !is_usable(self.members[at].0) {
-                let spares = (0..loads.len()).filter(|spare| loads[*spare] == 0 && is_usable(self.members[*spare].0));
-                let Some(spare) = self.least_loaded(&loads, &scores, spares) else { continue };
-                (loads[spare], at) = (1, spare);
-            }
-            shards.push((self.members[at].0, Shape { data, parity, shard }));
+        for (shard, at) in (0..).zip(holders) {
+            let spare = || dealer.deal_among(|spare, load| load == 0 && is_usable(member(spare)));
+            let holder = is_usable(member(at)).then_some(at).or_else(spare);
+            shards.extend(holder.map(|at| (member(at), Shape { data, parity, shard })));
         }
         shards
     }
 
     /// Whether these copies and shards survive as many failures as a write must.
     pub fn is_safe(&self, copies: &[ReplicaId], shards: &[Shard]) -> bool {
-        let members: Vec<ReplicaId> = self.members.iter().map(|(member, _)| *member).collect();
+        let members: Vec<ReplicaId> = self.members.iter().map(|(share, _)| share.member).collect();
         tolerance(&members, copies, shards) >= Some(self.required)
     }
 
     /// The failures of regions that these copies and shards survive.
     pub fn regions_survived(&self, held: impl Iterator<Item = Shard>) -> Option<usize> {
-        let region = |member: ReplicaId| self.members.iter().find(|(other, _)| *other == member).map(|(_, name)| name);
+        let region =
+            |member: ReplicaId| self.members.iter().find(|(share, _)| share.member == member).map(|(_, name)| name);
         survival::survived(held.map(|(member, shape)| (region(member), shape)))
-    }
-
-    /// The member with the fewest shards; among those, one in the region with the fewest.
-    fn least_loaded(&self, loads: &[usize], scores: &[Scores], among: impl Iterator<Item = usize>) -> Option<usize> {
-        let in_region = |at: usize| -> usize {
-            let same = self.members.iter().zip(loads).filter(|((_, region), _)| *region == self.members[at].1);
-            same.map(|(_, load)| load).sum()
-        };
-        among.min_by_key(|at| (loads[*at], in_region(*at), scores[*at][PIECES_MAX]))
     }
 }
 
@@ -185,16 +181,24 @@ fn survived(code: (u8, u8), members: usize) -> usize {
     (1..=members).take_while(|lost| in_fullest(*lost) <= code.1.into()).count()
 }
 
-/// The bytes that a body takes on the disks of all members together, in a group that tolerates `faults` failures.
+/// The failures that a write under a code must survive, if the code survives `promised` and full copies `tolerated`. `None`
+/// if full copies are stored instead.
+fn required(rule: &Rule, promised: usize, tolerated: usize, policy: Option<&MemberPolicy>) -> Option<usize> {
+    let wanted = rule.accepted.map_or(tolerated, |accepted| tolerated.min(accepted.into()));
+    // Recoding would multiply the size of the bucket, which a change of members must not cause.
+    let stays = promised > 0 && policy.is_some_and(|policy| !policy.replaced_codes.contains(&(rule.data, rule.parity)));
+    (promised >= wanted || stays).then_some(wanted.min(promised))
+}
+
+/// The bytes that a body takes on the disks of all members together, in a group with this policy.
 #[must_use]
-pub fn stored_len(len: u64, rule: &Rule, members: usize, faults: u32) -> u64 {
-    let copies = rule.member_copies().map_or(copies(faults, members), |count| count.min(members));
-    let required = copies.saturating_sub(1).min(rule.accepted.map_or(usize::MAX, usize::from));
+pub fn stored_len(len: u64, rule: &Rule, members: usize, policy: &MemberPolicy) -> u64 {
+    let default = copies(faults_for(members, policy.faults), members).min(policy.copies_max.into());
+    let copies = rule.member_copies().map_or(default, |count| count.min(members));
+    let applies = |code| required(rule, survived(code, members), copies.saturating_sub(1), Some(policy)).is_some();
     match rule.member_code() {
         _ if !rule.vaults.is_empty() => 0,
-        Some(code) if members > 1 && survived(code, members) >= required => {
-            len.div_ceil(code.0.into()) * width(code) as u64
-        }
+        Some(code) if members > 1 && applies(code) => len.div_ceil(code.0.into()) * width(code) as u64,
         _ => len * copies as u64,
     }
 }
@@ -326,6 +330,19 @@ mod tests {
         let shards = layout.assign(PlacementId(std::array::from_fn(|at| at as u8)));
         let holders: Vec<String> = shards.iter().map(|(member, _)| member.0.to_string()).collect();
         let sentence = format!("go to the replicas {}.", holders.join(", "));
+        assert!(include_str!("../../../../docs/formats/vault.md").contains(&sentence), "{sentence}");
+    }
+
+    #[test]
+    fn the_weighted_assignment_is_the_documented_one() {
+        let share =
+            |member, identity, weight| MemberShare { member: ReplicaId(member), identity: ReplicaId(identity), weight };
+        let policy = MemberPolicy { shares: vec![share(2, 2, 100), share(6, 9, 500)], ..MemberPolicy::default() };
+        let sites = Sites { policy: Some(policy), ..Sites::of_letters("aaaaaa", 2) };
+        let shards =
+            Roster::new(sites, 1).layout(&rule(2, 2)).unwrap().assign(PlacementId(std::array::from_fn(|at| at as u8)));
+        let holders: Vec<String> = shards.iter().map(|(member, _)| member.0.to_string()).collect();
+        let sentence = format!("are on the replicas {}.", holders.join(", "));
         assert!(include_str!("../../../../docs/formats/vault.md").contains(&sentence), "{sentence}");
     }
 }

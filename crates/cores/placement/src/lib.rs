@@ -4,6 +4,8 @@
 pub mod layout;
 #[cfg(test)]
 mod simulation;
+pub mod policy;
+mod ranking;
 pub mod sites;
 pub mod space;
 pub mod survival;

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use types::ReplicaId;
 use types::object::PlacementId;
-use types::storage::{Rule, Shape};
+use types::storage::{MemberPolicy, MemberShare, Rule, Shape};
 
+use crate::ranking::by_weight;
 use crate::survival::{domains_within, survived};
 
 /// Two members are equally near if their round trips differ by at most this, plus a tenth.
@@ -36,6 +37,8 @@ pub struct Sites {
     /// False below cluster version 8, whose members place and remove copies without regard to regions, and while the
     /// region of a founder is not recorded yet.
     pub spans_regions: bool,
+    /// Absent until the group has recorded one, and so below cluster version 9.
+    pub policy: Option<MemberPolicy>,
 }
 
 /// A number of copies on full members, and of regions that they are in.
@@ -57,7 +60,7 @@ impl Spread {
 impl Sites {
     /// Members whose copies span their regions.
     pub fn new(members: Vec<SiteMember>, f: u32) -> Self {
-        Self { members, f, spans_regions: true }
+        Self { members, f, spans_regions: true, policy: None }
     }
 
     /// One member for each letter, which is its region, from replica 1 on. A capital letter is an arbiter.
@@ -94,7 +97,29 @@ impl Sites {
     /// The full copies that a chunk should have. Under a code, those that it has while it cannot be coded.
     pub fn copies(&self, rule: &Rule) -> usize {
         let holders = self.full().count();
-        rule.member_copies().map_or(copies(self.f, holders), |count| count.min(holders))
+        let most = self.policy.as_ref().map_or(usize::MAX, |policy| policy.copies_max.into());
+        rule.member_copies().map_or(copies(self.f, holders).min(most), |count| count.min(holders))
+    }
+
+    /// The capacity of a member relative to the largest, which has [`types::storage::WEIGHT_MAX`].
+    pub fn weight(&self, id: ReplicaId) -> u16 {
+        self.share(id).weight
+    }
+
+    /// These full members in the order in which they should hold a body with so many copies. Each is among the first
+    /// `copies` of all about in proportion to its weight. The order of two does not depend on which others are asked for.
+    pub fn ranked(&self, members: &[ReplicaId], body: PlacementId, copies: usize) -> Vec<ReplicaId> {
+        let holders = self.holders();
+        let draw = |id: &ReplicaId| {
+            let share = self.share(*id);
+            let [a, b, c, d, ..] = score(body, &share.identity.0.to_be_bytes());
+            (share.weight, u32::from_be_bytes([a, b, c, d]))
+        };
+        let ranks = by_weight(&holders.iter().map(draw).collect::<Vec<_>>(), copies);
+        let rank = |id: &ReplicaId| holders.iter().position(|holder| holder == id).map(|at| ranks[at]);
+        let mut members = members.to_vec();
+        members.sort_by_cached_key(|id| rank(id).unwrap_or((u128::MAX, 0)));
+        members
     }
 
     /// The fewest copies with which a write is acknowledged.
@@ -133,6 +158,12 @@ impl Sites {
         domains_within(self.members.iter().map(|member| &member.region), self.f as usize).max(1)
     }
 
+    /// How many regions of the members for which `counts` holds can fail, if `spare` members can. 0 if a region is unknown.
+    pub fn regions_within(&self, spare: usize, counts: impl Fn(ReplicaId) -> bool) -> usize {
+        let regions = || self.members.iter().filter(|member| counts(member.id)).map(|member| &member.region);
+        if regions().any(String::is_empty) { 0 } else { domains_within(regions(), spare) }
+    }
+
     /// Up to `count` full members, in as many regions as possible, and otherwise the first of `preferred`.
     pub fn choose(&self, preferred: &[ReplicaId], count: usize) -> Vec<ReplicaId> {
         let mut chosen = Vec::new();
@@ -153,21 +184,26 @@ impl Sites {
         preferred.iter().copied().filter(is_free).min_by_key(|id| has_copy(*id))
     }
 
-    /// A writer's order of preference: itself, and then the nearest. With several regions, the body's hash orders equally near
-    /// members, or one of them would get all remote copies.
+    /// A writer's order of preference for a body with so many copies: itself, and then the nearest. Equally near members are
+    /// [ranked](Self::ranked), or one of them would get all copies. If the weights differ, so is the writer among its
+    /// neighbours, or a small member would fill up with the bodies that it receives.
     pub fn by_distance(
         &self,
-        writer: ReplicaId,
-        body: PlacementId,
+        (writer, body): (ReplicaId, PlacementId),
+        copies: usize,
         round_trip: impl Fn(ReplicaId) -> Duration,
     ) -> Vec<ReplicaId> {
-        let (mut order, mut others): (Vec<_>, Vec<_>) = self.holders().into_iter().partition(|id| *id == writer);
+        let holders = self.holders();
+        let is_even = holders.windows(2).all(|pair| self.weight(pair[0]) == self.weight(pair[1]));
+        let (mut order, mut others): (Vec<_>, Vec<_>) = holders.iter().partition(|id| is_even && **id == writer);
+        let round_trip = |id: ReplicaId| if id == writer { Duration::ZERO } else { round_trip(id) };
         others.sort_by_key(|id| round_trip(*id));
-        if self.spread(&self.holders()).regions > 1 {
+        if self.policy.is_some() || self.spread(&holders).regions > 1 {
+            let ranked = self.ranked(&others, body, copies);
             while let Some(nearest) = others.first().map(|id| round_trip(*id)) {
                 let limit = nearest.saturating_add(nearest / 10 + EQUALLY_NEAR);
-                let farther = others.split_off(others.partition_point(|id| round_trip(*id) <= limit));
-                order.extend(ranked(&std::mem::replace(&mut others, farther), body));
+                let near: Vec<_> = others.drain(..others.partition_point(|id| round_trip(*id) <= limit)).collect();
+                order.extend(ranked.iter().filter(|id| near.contains(id)));
             }
         }
         order.extend(others);
@@ -180,6 +216,11 @@ impl Sites {
         survived(pieces.iter().copied().filter(|(id, _)| is_left(*id))).is_some()
     }
 
+    pub(crate) fn share(&self, id: ReplicaId) -> MemberShare {
+        let mut shares = self.policy.iter().flat_map(|policy| &policy.shares);
+        shares.find(|share| share.member == id).copied().unwrap_or(MemberShare::full(id))
+    }
+
     fn full(&self) -> impl Iterator<Item = &SiteMember> {
         self.members.iter().filter(|member| !member.is_arbiter)
     }
@@ -189,7 +230,7 @@ impl Sites {
     }
 }
 
-/// Members in the order in which they should hold a body (rendezvous hashing).
+/// Members in the order in which they should hold a body in a group without a policy (rendezvous hashing).
 ///
 /// The order of two members never depends on the others. Removal of surplus copies relies on that.
 pub fn ranked(members: &[ReplicaId], body: PlacementId) -> Vec<ReplicaId> {
@@ -235,7 +276,7 @@ mod tests {
         let (sites, mut counts) = (Sites::of_letters("aabbC", 2), [0; 6]);
         let round_trip = |id: ReplicaId| Duration::from_millis([0, 0, 1, 20, 21, 5][id.0 as usize]);
         for byte in 0..200 {
-            let order = sites.by_distance(ReplicaId(1), PlacementId([byte; 16]), round_trip);
+            let order = sites.by_distance((ReplicaId(1), PlacementId([byte; 16])), 3, round_trip);
             sites.choose(&order, 3).iter().for_each(|id| counts[id.0 as usize] += 1);
         }
         assert_eq!((counts[1], counts[2], counts[5]), (200, 200, 0));
@@ -264,7 +305,7 @@ mod tests {
         let sites = Sites::of_letters("abc", 1);
         let on_third = |third_ms: u64| {
             let round_trip = |id: ReplicaId| Duration::from_millis([0, 0, 20, third_ms][id.0 as usize]);
-            let second = |byte: u8| sites.by_distance(ReplicaId(1), PlacementId([byte; 16]), round_trip)[1];
+            let second = |byte: u8| sites.by_distance((ReplicaId(1), PlacementId([byte; 16])), 2, round_trip)[1];
             (0..200).filter(|byte| second(*byte) == ReplicaId(3)).count()
         };
         assert!((70..130).contains(&on_third(21)));

@@ -5,6 +5,22 @@ use std::collections::BTreeMap;
 
 use types::storage::Shape;
 
+/// The failures that the pieces of one chunk survive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Survival {
+    /// Of members, disks or vaults.
+    pub holders: usize,
+    /// Of regions.
+    pub regions: usize,
+}
+
+/// What these pieces survive, each with its holder and its region; `None` if they do not give the chunk now.
+pub fn of_pieces<H: PartialEq, R: PartialEq>(pieces: impl Iterator<Item = (H, R, Shape)>) -> Option<Survival> {
+    let (holders, regions): (Vec<_>, Vec<_>) =
+        pieces.map(|(holder, region, shape)| ((holder, shape), (region, shape))).unzip();
+    Some(Survival { holders: survived(holders)?, regions: survived(regions)? })
+}
+
 /// How many domains may fail, whichever they are, before these pieces no longer give the chunk; `None` if they do not give it
 /// now. Exact for full copies and one code, and a lower bound for several codes.
 pub fn survived<D: PartialEq>(pieces: impl IntoIterator<Item = (D, Shape)>) -> Option<usize> {

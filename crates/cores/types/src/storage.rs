@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use crate::archive::{Closing, LedgerSegment};
 use crate::object::{PlacementId, cbor_bytes};
-use crate::{GroupId, OrderKey, Timestamp};
+use crate::{GroupId, OrderKey, ReplicaId, Timestamp};
 
 /// External vaults of a cluster.
 pub const VAULTS_MAX: usize = 64;
@@ -18,6 +18,11 @@ pub const PIECES_MAX: usize = 16;
 pub const VAULT_NAME_LEN_MAX: usize = 32;
 /// Bytes of a vault's URL, and of its endpoint.
 pub const VAULT_URL_LEN_MAX: usize = 1024;
+
+/// The most full copies that a new group stores by default.
+pub const DEFAULT_COPIES_MAX: u8 = 3;
+/// The [weight](MemberShare::weight) of the largest members.
+pub const WEIGHT_MAX: u16 = 1000;
 
 /// An external vault. Its credentials are not part of the replicated state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
@@ -102,6 +107,53 @@ impl Rule {
     pub fn survives_region(&self, regions: &[&str]) -> bool {
         let earlier = |at: usize| regions[..at].iter().filter(|region| **region == regions[at]).count();
         (0..regions.len()).filter(|at| earlier(*at) < usize::from(self.parity)).count() >= self.width()
+    }
+}
+
+/// What a group keeps when its members change, and how its members share the bodies. From cluster version 9 on.
+///
+/// A group without this record places bodies as release 0.5.0 does.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct MemberPolicy {
+    /// The most full copies under a rule that states no number.
+    #[n(0)]
+    pub copies_max: u8,
+    /// The failures to tolerate, if an operator has set them.
+    #[n(1)]
+    pub faults: Option<u32>,
+    /// The codes that full copies replaced when the record was first written, and have replaced ever since.
+    #[n(2)]
+    pub replaced_codes: Vec<(u8, u8)>,
+    /// The members that have another's identity or less than the full weight, in rising order.
+    #[n(3)]
+    pub shares: Vec<MemberShare>,
+}
+
+impl Default for MemberPolicy {
+    fn default() -> Self {
+        Self { copies_max: DEFAULT_COPIES_MAX, faults: None, replaced_codes: Vec::new(), shares: Vec::new() }
+    }
+}
+
+/// Which bodies a member gets, and how many.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct MemberShare {
+    /// The member.
+    #[n(0)]
+    pub member: ReplicaId,
+    /// The number that is hashed to rank the member. A successor has that of the member which it has replaced.
+    #[n(1)]
+    pub identity: ReplicaId,
+    /// Its capacity relative to the largest member, from 1 to [`WEIGHT_MAX`].
+    #[n(2)]
+    pub weight: u16,
+}
+
+impl MemberShare {
+    /// The share of a member for which none is recorded.
+    #[must_use]
+    pub fn full(member: ReplicaId) -> Self {
+        Self { member, identity: member, weight: WEIGHT_MAX }
     }
 }
 
@@ -240,6 +292,16 @@ pub enum ConfigureStorage {
     /// Sets the inline limit of the buckets that have none of their own; `None`: 128 KiB. From cluster version 8 on.
     #[n(12)]
     SetInlineLimit(#[n(0)] Option<u32>),
+    /// Replaces the policy for members. From cluster version 9 on.
+    #[n(13)]
+    SetMemberPolicy {
+        /// The new policy.
+        #[n(0)]
+        policy: Box<MemberPolicy>,
+        /// The generation of the storage row from which it was computed. The command is refused in any other.
+        #[n(1)]
+        generation: u64,
+    },
 }
 
 /// Chunks in [`ConfigureStorage::SetLostChunks`].

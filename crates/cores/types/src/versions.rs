@@ -190,5 +190,7 @@ pub const LOGIC_WITH_LAG: u32 = 9;
 pub const LOGIC_WITH_NEEDED_KEYS: u32 = 9;
 /// Members give repair their tokens and their load, keep its records, and make the pieces that it orders.
 pub const LOGIC_WITH_REPAIR_QUEUES: u32 = 9;
+/// The cluster version in which a group records its [policy for members](crate::storage::MemberPolicy).
+pub const LOGIC_WITH_MEMBER_POLICY: u32 = 9;
 /// The cluster version whose members tell each other of a body whose upload has failed.
 pub const LOGIC_WITH_ABANDONED_BODIES: u32 = 9;

@@ -26,7 +26,7 @@ pub(crate) struct ClusterPlanArgs {
     /// Plan with another role for a member: `arbiter` or `full`
     #[arg(long, value_name = "NODE=ROLE", value_parser = parse_role)]
     pub(crate) role: Vec<(String, bool)>,
-    /// Member failures to tolerate [default: the present number, or the most if the number of members changes]
+    /// Member failures to tolerate [default: the present number; with another number of members, that of `cluster faults` or the most]
     #[arg(long, value_name = "N")]
     pub(crate) faults: Option<u32>,
     /// Full copies of large objects on the members [default: as the default placement]

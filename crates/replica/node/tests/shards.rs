@@ -319,6 +319,47 @@ async fn shards_leave_with_no_member_while_the_cluster_shrinks_to_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_code_and_the_chosen_faults_stay_when_members_join() {
+    let mut group = start(4, 6, eager()).await;
+    set_code(group.node(1), "photos", 2, 1).await;
+    put_coded(&group, 8).await;
+    change(&group, Change::Add(ReplicaId(5))).await;
+    assert_eq!(group.node(1).membership().f, 2);
+    within(TIMEOUT, async || is_coded(&group, &[1, 2, 3, 4, 5], 8, (2, 1))).await;
+    let warning = group.node(1).placement_warning(&Rule { data: 2, parity: 1, ..Rule::MEMBERS });
+    assert!(warning.unwrap().ends_with("and stays"));
+    within(TIMEOUT, async || group.node(1).health().cluster.tolerates.filter(|figures| figures.members == 1)).await;
+
+    change(&group, Change::Faults(1)).await;
+    change(&group, Change::Add(ReplicaId(6))).await;
+    assert_eq!(group.node(1).membership().f, 1);
+    group.is_ready(6).await;
+    reads_all(group.node(6), 8).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_moves_only_the_shards_of_the_replaced_member() {
+    let mut group = start(4, 5, eager()).await;
+    set_code(group.node(1), "photos", 2, 1).await;
+    put_coded(&group, 12).await;
+    let names = |group: &Group, nodes: [u32; 4]| {
+        let name = |path: PathBuf| path.file_name().unwrap().to_owned();
+        nodes.map(|node| shards(group, node).into_iter().map(name).collect::<BTreeSet<_>>())
+    };
+    // A spare may have stood in for a slow member.
+    within(TIMEOUT, async || (scrub(group.node(1)).await.findings.report.moving == 0).then_some(())).await;
+    within(TIMEOUT, async || is_coded(&group, &[1, 2, 3, 4], 12, (2, 1))).await;
+    let before = names(&group, [1, 2, 3, 4]);
+    change(&group, Change::Replace(ReplicaId(2), ReplicaId(5))).await;
+    group.stop_node(2).await;
+    group.is_ready(5).await;
+    within(TIMEOUT, async || (scrub(group.node(1)).await.findings.report.moving == 0).then_some(())).await;
+    assert_eq!(names(&group, [1, 5, 3, 4]), before);
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shards_follow_a_replacement_and_spread_to_a_new_member() {
     let mut group = start(3, 5, uncached(eager())).await;
     set_code(group.node(1), "photos", 2, 1).await;

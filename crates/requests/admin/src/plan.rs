@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::plan::{Layout, Loss, Member, Plan, WriteLatency};
 use node::plan::{Latency, Model, NoEstimate, PlanError, Proposal};
-use types::storage::Rule;
+use types::storage::{MemberPolicy, Rule};
 use types::versions::LOGIC_WITH_SITES;
 
 use crate::documents;
@@ -56,7 +56,14 @@ fn rule_of(layout: &Layout) -> Rule {
 
 fn proposal(layout: &Layout, rule: Rule) -> Proposal {
     let (members, trips) = (&layout.members, &layout.round_trips);
+    let replaced_codes = Vec::from_iter(layout.placement.code.filter(|_| !layout.placement.code_stays));
     Proposal {
+        policy: layout.default_copies_max.map(|copies_max| MemberPolicy {
+            copies_max,
+            replaced_codes,
+            ..MemberPolicy::default()
+        }),
+        capacities: members.iter().map(|member| member.disk_bytes).collect(),
         members: members.iter().map(|member| (member.region.clone(), member.arbiter)).collect(),
         faults: layout.faults,
         logic: layout.logic,

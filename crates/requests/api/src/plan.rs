@@ -36,6 +36,12 @@ pub struct Layout {
     pub waiting: Vec<Member>,
     /// How many members may fail.
     pub faults: u32,
+    /// The number that an operator has set for `faults`, which stays when members change. Since 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chosen_faults: Option<u32>,
+    /// The most copies that the members store by default; absent below cluster version 9. Since 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_copies_max: Option<u8>,
     /// The cluster version.
     pub logic: u32,
     /// The default placement.
@@ -76,6 +82,9 @@ pub struct Placement {
     pub min_copies: Option<u8>,
     /// For a forced code, the member failures that it must survive.
     pub accepted_faults: Option<u8>,
+    /// Whether the code is in use, and so stays when members change. Since 0.6.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub code_stays: bool,
     /// The name and the region of each vault; empty if the members store the bodies.
     pub vaults: Vec<(String, String)>,
 }

@@ -301,6 +301,7 @@ fn describe(fact: &mut Fact, command: &Command) {
                     source.iter_mut().for_each(|source| source.sealed_key.clear());
                     *key = "backup-source".to_owned();
                 }
+                Op::ConfigureStorage(ConfigureStorage::SetMemberPolicy { .. }) => *key = "member-policy".to_owned(),
                 Op::ConfigureStorage(ConfigureStorage::SetInlineLimit(_)) => *key = "inline-limit".to_owned(),
                 Op::ConfigureStorage(ConfigureStorage::SetRetention(_)) => *key = "ledger/retention".to_owned(),
                 Op::ConfigureStorage(ConfigureStorage::AcceptLoss { segment, .. }) => {

@@ -1,11 +1,11 @@
 //! `*` External vaults and placement rules.
 
 use types::archive::RETENTION_SECONDS_MIN;
-use types::limits::{INLINE_BODY_LEN_MAX, SEALED_LEN_MAX, TEXT_LEN_MAX};
+use types::limits::{INLINE_BODY_LEN_MAX, NODES_MAX, SEALED_LEN_MAX, TEXT_LEN_MAX};
 use types::state::Table;
 use types::storage::{
     ConfigureStorage, LOST_CHUNKS_MAX, PIECES_MAX, Rule, VAULT_URL_LEN_MAX, VAULTS_MAX, VaultSpec, VaultState,
-    is_vault_name,
+    WEIGHT_MAX, is_vault_name,
 };
 use types::{Outcome, Refusal};
 
@@ -62,6 +62,14 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
         ConfigureStorage::InheritLedger { group, .. } => inherit::check_group(*group),
         ConfigureStorage::SetLostChunks(chunks) => {
             ensure(chunks.len() <= LOST_CHUNKS_MAX, "the loss of at most 10,000 chunks can be accepted")
+        }
+        ConfigureStorage::SetMemberPolicy { policy, .. } => {
+            let shares = &policy.shares;
+            ensure(policy.copies_max >= 2, "the limit of the default copies is at least 2")?;
+            ensure(policy.replaced_codes.len() <= PIECES_MAX * PIECES_MAX, "the policy names too many codes")?;
+            ensure(shares.len() <= NODES_MAX, "the policy names too many members")?;
+            ensure(shares.is_sorted_by(|one, next| one.member < next.member), "the members are not in rising order")?;
+            ensure(shares.iter().all(|share| (1..=WEIGHT_MAX).contains(&share.weight)), "a weight is 1 to 1000")
         }
         ConfigureStorage::SetInlineLimit(len) => {
             ensure(len.is_none_or(|len| len as usize <= INLINE_BODY_LEN_MAX), "the inline limit is over 128 KiB")
@@ -148,6 +156,10 @@ fn apply(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
         // The new generation begins a repair pass, whose report no longer counts the lost body.
         ConfigureStorage::AcceptLoss { segment, replaces } => _ = archive::put(run, segment, *replaces, true)?,
         ConfigureStorage::SetLostChunks(chunks) => run.draft.put_row(key::LOST_CHUNKS, &LostChunksRow(chunks.clone())),
+        ConfigureStorage::SetMemberPolicy { policy, generation } => {
+            ensure(*generation == storage.generation, "the storage settings have changed meanwhile")?;
+            storage.member_policy = Some(((**policy).clone(), run.timestamp));
+        }
         ConfigureStorage::SetInlineLimit(len) => storage.inline_limit = *len,
         ConfigureStorage::SetRetention(seconds) => archive::set_retention(run, &mut storage, *seconds),
         ConfigureStorage::SetBackupSource(source) => storage.backup = source.as_deref().cloned(),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 use types::archive::{Closing, LedgerSegment};
 use types::object::cbor_bytes;
-use types::storage::{BackupSource, Rule, VaultSpec, VaultState};
+use types::storage::{BackupSource, MemberPolicy, Rule, VaultSpec, VaultState};
 use types::{GroupId, OrderKey, Timestamp};
 
 use super::codec::Row;
@@ -46,6 +46,9 @@ pub struct StorageRow {
     /// The inline limit of buckets without one of their own; `None`: 128 KiB.
     #[n(10)]
     pub inline_limit: Option<u32>,
+    /// The policy for members, and when it was last changed.
+    #[n(11)]
+    pub member_policy: Option<(MemberPolicy, Timestamp)>,
 }
 
 /// A retention that stays in force for a day after it was shortened.

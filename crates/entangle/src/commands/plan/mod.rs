@@ -41,6 +41,7 @@ async fn fetch(args: &ClusterPlanArgs, environment: &Environment) -> Result<Layo
 fn without_cluster() -> Layout {
     let mut layout = Layout::default();
     (layout.logic, layout.flush_us) = (catalog::LOGIC_VERSION, FLUSH_US_DEFAULT);
+    layout.default_copies_max = Some(types::storage::DEFAULT_COPIES_MAX);
     layout
 }
 

@@ -26,7 +26,7 @@ pub(super) fn apply(layout: &mut Layout, args: &ClusterPlanArgs) -> Result<(), F
         layout.members[at].arbiter = *is_arbiter;
     }
     if layout.members.len() != present {
-        layout.faults = node::plan::faults_of(layout.members.len());
+        layout.faults = node::plan::faults_for(layout.members.len(), layout.chosen_faults);
     }
     layout.faults = args.faults.unwrap_or(layout.faults);
 

@@ -9,7 +9,7 @@ use driver::{CommitPath, Timers, commit_path};
 use types::ReplicaId;
 use types::limits::MEMBERS_MAX;
 use types::object::PlacementId;
-use types::storage::Rule;
+use types::storage::{MemberPolicy, Rule};
 use types::versions::LOGIC_WITH_SITES;
 
 use crate::blobs::holders;
@@ -17,6 +17,8 @@ pub use crate::group::identity::faults_of;
 use crate::jobs::health::regions;
 use crate::net::health::RegionLoss;
 use placement::layout::{Layout, Roster};
+pub use placement::policy::faults_for;
+use placement::policy::reweigh;
 use placement::sites::{SiteMember, Sites};
 
 /// What an exchange between members takes besides the network and flushes, as measured in `bench/results/versus.md`.
@@ -39,6 +41,10 @@ pub struct Proposal {
     pub faults: u32,
     /// The cluster version.
     pub logic: u32,
+    /// The policy for members, without their shares; `None` below cluster version 9.
+    pub policy: Option<MemberPolicy>,
+    /// The space for large bodies on each member, if it is known.
+    pub capacities: Vec<Option<u64>>,
     /// The placement of large bodies.
     pub rule: Rule,
     /// The region of each vault of the rule.
@@ -117,7 +123,14 @@ impl Model {
         }
         let numbered = (0..).map(ReplicaId).zip(proposal.members.iter().cloned());
         let members = numbered.map(|(id, (region, is_arbiter))| SiteMember { id, region, is_arbiter }).collect();
-        let sites = Sites { spans_regions: proposal.logic >= LOGIC_WITH_SITES, ..Sites::new(members, proposal.faults) };
+        let mut sites =
+            Sites { spans_regions: proposal.logic >= LOGIC_WITH_SITES, ..Sites::new(members, proposal.faults) };
+        if let Some(mut policy) = proposal.policy.clone() {
+            let capacity = |id: ReplicaId| Some((id, (*proposal.capacities.get(id.0 as usize)?)?));
+            let capacities: Option<Vec<_>> = sites.holders().into_iter().map(capacity).collect();
+            reweigh(&mut policy, &sites, &capacities.unwrap_or_default());
+            sites.policy = Some(policy);
+        }
         let roster = Roster::new(sites, proposal.disks);
         Ok(Self { layout: roster.layout(&proposal.rule), roster, proposal })
     }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use store::external::Location;
 use types::object::PlacementId;
 use types::state::ReadError;
-use types::storage::{ConfigureStorage, PIECES_MAX, Rule, VaultSpec, VaultState, is_vault_name};
+use types::storage::{ConfigureStorage, MemberPolicy, PIECES_MAX, Rule, VaultSpec, VaultState, is_vault_name};
 use types::{Op, Outcome, Refusal, ReplicaId};
 
 use super::Node;
@@ -227,6 +227,13 @@ impl Node {
         let rule = row.default.clone().unwrap_or(Rule::MEMBERS);
         let regions = rule.vaults.iter().filter_map(|name| Some(row.vault(name)?.spec.region.clone())).collect();
         Ok((rule, regions))
+    }
+
+    /// The policy that a change of members would follow. `None` below cluster version 9.
+    pub fn member_policy(&self) -> Result<Option<MemberPolicy>, ReadError> {
+        let (sites, storage) = (self.group().blobs.sites()?, query::storage(&self.read())?);
+        let is_known = self.group().cluster.logic() >= types::versions::LOGIC_WITH_MEMBER_POLICY;
+        Ok(is_known.then(|| placement::policy::current(&sites, storage.codes())))
     }
 
     /// Health at a glance. Sends no message.
@@ -577,7 +584,8 @@ impl Node {
             Some(layout) if layout.is_single_node() || matches!(shortfall, Shortfall::Regions { .. }) => {
                 shortfall.to_string()
             }
-            Some(_) => format!("{shortfall}; it was forced"),
+            Some(_) if rule.accepted.is_some() => format!("{shortfall}; it was forced"),
+            Some(_) => format!("{shortfall}; it was set for other members, and stays"),
             None => format!("{shortfall}; objects are stored as full copies instead"),
         })
     }

@@ -57,7 +57,7 @@ impl<'a> MemberPlan<'a> {
         let position =
             |order: &[ReplicaId], member: ReplicaId| order.iter().position(|id| *id == member).unwrap_or(usize::MAX);
         let rank = |id: ReplicaId| candidates.iter().find(|one| one.member == id).and_then(|one| one.rank);
-        let nearest = sites.by_distance(writer, body, |id| rank(id).unwrap_or(Duration::MAX));
+        let nearest = sites.by_distance((writer, body), copies, |id| rank(id).unwrap_or(Duration::MAX));
         candidates.sort_by_key(|one| (one.availability, position(&nearest, one.member)));
         let up = candidates.iter().filter(|one| one.availability != Availability::Down).map(|one| one.member);
         let chosen = sites.choose(&up.collect::<Vec<_>>(), copies);

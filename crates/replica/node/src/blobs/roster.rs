@@ -17,7 +17,8 @@ pub(crate) fn read_sites(rows: &dyn StateRead, membership: &Membership) -> Resul
     };
     let sites = Sites::new(membership.members.iter().map(member).collect(), membership.f);
     let are_known = sites.holders().into_iter().all(|id| row_of(id).is_some());
-    Ok(Sites { spans_regions: membership.logic >= LOGIC_WITH_SITES && are_known, ..sites })
+    let policy = query::storage(rows)?.member_policy.map(|(policy, _)| policy);
+    Ok(Sites { spans_regions: membership.logic >= LOGIC_WITH_SITES && are_known, policy, ..sites })
 }
 
 pub(super) fn read_roster(rows: &dyn StateRead, membership: &Membership, disks: usize) -> Result<Roster, ReadError> {
@@ -25,6 +26,8 @@ pub(super) fn read_roster(rows: &dyn StateRead, membership: &Membership, disks: 
     let row_of = |member: ReplicaId| nodes.iter().find(|row| row.node.member.replica == member);
     let changes = membership.members.iter().filter_map(|member| Some(row_of(*member)?.order.timestamp));
     let mut roster = Roster::new(read_sites(rows, membership)?, disks);
-    roster.since = changes.chain(membership.entry.map(|entry| entry.at)).max().unwrap_or(Timestamp::ZERO);
+    let policy_since = query::storage(rows)?.member_policy.map(|(_, since)| since);
+    roster.since =
+        changes.chain(policy_since).chain(membership.entry.map(|entry| entry.at)).max().unwrap_or(Timestamp::ZERO);
     Ok(roster)
 }

@@ -109,7 +109,4 @@ pub(crate) fn first(group: &GroupConfig, logic: u32) -> Membership {
     Membership { epoch: FIRST, members, f: group.faults, logic, entry: None, arbiters: Vec::new() }
 }
 
-/// How many may fail by default: as many as possible.
-pub fn faults_of(members: usize) -> u32 {
-    u32::try_from(members.saturating_sub(1) / 2).unwrap_or(0)
-}
+pub use placement::policy::most_faults as faults_of;

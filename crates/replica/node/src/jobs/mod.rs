@@ -40,6 +40,7 @@ pub(crate) mod seal;
 pub(crate) mod stall;
 pub(crate) mod timeline;
 mod usage;
+mod weights;
 
 use std::sync::Arc;
 
@@ -66,6 +67,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     rotation::resume::spawn(group);
     deletions::spawn(group);
     usage::spawn(group);
+    weights::spawn(group);
     needed_keys::spawn(group);
     key_seal::spawn(group);
     key_usage::spawn(group);

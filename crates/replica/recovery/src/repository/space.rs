@@ -6,12 +6,12 @@ use std::path::Path;
 
 use catalog::query;
 use node::error::StartError;
-use node::stopped::{faults_of, stored_len};
+use node::stopped::stored_len;
 use store::disk::usable_len;
 use store::vault::Vault;
 use types::limits::RESERVE_LEN;
 use types::state::{ReadError, StateRead};
-use types::storage::Rule;
+use types::storage::{MemberPolicy, Rule};
 
 use super::RepositoryError;
 
@@ -84,13 +84,17 @@ impl Space {
 
 /// The bytes that each of so many members stores on average, with the copies or shards that the buckets' placements ask for.
 pub(super) fn share(rows: &dyn StateRead, members: u32) -> Result<u64, ReadError> {
-    let (members, default) = (members.max(1) as usize, query::storage(rows)?.default.unwrap_or(Rule::MEMBERS));
+    let (members, storage) = (members.max(1) as usize, query::storage(rows)?);
+    let default = storage.default.unwrap_or(Rule::MEMBERS);
+    // The group grows from one member, and no code counts as replaced there.
+    let recorded = storage.member_policy.map(|(policy, _)| policy).unwrap_or_default();
+    let policy = MemberPolicy { replaced_codes: Vec::new(), ..recorded };
     let rules: HashMap<_, _> = query::rules(rows)?.into_iter().collect();
     let (mut total, mut seen) = (0, HashSet::new());
     query::each_body(rows, |owner, body| {
         // Copies of an object share one body, while equal uploads do not.
         if seen.insert(body.id) {
-            total += stored_len(body.len(), rules.get(&owner.bucket).unwrap_or(&default), members, faults_of(members));
+            total += stored_len(body.len(), rules.get(&owner.bucket).unwrap_or(&default), members, &policy);
         }
         ControlFlow::Continue(())
     })?;

@@ -43,6 +43,11 @@ impl NativeRoutes {
         layout.members = membership.members.iter().copied().map(describe).collect();
         layout.waiting = joined.filter(|id| !membership.has(*id) && !departed.contains(id)).map(describe).collect();
         (layout.faults, layout.logic, layout.placement) = (membership.f, membership.logic, self.present_placement()?);
+        if let Some(policy) = node.member_policy()? {
+            (layout.chosen_faults, layout.default_copies_max) = (policy.faults, Some(policy.copies_max));
+            let code = layout.placement.code.filter(|_| layout.placement.vaults.is_empty());
+            layout.placement.code_stays = code.is_some_and(|code| !policy.replaced_codes.contains(&code));
+        }
         layout.flush_us = status.journal.flush_us / status.journal.flushes.max(1);
         if let Some(topology) = status.mesh.as_ref().and_then(|mesh| mesh.topology.as_ref()) {
             layout.round_trips = round_trips(&layout, topology);

@@ -3,6 +3,7 @@
 pub(crate) mod bodies;
 pub(crate) mod drain;
 mod learner;
+pub(crate) mod policy;
 pub(crate) mod secure;
 pub(crate) mod succession;
 
@@ -11,9 +12,10 @@ use std::time::Duration;
 
 use catalog::query;
 use dace::{Membership, Reconfig, ReconfigError};
+use placement::policy::faults_for;
 use tokio::sync::oneshot;
 use types::versions::LOGIC_WITH_SITES;
-use types::{CommandId, Epoch, Op, ReplicaId};
+use types::{CommandId, Epoch, Op, Outcome, ReplicaId};
 
 use crate::error::{ChangeError, WriteError};
 use crate::group::handle::Group;
@@ -89,8 +91,8 @@ fn needed(f: u32, members: usize) -> usize {
     usize::try_from(f).map_or(members, |f| members.min(f + 1))
 }
 
-/// The next epoch that a change asks for.
-fn next(present: &Membership, change: Change) -> Result<Reconfig, ChangeError> {
+/// The next epoch that a change asks for. `chosen` are the failures to tolerate, if an operator has set them.
+fn next(present: &Membership, change: Change, chosen: Option<u32>) -> Result<Reconfig, ChangeError> {
     let (mut members, mut arbiters) = (present.members.clone(), present.arbiters.clone());
     let leave = |members: &mut Vec<ReplicaId>, node: ReplicaId| {
         let at = members.binary_search(&node).map_err(|_| ChangeError::NoMember(node))?;
@@ -129,7 +131,7 @@ fn next(present: &Membership, change: Change) -> Result<Reconfig, ChangeError> {
         Change::Upgrade => f = Some(present.f),
     }
     let most = faults_of(members.len());
-    let f = f.unwrap_or(most);
+    let f = f.unwrap_or(faults_for(members.len(), chosen));
     if f > most || (f == 0 && members.len() > 2) {
         return Err(ChangeError::Faults { members: members.len(), most });
     }
@@ -161,18 +163,18 @@ async fn confirm_key(group: &Group, node: ReplicaId) -> Result<(), ChangeError> 
     let Some(row) = group.members.nodes()?.into_iter().find(|row| row.node.member.replica == node) else {
         return Ok(());
     };
-    execute_patiently(group, Op::PutNode(row.node)).await
+    execute_patiently(group, Op::PutNode(row.node)).await.map(drop)
 }
 
 /// Writes an operation, and retries while the node is overloaded.
-async fn execute_patiently(group: &Group, op: Op) -> Result<(), ChangeError> {
+async fn execute_patiently(group: &Group, op: Op) -> Result<Outcome, ChangeError> {
     let began = tokio::time::Instant::now();
     loop {
         match group.writes.execute("", op.clone()).await {
             Err(WriteError::SlowDown(_)) if began.elapsed() < CHANGE_TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            outcome => return Ok(outcome.map(drop)?),
+            outcome => return Ok(outcome?),
         }
     }
 }
@@ -224,14 +226,14 @@ pub(crate) async fn change(
         && node != group.identity.replica
     {
         // What cannot be is refused before anything is fetched for it.
-        next(&group.members.current(), change)?;
+        next(&group.members.current(), change, None)?;
         learner::await_learned(&group.host, &group.links, node).await?;
         Box::pin(confirm_key(group, node)).await?;
     }
     // Others may have changed the members meanwhile.
     let present = group.members.current();
     guard()?;
-    let mut next = next(&present, change)?;
+    let mut next = next(&present, change, policy::chosen_faults(group, &present)?)?;
     // A group of one may hold rows of a higher version than that of its epoch.
     let logic = group.cluster.logic();
     let (newest, silent) = logic_of(group, &next.members, logic, change == Change::Upgrade).await?;
@@ -247,6 +249,9 @@ pub(crate) async fn change(
         return Err(ReconfigError::Connected { needed, connected }.into());
     }
     Box::pin(check_permit(group, &present, change)).await?;
+    if change != Change::Upgrade {
+        Box::pin(policy::preserve(group, &present, change)).await?;
+    }
     // A member that becomes an arbiter gives up its bodies like one that leaves. An arbiter that leaves may still have some.
     let stay: Vec<ReplicaId> = present.members.iter().copied().filter(|of| next.members.contains(of)).collect();
     if stay.len() < present.members.len() || matches!(change, Change::SetRole(_, MemberRole::Arbiter)) {
@@ -265,6 +270,15 @@ pub(crate) async fn change(
         Box::pin(start_autopilot(group)).await?;
     }
     let membership = Box::pin(drain_and_enter(group, &present, next)).await?;
+    match change {
+        Change::Faults(_) => Box::pin(policy::choose_faults(group, &membership)).await?,
+        Change::Upgrade => {}
+        // The change has brought a higher cluster version along, so the policy may not have been recorded before it.
+        _ if membership.logic > logic && membership.has(group.identity.replica) => {
+            Box::pin(policy::preserve(group, &present, change)).await?;
+        }
+        _ => {}
+    }
     // Covers the objects that were written meanwhile, a higher `f`, and the copies of a dead member.
     waive(force, secure_epoch(group, &membership).await)?;
     Ok(membership)
@@ -463,6 +477,10 @@ async fn have_bodies(group: &Group, members: &[ReplicaId], needed: usize) -> Res
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    fn next(present: &Membership, change: Change) -> Result<Reconfig, ChangeError> {
+        super::next(present, change, None)
+    }
 
     fn of(members: &[u32], f: u32) -> Membership {
         let members = members.iter().copied().map(ReplicaId).collect();

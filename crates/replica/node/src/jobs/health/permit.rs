@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use placement::policy::faults_for;
 use types::state::ReadError;
 use types::versions::LOGIC_WITH_MEASURES;
 use types::{Epoch, ReplicaId};
@@ -13,8 +14,7 @@ use super::relays;
 use super::verdict::Facts;
 use crate::error::ChangeError;
 use crate::group::handle::Group;
-use crate::group::identity::faults_of;
-use crate::group::reconfig::Change;
+use crate::group::reconfig::{Change, policy};
 use crate::group::repair::{self, Findings, Purpose, pulse};
 use crate::host::key_seal::SealState;
 use crate::jobs::background::AtWork;
@@ -156,7 +156,9 @@ pub(crate) async fn check_change(group: &Arc<Group>, change: Change) -> Result<(
     let present = group.members.current();
     let count = present.members.len();
     let (leaving, spare) = match change {
-        Change::Remove(leaving) if present.has(leaving) && count > 1 => (Some(leaving), faults_of(count - 1)),
+        Change::Remove(leaving) if present.has(leaving) && count > 1 => {
+            (Some(leaving), faults_for(count - 1, policy::chosen_faults(group, &present)?))
+        }
         Change::Faults(faults) if faults < present.f => (None, faults),
         _ => return Ok(()),
     };
