@@ -1,15 +1,18 @@
 //! Decides where the chunks of large bodies belong, what a layout tolerates, and what the free space allows. `node` collects
 //! the facts and performs the decisions. This crate does no IO.
 
+pub mod guard;
+pub mod holders;
 pub mod layout;
 #[cfg(test)]
 mod simulation;
 pub mod policy;
 mod ranking;
+pub mod regions;
 pub mod sites;
 pub mod space;
+pub mod stripe;
 pub mod survival;
-
 pub mod balance;
 pub mod census;
 mod mutant;
@@ -18,3 +21,5 @@ pub mod piece;
 pub mod queue;
 pub mod removal;
 pub mod repair;
+pub mod tolerance;
+pub mod write;

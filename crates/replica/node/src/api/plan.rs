@@ -1,11 +1,12 @@
 //! Predicts the latency, the use of space and the cost of a lost region for a set of members (`docs/planning.md`). No IO.
 //!
-//! The driver chooses the quorums, placement the holders, and health evaluates the losses. This module adds up times and bytes.
+//! The driver chooses the quorums, and `placement` the holders and what they tolerate. This module adds up times and bytes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use driver::{CommitPath, Timers, commit_path};
+use store::vault::DISKS_MAX;
 use types::ReplicaId;
 use types::limits::MEMBERS_MAX;
 use types::object::PlacementId;
@@ -14,12 +15,15 @@ use types::versions::LOGIC_WITH_SITES;
 
 use crate::blobs::holders;
 pub use crate::group::identity::faults_of;
-use crate::jobs::health::regions;
+
 use crate::net::health::RegionLoss;
-use placement::layout::{Layout, Roster};
+use placement::holders::{Holders, State};
+use placement::layout::Layout;
 pub use placement::policy::faults_for;
 use placement::policy::reweigh;
+use placement::regions::Stored;
 use placement::sites::{SiteMember, Sites};
+use placement::tolerance::{FewCopies, tolerates};
 
 /// What an exchange between members takes besides the network and flushes, as measured in `bench/results/versus.md`.
 const PROCESSING: Duration = Duration::from_millis(3);
@@ -103,7 +107,7 @@ pub struct Latency {
 pub struct Model {
     proposal: Proposal,
     /// The ID of a member is its index in the proposal.
-    roster: Roster,
+    holders: Holders,
     layout: Option<Layout>,
 }
 
@@ -131,47 +135,49 @@ impl Model {
             reweigh(&mut policy, &sites, &capacities.unwrap_or_default());
             sites.policy = Some(policy);
         }
-        let roster = Roster::new(sites, proposal.disks);
-        Ok(Self { layout: roster.layout(&proposal.rule), roster, proposal })
+        let disks = vec![State::Up; if proposal.members.len() == 1 { proposal.disks.min(DISKS_MAX) } else { 0 }];
+        let vaults = proposal
+            .rule
+            .vaults
+            .iter()
+            .zip(&proposal.vault_regions)
+            .map(|(name, region)| (name.as_str(), region.as_str()));
+        let holders = Holders { disks, ..Holders::new(sites) }.with_vaults(vaults);
+        Ok(Self { layout: holders.roster().layout(&proposal.rule), holders, proposal })
     }
 
     /// The data and parity pieces that a chunk gets. One data piece means full copies.
     #[must_use]
     pub fn pieces(&self) -> (usize, usize) {
-        let rule = &self.proposal.rule;
-        if self.layout.is_some() || !rule.vaults.is_empty() {
-            (rule.data.into(), rule.parity.into())
-        } else {
-            (1, self.roster.sites.copies(rule) - 1)
-        }
+        tolerates(&self.holders, &self.proposal.rule).pieces
     }
 
     /// Why the placement does not suit the members.
     #[must_use]
     pub fn shortfall(&self) -> Option<String> {
-        let (rule, sites) = (&self.proposal.rule, &self.roster.sites);
-        let (holders, default) = (sites.holders().len(), sites.copies(&Rule::MEMBERS));
-        match rule.member_copies() {
-            Some(copies) if copies > holders => Some(format!("{copies} copies need as many full members")),
-            Some(copies) if copies < default => {
-                Some(format!("{copies} copies are fewer than the default of {default}"))
+        let tolerance = tolerates(&self.holders, &self.proposal.rule);
+        match tolerance.few_copies() {
+            Some(FewCopies::Members { asked, .. }) => Some(format!("{asked} copies need as many full members")),
+            Some(FewCopies::BelowDefault { asked, default }) => {
+                Some(format!("{asked} copies are fewer than the default of {default}"))
             }
-            _ => self.roster.shortfall(rule.member_code()?).map(|shortfall| shortfall.to_string()),
+            None => tolerance.shortfall().map(|shortfall| shortfall.to_string()),
         }
     }
 
     /// What health would report for each region.
     #[must_use]
     pub fn losses(&self) -> Vec<RegionLoss> {
-        let vault_regions: Vec<&str> = self.proposal.vault_regions.iter().map(String::as_str).collect();
-        regions::planned(&self.roster.sites, &self.proposal.rule, &vault_regions)
+        let rules = std::slice::from_ref(&self.proposal.rule);
+        let without = |region| RegionLoss::of(&self.holders, rules, region, Stored::Survive);
+        self.holders.regions().into_iter().map(without).collect()
     }
 
     /// The latency in each region, with all members or without those of the region `lost`.
     #[must_use]
     pub fn latencies(&self, lost: Option<&str>) -> Vec<Latency> {
         let mut writers: Vec<&SiteMember> =
-            self.roster.sites.members.iter().filter(|member| Some(member.region.as_str()) != lost).collect();
+            self.holders.sites.members.iter().filter(|member| Some(member.region.as_str()) != lost).collect();
         let running: Vec<ReplicaId> = writers.iter().map(|member| member.id).collect();
         writers.sort_by_key(|&member| (&member.region, member.is_arbiter));
         writers.dedup_by(|one, other| one.region == other.region);
@@ -191,7 +197,7 @@ impl Model {
 
     /// The bytes that each member stores for a byte of large objects, if all full members receive equally many writes.
     pub fn shares(&self) -> Result<Vec<f64>, NoEstimate> {
-        let writers = self.roster.sites.holders();
+        let writers = self.holders.sites.holders();
         let samples = SPACE_SAMPLES.next_multiple_of(writers.len());
         let mut pieces = vec![0_u32; self.proposal.members.len()];
         for (sample, writer) in writers.iter().cycle().take(samples).enumerate() {
@@ -205,7 +211,7 @@ impl Model {
     /// The pairs of regions with a link whose round trip is not known.
     #[must_use]
     pub fn missing_round_trips(&self) -> Vec<(String, String)> {
-        let members = &self.roster.sites.members;
+        let members = &self.holders.sites.members;
         let mut missing = Vec::new();
         for one in members {
             let unknown = members.iter().filter(|other| self.round_trip(one.id, other.id).is_err());
@@ -255,7 +261,7 @@ impl Model {
 
     /// The holder of each copy or fragment of a sample body.
     fn holders(&self, writer: ReplicaId, sample: usize, running: &[ReplicaId]) -> Result<Vec<ReplicaId>, NoEstimate> {
-        let (sites, rule) = (&self.roster.sites, &self.proposal.rule);
+        let (sites, rule) = (&self.holders.sites, &self.proposal.rule);
         if !rule.vaults.is_empty() {
             return Err(NoEstimate::Unknown);
         }
@@ -279,7 +285,7 @@ impl Model {
     }
 
     fn regions_of(&self, one: ReplicaId, other: ReplicaId) -> (String, String) {
-        let (one, other) = (self.roster.sites.region(one), self.roster.sites.region(other));
+        let (one, other) = (self.holders.sites.region(one), self.holders.sites.region(other));
         (one.min(other).to_owned(), one.max(other).to_owned())
     }
 }

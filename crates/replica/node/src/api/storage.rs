@@ -14,6 +14,8 @@ use types::state::ReadError;
 use types::storage::{ConfigureStorage, MemberPolicy, PIECES_MAX, Rule, VaultSpec, VaultState, is_vault_name};
 use types::{Op, Outcome, Refusal, ReplicaId};
 
+use placement::tolerance::{FewCopies, tolerates};
+
 use super::Node;
 use super::archive::{ArchiveStatus, RestoreStatus};
 use super::disks::DiskStatus;
@@ -27,6 +29,7 @@ use crate::host::keys::random;
 use crate::host::lifetime::blocking;
 use crate::host::{clock, progress};
 use crate::jobs::archive::loss;
+use crate::jobs::health::model;
 use crate::jobs::health::{groups, guards};
 use crate::jobs::locked_losses;
 use crate::jobs::runner;
@@ -525,21 +528,22 @@ impl Node {
     ) -> Result<(), StorageError> {
         if let Some(rule) = &mut rule {
             rule.accepted = None;
-            if let Some(count) = rule.member_copies().filter(|_| !force) {
+            // The catalog refuses a rule that is not valid.
+            if rule.vaults.is_empty() && rule.parity > 0 && rule.width() <= PIECES_MAX {
                 self.catch_up_shared().await?;
-                let usual = self.group().blobs.sites()?.copies(&Rule::MEMBERS);
-                if count < usual {
-                    return Err(StorageError::Invalid(format!("{}; choose more, or force it", too_few(count, usual))));
-                }
-            }
-            // The catalog refuses a code that is not valid.
-            if let Some(code) = rule.member_code().filter(|_| rule.parity > 0 && rule.width() <= PIECES_MAX) {
-                self.catch_up_shared().await?;
-                match self.group().blobs.roster(&self.read(), &self.membership())?.shortfall(code) {
-                    Some(shortfall) if !force => {
+                let holders = model::read(self.group(), &self.membership())?;
+                let tolerance = tolerates(&holders, rule);
+                match (tolerance.few_copies(), tolerance.shortfall()) {
+                    (Some(FewCopies::BelowDefault { asked, default }), _) if !force => {
+                        return Err(StorageError::Invalid(format!(
+                            "{}; choose more, or force it",
+                            too_few(asked, default)
+                        )));
+                    }
+                    (_, Some(shortfall)) if !force => {
                         return Err(StorageError::Invalid(format!("{shortfall}; choose another code, or force it")));
                     }
-                    Some(Shortfall::Members { survived, .. }) => rule.accepted = u8::try_from(survived).ok(),
+                    (_, Some(Shortfall::Members { survived, .. })) => rule.accepted = u8::try_from(survived).ok(),
                     _ => {}
                 }
             }
@@ -566,27 +570,25 @@ impl Node {
     /// What an operator should know of a rule for the members: it survives less than the default, or is not applied.
     #[must_use]
     pub fn placement_warning(&self, rule: &Rule) -> Option<String> {
-        let sites = self.group().blobs.sites().ok()?;
+        let holders = model::read(self.group(), &self.membership()).ok()?;
+        let (sites, tolerance) = (&holders.sites, tolerates(&holders, rule));
         if let Some(fewest) = rule.min_copies.filter(|fewest| usize::from(*fewest) > sites.copies(rule)) {
             return Some(format!("the minimum of {fewest} copies is not met: a write stores {}", sites.copies(rule)));
         }
-        if let Some(count) = rule.member_copies() {
-            let (stored, usual) = (sites.copies(rule), sites.copies(&Rule::MEMBERS));
-            if stored < count {
-                return Some(format!("{count} copies need as many full members, and the group has {stored}"));
-            }
-            return (count < usual).then(|| too_few(count, usual));
+        if let Some(few) = tolerance.few_copies() {
+            return Some(match few {
+                FewCopies::Members { asked, stored } => {
+                    format!("{asked} copies need as many full members, and the group has {stored}")
+                }
+                FewCopies::BelowDefault { asked, default } => too_few(asked, default),
+            });
         }
-        let code = rule.member_code()?;
-        let roster = self.group().blobs.roster(&self.read(), &self.membership()).ok()?;
-        let shortfall = roster.shortfall(code)?;
-        Some(match roster.layout(rule) {
-            Some(layout) if layout.is_single_node() || matches!(shortfall, Shortfall::Regions { .. }) => {
-                shortfall.to_string()
-            }
-            Some(_) if rule.accepted.is_some() => format!("{shortfall}; it was forced"),
-            Some(_) => format!("{shortfall}; it was set for other members, and stays"),
-            None => format!("{shortfall}; objects are stored as full copies instead"),
+        let shortfall = tolerance.shortfall()?;
+        Some(match shortfall {
+            _ if tolerance.pieces.0 == 1 => format!("{shortfall}; objects are stored as full copies instead"),
+            Shortfall::Disks { .. } | Shortfall::Regions { .. } => shortfall.to_string(),
+            Shortfall::Members { .. } if rule.accepted.is_some() => format!("{shortfall}; it was forced"),
+            Shortfall::Members { .. } => format!("{shortfall}; it was set for other members, and stays"),
         })
     }
 

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bodies::hedge::{Availability, Piece, Plan, Tolerance};
-use placement::survival::survived;
-use store::external::Shape;
+use placement::write::{MemberWrite, split};
 use types::ReplicaId;
 use types::object::PlacementId;
 use types::storage::Rule;
 
 use super::shards::Shard;
-use placement::layout::{Layout, tolerance};
+use placement::layout::Layout;
 use placement::sites::Sites;
 
 /// A holder is outpaced if its writes take twice as long as those of a spare member, and this much longer.
@@ -84,28 +83,21 @@ impl<'a> MemberPlan<'a> {
 
     /// Whether an outage has left these pieces in too few regions, or has left too few copies.
     pub(super) fn is_degraded(&self, pieces: &[Piece]) -> bool {
-        let (copies, shards) = self.split(pieces);
-        let is_coded = self.layout.is_some_and(|layout| layout.is_safe(&[], &shards));
-        (!is_coded && copies.len() < self.copies) || self.lacks_regions(pieces)
-    }
-
-    fn lacks_regions(&self, pieces: &[Piece]) -> bool {
-        let wanted = || match self.layout {
-            Some(layout) => layout.regions_survived(layout.assign(self.body).into_iter()).unwrap_or(0),
-            None => self.sites.wanted(self.copies).regions.saturating_sub(1),
-        };
-        self.sites.regions_matter() && self.regions_survived(pieces) < wanted().min(self.sites.regions_to_survive())
-    }
-
-    fn regions_survived(&self, pieces: &[Piece]) -> usize {
-        survived(pieces.iter().map(|(at, shape)| (self.sites.region(self.candidates[*at].member), *shape))).unwrap_or(0)
+        self.rule().is_degraded(&self.on_members(pieces))
     }
 
     /// The members with full copies, and the shards.
     pub(super) fn split(&self, pieces: &[Piece]) -> (Vec<ReplicaId>, Vec<Shard>) {
-        let held = pieces.iter().map(|(at, shape)| (self.candidates[*at].member, *shape));
-        let (copies, shards): (Vec<Shard>, Vec<Shard>) = held.partition(|(_, shape)| *shape == Shape::COPY);
-        (copies.into_iter().map(|(member, _)| member).collect(), shards)
+        split(&self.on_members(pieces))
+    }
+
+    fn rule(&self) -> MemberWrite<'_> {
+        let Self { body, layout, copies, min_copies, .. } = *self;
+        MemberWrite { sites: &self.sites, layout, body, copies, min_copies }
+    }
+
+    fn on_members(&self, pieces: &[Piece]) -> Vec<Shard> {
+        pieces.iter().map(|(at, shape)| (self.candidates[*at].member, *shape)).collect()
     }
 }
 
@@ -114,27 +106,14 @@ impl Plan for MemberPlan<'_> {
         let index = |member: ReplicaId| self.candidates.iter().position(|one| one.member == member);
         let preferred: Vec<ReplicaId> =
             (0..usable.len()).filter(|at| usable[*at]).map(|at| self.candidates[at].member).collect();
-        let chosen = self.sites.choose(&preferred, self.copies).into_iter();
-        let copies: Vec<Piece> = chosen.filter_map(|member| Some((index(member)?, Shape::COPY))).collect();
-        let Some(layout) = self.layout else { return copies };
-        let is_usable = |at: usize| usable[at] && self.candidates[at].availability != Availability::Down;
-        let shards = layout.plan(self.body, |member| index(member).is_some_and(is_usable)).into_iter();
-        let shards: Vec<Piece> = shards.filter_map(|(member, shape)| Some((index(member)?, shape))).collect();
-        let loses_region = self.lacks_regions(&shards) && !self.lacks_regions(&copies);
-        if loses_region || self.tolerance(&shards).is_none() { copies } else { shards }
+        let takes_shards = |at: usize| usable[at] && self.candidates[at].availability != Availability::Down;
+        let pieces = self.rule().assign(&preferred, |member| index(member).is_some_and(takes_shards));
+        pieces.into_iter().filter_map(|(member, shape)| Some((index(member)?, shape))).collect()
     }
 
     fn tolerance(&self, pieces: &[Piece]) -> Option<Tolerance> {
-        let (copies, shards) = self.split(pieces);
-        let of_copies = copies.len().checked_sub(1).filter(|_| copies.len() >= self.min_copies);
-        let members: Vec<ReplicaId> = self.candidates.iter().map(|one| one.member).collect();
-        let of_shards = |layout: &Layout| tolerance(&members, &[], &shards).filter(|count| *count >= layout.required);
-        let holders = of_copies.max(self.layout.and_then(of_shards))?;
-        let regions = match self.layout {
-            Some(_) => self.regions_survived(pieces),
-            None => self.sites.spread(&copies).regions.saturating_sub(1).min(self.sites.regions_to_survive()),
-        };
-        Some(Tolerance { holders, regions })
+        let survival = self.rule().survival(&self.on_members(pieces))?;
+        Some(Tolerance { holders: survival.holders, regions: survival.regions })
     }
 
     fn skips_down_holders(&self) -> bool {
@@ -174,6 +153,7 @@ mod tests {
 
     use bodies::hedge::{Budget, History, Holder, LATE_MIN, Write};
     use futures::FutureExt as _;
+    use store::external::Shape;
 
     use super::*;
     use placement::layout::Roster;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use placement::space::Class;
-use placement::survival::survived;
+
 use store::external::{ExternalError, Shape, code};
 use store::vault::{Contents, VaultError};
 use tokio::sync::OnceCell;
@@ -22,7 +22,7 @@ use types::{ReplicaId, Timestamp};
 use super::Blobs;
 use super::holders::{Candidate, MemberPlan};
 use super::in_flight::Offer;
-use super::topology::{Piece, Stripe, tolerance};
+use super::topology::{Piece, Stripe};
 use super::vaults::{Handle, VaultFailure};
 use crate::error::WriteError;
 use crate::host::lifetime::blocking;
@@ -300,17 +300,16 @@ impl VaultUpload {
 
 /// The rule for one chunk in the vaults of a stripe.
 struct VaultPlan<'a> {
-    stripe: &'a Stripe,
+    stripe: placement::stripe::Stripe<'a>,
     wanted: Vec<hedge::Piece>,
     spares: Vec<usize>,
 }
 
 impl<'a> VaultPlan<'a> {
     fn new(stripe: &'a Stripe, body: PlacementId) -> Self {
-        let index = |vault: &Arc<Handle>| stripe.vaults.iter().position(|other| Arc::ptr_eq(other, vault));
+        let stripe = stripe.model();
         let (wanted, spares) = stripe.assign(body);
-        let wanted = wanted.iter().filter_map(|(vault, shape)| Some((index(vault)?, *shape))).collect();
-        Self { stripe, wanted, spares: spares.iter().filter_map(index).collect() }
+        Self { stripe, wanted, spares }
     }
 }
 
@@ -324,9 +323,8 @@ impl Plan for VaultPlan<'_> {
     }
 
     fn tolerance(&self, pieces: &[hedge::Piece]) -> Option<Tolerance> {
-        let pieces: Vec<Piece> = pieces.iter().map(|(at, shape)| (self.stripe.vaults[*at].clone(), *shape)).collect();
-        let regions = survived(pieces.iter().map(|(vault, shape)| (vault.region(), *shape)))?;
-        self.stripe.is_safe(&pieces).then_some(Tolerance { holders: tolerance(&pieces)?, regions })
+        let survival = self.stripe.survival(pieces).filter(|survival| self.stripe.is_safe(*survival))?;
+        Some(Tolerance { holders: survival.holders, regions: survival.regions })
     }
 }
 

@@ -1,10 +1,8 @@
-//! Computes where the chunks of a body belong. Every member comes to the same result from the same catalog.
+//! Applies the decisions of `placement::stripe` to the clients of the vaults.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use placement::sites::score;
-use placement::survival::survived;
+use placement::survival::{of_pieces, survived};
 use store::external::Shape;
 use types::object::PlacementId;
 use types::storage::Rule;
@@ -28,21 +26,15 @@ pub(crate) struct Stripe {
 impl Stripe {
     /// The pieces that a body should have, and the vaults that can stand in for a failed one.
     pub(crate) fn assign(&self, body: PlacementId) -> (Vec<Piece>, Vec<Arc<Handle>>) {
-        let mut order: Vec<usize> = (0..self.vaults.len()).collect();
-        order.sort_by_cached_key(|at| score(body, self.vaults[*at].name().as_bytes()));
-        let mut rounds: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut round =
-            |at: usize| *rounds.entry(self.vaults[at].region()).and_modify(|round| *round += 1).or_default();
-        let mut dealt: Vec<(usize, usize)> = order.into_iter().map(|at| (round(at), at)).collect();
-        dealt.sort_by_key(|(round, _)| *round);
-        let (chosen, spares) = dealt.split_at_mut(self.rule.width().min(self.vaults.len()));
-        // Shards follow the order of the rule, so that replacing one name moves only that vault's shards.
-        chosen.sort_by_key(|(_, at)| *at);
-        chosen.rotate_left(usize::from(body.0[1]) % chosen.len().max(1));
-        let Rule { data, parity, .. } = self.rule;
-        let shape = |shard| if data == 1 { Shape::COPY } else { Shape { data, parity, shard } };
-        let pieces = (0..).zip(&*chosen).map(|(shard, (_, at))| (self.vaults[*at].clone(), shape(shard))).collect();
-        (pieces, spares.iter().map(|(_, at)| self.vaults[*at].clone()).collect())
+        let (pieces, spares) = self.model().assign(body);
+        let pieces = pieces.into_iter().map(|(at, shape)| (self.vaults[at].clone(), shape)).collect();
+        (pieces, spares.into_iter().map(|at| self.vaults[at].clone()).collect())
+    }
+
+    /// The same stripe without its clients.
+    pub(crate) fn model(&self) -> placement::stripe::Stripe<'_> {
+        let vaults = self.vaults.iter().map(|vault| (vault.name(), vault.region())).collect();
+        placement::stripe::Stripe { rule: &self.rule, vaults }
     }
 
     /// The same code over the other vaults.
@@ -53,14 +45,8 @@ impl Stripe {
 
     /// Whether these pieces survive one more failure: of a region, or of a vault if the rule was forced.
     pub(crate) fn is_safe(&self, pieces: &[Piece]) -> bool {
-        let regions: Vec<&str> = self.vaults.iter().map(|vault| vault.region()).collect();
-        let by_region = self.rule.survives_region(&regions);
-        let survives = |lost: &Handle| {
-            let is_left =
-                |vault: &Handle| if by_region { vault.region() != lost.region() } else { vault.name() != lost.name() };
-            tolerance(pieces.iter().filter(|(vault, _)| is_left(vault))).is_some()
-        };
-        tolerance(pieces).is_some() && (self.rule.parity == 0 || pieces.iter().all(|(vault, _)| survives(vault)))
+        let survival = of_pieces(pieces.iter().map(|(vault, shape)| (vault.name(), vault.region(), *shape)));
+        survival.is_some_and(|survival| self.model().is_safe(survival))
     }
 }
 
@@ -72,8 +58,8 @@ pub(crate) fn tolerance<'a>(pieces: impl IntoIterator<Item = &'a Piece>) -> Opti
 /// The failures of vaults and of their regions that these pieces survive; `None` if they do not give the chunk.
 pub(crate) fn in_vaults(pieces: &[Piece]) -> Option<Margins> {
     // By location, because an inherited vault fails together with its successor.
-    let vaults =
-        survived(pieces.iter().map(|(vault, shape)| ((&vault.row.spec.url, &vault.row.spec.endpoint), *shape)))?;
-    let regions = survived(pieces.iter().map(|(vault, shape)| (vault.region(), *shape)))?;
-    Some(Margins { holders: None, vaults: Some(vaults as u32), vault_regions: Some(regions as u32) })
+    let located =
+        pieces.iter().map(|(vault, shape)| ((&vault.row.spec.url, &vault.row.spec.endpoint), vault.region(), *shape));
+    let survival = of_pieces(located)?;
+    Some(Margins { holders: None, vaults: Some(survival.holders as u32), vault_regions: Some(survival.regions as u32) })
 }

@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
+use placement::holders::Holders;
+use placement::regions::{self, Stored};
 use serde::Serialize;
 use types::ReplicaId;
+use types::storage::Rule;
 
 /// What a pass has found: the failures that the worst chunk survives, and the holders that were counted for that.
 ///
@@ -187,6 +190,15 @@ impl RegionLoss {
     pub(crate) fn harmless(region: &str) -> Self {
         let yes = Some(true);
         Self { region: region.to_owned(), serves: yes, keeps_writes: yes, keeps_older_writes: yes, reasons: Vec::new() }
+    }
+
+    /// What the loss of a region costs these holders, if these rules are in use.
+    pub(crate) fn of(holders: &Holders, rules: &[Rule], region: &str, stored: Stored) -> Self {
+        let mut loss = Self::harmless(region);
+        for (answers, reason) in regions::without(holders, rules, region, stored) {
+            loss.lower(answers, [reason]);
+        }
+        loss
     }
 
     /// `serves`, `keeps_writes` and `keeps_older_writes`.

@@ -5,9 +5,9 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
+//! | `model.rs` | the group as the core `placement` sees it |
 //! | `promise.rs` | what the placements guarantee |
 //! | `verdict.rs` | the state and the figures of this group |
-//! | `regions.rs` | what the loss of each region costs |
 //! | `relays.rs` | which members depend on a relay, or have no link |
 //! | `lag.rs` | the problem of a member that is far behind |
 //! | `groups.rs` | the health of the other groups, and of the cluster |
@@ -24,11 +24,12 @@ mod default_keys;
 pub(crate) mod groups;
 pub(crate) mod guards;
 mod lag;
+pub(crate) mod model;
 mod moves;
 mod needed_keys;
 pub(crate) mod permit;
 pub(super) mod promise;
-pub(crate) mod regions;
+
 mod relays;
 mod runbooks;
 mod space;

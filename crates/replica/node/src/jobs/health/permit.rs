@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use placement::guard::{self, Loss};
+use placement::holders::{self, Holders, State};
 use placement::policy::faults_for;
 use types::state::ReadError;
 use types::versions::LOGIC_WITH_MEASURES;
@@ -233,7 +235,9 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
         *other != member && (!force || !is_reachable(*other) || is_disabled(other) || is_behind(other))
     });
     // A cluster that tolerates no failure still has to be upgraded.
-    if let Some(first) = down.first().filter(|_| down.len() >= facts.membership.f.max(1) as usize) {
+    let states = down.iter().chain([&member]).map(|other| (*other, State::Down)).collect();
+    let voters = Holders { states, ..Holders::new(facts.holders.sites.clone()) };
+    if let Some(first) = down.first().filter(|_| voters.quorum().is_none()) {
         let refusal = if is_behind(first) && !is_disabled(first) { StopRefusal::Behind } else { StopRefusal::Quorum };
         return Err(refusal(facts.label(*first)));
     }
@@ -252,18 +256,13 @@ fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Resul
     if facts.membership.is_arbiter(member) || facts.pulses.get(&member).is_none_or(|pulse| !pulse.takes_writes()) {
         return Ok(());
     }
-    let writable = facts.writable_holders();
-    let others = facts.membership.holders().into_iter().filter(|other| *other != member);
-    let (left, failed): (Vec<_>, Vec<_>) = others.partition(|other| writable.contains(other));
-    let are_too_few = facts.min_copies().any(|needed| left.len() < needed);
-    let (stopped, full): (Vec<_>, Vec<_>) = failed.into_iter().partition(|other| down.contains(other));
-    match (full.first(), stopped.first()) {
-        (Some(first), _) if are_too_few || down.len() + full.len() >= facts.membership.f as usize => {
-            Err(StopRefusal::Unwritable(facts.label(*first)))
-        }
-        (_, Some(first)) if are_too_few => Err(StopRefusal::Quorum(facts.label(*first))),
-        _ if are_too_few => Err(StopRefusal::TooFewHolders(facts.label(member), left.len().max(1))),
-        _ => Ok(()),
+    let rules: Vec<_> = facts.promise.rules.iter().map(|rule| (rule.clone(), String::new())).collect();
+    match guard::check(&facts.holders, holders::Change::Stop(member), &rules) {
+        None => Ok(()),
+        Some(Loss::FullMember(other)) => Err(StopRefusal::Unwritable(facts.label(other))),
+        Some(Loss::DownMember(other)) => Err(StopRefusal::Quorum(facts.label(other))),
+        Some(Loss::TooFewHolders(left)) => Err(StopRefusal::TooFewHolders(facts.label(member), left.max(1))),
+        Some(_) => Err(StopRefusal::Indispensable(facts.label(member))),
     }
 }
 

@@ -4,15 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use catalog::query;
-use store::vault::DiskCondition;
-use types::object::PlacementId;
+use placement::holders::Holders;
+use placement::tolerance::{FewCopies, Medium, Tolerance, tolerates};
 use types::state::{ReadError, StateRead};
 use types::storage::Rule;
 
-use super::regions::Placement;
 use super::runbooks::{self, Runbook};
 use crate::blobs::observed::RulesInUse;
-use crate::blobs::topology::{Stripe, in_vaults};
+
 use crate::group::handle::Group;
 use crate::net::health::Margins;
 
@@ -34,70 +33,30 @@ pub(super) struct Promise {
     /// Why a placement with redundancy gives a single copy, or fewer copies than it asks for.
     pub(super) unapplied: Option<(Runbook, &'static str)>,
     /// The placements in use, or else the default.
-    pub(super) placements: Vec<Placement>,
+    pub(super) rules: Vec<Rule>,
 }
 
 impl Promise {
-    pub(super) fn of(group: &Group) -> Result<Self, ReadError> {
-        let (blobs, membership) = (&group.blobs, group.members.current());
-        let roster = group.state.read(|rows| blobs.roster(rows, &membership))?;
-        let disks = blobs.vault.disks();
-        let online =
-            disks.iter().filter(|disk| disk.condition == DiskCondition::Online && disk.drain.is_none()).count();
+    pub(super) fn of(group: &Group, holders: &Holders) -> Result<Self, ReadError> {
         // The ledger's archive has the default placement, even if no bucket does.
         let has_archive = group.state.read(|rows| query::archive(rows))?.end > 0;
-        let default = (blobs.vaults()?.row.default.clone().unwrap_or(Rule::MEMBERS), String::new());
+        let default = (group.blobs.vaults()?.row.default.clone().unwrap_or(Rule::MEMBERS), String::new());
         let mut all = Self::default();
         for (rule, bucket) in has_archive.then_some(&default).into_iter().chain(rules_in_use(group)?.iter()) {
-            let stripe = blobs.stripe(bucket)?;
-            all.placements.push(placement(rule, stripe.as_deref()));
-            // Beside arbiters, the disks of the only full member fail together, as those of any member of a cluster do.
-            let layout = roster.layout(rule).filter(|layout| !layout.is_single_node() || membership.members.len() == 1);
-            let (intact, present) = match (stripe, layout) {
-                (Some(stripe), _) => {
-                    let failing = stripe.vaults.iter().filter(|vault| !vault.takes_writes()).count();
-                    let intact = of_stripe(&stripe);
-                    (intact, intact.after(0, failing as u32))
-                }
-                (None, Some(layout)) if layout.is_single_node() => {
-                    (on_holders(layout.promised), on_holders(on_disks(layout.code, online)))
-                }
-                (None, layout) => {
-                    let of_copies = roster.sites.copies(rule).saturating_sub(1);
-                    if rule.member_copies().is_some_and(|asked| asked > roster.sites.copies(rule)) {
-                        all.unapplied = Some((runbooks::PLACEMENT, COPIES_UNAPPLIED));
-                    } else if of_copies == 0 && rule.parity > 0 {
-                        all.unapplied = Some(if rule.vaults.is_empty() {
-                            (runbooks::ERASURE_CODING, CODE_UNAPPLIED)
-                        } else {
-                            (runbooks::LOST_CLUSTER, VAULTS_UNAPPLIED)
-                        });
-                    }
-                    let margins = on_holders(layout.map_or(of_copies, |layout| layout.required));
-                    (margins, margins)
-                }
-            };
+            let tolerance = tolerates(holders, rule);
+            let (intact, present) = margins(&tolerance);
             if present.holders == Some(0) {
                 all.unprotected_bucket = Some(bucket.clone());
             }
+            all.unapplied = unapplied(rule, &tolerance).or(all.unapplied);
             (all.intact, all.present) = (all.intact.least(intact), all.present.least(present));
+            all.rules.push(rule.clone());
         }
-        if all.placements.is_empty() {
-            all.placements.push(placement(&default.0, blobs.stripe("")?.as_deref()));
+        if all.rules.is_empty() {
+            all.rules.push(default.0);
         }
         Ok(all)
     }
-}
-
-/// The disk failures that a code survives on a single node with so many disks.
-pub(super) fn on_disks((data, parity): (u8, u8), disks: usize) -> usize {
-    disks.saturating_sub(data.into()).min(parity.into())
-}
-
-/// Bodies differ in their vaults, but not in how their pieces divide among regions, so any one body stands for all.
-pub(super) fn of_stripe(stripe: &Stripe) -> Margins {
-    let nothing = Margins { holders: None, vaults: Some(0), vault_regions: Some(0) };
-    in_vaults(&stripe.assign(PlacementId([0; 16])).0).unwrap_or(nothing)
 }
 
 pub(crate) fn rules_in_use(group: &Group) -> Result<RulesInUse, ReadError> {
@@ -125,12 +84,25 @@ fn read_rules(group: &Group, rows: &dyn StateRead) -> Result<Vec<(Rule, String)>
     Ok(rules)
 }
 
-fn placement(rule: &Rule, stripe: Option<&Stripe>) -> Placement {
-    let vaults = stripe.into_iter().flat_map(|stripe| &stripe.vaults);
-    let vaults = vaults.map(|vault| (vault.region().to_owned(), vault.takes_writes())).collect();
-    Placement { rule: rule.clone(), vaults }
+/// While everything works, and now.
+fn margins(tolerance: &Tolerance<'_>) -> (Margins, Margins) {
+    let (intact, present) = (tolerance.intact as u32, tolerance.present as u32);
+    let Some(regions) = tolerance.vault_regions else {
+        let on_holders = |margin| Margins { holders: Some(margin), ..Margins::default() };
+        return (on_holders(intact), on_holders(present));
+    };
+    let margins = Margins { holders: None, vaults: Some(intact), vault_regions: Some(regions as u32) };
+    (margins, margins.after(0, intact - present))
 }
 
-fn on_holders(margin: usize) -> Margins {
-    Margins { holders: Some(margin as u32), ..Margins::default() }
+fn unapplied(rule: &Rule, tolerance: &Tolerance<'_>) -> Option<(Runbook, &'static str)> {
+    if let Some(FewCopies::Members { .. }) = tolerance.few_copies() {
+        return Some((runbooks::PLACEMENT, COPIES_UNAPPLIED));
+    }
+    let is_single_copy = tolerance.medium == Medium::Members && tolerance.pieces == (1, 0) && rule.parity > 0;
+    is_single_copy.then_some(if rule.vaults.is_empty() {
+        (runbooks::ERASURE_CODING, CODE_UNAPPLIED)
+    } else {
+        (runbooks::LOST_CLUSTER, VAULTS_UNAPPLIED)
+    })
 }

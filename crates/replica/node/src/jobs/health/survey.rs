@@ -1,12 +1,13 @@
 //! Whether this group can give or take buckets: its health, its free space, and the redundancy that each bucket has or would get.
 
 use catalog::query;
+use placement::holders::Holders;
 use placement::space::Class;
+use placement::tolerance::tolerates;
 use types::ReplicaId;
 use types::state::ReadError;
 use types::storage::{Rule, VaultState};
 
-use super::regions::planned;
 use super::verdict::{self, Facts};
 use crate::error::WriteError;
 use crate::group::handle::Group;
@@ -61,35 +62,29 @@ fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>)
         .gate()
         .filter(|gate| gate.has_orphan || !gate.missing.is_empty())
         .map(|_| "holds an orphan of the bucket, or lacks some of its objects; see `entangle status`".to_owned());
-    let mut regions = Vec::new();
+    let mut active = Vec::new();
     for name in &rule.vaults {
         match vaults.row.vault(name).filter(|vault| vault.state == VaultState::Active) {
-            Some(vault) => regions.push(vault.spec.region.as_str()),
+            Some(vault) => active.push((name.as_str(), vault.spec.region.as_str())),
             None => {
                 obstacle = Some(format!("has no vault {name} for the placement; add it, or use --default-placement"));
             }
         }
     }
-    let (members, f): (&[ReplicaId], u32) = (&facts.membership.members, facts.membership.f);
-    let (pieces, overhead, bodies_survive_region) = if rule.vaults.is_empty() {
-        let whole = facts.sites.copies(&rule);
-        let (pieces, overhead) = match group.blobs.roster(&view, &facts.membership)?.layout(&rule) {
-            Some(layout) => (layout.promised, rule.width() as f64 / f64::from(rule.data.max(1))),
-            None => (whole.saturating_sub(1), whole as f64),
-        };
-        let losses = planned(&facts.sites, &rule, &[]);
-        (
-            pieces as u32,
-            overhead,
-            losses.iter().all(|loss| !loss.region.is_empty() && loss.keeps_older_writes == Some(true)),
-        )
-    } else {
-        (u32::from(rule.parity), 0.0, rule.survives_region(&regions))
-    };
+    let (holders, f) =
+        (Holders { vaults: Vec::new(), ..facts.holders.intact() }.with_vaults(active), facts.membership.f);
+    let tolerance = tolerates(&holders, &rule);
+    let (data, parity) = tolerance.pieces;
+    let overhead = if rule.vaults.is_empty() { (data + parity) as f64 / data.max(1) as f64 } else { 0.0 };
     Ok(BucketSurvey {
         len: group.cluster.usage(bucket).map(|live| live.bytes + usage.retained(bucket).map_or(0, |past| past.bytes)),
         rule: own,
-        redundancy: Redundancy { members: f, regions: facts.regions_within(members, f), pieces, bodies_survive_region },
+        redundancy: Redundancy {
+            members: f,
+            regions: holders.sites.regions_within(f as usize, |_| true) as u32,
+            pieces: tolerance.complete as u32,
+            bodies_survive_region: tolerance.survives_any_region(),
+        },
         overhead,
         obstacle,
     })

@@ -5,17 +5,19 @@ use std::sync::Arc;
 
 use catalog::rows::NodeRow;
 use dace::Membership;
-use placement::survival::domains_within;
+use placement::holders::{Holders, State};
+use placement::regions::Stored;
+use placement::tolerance::{self, tolerates};
 use store::vault::DiskCondition;
 use types::ReplicaId;
 use types::command::PutNode;
 use types::state::ReadError;
 
 use super::promise::Promise;
-use super::regions::{Situation, Stored};
+
 use super::runbooks::{self, Problem};
-use super::{lag, relays, space};
-use crate::blobs::observed::Pulse;
+use super::{lag, model, relays, space};
+
 use crate::blobs::vaults::Vaults;
 use crate::group::handle::Group;
 use crate::group::repair::census::degraded_writers;
@@ -24,7 +26,6 @@ use crate::host::key_seal::SealState;
 use crate::net::health::HealthState::{Degraded, Healthy, Unavailable, Unknown};
 use crate::net::health::{Census, GroupVerdict, Margins, RegionCensus, RegionLoss, Tolerance};
 use crate::net::repair::Report;
-use placement::sites::Sites;
 
 /// Problems that a verdict names.
 pub(super) const PROBLEMS_MAX: usize = 20;
@@ -87,7 +88,7 @@ fn group_flag(group: &Group) -> String {
 /// Everything that the health of a group follows from.
 pub(super) struct Facts {
     pub(super) membership: Arc<Membership>,
-    pub(super) sites: Sites,
+    pub(super) holders: Holders,
     pub(super) pulses: Pulses,
     pub(super) promise: Promise,
     nodes: Vec<NodeRow>,
@@ -101,11 +102,12 @@ pub(super) struct Facts {
 impl Facts {
     pub(super) fn read(group: &Group, pulses: Pulses, report: Option<Report>) -> Result<Self, ReadError> {
         let membership = group.members.current();
+        let holders = model::reported(group, &membership, &pulses)?;
         Ok(Self {
-            sites: group.state.read(|rows| crate::blobs::roster::read_sites(rows, &membership))?,
+            promise: Promise::of(group, &holders)?,
+            holders,
             membership,
             pulses,
-            promise: Promise::of(group)?,
             nodes: group.members.nodes()?,
             vaults: group.blobs.vaults()?,
             report: report.unwrap_or_default(),
@@ -120,27 +122,18 @@ impl Facts {
 
     /// The members that are unreachable, stalled or not ready.
     pub(super) fn down(&self) -> Vec<ReplicaId> {
-        let is_down = |member: &ReplicaId| self.pulses.get(member).is_none_or(|pulse| pulse.is_down());
-        self.membership.members.iter().copied().filter(is_down).collect()
+        self.membership.members.iter().copied().filter(|member| self.holders.state(*member) == State::Down).collect()
     }
 
-    /// The full members that can store a body now.
-    pub(super) fn writable_holders(&self) -> Vec<ReplicaId> {
-        let is_writable =
-            |member: &ReplicaId| self.pulses.get(member).is_some_and(|pulse| !pulse.is_down() && pulse.takes_writes());
-        self.sites.holders().into_iter().filter(is_writable).collect()
-    }
-
-    /// The fewest copies with which each placement on the members acknowledges a write.
-    pub(super) fn min_copies(&self) -> impl Iterator<Item = usize> {
-        let on_members = self.promise.placements.iter().filter(|placement| placement.vaults.is_empty());
-        on_members.map(|placement| self.sites.min_copies(&placement.rule))
+    /// What each placement in use tolerates now.
+    pub(super) fn tolerances(&self) -> impl Iterator<Item = tolerance::Tolerance<'_>> {
+        self.promise.rules.iter().map(|rule| tolerates(&self.holders, rule))
     }
 
     /// The census, if no member, disk, vault or placement has changed since its pass began.
     pub(super) fn exact_census(&self) -> Option<&Census> {
         // A later write may have its only copy on any member. If only one takes writes, the permit keeps that member anyway.
-        if self.margins_of_degraded_writes().holders == Some(0) && self.writable_holders().len() > 1 {
+        if self.margins_of_degraded_writes().holders == Some(0) && self.holders.full_members(State::Up).len() > 1 {
             return None;
         }
         self.census().filter(|census| {
@@ -148,12 +141,6 @@ impl Facts {
                 && self.report.generation == self.vaults.row.generation
                 && self.lost_vaults(census) == 0
         })
-    }
-
-    /// How many regions of these members can fail, if `spare` members can.
-    pub(super) fn regions_within(&self, members: &[ReplicaId], spare: u32) -> u32 {
-        let regions: Option<Vec<&String>> = members.iter().map(|member| Some(&self.node(*member)?.region)).collect();
-        regions.map_or(0, |regions| domains_within(regions, spare as usize) as u32)
     }
 
     pub(super) fn label(&self, member: ReplicaId) -> String {
@@ -188,39 +175,30 @@ impl Facts {
 
     fn region_census(&self) -> Option<&RegionCensus> {
         let counted = self.census()?.regions.as_ref()?;
-        self.sites
+        self.holders
+            .sites
             .members
             .iter()
             .all(|member| counted.members.get(&member.id) == Some(&member.region))
             .then_some(counted)
     }
 
-    /// The members that are ready, but have no working disk with free space.
-    fn full(&self) -> Vec<ReplicaId> {
-        let is_full = |member: &ReplicaId, pulse: &Pulse| {
-            if self.membership.is_arbiter(*member) { pulse.is_data_directory_full() } else { !pulse.takes_writes() }
-        };
-        let full = self.pulses.iter().filter(|(member, pulse)| !pulse.is_down() && is_full(member, pulse));
-        full.map(|(member, _)| *member).collect()
-    }
-
     /// `None` if the region of a member is unknown.
     fn region_losses(&self, own_region: &str) -> Option<Vec<RegionLoss>> {
-        let (mut sites, down, full) = (self.sites.clone(), self.down(), self.full());
+        let mut holders = self.holders.clone();
         // A node that has never had peers is not in the directory of nodes.
-        if let [only] = &mut sites.members[..]
+        if let [only] = &mut holders.sites.members[..]
             && only.region.is_empty()
         {
             own_region.clone_into(&mut only.region);
         }
-        let mut regions = sites.regions();
+        let mut regions = holders.sites.regions();
         if regions.contains("") {
             return None;
         }
         regions.extend(self.vaults.handles.iter().map(|vault| vault.region()));
-        let situation = Situation { sites: &sites, placements: &self.promise.placements, down: &down, full: &full };
         let without = |region| {
-            let mut loss = situation.without(region, self.stored_without(region));
+            let mut loss = RegionLoss::of(&holders, &self.promise.rules, region, self.stored_without(region));
             relays::lower(self, &mut loss);
             if let Some((member, given)) = self.region_conflicts().next() {
                 loss.lower([None; 3], [format!("unknown: {} may be in {given}", self.label(member))]);
@@ -237,7 +215,7 @@ impl Facts {
 
     fn region_problems(&self) -> Vec<Problem> {
         let problem = |(member, given): (ReplicaId, &str)| {
-            let (name, recorded) = (self.label(member), self.sites.region(member));
+            let (name, recorded) = (self.label(member), self.holders.sites.region(member));
             let text = format!(
                 "{name} runs with the region {given}, but is recorded in {recorded} (if it is in {given}, join a new node \
                  there and run `entangle cluster replace {name} NEW`; otherwise restart it with `--region {recorded}`)"
@@ -263,7 +241,8 @@ impl Facts {
         // A new arbiter may still have copies. A member that has failed since the pass no longer reports its degraded writes.
         let may_hold = |id: ReplicaId| self.pulses.contains_key(&id) || census.counted_members.contains_key(&id);
         let inside =
-            self.sites.members.iter().filter(|member| member.region == region && may_hold(member.id)).count() as u32;
+            self.holders.sites.members.iter().filter(|member| member.region == region && may_hold(member.id)).count()
+                as u32;
         let has_vault = self.vaults.handles.iter().any(|vault| vault.region() == region);
         if margins.holders.is_none_or(|spare| spare >= inside) && (!has_vault || margins.vault_regions != Some(0)) {
             Stored::Survive
@@ -286,23 +265,20 @@ impl Facts {
     /// What the writes survive at least that got too few copies after the last pass began.
     fn margins_of_degraded_writes(&self) -> Margins {
         // An earlier rule may have allowed a single copy.
-        let fewest =
-            if self.report.generation == self.vaults.row.generation { self.min_copies().min() } else { Some(1) };
-        let fewest = fewest.filter(|_| !self.degraded_writers().is_empty());
-        Margins { holders: fewest.map(|copies| copies.saturating_sub(1) as u32), ..Margins::default() }
+        let is_current = self.report.generation == self.vaults.row.generation;
+        let least = if is_current { self.tolerances().filter_map(|rule| rule.degraded()).min() } else { Some(0) };
+        let least = least.filter(|_| !self.degraded_writers().is_empty());
+        Margins { holders: least.map(|margin| margin as u32), ..Margins::default() }
     }
 
     fn tolerance(&self, losses: Option<&[RegionLoss]>) -> Option<Tolerance> {
-        let (margins, down) = (self.margins().filter(|_| !self.has_suspects())?, self.down());
-        // Writes need as many members with free space as they need running ones.
-        let full = self.full().into_iter().filter(|member| self.membership.is_holder(*member)).count();
-        let for_quorum = self.membership.f.saturating_sub((down.len() + full) as u32);
-        let for_bodies = self.min_copies().map(|needed| self.writable_holders().len().saturating_sub(needed) as u32);
+        let margins = self.margins().filter(|_| !self.has_suspects())?;
+        let for_writes = self.tolerances().map(|rule| rule.serving() as u32);
         let for_relays = relays::lasting(self).next().map(|_| 0);
-        let members = for_bodies.chain(margins.holders).chain(for_relays).fold(for_quorum, u32::min);
+        let members = for_writes.chain(margins.holders).chain(for_relays).min()?;
         // A member that is not ready still serves its files, so the loss of its region counts.
-        let reachable: Vec<ReplicaId> = self.pulses.keys().copied().collect();
-        let regions = self.regions_within(&reachable, members).min(margins.vault_regions.unwrap_or(u32::MAX));
+        let regions = self.holders.sites.regions_within(members as usize, |member| self.pulses.contains_key(&member));
+        let regions = (regions as u32).min(margins.vault_regions.unwrap_or(u32::MAX));
         let regions = if self.region_conflicts().next().is_some() { 0 } else { regions };
         // Copies that span regions survive a region with more members than they survive elsewhere.
         let survives_each = losses.is_some_and(|losses| losses.iter().all(|loss| loss.answers() == [Some(true); 3]));
@@ -310,7 +286,7 @@ impl Facts {
             self.pulses.iter().any(|(member, pulse)| self.membership.is_holder(*member) && pulse.disks != Some(0));
         Some(Tolerance {
             members,
-            regions: regions.max(u32::from(survives_each && self.sites.regions_matter())),
+            regions: regions.max(u32::from(survives_each && self.holders.sites.regions_matter())),
             disks: margins.holders.filter(|_| has_disks),
             vaults: margins.vaults,
         })
@@ -411,15 +387,17 @@ impl Facts {
             problems.push(runbooks::REGION_LOSS.problem(Degraded, text));
         }
         // Otherwise the number of copies says it all.
-        if !self.sites.regions_matter() {
+        if !self.holders.sites.regions_matter() {
             return problems;
         }
-        let intact = Situation { sites: &self.sites, placements: &self.promise.placements, down: &[], full: &[] };
+        let intact = self.holders.intact();
+        let is_by_choice =
+            |region: &str| self.promise.rules.iter().any(|rule| tolerates(&intact, rule).depends_on(region));
         let Some(counted) = self.region_census() else {
             problems.extend(self.census().map(|_| runbooks::UNKNOWN_HEALTH.problem(Unknown, UNCHECKED)));
             return problems;
         };
-        for region in counted.lost_chunks.keys().filter(|region| intact.dependent_placement(region).is_none()) {
+        for region in counted.lost_chunks.keys().filter(|region| !is_by_choice(region)) {
             let text = format!(
                 "some data would be lost with the region {region} (repair copies it to another region; `entangle scrub` does so now)"
             );
