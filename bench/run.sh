@@ -34,6 +34,7 @@ ledger              wan             the ledger's cost, and the delay until an in
 saturation          etcd,garage     throughput of three local nodes, with CPU time by stage
 small-requests      -               rate and CPU time of 1 KiB requests, through a gateway or against another build
 idle                etcd            the CPU share of an idle member
+upkeep              -               CPU time and system calls of upkeep, with 20,000 and with 200,000 chunk files
 groups              -               one group against four that share a bucket
 moves               checker,sdk     a million objects moved and split under load, against rclone sync
 qkd                 -               write throughput with and without QKD keys

@@ -32,7 +32,8 @@ pub(crate) use rewrite::{Rewrite, is_same};
 pub(crate) use scan::{row, visit_prefix, visit_range};
 pub use storage::accepted_losses;
 pub use storage::{
-    BodyOwner, InlineBody, body_of_reference, each_body, each_inline_body, newest_reference, rule, rules, storage,
+    BodyOwner, InlineBody, body_in_row, body_of_reference, each_body, each_inline_body, newest_reference, rule, rules,
+    storage,
 };
 pub(crate) use versions::list_stored_versions;
 pub use versions::{

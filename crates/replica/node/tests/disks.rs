@@ -57,6 +57,23 @@ async fn a_member_without_a_working_disk_leaves_no_shards_beside_the_full_copies
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_disk_takes_its_share() {
+    let mut group = Group::found(1, 0, Duration::ZERO);
+    group.disks = 1;
+    group.start_node(1);
+    create_bucket(group.node(1), "photos").await;
+    for seed in 0..60 {
+        put(group.node(1), "photos", &format!("o{seed}"), &bytes(seed, LEN)).await;
+    }
+    let new = disk(&group, 1, 1);
+    fs::create_dir(&new).unwrap();
+    group.node(1).change_disk("", new.clone(), DiskAction::Add).await.unwrap();
+    within(TIMEOUT, async || ((28..=32).contains(&stored(&new).len()) && files(&group, 1) == 60).then_some(())).await;
+    reads_all(group.node(1), 60).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_copies_of_an_emptied_disk_are_rebuilt_and_its_replacement_is_used() {
     let group = start(2).await;
     // Members report their disks to each other only at the present cluster version.

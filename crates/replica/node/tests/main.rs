@@ -13,6 +13,7 @@ mod autopilot;
 mod backup;
 mod batches;
 mod catch_up;
+mod collection;
 mod cosigned;
 mod disks;
 mod distance;

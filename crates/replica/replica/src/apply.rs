@@ -131,7 +131,9 @@ impl Applier {
         let (mut execution, mut refused) = self.machine.execute(&self.reads.record(rows), timestamp, id, checked)?;
         let old_values = self.reads.old_values(&execution.writes);
         release_unused_proposal(&mut execution.writes, proposal_len);
+        let released = crate::references::released_layouts(rows, &execution.writes);
         overlay.insert(timestamp, &slots, &execution.writes);
+        overlay.references().record_layouts(released);
         overlay.churn().record(&execution.writes, may_share);
         if changes_history {
             overlay.note_history_change();

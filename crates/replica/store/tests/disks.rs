@@ -293,6 +293,55 @@ async fn a_pair_stays_on_two_disks_through_a_drain() {
 }
 
 #[tokio::test]
+async fn a_new_disk_takes_its_share_and_no_two_shards_or_copies_of_a_chunk() {
+    let node = Node::new(4);
+    for id in 0..40 {
+        assert!(node.vault.put_shards(stripe(id), false).await.iter().all(Result::is_ok));
+        node.vault.put_pair(chunk(id + 40), contents(id + 40)).await.unwrap();
+    }
+    node.vault.configure_disk(&node.disk(4)).unwrap();
+    node.vault.holdings().await.unwrap();
+    assert!(node.vault.is_uneven());
+    for prefix in 0..=u8::MAX {
+        node.vault.balance(prefix, |_| tokio::task::yield_now()).await.unwrap();
+    }
+    let counts = [0, 1, 2, 3, 4].map(|disk| distinct_stripes(&node.disk(disk)));
+    assert!(counts.iter().sum::<usize>() == 240 && (44..=52).contains(&counts[4]), "{counts:?}");
+    assert!(!node.vault.is_uneven() && node.readable(40..80).await == 40);
+}
+
+#[tokio::test]
+async fn the_files_of_a_body_are_found_by_name_and_read_on_their_own_disk() {
+    let node = Node::new(4);
+    assert!(node.vault.put_shards(stripe(1), false).await.iter().all(Result::is_ok));
+    node.vault.put_pair(chunk(1), contents(1)).await.unwrap();
+    let (written, overflow) = node.vault.take_written();
+    assert_eq!((written.len(), written[0].file_count(), overflow.len()), (1, 5, 0));
+    assert!(node.vault.take_written().0.is_empty());
+
+    let copy = (0..4).flat_map(|disk| files(&node.disk(disk))).find(|file| file.extension().is_none());
+    fs::write(copy.unwrap(), [0; 100]).unwrap();
+    let mut results = Vec::new();
+    for volume in node.vault.list_by_volume(1).await.unwrap().0 {
+        results.extend(join_all(volume.files.iter().map(|(name, _)| volume.has_good(*name))).await);
+    }
+    results.sort_unstable();
+    assert_eq!(results, [false, true, true, true, true, true]);
+
+    let layout = |id| types::object::Placement {
+        id: chunk(id).placement,
+        placed_at: Timestamp(1),
+        chunks: vec![Chunk { len: 100, digest: chunk(id).digest }],
+    };
+    let (found, is_complete) = node.vault.find_bodies(&[layout(1), layout(2)], &[(2, 1), (3, 1)]).await.unwrap();
+    assert_eq!((found[0].len, found[1].len, is_complete), (500, 0, true));
+    node.vault.remove_stored(&found, &mut store::vault::Swept::default()).await.unwrap();
+    assert!((0..4).all(|disk| files(&node.disk(disk)).is_empty()));
+    node.unmount(0);
+    assert!(!node.vault.find_bodies(&[layout(1)], &[]).await.unwrap().1);
+}
+
+#[tokio::test]
 async fn shards_that_may_share_are_spread_evenly() {
     let node = Node::new(2);
     for _ in 0..2 {

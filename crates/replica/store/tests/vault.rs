@@ -170,7 +170,7 @@ async fn bodies_are_listed_and_removed_with_all_their_chunks() {
     let mut swept = store::vault::Swept::default();
     let body = vault.list_bodies(1, &mut swept).await.unwrap().pop().unwrap();
     assert_eq!((body.placed_at, body.len), (Timestamp(HOUR_NS), 14));
-    vault.remove_body(body, &mut swept).await.unwrap();
+    vault.remove_stored(&[body], &mut swept).await.unwrap();
     assert_eq!((swept.removed, swept.chunks_removed, swept.is_partial), (1, 2, false));
     let left: Vec<_> = vault.list().await.unwrap().iter().map(|name| name.placement.0[0]).collect();
     assert_eq!(left, [2]);

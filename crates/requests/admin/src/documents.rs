@@ -228,6 +228,7 @@ fn counters(counters: MetricsSnapshot) -> status::Counters {
         fetched_state_bytes, ordered_reads, leased_reads, quorum_reads, forwarded_writes, suspicions, false_suspicions,
         expired_versions, expired_uploads, expiries_refused, contradictions,
         taken_over_writes: Some(taken_over_writes),
+        listed_prefixes: Some(listed_prefixes),
         shed_writes: Some(shed_writes),
         queued_writes: Some(queued_writes),
         writes: convert!(writes, WriteSteps => status::WriteSteps {

@@ -258,6 +258,8 @@ pub struct Counters {
     pub placed_bytes: u64,
     /// Unreferenced bodies removed.
     pub collected_bodies: u64,
+    /// Prefixes, each a 256th of the stored chunks, that garbage collection has listed. Since 0.6.0.
+    pub listed_prefixes: Option<u64>,
     /// Snapshots installed.
     pub installed_states: u64,
     /// Bytes of snapshots fetched.

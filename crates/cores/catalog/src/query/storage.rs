@@ -10,7 +10,10 @@ use types::storage::Rule;
 
 use super::walk::{self, ObjectPlace};
 use super::{archive, scan};
-use crate::rows::{BODY_KEY_LEN, BodyAt, LostChunksRow, PartRow, Row, RuleRow, SegmentRow, StorageRow, body_key, key};
+use crate::rows::{
+    BODY_KEY_LEN, BodyAt, HoldRow, LostChunksRow, ObjectRow, PartRow, Row, RuleRow, SegmentRow, StorageRow, body_key,
+    key,
+};
 
 /// The external vaults and the default rule; empty if none was ever configured.
 pub fn storage(state: &dyn StateRead) -> Result<StorageRow, ReadError> {
@@ -46,6 +49,22 @@ pub fn newest_reference(state: &dyn StateRead, placement: PlacementId) -> Result
 #[must_use]
 pub fn body_of_reference(place: &[u8]) -> Option<PlacementId> {
     place.strip_prefix(&key::all_references())?.first_chunk().copied().map(PlacementId)
+}
+
+/// The large body that the row of the catalog with this key holds. Reads only rows of the kinds that can hold one.
+pub fn body_in_row(state: &dyn StateRead, place: &[u8]) -> Result<Option<Placement>, ReadError> {
+    let body = if place.starts_with(&key::all_objects()) || place.starts_with(&key::all_versions()) {
+        scan::row::<ObjectRow>(state, place)?.map(|row| row.body)
+    } else if place.starts_with(&key::all_parts()) {
+        scan::row::<PartRow>(state, place)?.map(|row| row.body)
+    } else if place.starts_with(key::history::ALL_HOLDS) {
+        scan::row::<HoldRow>(state, place)?.and_then(|row| row.retired).map(|row| row.body)
+    } else if place.starts_with(key::ALL_SEGMENTS) {
+        scan::row::<SegmentRow>(state, place)?.map(|row| BodyAt::Placed(row.segment.placement))
+    } else {
+        None
+    };
+    Ok(if let Some(BodyAt::Placed(placement)) = body { Some(placement) } else { None })
 }
 
 /// An object version, a multipart upload in progress, or a segment of the ledger's archive, that refers to a body.

@@ -248,7 +248,9 @@ impl Node {
         let (health, vaults) = (&group.blobs.health, group.blobs.vaults().unwrap_or_default());
         let repair = health.report.lock().clone();
         let config = &group.host.config.storage;
-        let scrub = ScrubPace::new(config, repair.as_ref(), crate::jobs::scrub::age(group));
+        let pulses = repair::pulse::recent(group).into_iter();
+        let disks = pulses.filter_map(|(member, pulse)| Some((member.0, pulse.disks?))).collect();
+        let scrub = ScrubPace::new(config, repair.as_ref(), crate::jobs::scrub::age(group), &disks);
         let statuses = vaults.handles.iter().map(|vault| VaultStatus {
             name: vault.name().to_owned(),
             url: vault.row.spec.url.clone(),

@@ -42,17 +42,23 @@ pub struct VaultUpkeep {
 }
 
 impl ScrubPace {
-    /// `age` is the time since the copy that was read longest ago was read.
-    pub(super) fn new(config: &StorageConfig, report: Option<&Report>, age: Duration) -> Self {
+    /// `age` is the time since the copy that was read longest ago was read. `disks` has the number of disks of each member.
+    pub(super) fn new(
+        config: &StorageConfig,
+        report: Option<&Report>,
+        age: Duration,
+        disks: &BTreeMap<u32, u32>,
+    ) -> Self {
         let needed_seconds = report.filter(|report| report.checked_ms > 0).map(|report| {
             let mut by_reader: BTreeMap<u32, u64> = BTreeMap::new();
             for (name, len) in &report.vault_bytes {
                 let load = report.vault_loads.as_ref().and_then(|loads| loads.get(name));
                 *by_reader.entry(load.map_or(0, |load| load.reader)).or_default() += len;
             }
-            // In each slot the disks are read first, and then the vaults. Members read in parallel.
-            let most = |lens: &BTreeMap<u32, u64>| lens.values().copied().max().unwrap_or(0);
-            (most(&report.member_bytes) + most(&by_reader)).div_ceil(config.rate.max(1))
+            // In each slot the disks are read first, and then the vaults. Members and their disks are read in parallel.
+            let of_disk = |(member, len): (&u32, &u64)| len / u64::from(disks.get(member).copied().unwrap_or(0).max(1));
+            let disk_len = report.member_bytes.iter().map(of_disk).max().unwrap_or(0);
+            (disk_len + by_reader.into_values().max().unwrap_or(0)).div_ceil(config.rate.max(1))
         });
         let (period, overdue) = (config.scrub_period, age.saturating_sub(config.scrub_period));
         let is_too_slow = needed_seconds.is_some_and(|needed| needed > period.as_secs().max(1));
@@ -102,18 +108,26 @@ mod tests {
     #[test]
     fn a_scrub_is_behind_if_it_needs_too_long_or_is_overdue() {
         let pace = |report: Report, days: u64| {
-            let pace = ScrubPace::new(&StorageConfig::default(), Some(&report), Duration::from_secs(days * 86_400));
+            let pace = ScrubPace::new(
+                &StorageConfig::default(),
+                Some(&report),
+                Duration::from_secs(days * 86_400),
+                &[(1, 8)].into(),
+            );
             (pace.needed_seconds.unwrap() / 86_400, pace.behind)
         };
         assert_eq!(pace(report(100 * TB, [1, 1, 1]), 0), (51, true));
         assert_eq!(pace(report(100 * TB, [1, 2, 3]), 31), (17, false));
         assert_eq!(pace(report(100 * TB, [1, 2, 3]), 32), (17, true));
+        let on_member =
+            |member| Report { checked_ms: 1, member_bytes: [(member, 160 * TB)].into(), ..Report::default() };
+        assert_eq!([1, 2].map(|member| pace(on_member(member), 0)), [(6, false), (55, true)]);
     }
 
     #[test]
     fn the_upkeep_of_a_terabyte_is_as_the_manual_says() {
         let (config, report) = (StorageConfig::default(), report(TB, [1, 2, 3]));
-        let pace = ScrubPace::new(&config, Some(&report), Duration::ZERO);
+        let pace = ScrubPace::new(&config, Some(&report), Duration::ZERO, &BTreeMap::new());
         let upkeep = |vault| VaultUpkeep::new(&config, &pace, &report, vault).unwrap();
         assert_eq!((upkeep("a").requests, upkeep("a").listings), (247_570, 256));
         assert_eq!((upkeep("a").egress_bytes, upkeep("b").egress_bytes), (TB / 2, 0));

@@ -1,38 +1,29 @@
-//! Garbage collection of the vault.
-//!
-//! A command can refer to a body only within an hour of its upload (`PLACEMENT_AGE_NS_MAX`). A body that is
-//! unreferenced two hours after its upload, in executed time, is therefore garbage. So is one that is known to have lost its last
-//! reference (`blobs/released.rs`), after a short delay. Either stays while a download or a backup at any member may read it.
+//! A sweep of this node's disks (`garbage.rs`) and of the external vaults (`collect_vaults.rs`), whose result tells erasures
+//! how old the remaining garbage is.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bodies::upkeep::deletion::{Rules, Unreferenced};
-use catalog::query;
 use parking_lot::Mutex;
-use store::vault::{StoredBody, Swept, VaultError};
+use store::vault::{Swept, VaultError};
 use types::limits::COLLECT_AFTER_NS;
 use types::{Op, Timestamp};
 
 use super::collect_vaults::{self, Left, SweepError};
 use super::erase::Progress;
+use super::garbage::{self, Orphans};
 use super::job::JobError;
 use crate::group::handle::Group;
-use crate::group::repair::{peers, while_running};
+use crate::group::repair::while_running;
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::pacing::RateLimit;
-use crate::host::progress;
 
 /// How long the log may take to go on.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bodies that a background sweep looks up in a second.
 const BODIES_PER_SECOND: u64 = 5_000;
 
-/// A released body stays this long, or for `repair.grace`, so that a request which has just found it can pin it.
-const RELEASE_DELAY: Duration = Duration::from_secs(60);
-/// The same while a disk is full, and while an erasure waits.
-const RELEASE_DELAY_FULL: Duration = Duration::from_secs(5);
+/// How long a released body stays while an erasure waits.
 const RELEASE_DELAY_URGENT: Duration = Duration::from_secs(1);
 
 /// How fast a sweep goes through this node's disks.
@@ -40,12 +31,12 @@ const RELEASE_DELAY_URGENT: Duration = Duration::from_secs(1);
 pub(crate) enum Pace {
     /// At most [`BODIES_PER_SECOND`].
     Background,
-    /// Without pauses, because an erasure waits.
+    /// Through all of them and without pauses, because an erasure waits.
     Urgent,
 }
 
 impl Pace {
-    fn limit(self) -> RateLimit {
+    pub(super) fn limit(self) -> RateLimit {
         RateLimit::new(matches!(self, Self::Background).then_some(BODIES_PER_SECOND))
     }
 }
@@ -56,9 +47,11 @@ pub(crate) async fn sweep(group: &Arc<Group>, erasure: &Mutex<Progress>, pace: P
     advance_time(group, oldest).await;
     if matches!(pace, Pace::Urgent) {
         // From now on, a body that waits for its delay was released after the erasure, and is not the erased object's.
-        note_released(group);
+        garbage::note_released(group);
         let youngest = group.blobs.released.expire().unwrap_or(RELEASE_DELAY_URGENT);
         tokio::time::sleep(RELEASE_DELAY_URGENT.saturating_sub(youngest)).await;
+        // An erasure must not rest on what this process remembers.
+        group.blobs.released.list_soon(0..=u8::MAX);
     }
     let began = Instant::now();
     let swept = sweep_disks(group, pace).await;
@@ -89,107 +82,14 @@ async fn sweep_vaults<F: Future<Output = Result<Left, SweepError>>>(
 
 /// Removes the garbage on this node's disks.
 pub(super) async fn sweep_disks(group: &Arc<Group>, pace: Pace) -> Result<Swept, VaultError> {
-    let swept = sweep_prefixes(group, pace).await?;
+    // The first sweep says which prefixes need a listing, and the last one sees what the listings have found.
+    garbage::sweep_known(group, Orphans::Due).await?;
+    garbage::sweep_unlisted(group, &pace.limit()).await?;
+    let swept = garbage::sweep_known(group, Orphans::All).await?;
     if advance_time(group, swept.oldest_waiting.unwrap_or(Timestamp::ZERO)).await {
-        return sweep_prefixes(group, pace).await;
+        return garbage::sweep_known(group, Orphans::All).await;
     }
     Ok(swept)
-}
-
-async fn sweep_prefixes(group: &Group, pace: Pace) -> Result<Swept, VaultError> {
-    let (mut swept, limit, mut counted) = (Swept::default(), pace.limit(), 0);
-    for prefix in 0..=u8::MAX {
-        sweep_prefix(group, prefix, Scope::All, &mut swept).await?;
-        progress::reach_prefix(prefix);
-        let bodies = swept.kept + swept.waiting + swept.removed;
-        let paused = while_running(&group.host, limit.consume(bodies - counted)).await;
-        paused.map_err(|error| VaultError::Reference(error.to_string()))?;
-        counted = bodies;
-    }
-    group.host.metrics.collected(swept.removed);
-    if swept.removed > 0 {
-        tracing::info!(bodies = swept.removed, "removed bodies that nothing refers to");
-    }
-    Ok(swept)
-}
-
-/// Removes the released bodies that are due, and looks at no others.
-pub(super) async fn sweep_released(group: &Group) -> Result<(), VaultError> {
-    let mut swept = Swept::default();
-    for prefix in group.blobs.released.prefixes() {
-        sweep_prefix(group, prefix, Scope::Released, &mut swept).await?;
-    }
-    group.host.metrics.collected(swept.removed);
-    Ok(())
-}
-
-/// Takes over the bodies whose last reference a command has removed since the last call.
-pub(super) fn note_released(group: &Group) {
-    for body in group.state.overlay.references().take_released().bodies {
-        // A consistent read is not needed: a copy gets its reference before the source can lose its own.
-        if group.state.read(|rows| query::body_referenced(rows, body)).is_ok_and(|is_referenced| !is_referenced) {
-            group.blobs.released.insert(body, Some(Instant::now()));
-        }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
-    All,
-    Released,
-}
-
-async fn sweep_prefix(group: &Group, prefix: u8, scope: Scope, swept: &mut Swept) -> Result<(), VaultError> {
-    let (blobs, failed) = (&group.blobs, |error: &dyn core::fmt::Display| VaultError::Reference(error.to_string()));
-    let (storage, is_full) = (&group.host.config.storage, group.blobs.lacks_space());
-    let delay = if is_full { RELEASE_DELAY_FULL } else { RELEASE_DELAY }.min(storage.grace);
-    // On a full disk, waiting for a silent member's download would fail every write.
-    let silence_max = if is_full { delay } else { storage.repair_after };
-    // Both before the references are read: a body that is old enough or released, and unreferenced then, stays unreferenced.
-    let (watermark, listed) = (group.ledger.head().cut, blobs.released.with_prefix(prefix));
-    let rules = Rules { watermark, release_delay: delay, orphan_delay: Duration::ZERO, silence_max };
-    let (mut unreferenced, mut listing) = (Vec::new(), Swept::default());
-    for body in blobs.vault.list_bodies(prefix, &mut listing).await? {
-        group.host.advance().map_err(|error| failed(&error))?;
-        if scope == Scope::All || listed.contains_key(&body.placement) {
-            match group
-                .state
-                .read(|rows| query::body_referenced(rows, body.placement))
-                .map_err(|error| failed(&error))?
-            {
-                true => swept.kept += 1,
-                false => unreferenced.push(body),
-            }
-        }
-    }
-    swept.is_partial |= listing.is_partial;
-    note_released(group);
-    let released = blobs.released.with_prefix(prefix);
-    let facts = |body: &StoredBody| match released.get(&body.placement) {
-        Some(age) => Unreferenced::Released(*age),
-        None => Unreferenced::Orphan(Duration::ZERO, body.placed_at),
-    };
-    let due: Vec<_> = unreferenced.iter().filter(|body| rules.is_due(facts(body))).map(|body| body.placement).collect();
-    let readers = while_running(&group.host, Box::pin(peers::readers(group, &due, &rules))).await;
-    let readers = readers.map_err(|error| failed(&error))?;
-    let mut done: BTreeMap<_, _> = listed.into_iter().filter(|(_, age)| *age >= delay && !listing.is_partial).collect();
-    let (mut released_len, mut others_len) = (0, 0);
-    for body in unreferenced {
-        if rules.may_delete(body.placement, facts(&body), &readers) {
-            blobs.vault.remove_body(body, swept).await?;
-            progress::advance();
-            continue;
-        }
-        done.remove(&body.placement);
-        *if released.contains_key(&body.placement) { &mut released_len } else { &mut others_len } += body.len;
-        // No erasure waits for a body within its delay (see `sweep`). Some always would, and it would never be final.
-        if released.get(&body.placement).is_none_or(|age| *age >= delay) {
-            swept.wait_for(&body);
-        }
-    }
-    done.into_keys().for_each(|body| blobs.released.remove(body));
-    blobs.released.note_waiting(prefix, released_len, (scope == Scope::All).then_some(others_len));
-    Ok(())
 }
 
 /// Records the oldest unreferenced body, unless a sweep that began later has already done so. A slow sweep may have passed

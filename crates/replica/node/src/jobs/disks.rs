@@ -14,12 +14,14 @@ use crate::group::handle::Group;
 use crate::host::disks;
 use crate::host::lifetime::blocking;
 use crate::host::pacing::RateLimit;
+use crate::host::progress;
 
 const TICK: Duration = Duration::from_millis(500);
-/// Between two passes when nothing has changed. They find what a write left in the data directory as the first disk was added.
-const MOVE_EVERY: Duration = Duration::from_secs(3600);
+/// The longest pause after a pass that left files behind.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// The shortest pause after a pass that left files behind, and the pause after a disk was refused.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
+const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
 /// The disks and their faults. A change calls for a pass of moves.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -40,6 +42,8 @@ pub(super) fn spawn(group: &Arc<Group>) {
     runner::start(group, "disk-balance", Schedule::every(TICK).cancellable(), || FileMoves {
         known: None,
         due: Instant::now(),
+        is_finished: false,
+        balancing: Balancing::default(),
     });
     if !group.host.config.disks.is_empty() && !may_have_disks(group) {
         tracing::warn!(
@@ -92,6 +96,39 @@ impl Job for DiskChecks {
 struct FileMoves {
     known: Option<(DiskSituation, FailureDomain)>,
     due: Instant,
+    /// The last pass left no file behind.
+    is_finished: bool,
+    balancing: Balancing,
+}
+
+/// Rounds over the prefixes that give each disk its share. A step evens out one prefix, so that drains need not wait.
+#[derive(Default)]
+struct Balancing {
+    /// The next prefix of a running round, and the files that the round has moved.
+    round: Option<(u8, u64)>,
+    /// The last round could move nothing, as when every disk holds a shard of every chunk. Another would only list again.
+    is_stuck: bool,
+}
+
+impl Balancing {
+    async fn step(&mut self, group: &Group) -> Step {
+        let vault = &group.blobs.vault;
+        if self.round.is_none() && !self.is_stuck && vault.is_uneven() {
+            tracing::info!("a disk holds less than its share; moving files to it");
+            self.round = Some((0, 0));
+        }
+        let Some((prefix, files)) = self.round else { return Ok(Next::NotDue) };
+        progress::reach_prefix(prefix);
+        let limit = RateLimit::new(Some(group.host.config.storage.rate));
+        let moved = Box::pin(vault.balance(prefix, |len| limit.consume(len))).await;
+        let files = files + moved.map_err(|error| JobError::unless_outage(group, error))?.files;
+        self.round = prefix.checked_add(1).map(|next| (next, files));
+        if self.round.is_none() {
+            tracing::info!(files, "balanced the disks");
+            self.is_stuck = files == 0;
+        }
+        Ok(Next::at_once_if(self.round.is_some()))
+    }
 }
 
 impl Job for FileMoves {
@@ -103,16 +140,22 @@ impl Job for FileMoves {
         let situation = Some((DiskSituation::of(vault), domain));
         if vault.disks().is_empty() {
             return Ok(Next::Done);
-        } else if situation == self.known && began < self.due {
-            return Ok(Next::NotDue);
         }
+        // A write that was running when the first disk was added leaves its file in the data directory.
+        if situation == self.known && began < self.due && !(self.is_finished && vault.has_stray_files()) {
+            return self.balancing.step(group).await;
+        }
+        self.balancing.is_stuck = false;
         let limit = RateLimit::new(Some(config.storage.rate));
         let moved = Box::pin(vault.move_files(|len| limit.admit(len), domain)).await;
-        let is_finished = moved.as_ref().is_ok_and(|moved| moved.stuck == 0)
+        self.is_finished = moved.as_ref().is_ok_and(|moved| moved.stuck == 0)
             && vault.disks().iter().all(|disk| disk.drain.as_ref().is_none_or(|drain| drain.is_done));
         // A pass that cannot finish must not keep the disks listing without a pause.
-        let pause = if is_finished { MOVE_EVERY } else { (began.elapsed() * 10).clamp(RETRY_AFTER, MOVE_EVERY) };
-        (self.known, self.due) = (situation, Instant::now() + config.job_interval(pause));
+        let retry_after = config.job_interval((began.elapsed() * 10).clamp(RETRY_AFTER, RETRY_AFTER_MAX));
+        // Without a change, a pass only finds the duplicates that repair has left, which can wait as long as the scrub.
+        let pause =
+            if self.is_finished { config.storage.scrub_period.clamp(RETRY_AFTER_MAX, YEAR) } else { retry_after };
+        (self.known, self.due) = (situation, Instant::now() + pause);
         let moved = moved.map_err(|error| JobError::unless_outage(group, error))?;
         moved.damaged.iter().for_each(|chunk| group.blobs.health.suspect_index(*chunk));
         if moved.files > 0 {

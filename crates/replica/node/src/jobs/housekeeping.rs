@@ -8,19 +8,22 @@ use types::object::PlacementId;
 
 use super::background::AtWork;
 use super::erase::Progress;
+use super::garbage::{self, Orphans};
 use super::job::{Job, JobError, Next, Schedule, Step};
 use super::{collect, runner};
 use crate::group::handle::Group;
+use crate::group::repair::while_running;
 use crate::host::folder::{RELEASED, write_durably};
 use crate::host::lifetime::blocking;
+use crate::host::progress;
 
 /// How often free space is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
-/// The vault is swept once in two repair intervals, within these bounds. The first sweep begins at once, because erasures
-/// need its result.
+/// The known garbage is swept once in two repair intervals, within these bounds. The first sweep begins at once, because
+/// erasures need its result.
 const SWEEP_EVERY_MIN: Duration = Duration::from_secs(10);
 const SWEEP_EVERY_MAX: Duration = Duration::from_secs(600);
-/// The shortest pause between the additional sweeps of a full node.
+/// The shortest pause between the additional sweeps.
 const FULL_PAUSE_MIN: Duration = Duration::from_secs(5);
 /// That pause as a multiple of the last sweep's duration.
 const FULL_PAUSE_FACTOR: u32 = 10;
@@ -35,45 +38,68 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
     super::old_states::spawn(group);
     let saved = std::fs::read(group.host.config.data.join(RELEASED)).unwrap_or_default();
     saved.as_chunks().0.iter().for_each(|body| group.blobs.released.insert(PlacementId(*body), None));
-    runner::start(group, "collect-released", Schedule::every(FULL_PAUSE_MIN), || ReleasedSweep { due: Instant::now() });
+    // The last process may have left garbage anywhere.
+    group.blobs.released.list_soon(0..=u8::MAX);
+    runner::repeat(group, "collect-released", Schedule::every(FULL_PAUSE_MIN), sweep_released);
+    runner::repeat(group, "collect-unlisted", Schedule::every(FULL_PAUSE_MIN), sweep_unlisted);
     runner::repeat(group, "collect-full", Schedule::every(FULL_PAUSE_MIN), sweep_if_full);
     let erasure = erasure.clone();
     let period = group.host.config.storage.repair_every.saturating_mul(2).clamp(SWEEP_EVERY_MIN, SWEEP_EVERY_MAX);
-    runner::repeat(group, "collect", Schedule::every(period).fixed_rate(), move |group| {
-        let erasure = erasure.clone();
-        async move { collect::sweep(&group, &erasure, collect::Pace::Background).await.map(|()| Next::Done) }
-    });
+    let new = move || Sweeps { erasure: erasure.clone(), tokens: None };
+    runner::start(group, "collect", Schedule::every(period).fixed_rate(), new);
 }
 
-/// Returns the space of replaced and deleted bodies. A listing of a large vault is slow, so the pause follows its duration.
-struct ReleasedSweep {
-    due: Instant,
+struct Sweeps {
+    erasure: Arc<Mutex<Progress>>,
+    /// The tokens of the vault's holdings before the last sweep.
+    tokens: Option<Vec<u64>>,
 }
 
-impl Job for ReleasedSweep {
+impl Job for Sweeps {
     async fn step(&mut self, group: &AtWork) -> Step {
-        let (began, mut swept) = (Instant::now(), Ok(Next::NotDue));
-        collect::note_released(group);
-        if began >= self.due {
-            swept = collect::sweep_released(group).await.map(|()| Next::Done);
-            self.due = began + (began.elapsed() * FULL_PAUSE_FACTOR).min(SWEEP_EVERY_MAX);
+        // Another token means that files may have come other than through the vault, for example with a disk.
+        let holdings =
+            while_running(&group.host, progress::waiting("the disks are listed", group.blobs.vault.holdings()));
+        if let Ok(holdings) = holdings.await? {
+            let tokens: Vec<u64> = holdings.iter().map(|holding| holding.token).collect();
+            let before = self.tokens.replace(tokens.clone()).unwrap_or_default();
+            let pairs = (0..=u8::MAX).zip(before.into_iter().zip(tokens));
+            group.blobs.released.list_soon(pairs.filter(|(_, (old, new))| old != new).map(|(prefix, _)| prefix));
         }
-        if let Some(bodies) = group.blobs.released.take_changed() {
-            // Without the file, a restart only delays their removal.
-            let path = group.host.config.data.join(RELEASED);
-            let _ = blocking(move || write_durably(&path, &bodies)).await;
-        }
-        swept.map_err(|error| JobError::unless_outage(group, error))
+        collect::sweep(group, &self.erasure, collect::Pace::Background).await.map(|()| Next::Done)
     }
+}
+
+/// Returns the space of replaced and deleted bodies. It lists nothing, so no listing delays it.
+async fn sweep_released(group: AtWork) -> Step {
+    let swept = garbage::sweep_known(&group, Orphans::Due).await;
+    if let Some(bodies) = group.blobs.released.take_changed() {
+        // Without the file, a restart only delays their removal.
+        let path = group.host.config.data.join(RELEASED);
+        let _ = blocking(move || write_durably(&path, &bodies)).await;
+    }
+    swept.map(|_| Next::Done).map_err(|error| JobError::unless_outage(&group, error))
+}
+
+/// A listing of a large vault is slow, so the pause follows its duration.
+async fn sweep_unlisted(group: AtWork) -> Step {
+    let began = Instant::now();
+    let swept = garbage::sweep_unlisted(&group, &collect::Pace::Background.limit()).await;
+    swept.map_err(|error| JobError::unless_outage(&group, error).retry_after(pause_after(began)))?;
+    Ok(Next::After(pause_after(began)))
+}
+
+fn pause_after(began: Instant) -> Duration {
+    (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY_MAX)
 }
 
 /// Writes are refused or stored without their code meanwhile, so garbage does not wait for the regular sweep.
 async fn sweep_if_full(group: AtWork) -> Step {
     let began = Instant::now();
-    let pause = || (began.elapsed() * FULL_PAUSE_FACTOR).clamp(FULL_PAUSE_MIN, SWEEP_EVERY_MAX);
+
     if group.blobs.lacks_space() {
         let swept = collect::sweep_disks(&group, collect::Pace::Background).await;
-        swept.map_err(|error| JobError::unless_outage(&group, error).retry_after(pause()))?;
+        swept.map_err(|error| JobError::unless_outage(&group, error).retry_after(pause_after(began)))?;
     }
-    Ok(Next::After(pause()))
+    Ok(Next::After(pause_after(began)))
 }

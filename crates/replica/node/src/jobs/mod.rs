@@ -12,6 +12,7 @@ pub(crate) mod duty;
 pub(crate) mod erase;
 pub(crate) mod exchange;
 mod fill;
+mod garbage;
 mod handovers;
 mod heal;
 pub(crate) mod health;

@@ -1,14 +1,16 @@
 //! The background scrub reads every copy once per period. The period has 256 slots, one for each first byte of a
-//! placement ID. Each member reads its own disk, and the member on duty has each external vault read by the member
-//! nearest to it. The first slot includes the member's state and ledger.
+//! placement ID. Each member reads its own disks, each at `repair.rate`, and the member on duty has each external vault read by the
+//! member nearest to it. The first slot includes the member's state and ledger.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bodies::chunk::WireChunk;
+use futures::future::join_all;
 use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
-use store::vault::VaultError;
+use store::vault::{FileName, VaultError, VolumeFiles};
+use types::limits::CHUNK_LEN;
 use types::object::{Chunk, PlacementId};
 
 use super::background::AtWork;
@@ -121,34 +123,15 @@ fn has_outage(group: &Group) -> bool {
 
 /// Returns whether every disk, and on duty every vault, could be listed.
 async fn scrub(group: &Group, prefix: u8) -> Result<bool, JobError> {
-    let (blobs, limit) = (&group.blobs, RateLimit::new(Some(group.host.config.storage.rate)));
+    let (blobs, rate) = (&group.blobs, group.host.config.storage.rate);
     let had_all_disks = blobs.vault.outage().is_none();
-    let unlisted = |error: VaultError| JobError::unless_outage(group, error);
-    for (name, len) in blobs.vault.list_prefix(prefix).await.map_err(unlisted)? {
-        // A file of another length is missing to the listings of repair passes.
-        let Some(len) = u32::try_from(len).ok().filter(|len| *len as usize <= types::limits::CHUNK_LEN) else {
-            continue;
-        };
-        limit.admit(len.into()).await;
-        blobs.health.count(|counters| counters.scrubbed_bytes += u64::from(len));
-        let error = match blobs.vault.get_named(name, len).await {
-            Ok(_) => match blobs.repair_pair(name).await.into_iter().find_map(Result::err) {
-                Some(error) => error,
-                None => continue,
-            },
-            Err(VaultError::Missing(_)) => continue,
-            Err(error) => error,
-        };
-        tracing::warn!(%error, "the scrub found a damaged copy; the next repair pass replaces it");
-        blobs.health.suspect(WireChunk::new(
-            name.placement,
-            name.placed_at,
-            name.index,
-            Chunk { len, digest: name.digest },
-        ));
-    }
-    scrub_shards(blobs, prefix, &limit).await.map_err(unlisted)?;
-    let has_all_disks = had_all_disks && blobs.vault.outage().is_none();
+    let (volumes, is_listed) =
+        blobs.vault.list_by_volume(prefix).await.map_err(|error| JobError::unless_outage(group, error))?;
+    // Garbage collection looks for what it has missed while the directories are in the cache.
+    blobs.released.list_soon([prefix]);
+    let reads: Vec<_> = volumes.iter().map(|volume| scrub_volume(blobs, volume, rate)).collect();
+    join_all(reads).await;
+    let has_all_disks = is_listed && had_all_disks && blobs.vault.outage().is_none();
     if prefix == 0 && group.host.config.engine == Engine::Dace {
         let ticket = blobs.health.metadata.lock().check(None, false).ticket;
         while blobs.health.metadata.lock().done < ticket {
@@ -166,19 +149,42 @@ async fn scrub(group: &Group, prefix: u8) -> Result<bool, JobError> {
     Ok(has_all_disks && has_all_vaults)
 }
 
-async fn scrub_shards(blobs: &Blobs, prefix: u8, limit: &RateLimit) -> Result<(), VaultError> {
-    for (name, len) in blobs.vault.list_shards(prefix).await? {
-        limit.admit(len.min(types::limits::CHUNK_LEN as u64)).await;
+async fn scrub_volume(blobs: &Blobs, volume: &VolumeFiles, rate: u64) {
+    let limit = RateLimit::new(Some(rate));
+    for &(name, len) in &volume.files {
+        limit.admit(len.min(CHUNK_LEN as u64)).await;
         blobs.health.count(|counters| counters.scrubbed_bytes += len);
-        match blobs.vault.get_shard(name).await {
+        if !volume.has_good(name).await {
+            Box::pin(examine(blobs, name, len)).await;
+        }
+    }
+}
+
+/// Looks on all disks for a file that one of them could not return. It may have been moved or deleted since the listing.
+async fn examine(blobs: &Blobs, name: FileName, len: u64) {
+    match name {
+        FileName::Chunk(name) => {
+            // A file of another length is missing to the listings of repair.
+            let Some(len) = u32::try_from(len).ok().filter(|len| *len as usize <= CHUNK_LEN) else { return };
+            let error = match blobs.vault.get_named(name, len).await {
+                Ok(_) => blobs.repair_pair(name).await.into_iter().find_map(Result::err),
+                Err(VaultError::Missing(_)) => None,
+                Err(error) => Some(error),
+            };
+            if let Some(error) = error {
+                tracing::warn!(%error, "the scrub found a damaged copy; the next repair pass replaces it");
+                let chunk = Chunk { len, digest: name.digest };
+                blobs.health.suspect(WireChunk::new(name.placement, name.placed_at, name.index, chunk));
+            }
+        }
+        FileName::Shard(name) => match blobs.vault.get_shard(name).await {
             Ok(_) | Err(VaultError::Missing(_)) => {}
             Err(error) => {
                 tracing::warn!(%error, "the scrub found a damaged shard; the next repair pass replaces it");
                 blobs.health.suspect_index((name.placement, name.index));
             }
-        }
+        },
     }
-    Ok(())
 }
 
 fn now_ms() -> u64 {

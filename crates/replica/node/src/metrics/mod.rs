@@ -26,6 +26,7 @@ pub struct Metrics {
     cache_misses: AtomicU64,
     placed_bytes: AtomicU64,
     collected_bodies: AtomicU64,
+    listed_prefixes: AtomicU64,
     installed_states: AtomicU64,
     ordered_reads: AtomicU64,
     fetched_state_bytes: AtomicU64,
@@ -69,6 +70,8 @@ pub struct MetricsSnapshot {
     pub placed_bytes: u64,
     /// Bodies removed from the vault because nothing refers to them.
     pub collected_bodies: u64,
+    /// Prefixes, each a 256th of the vault, that garbage collection has listed.
+    pub listed_prefixes: u64,
     /// States of other members that took the place of the one here.
     pub installed_states: u64,
     /// Bytes of rows and entries that came from other members for that, also ahead of it.
@@ -206,6 +209,10 @@ impl Metrics {
         self.queued_writes.store(writes as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn listed_prefix(&self) {
+        self.listed_prefixes.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(crate) fn collected(&self, count: u64) {
         self.collected_bodies.fetch_add(count, Ordering::Relaxed);
     }
@@ -221,6 +228,7 @@ impl Metrics {
             cache_misses: read(&self.cache_misses),
             placed_bytes: read(&self.placed_bytes),
             collected_bodies: read(&self.collected_bodies),
+            listed_prefixes: read(&self.listed_prefixes),
             installed_states: read(&self.installed_states),
             ordered_reads: read(&self.ordered_reads),
             fetched_state_bytes: read(&self.fetched_state_bytes),

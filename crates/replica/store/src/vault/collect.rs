@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::Timestamp;
 use types::limits::COLLECT_AFTER_NS;
-use types::object::PlacementId;
+use types::object::{Placement, PlacementId};
 
 use super::name::Name;
-use super::{Vault, VaultError};
+use super::{ChunkName, Vault, VaultError, listing};
+use crate::external::{PieceName, Shape};
 
 /// Whether a body may be removed: nothing refers to it, and it was placed so long below the executed watermark
 /// that no command that is still to be executed may name it (such a command is refused after an hour).
@@ -34,6 +35,7 @@ pub struct Swept {
 }
 
 /// The files of one body.
+#[derive(Clone)]
 pub struct StoredBody {
     /// Its ID.
     pub placement: PlacementId,
@@ -41,7 +43,24 @@ pub struct StoredBody {
     pub placed_at: Timestamp,
     /// Bytes of its chunks and shards here.
     pub len: u64,
-    names: Vec<Name>,
+    /// Sorted by name.
+    files: Vec<(Name, u64)>,
+}
+
+impl StoredBody {
+    /// The number of its chunks and shards here.
+    #[must_use]
+    pub fn file_count(&self) -> usize {
+        self.files.len()
+    }
+
+    /// Adds further files of the same body.
+    pub fn merge(&mut self, other: Self) {
+        self.files.extend(other.files);
+        self.files.sort();
+        self.files.dedup_by_key(|(name, _)| *name);
+        self.len = self.files.iter().map(|(_, len)| len).sum();
+    }
 }
 
 impl Swept {
@@ -71,24 +90,72 @@ impl Vault {
 
     /// The bodies whose ID begins with this byte. Notes in `swept` if a disk could not be listed.
     pub async fn list_bodies(&self, prefix: u8, swept: &mut Swept) -> Result<Vec<StoredBody>, VaultError> {
-        let mut bodies: BTreeMap<(PlacementId, Timestamp), StoredBody> = BTreeMap::new();
         let listing = self.list_names(prefix).await?;
         swept.is_partial |= !listing.is_complete;
-        for (name, file) in listing.files {
-            let (placement, placed_at, _) = name.chunk();
-            let new = || StoredBody { placement, placed_at, len: 0, names: Vec::new() };
-            let body = bodies.entry((placement, placed_at)).or_insert_with(new);
-            body.len += file.len;
-            body.names.push(name);
-        }
-        Ok(bodies.into_values().collect())
+        Ok(by_body(listing.files.into_iter().map(|(name, file)| (name, file.len)).collect()).into_values().collect())
     }
 
-    /// Removes a listed body, and counts that in `swept`.
-    pub async fn remove_body(&self, body: StoredBody, swept: &mut Swept) -> Result<(), VaultError> {
-        swept.removed += 1;
-        swept.chunks_removed += body.names.len() as u64;
-        swept.is_partial |= !self.remove_names(body.names).await?;
+    /// Looks for the copies of these bodies, and for their shards under each of `codes`, without a listing. Returns one entry
+    /// for each body, and whether every disk has responded.
+    pub async fn find_bodies(
+        &self,
+        bodies: &[Placement],
+        codes: &[(u8, u8)],
+    ) -> Result<(Vec<StoredBody>, bool), VaultError> {
+        let shapes = |&(data, parity): &(u8, u8)| {
+            (0..data.saturating_add(parity)).map(move |shard| Shape { data, parity, shard })
+        };
+        let (shapes, mut names): (Vec<Shape>, _) = (codes.iter().flat_map(shapes).collect(), Vec::new());
+        for &Placement { id: placement, placed_at, ref chunks } in bodies {
+            for (index, chunk) in (0..).zip(chunks) {
+                names.push(Name::Chunk(ChunkName { placement, placed_at, index, digest: chunk.digest }));
+                names.extend(shapes.iter().map(|&shape| Name::Shard(PieceName { placement, placed_at, index, shape })));
+            }
+        }
+        let (files, is_complete) = listing::find(&self.volumes, &names).await?;
+        let mut found = by_body(files);
+        let of_body = |&Placement { id: placement, placed_at, .. }: &Placement| {
+            found.remove(&(placement, placed_at)).unwrap_or(StoredBody {
+                placement,
+                placed_at,
+                len: 0,
+                files: Vec::new(),
+            })
+        };
+        Ok((bodies.iter().map(of_body).collect(), is_complete))
+    }
+
+    /// The files that were written since the last call, and the prefixes of those that were too many to remember.
+    #[must_use]
+    pub fn take_written(&self) -> (Vec<StoredBody>, BTreeSet<u8>) {
+        let (mut files, mut prefixes) = (BTreeMap::new(), BTreeSet::new());
+        for recent in self.volumes.all().iter().map(|volume| volume.slots.written.take()) {
+            files.extend(recent.files);
+            prefixes.extend(recent.prefixes);
+        }
+        (by_body(files).into_values().collect(), prefixes)
+    }
+
+    /// Removes the known files of these bodies, and counts that in `swept`.
+    pub async fn remove_stored(&self, bodies: &[StoredBody], swept: &mut Swept) -> Result<(), VaultError> {
+        let names: Vec<Name> = bodies.iter().flat_map(|body| &body.files).map(|(name, _)| *name).collect();
+        for batch in names.chunks(listing::BATCH_FILES) {
+            swept.is_partial |= !self.remove_names(batch.to_vec()).await?;
+        }
+        swept.removed += bodies.len() as u64;
+        swept.chunks_removed += names.len() as u64;
         Ok(())
     }
+}
+
+fn by_body(files: BTreeMap<Name, u64>) -> BTreeMap<(PlacementId, Timestamp), StoredBody> {
+    let mut bodies = BTreeMap::new();
+    for (name, len) in files {
+        let (placement, placed_at, _) = name.chunk();
+        let new = || StoredBody { placement, placed_at, len: 0, files: Vec::new() };
+        let body = bodies.entry((placement, placed_at)).or_insert_with(new);
+        body.len += len;
+        body.files.push((name, len));
+    }
+    bodies
 }

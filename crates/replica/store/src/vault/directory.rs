@@ -236,7 +236,7 @@ pub(super) fn remove(folder: &Path, slots: &Slots, name: Name) -> Result<bool, V
 }
 
 /// The length of the contents of a file, if it exists.
-fn stored_len(file: &Path, name: Name) -> io::Result<Option<u64>> {
+pub(super) fn stored_len(file: &Path, name: Name) -> io::Result<Option<u64>> {
     match fs::symlink_metadata(file) {
         Ok(metadata) => Ok(Some(contents_len(name, metadata.len()))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

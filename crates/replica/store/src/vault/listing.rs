@@ -12,6 +12,9 @@ use super::volume::Volume;
 use super::volumes::Volumes;
 use crate::external::PieceName;
 
+/// Files that one call on a disk looks up or removes. Moves between disks wait meanwhile.
+pub(super) const BATCH_FILES: usize = 1024;
+
 /// The files under one prefix.
 pub(super) struct Listing {
     pub(super) files: BTreeMap<Name, Listed>,
@@ -69,6 +72,18 @@ pub(super) async fn find_shards(volumes: &Volumes, names: Vec<PieceName>) -> Vec
     }
     let shard = |name| if let Name::Shard(name) = name { Some(name) } else { None };
     held.into_iter().flat_map(|(_, names)| names).filter_map(shard).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The lengths of those files that exist, and whether every volume has responded.
+pub(super) async fn find(volumes: &Volumes, names: &[Name]) -> Result<(BTreeMap<Name, u64>, bool), VaultError> {
+    let (mut files, mut is_complete) = (BTreeMap::new(), true);
+    for batch in names.chunks(BATCH_FILES) {
+        let _still = volumes.moving.read().await;
+        let (found, has_all) = on_each(volumes, |volume| async move { volume.lengths(batch.to_vec()).await }).await?;
+        files.extend(found.into_iter().flat_map(|(_, files)| files));
+        is_complete &= has_all;
+    }
+    Ok((files, is_complete))
 }
 
 /// Returns whether every volume has removed the files.

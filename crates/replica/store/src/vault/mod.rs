@@ -15,6 +15,7 @@ use types::Timestamp;
 use types::limits::{CHUNK_LEN, RESERVE_LEN};
 use types::object::{Chunk, Placement, PlacementId};
 
+mod balance;
 mod buffers;
 mod calls;
 mod collect;
@@ -34,6 +35,7 @@ mod pairs;
 mod prepare;
 mod read;
 mod registry;
+mod scrub;
 mod slots;
 mod space;
 mod status;
@@ -41,6 +43,7 @@ mod tag;
 mod volume;
 mod volumes;
 mod write;
+mod written;
 
 pub use buffers::Buffers;
 pub use collect::{StoredBody, Swept, collectable};
@@ -52,6 +55,7 @@ pub use manage::{DISKS_MAX, DiskError};
 pub use moves::{FailureDomain, Moved};
 pub use name::ChunkName;
 pub use read::DataShard;
+pub use scrub::{FileName, VolumeFiles};
 pub use status::{DiskCondition, DiskStatus, DrainStatus};
 
 use crate::external::PieceName;

@@ -46,6 +46,13 @@ pub struct Moved {
 }
 
 impl Vault {
+    /// Whether the data directory holds files although the node has disks for them. Does no IO.
+    #[must_use]
+    pub fn has_stray_files(&self) -> bool {
+        let directory = &self.volumes.data_directory;
+        !self.volumes.is_active(directory) && directory.slots.total().is_some_and(|(files, _)| files > 0)
+    }
+
     /// Runs one pass over all files. Only one pass may run at a time.
     ///
     /// `pace` limits the rate. It is awaited with the length of each moved file, and with 0 before each listing and each attempt.

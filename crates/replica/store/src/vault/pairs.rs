@@ -20,6 +20,8 @@ impl Vault {
         }
         // Otherwise each refused write would leave one copy behind, and retries would fill the last disk.
         self.check_pair()?;
+        // Balancing could otherwise move the first copy to the disk that then gets the second.
+        let _chunk = self.volumes.chunk_lock(Name::Chunk(name)).lock().await;
         write::copies(&self.volumes, Name::Chunk(name), bytes, (Vec::new(), PAIR), self.limit()).await.map(drop)
     }
 

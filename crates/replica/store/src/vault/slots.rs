@@ -16,6 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::name::Name;
+use super::written::Written;
 
 /// A record never spans two sectors.
 const RECORD_LEN: usize = 64;
@@ -31,6 +32,7 @@ pub(super) struct Slots {
     is_closed: AtomicBool,
     /// The volume has gone out of service since the tokens were drawn.
     is_interrupted: AtomicBool,
+    pub(super) written: Written,
 }
 
 /// The files under one prefix of one volume.
@@ -101,6 +103,7 @@ impl Slots {
             file: OnceLock::new(),
             is_closed: AtomicBool::new(false),
             is_interrupted: AtomicBool::new(false),
+            written: Written::default(),
         }
     }
 
@@ -220,6 +223,7 @@ impl Change<'_> {
             old.inspect(|len| known.sum.subtract(name, *len));
             new.inspect(|len| known.sum.add(name, *len));
         }
+        new.inspect(|len| self.slots.written.record(name, *len));
         // A truncation leaves the stamp as it is, and the sum has the length from before it.
         if old.zip(new).is_some_and(|(old, new)| old != new) {
             self.tracking.doubts += 1;

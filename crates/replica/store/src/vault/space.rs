@@ -53,7 +53,7 @@ impl Vault {
         Limit { reserve_len: self.reserve_len, class: self.class }
     }
 
-    fn admit_on(&self, volume: &Volume, len: u64) -> Result<(), VaultError> {
+    pub(super) fn admit_on(&self, volume: &Volume, len: u64) -> Result<(), VaultError> {
         let size = match &volume.disk {
             Some(disk) => disk.usage.lock().size(),
             None => crate::disk::measure(&volume.folder).map_err(|error| io_failed(&volume.folder, &error))?,

@@ -169,6 +169,21 @@ impl Volume {
         .await
     }
 
+    /// The lengths of those of the names that it holds.
+    pub(super) async fn lengths(&self, names: Vec<Name>) -> Result<Vec<(Name, u64)>, VaultError> {
+        self.run(Kind::Bulk, move |folder, disk, call| {
+            let mut found = Vec::new();
+            for name in names {
+                call.progress();
+                let file = folder.join(name.path());
+                let len = directory::stored_len(&file, name).map_err(|error| io_failed(&file, &error))?;
+                found.extend(len.map(|len| (name, len)));
+            }
+            check_mounted(folder, disk).map(|()| found)
+        })
+        .await
+    }
+
     pub(super) async fn list(&self, prefix: u8) -> Result<Vec<(Name, u64)>, VaultError> {
         let (slots, is_served) = (self.slots.clone(), self.is_served);
         let listed = self.run(Kind::Bulk, move |folder, disk, call| {

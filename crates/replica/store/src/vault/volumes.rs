@@ -18,7 +18,7 @@ use super::registry::{DiskId, Registry, Role};
 use super::slots::Slots;
 use super::tag::TagKey;
 use super::volume::Volume;
-use crate::external::PieceName;
+
 use crate::marker::Marker;
 
 /// Damaged files whose disk is remembered.
@@ -159,8 +159,10 @@ impl Volumes {
         (!outages.is_empty()).then(|| outages.join(", "))
     }
 
-    pub(super) fn stripe_lock(&self, name: &PieceName) -> &tokio::sync::Mutex<()> {
-        let hash = xxh3_64_with_seed(&name.placement.0, name.index.into());
+    /// Held while the disks for the shards of a chunk, or for its two copies, are chosen.
+    pub(super) fn chunk_lock(&self, name: Name) -> &tokio::sync::Mutex<()> {
+        let (placement, _, index) = name.chunk();
+        let hash = xxh3_64_with_seed(&placement.0, index.into());
         &self.stripes[usize::try_from(hash % STRIPE_LOCKS as u64).unwrap_or(0)]
     }
 

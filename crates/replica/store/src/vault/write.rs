@@ -54,7 +54,7 @@ pub(super) async fn shards(
     let stripe = stripe_of(first);
     let mut results: Vec<_> = shards.iter().map(|(name, shard)| validate(*name, shard.total_len(), &stripe)).collect();
     let mut pending: Vec<usize> = (0..shards.len()).filter(|index| results[*index].is_ok()).collect();
-    let _stripe = volumes.stripe_lock(&first).lock().await;
+    let _stripe = volumes.chunk_lock(Name::Shard(first)).lock().await;
     let mut candidates = survey(volumes, &stripe, may_share).await;
     while !pending.is_empty() {
         let mut writes = Vec::new();
@@ -86,7 +86,7 @@ pub(super) async fn check_stripe(volumes: &Volumes, name: PieceName, may_share: 
     take_best(volumes, &mut candidates, Name::Shard(name), may_share, 0).map(|_| ()).ok_or_else(|| no_disk(volumes))
 }
 
-async fn write(
+pub(super) async fn write(
     volumes: &Volumes,
     volume: &Arc<Volume>,
     name: Name,
@@ -101,7 +101,7 @@ async fn write(
     Ok(())
 }
 
-fn stripe_of(name: PieceName) -> Vec<Name> {
+pub(super) fn stripe_of(name: PieceName) -> Vec<Name> {
     let sibling = |shard| Name::Shard(PieceName { shape: Shape { shard, ..name.shape }, ..name });
     (0..name.shape.data.saturating_add(name.shape.parity)).map(sibling).collect()
 }

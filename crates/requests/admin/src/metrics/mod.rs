@@ -104,6 +104,12 @@ impl Collector for NodeCollector {
         counter("object_cache_hits", "Object reads served from memory", None, counters.cache_hits)?;
         counter("object_cache_misses", "Object reads served from the state database", None, counters.cache_misses)?;
         counter("vault_placed", "Bytes written to the vault", Some(&Unit::Bytes), counters.placed_bytes)?;
+        counter(
+            "vault_listed_prefixes",
+            "Prefixes that garbage collection has listed",
+            None,
+            counters.listed_prefixes,
+        )?;
         counter("vault_collected_bodies", "Bodies removed from the vault", None, counters.collected_bodies)?;
         counter("states_installed", "Snapshots installed from other members", None, counters.installed_states)?;
         counter("listings_ordered", "Listings that were ordered among the writes", None, counters.ordered_reads)?;
