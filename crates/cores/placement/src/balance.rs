@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use types::ReplicaId;
 use types::object::PlacementId;
 
-use crate::sites::{Sites, ranked, score};
+use crate::sites::{Sites, score};
 
 /// Copies move if the used parts of two members' capacities differ by more than this.
 const FILL_GAP_MAX: f64 = 0.1;
@@ -85,8 +85,8 @@ impl Balance {
 
     /// The members in the order in which they should get a missing copy. One that holds less than half of its share comes
     /// first, so that a successor takes over the copies of its predecessor. The others come first in proportion to their free space.
-    pub(crate) fn by_need(&self, members: &[ReplicaId], body: PlacementId) -> Vec<ReplicaId> {
-        let mut order = ranked(members, body);
+    /// If the figures are not known, the order stays.
+    pub(crate) fn by_need(&self, mut order: Vec<ReplicaId>, body: PlacementId) -> Vec<ReplicaId> {
         if order.iter().all(|id| self.members.contains_key(id)) {
             order.sort_by_cached_key(|id| {
                 let Share { fill, due, .. } = self.members[id];
@@ -193,7 +193,8 @@ mod tests {
     #[test]
     fn missing_copies_go_to_a_successor_and_otherwise_by_free_space() {
         let all = [1, 2, 3].map(ReplicaId);
-        let firsts = |balance: Balance, id| (0..1000).filter(|n| balance.by_need(&all, body(*n))[0] == id).count();
+        let firsts =
+            |balance: Balance, id| (0..1000).filter(|n| balance.by_need(all.to_vec(), body(*n))[0] == id).count();
         assert_eq!(firsts(balance("aaa", &[(500, 9500), (500, 9500), (0, 10_000)]), all[2]), 1000);
         let large = firsts(balance("aaa", &[(100, 1000), (100, 1000), (600, 6000)]), all[2]);
         assert!((700..800).contains(&large), "{large}");

@@ -75,7 +75,7 @@ impl Repair {
             return None;
         }
         let (sites, needed, copies) = (&view.sites, self.needed(facts), self.good.copies());
-        let mut untried = view.balance.by_need(&sites.holders(), goal.body);
+        let mut untried = view.balance.by_need(sites.ranked(&sites.holders(), goal.body, needed.copies), goal.body);
         untried.retain(|member| {
             view.listed.contains(member) && !copies.contains(member) && !self.failed.has(Piece::copy(*member))
         });
