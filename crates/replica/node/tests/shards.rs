@@ -320,7 +320,7 @@ async fn shards_leave_with_no_member_while_the_cluster_shrinks_to_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_code_and_the_chosen_faults_stay_when_members_join() {
-    let mut group = start(4, 6, eager()).await;
+    let group = start(4, 6, eager()).await;
     set_code(group.node(1), "photos", 2, 1).await;
     put_coded(&group, 8).await;
     change(&group, Change::Add(ReplicaId(5))).await;

@@ -10,7 +10,6 @@ use types::storage::Shape;
 use super::{Facts, Repair, Step, Write};
 use crate::layout::{Layout, Shard, tolerance};
 use crate::piece::{Piece, Pieces};
-use crate::sites::ranked;
 use crate::space::Class;
 
 impl Repair {
@@ -130,7 +129,7 @@ impl Repair {
         let mut copies = self.good.copies();
         let Some(count) = goal.copies else { return Vec::new() };
         if copies.len() > count {
-            copies = ranked(&copies, goal.body);
+            copies = view.sites.ranked(&copies, goal.body, count);
             copies.sort_by_key(|member| (Some(*member) == self.relieved, view.balance.has_excess(*member)));
         }
         view.sites.choose(&copies, count)
