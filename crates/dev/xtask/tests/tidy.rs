@@ -265,6 +265,7 @@ fn import_cycles_are_refused() {
     for (directory, root) in [
         ("requests/s3/src", "crate"),
         ("replica/mesh/src/links", "crate::links"),
+        ("replica/node/src/blobs", "crate::blobs"),
         ("cores/catalog/src/ops/new", "crate::ops::new"),
     ] {
         let errors = |last: &str| {

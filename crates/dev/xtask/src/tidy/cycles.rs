@@ -1,5 +1,5 @@
-//! The modules of the request-handling crates, and those of `mesh::links` and of each directory of `catalog`, import each other
-//! without a cycle.
+//! The modules of the request-handling crates, and those of `mesh::links`, `node::blobs` and each directory of `catalog`, import each
+//! other without a cycle.
 //!
 //! Unlike the layers of `node`, their order is not listed: any order in which imports point one way is accepted. Imports are read as in
 //! `layers.rs`, and a re-export in the root module is refused for the same reason: it hides where an item comes from.
@@ -11,7 +11,7 @@ use super::tokens::tokens;
 use super::{Finding, Tree};
 
 /// A crate's directory, and the module in it whose children are checked.
-const SCOPES: [(&str, &[&str]); 9] = [
+const SCOPES: [(&str, &[&str]); 10] = [
     ("requests/serving", &[]),
     ("requests/s3wire", &[]),
     ("requests/access", &[]),
@@ -21,6 +21,7 @@ const SCOPES: [(&str, &[&str]); 9] = [
     ("requests/frontend", &[]),
     ("replica/recovery", &[]),
     ("replica/mesh", &["links"]),
+    ("replica/node", &["blobs"]),
 ];
 
 /// For each module, the modules that it imports, each with the file and line of one such import.

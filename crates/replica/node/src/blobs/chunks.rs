@@ -9,14 +9,11 @@ use tokio::sync::SemaphorePermit;
 use types::limits::CHUNK_LEN;
 use types::state::ReadError;
 
-use super::Blobs;
+use super::handle::Blobs;
 use crate::error::WriteError;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::net::requests::{AskError, Raw, Request};
 use crate::net::{Link, RequestFailed};
-
-/// Bytes of chunks that are in memory because peers have asked for ranges of them. Links count only the ranges.
-pub(super) const RANGE_READS_LEN_MAX: usize = 16 * CHUNK_LEN;
 
 /// Why a chunk could not be read, fetched or stored.
 #[derive(Debug, thiserror::Error)]

@@ -17,8 +17,9 @@ use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::PlacementId;
 use types::state::{ReadError, StateRead};
 
+use super::chunks::ChunkError;
+use super::handle::Blobs;
 use super::pins::Pin;
-use super::{Blobs, ChunkError};
 use crate::host::progress;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

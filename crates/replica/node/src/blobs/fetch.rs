@@ -21,10 +21,12 @@ use store::vault::VaultError;
 use types::ReplicaId;
 use types::object::PlacementId;
 
+use super::chunks;
+use super::failures::Failures;
+use super::handle::Blobs;
 use super::shards::Shard;
-use super::topology::{Piece, Stripe, tolerance};
-use super::vaults::{Handle, Vaults, by_code};
-use super::{Blobs, chunks};
+use super::topology::{Piece, Stripe, by_code, tolerance};
+use super::vaults::{Handle, Vaults};
 use crate::error::BodyError;
 use crate::host::lifetime::blocking;
 use crate::net::requests::Request;
@@ -71,14 +73,6 @@ impl Whereabouts {
     pub(crate) fn with_shards(self, shards: Vec<Shard>) -> Self {
         Self { shards: Mutex::new(shards), ..self }
     }
-}
-
-/// Why the sources of one read failed.
-#[derive(Default)]
-pub(super) struct Failures {
-    pub(super) reasons: Mutex<Vec<String>>,
-    /// Sources that may hold the chunk, and did not respond.
-    pub(super) outages: Mutex<Vec<String>>,
 }
 
 impl Blobs {

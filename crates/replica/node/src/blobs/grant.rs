@@ -4,7 +4,7 @@ use bodies::chunk::WireChunk;
 use bodies::grant::{ChunkGrant, VaultAddress};
 use store::external::Shape;
 
-use super::Blobs;
+use super::handle::Blobs;
 use super::topology::{Piece, Stripe, in_vaults};
 
 impl Stripe {

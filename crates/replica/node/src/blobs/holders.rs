@@ -8,8 +8,7 @@ use types::ReplicaId;
 use types::object::PlacementId;
 use types::storage::Rule;
 
-use super::shards::Shard;
-use placement::layout::Layout;
+use placement::layout::{Layout, Shard};
 use placement::sites::Sites;
 
 /// A holder is outpaced if its writes take twice as long as those of a spare member, and this much longer.

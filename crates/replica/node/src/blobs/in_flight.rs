@@ -4,31 +4,21 @@
 use std::time::Duration;
 
 use bodies::hedge::Availability;
-use futures::future::{BoxFuture, Shared};
 use tokio::sync::watch;
 use types::ReplicaId;
 use types::limits::BODY_WAIT_NS;
 use types::object::Chunk;
 use types::versions::LOGIC_WITH_BODIES_IN_FLIGHT;
 
-use super::Blobs;
+use super::handle::Blobs;
 use super::holders::{Candidate, MemberPlan};
 use crate::config::Engine;
-use crate::error::WriteError;
 
 /// Between nearer members the proposal would save nothing, since it waits for the local copy.
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(10);
 
 /// Gets a chunk and its holders once the local copy is durable, if a command may name the chunk from then on.
 pub(super) type Offer = watch::Sender<Option<(Chunk, Vec<ReplicaId>)>>;
-
-/// A body of one chunk that is durable here, and on its way to the other holders.
-#[derive(Clone)]
-pub(super) struct InFlight {
-    pub(super) holders: Vec<ReplicaId>,
-    /// Ends when the body is as safe as its placement requires.
-    pub(super) stored: Shared<BoxFuture<'static, Result<(), WriteError>>>,
-}
 
 impl Blobs {
     /// The members that get the copies of a chunk, if its command may be proposed before they have them.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use types::object::Placement;
 
-use super::Blobs;
+use super::handle::Blobs;
 use crate::error::WriteError;
 use crate::host::memory::Transfer;
 

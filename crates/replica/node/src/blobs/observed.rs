@@ -13,7 +13,7 @@ use store::vault::{DiskCondition, Vault};
 use types::ReplicaId;
 use types::storage::Rule;
 
-use super::space::SpaceReport;
+use super::space_report::SpaceReport;
 use crate::net::health::{DiskMark, GroupVerdict};
 use crate::net::repair::Report;
 use crate::replica::gate::SharedGeneration;

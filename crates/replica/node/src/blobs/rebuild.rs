@@ -7,8 +7,9 @@ use placement::layout::Shard;
 use placement::space::Class;
 use types::ReplicaId;
 
+use super::chunks::{self, ChunkError};
 use super::fetch::Whereabouts;
-use super::{Blobs, ChunkError, chunks};
+use super::handle::Blobs;
 use crate::net::repair::Rebuilt;
 
 /// How long the chosen source may take before the others are asked.

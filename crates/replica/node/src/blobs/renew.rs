@@ -4,123 +4,30 @@
 //! members before the command is proposed, and again before the write is acknowledged. A membership change waits for
 //! such writes (`group/reconfig/secure.rs`), and so does the removal of a vault.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
 use futures::FutureExt as _;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use parking_lot::Mutex;
 use types::command::BodyInFlight;
-use types::limits::{BODY_WAIT_NS, PLACEMENT_AGE_NS_MAX};
+use types::limits::BODY_WAIT_NS;
 use types::object::{Body, Placement, PlacementId};
-use types::storage::{ConfigureStorage, Rule, VaultState};
+use types::storage::ConfigureStorage;
 use types::transaction::Operation;
 use types::{Epoch, Op};
 
-use super::Blobs;
 use super::fetch::Whereabouts;
-use super::in_flight::InFlight;
+use super::handle::Blobs;
+use super::placed::{At, InFlight};
 use super::topology::Stripe;
-use super::vaults::Vaults;
 use crate::error::WriteError;
 
 /// Chunks of one body that are copied to new members at once.
 const COPIES_AT_ONCE: usize = 4;
 
-/// No command may name a body that was placed longer ago.
-const NAMED_WITHIN: Duration = Duration::from_nanos(PLACEMENT_AGE_NS_MAX);
 /// Between two looks at the writes in flight.
 const LOOK: Duration = Duration::from_millis(10);
-
-/// Bodies that this node has placed, and no write has named yet to its end.
-#[derive(Default)]
-pub(crate) struct Placed(Mutex<HashMap<PlacementId, At>>);
-
-#[derive(Clone)]
-struct At {
-    /// The epoch whose members have it, or a later one.
-    epoch: Epoch,
-    /// Its external vaults, if it is not on the members.
-    stripe: Option<Arc<Stripe>>,
-    /// The generation of the rules against which it was last checked.
-    generation: u64,
-    since: Instant,
-    /// Whether a write is under way that names it.
-    is_named: bool,
-    /// Whether a chunk got fewer copies or regions than its placement wants.
-    is_degraded: bool,
-    /// Whether a chunk may have other pieces than its placement wants, so that repair has to look at it.
-    is_inexact: bool,
-    /// Whether it will replace copies that exist already: those of a moved object, or the ledger's entries.
-    replaces_copies: bool,
-    /// Present until the write that names the body has seen that it has its copies.
-    in_flight: Option<InFlight>,
-}
-
-impl At {
-    fn new(epoch: Epoch, stripe: Option<Arc<Stripe>>) -> Self {
-        Self {
-            epoch,
-            stripe,
-            generation: 0,
-            since: Instant::now(),
-            is_named: false,
-            is_degraded: false,
-            is_inexact: false,
-            replaces_copies: false,
-            in_flight: None,
-        }
-    }
-
-    fn is_current(&self, epoch: Epoch, vaults: &Vaults) -> bool {
-        let Some(stripe) = &self.stripe else { return self.epoch >= epoch };
-        let is_active = |name: &str| vaults.named(name).is_some_and(|now| now.row.state == VaultState::Active);
-        stripe.vaults.iter().all(|vault| is_active(vault.name()) && vaults.row.vaults.contains(&vault.row))
-    }
-}
-
-impl Placed {
-    /// Members of this epoch begin to place a body.
-    pub(crate) fn begin(&self, id: PlacementId, epoch: Epoch, stripe: Option<Arc<Stripe>>) {
-        let mut bodies = self.0.lock();
-        // Those that were given up after their last byte are forgotten now and then.
-        if bodies.len().is_power_of_two() {
-            bodies.retain(|_, at| at.is_named || at.since.elapsed() < NAMED_WITHIN);
-        }
-        bodies.insert(id, At::new(epoch, stripe));
-    }
-
-    pub(super) fn note_in_flight(&self, id: PlacementId, in_flight: InFlight) {
-        self.0.lock().entry(id).and_modify(|at| at.in_flight = Some(in_flight));
-    }
-
-    pub(super) fn note_replacement(&self, id: PlacementId) {
-        self.0.lock().entry(id).and_modify(|at| at.replaces_copies = true);
-    }
-
-    pub(super) fn replaces_copies(&self, id: PlacementId) -> bool {
-        self.0.lock().get(&id).is_some_and(|at| at.replaces_copies)
-    }
-
-    /// The rule for one body. `--min-copies 1` accepts a risk for new writes, and must not leave older data with one copy.
-    pub(super) fn rule_for(&self, id: PlacementId, rule: Rule) -> Rule {
-        Rule { min_copies: rule.min_copies.filter(|fewest| *fewest > 1 || !self.replaces_copies(id)), ..rule }
-    }
-
-    pub(super) fn note_degraded(&self, id: PlacementId) {
-        self.0.lock().entry(id).and_modify(|at| (at.is_degraded, at.is_inexact) = (true, true));
-    }
-
-    pub(super) fn note_inexact(&self, id: PlacementId) {
-        self.0.lock().entry(id).and_modify(|at| at.is_inexact = true);
-    }
-
-    pub(crate) fn forget(&self, id: PlacementId) {
-        self.0.lock().remove(&id);
-    }
-}
 
 /// Writes whose bodies were placed in an earlier epoch did not finish in time.
 #[derive(Debug, thiserror::Error)]
@@ -341,20 +248,5 @@ impl Drop for Named<'_> {
                 self.blobs.health.garbage.lock().note(body.id, None);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_new_write_may_have_a_single_copy() {
-        let (placed, id) = (Placed::default(), PlacementId([1; 16]));
-        let fewest = |count| placed.rule_for(id, Rule { min_copies: Some(count), ..Rule::MEMBERS }).min_copies;
-        placed.begin(id, Epoch(1), None);
-        assert_eq!(fewest(1), Some(1));
-        placed.note_replacement(id);
-        assert_eq!((fewest(1), fewest(3)), (None, Some(3)));
     }
 }

@@ -19,7 +19,7 @@ use types::limits::PLACEMENT_AGE_NS_MAX;
 use types::object::{Chunk, PlacementId};
 use types::{ReplicaId, Timestamp};
 
-use super::Blobs;
+use super::handle::Blobs;
 use super::holders::{Candidate, MemberPlan};
 use super::in_flight::Offer;
 use super::topology::{Piece, Stripe};
@@ -277,7 +277,8 @@ impl VaultUpload {
         Box::pin(async move {
             for shape in shapes {
                 let plain = if shape == Shape::COPY { &self.bytes } else { &self.shards[usize::from(shape.shard)] };
-                let stored = self.stripe.vaults[vault].put(self.chunk, shape, plain.clone(), Some(&self.stripe)).await;
+                let stored =
+                    self.stripe.vaults[vault].put(self.chunk, shape, plain.clone(), Some(self.stripe.borrowed())).await;
                 if let Err(failure) = stored {
                     self.failures.lock().push(failure);
                     return false;
@@ -307,7 +308,7 @@ struct VaultPlan<'a> {
 
 impl<'a> VaultPlan<'a> {
     fn new(stripe: &'a Stripe, body: PlacementId) -> Self {
-        let stripe = stripe.model();
+        let stripe = stripe.borrowed().model();
         let (wanted, spares) = stripe.assign(body);
         Self { stripe, wanted, spares }
     }

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use types::Timestamp;
 use types::object::{Placement, PlacementId};
 
-use super::Blobs;
+use super::handle::Blobs;
 use super::topology::Stripe;
 use crate::error::WriteError;
 use crate::host::keys::random;

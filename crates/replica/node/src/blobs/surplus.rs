@@ -2,7 +2,6 @@
 //!
 //! Below cluster version 8 there are no marks, and the keepers of a full copy are `f + 1` members that rank higher for the body.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,54 +9,18 @@ use bodies::chunk::WireChunk;
 use placement::removal::{Holder, Order, can_replace, may_confirm};
 use placement::sites::{copies, ranked};
 use store::external::Shape;
-use tokio::sync::Mutex;
-use types::object::PlacementId;
 use types::versions::LOGIC_WITH_SITES;
 use types::{Epoch, ReplicaId, Timestamp};
 
-use super::{Blobs, ChunkError};
+use super::chunks::ChunkError;
+use super::fence::FENCE_FOR;
+use super::handle::Blobs;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::net::repair::DiscardOrder;
 use crate::net::requests::Request;
 
-/// A fence lasts this long unless it is renewed or the epoch ends. A change is proposed well within this time.
-const FENCE_FOR: Duration = Duration::from_secs(180);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Until when no copy is removed, and in which epoch; `None` stands for every epoch. Locked during a removal.
-pub(super) struct Fence(Mutex<(Option<Epoch>, Instant)>);
-
-impl Fence {
-    /// A restart forgets a fence, so a node starts fenced.
-    pub(super) fn new(grace: Duration) -> Self {
-        Self(Mutex::new((None, Instant::now() + FENCE_FOR.min(grace))))
-    }
-}
-
-/// The chunks whose local copies are being removed.
-#[derive(Clone, Default)]
-pub(super) struct Releasing(Arc<parking_lot::Mutex<BTreeSet<(PlacementId, u32)>>>);
-
-struct Mark(Releasing, (PlacementId, u32));
-
-impl Releasing {
-    /// `None` if the chunk is marked already.
-    fn mark(&self, chunk: (PlacementId, u32)) -> Option<Mark> {
-        let is_new = self.0.lock().insert(chunk);
-        is_new.then(|| Mark(self.clone(), chunk))
-    }
-
-    fn has(&self, chunk: (PlacementId, u32)) -> bool {
-        self.0.lock().contains(&chunk)
-    }
-}
-
-impl Drop for Mark {
-    fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
-    }
-}
 
 impl Blobs {
     /// Waits for a removal in progress; with an epoch, also stops further ones while that epoch lasts.

@@ -1,6 +1,6 @@
 //! The external vaults as this node uses them: clients, encryption, health and counters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use bodies::connection::{Connection, hung, unless_stalled};
 use bodies::grant::VaultAddress;
 use bodies::keys::pieces::{PieceKey, StorageKey, sealed_len, stored_len};
 use bytes::Bytes;
-use catalog::query;
 use catalog::rows::{StorageRow, VaultRow};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use placement::stripe::Stripe;
+use placement::survival::of_pieces;
 use store::external::{External, ExternalError, Listing, PieceName, Progress, Shape};
 use tokio::sync::watch;
-use types::state::{ReadError, StateRead};
-use types::storage::VaultState;
+use types::state::ReadError;
+use types::storage::{Rule, VaultState};
 
 use super::admission::{Gate, VaultLimit};
 use super::backup::Backup;
-use super::hedging::Histories;
-use super::topology::Stripe;
+use super::histories::Histories;
 use super::unconfirmed::UnconfirmedWrites;
 use crate::host::Host;
 use crate::host::folder::{MARKED, RESTORED, write_durably};
@@ -73,7 +73,7 @@ pub(crate) struct Vaults {
     /// The repository that has the bodies which a restore has not fetched yet.
     pub(crate) backup: Option<Arc<Backup>>,
     /// The upload window of each list of vaults that a rule names.
-    windows: Mutex<BTreeMap<Vec<String>, Arc<Gate<VaultLimit>>>>,
+    pub(super) windows: Mutex<BTreeMap<Vec<String>, Arc<Gate<VaultLimit>>>>,
 }
 
 impl Vaults {
@@ -100,19 +100,6 @@ impl Vaults {
         Ok(Self { row, handles, is_restored, backup, windows: Mutex::default() })
     }
 
-    /// The vaults for a bucket's bodies; `None`: the disks of the members.
-    pub(crate) fn stripe_of(&self, rows: &dyn StateRead, bucket: &str) -> Result<Option<Arc<Stripe>>, ReadError> {
-        if self.handles.is_empty() || self.is_restored {
-            return Ok(None);
-        }
-        let Some(rule) = query::rule(rows, bucket)?.or_else(|| self.row.default.clone()) else { return Ok(None) };
-        Ok((!rule.vaults.is_empty()).then(|| {
-            let vaults = rule.vaults.iter().filter_map(|name| self.named(name).cloned()).collect();
-            let window = self.windows.lock().entry(rule.vaults.clone()).or_default().clone();
-            Arc::new(Stripe { rule, vaults, window })
-        }))
-    }
-
     pub(crate) fn named(&self, name: &str) -> Option<&Arc<Handle>> {
         self.handles.iter().find(|handle| handle.name() == name)
     }
@@ -120,6 +107,26 @@ impl Vaults {
     /// The vaults in which this cluster may write and delete.
     pub(crate) fn own(&self) -> impl Iterator<Item = &Arc<Handle>> {
         self.handles.iter().filter(|handle| handle.is_own())
+    }
+}
+
+/// A rule and its vaults.
+#[derive(Clone, Copy)]
+pub(crate) struct RuleVaults<'a> {
+    pub(super) rule: &'a Rule,
+    pub(super) vaults: &'a [Arc<Handle>],
+}
+
+impl<'a> RuleVaults<'a> {
+    /// The same without the clients.
+    pub(super) fn model(self) -> Stripe<'a> {
+        Stripe { rule: self.rule, vaults: self.vaults.iter().map(|vault| (vault.name(), vault.region())).collect() }
+    }
+
+    /// Whether these pieces are enough for a write. They may be in other vaults.
+    pub(super) fn is_safe(self, pieces: &[(Arc<Handle>, Shape)]) -> bool {
+        let survival = of_pieces(pieces.iter().map(|(vault, shape)| (vault.name(), vault.region(), *shape)));
+        survival.is_some_and(|survival| self.model().is_safe(survival))
     }
 }
 
@@ -261,7 +268,7 @@ impl Handle {
         chunk: WireChunk,
         shape: Shape,
         plain: Bytes,
-        stripe: Option<&Stripe>,
+        stripe: Option<RuleVaults<'_>>,
     ) -> Result<(), VaultFailure> {
         self.expect_own()?;
         let (name, key) = (chunk.piece(shape), self.key.clone());
@@ -283,12 +290,12 @@ impl Handle {
     }
 
     /// Marks the vault as down if it hangs while a gateway uploads to it, so that the member does not wait for it again.
-    pub(super) async fn watch_gateway(&self, stripe: &Stripe) {
+    pub(super) async fn watch_gateway(&self, stripe: RuleVaults<'_>) {
         self.hangs(&self.shared.connection.progress(), Some(stripe)).await;
     }
 
     /// Returns once the vault hangs and the others can take a chunk without it.
-    async fn hangs(&self, upload: &Progress, stripe: Option<&Stripe>) -> VaultFailure {
+    async fn hangs(&self, upload: &Progress, stripe: Option<RuleVaults<'_>>) -> VaultFailure {
         let Some(stripe) = stripe else { return std::future::pending().await };
         let others = || stripe.vaults.iter().filter(move |other| other.name() != self.name() && other.takes_writes());
         let connections: Vec<_> = others().map(|other| other.shared.connection.clone()).collect();
@@ -599,13 +606,4 @@ impl Handle {
     pub(crate) fn failure(&self, source: ExternalError) -> VaultFailure {
         VaultFailure { vault: self.name().to_owned(), source }
     }
-}
-
-/// Groups pieces by their code, copies first.
-pub(crate) fn by_code(pieces: &[super::topology::Piece]) -> BTreeMap<(u8, u8), Vec<super::topology::Piece>> {
-    let (mut codes, mut seen) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
-    for (vault, shape) in pieces.iter().filter(|(vault, shape)| seen.insert((vault.name(), *shape))) {
-        codes.entry(shape.code()).or_default().push((vault.clone(), *shape));
-    }
-    codes
 }

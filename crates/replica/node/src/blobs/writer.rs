@@ -20,10 +20,11 @@ use types::Timestamp;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN, INLINE_BODY_LEN_MAX};
 use types::object::{Body, Chunk, Placement, PlacementId};
 
-use super::Blobs;
 use super::admission::{Admitted, LinkLimit};
 use super::filling::Filling;
-use super::in_flight::{InFlight, Offer};
+use super::handle::Blobs;
+use super::in_flight::Offer;
+use super::placed::InFlight;
 use super::successor::Successor;
 use super::topology::Stripe;
 use crate::error::WriteError;
@@ -203,7 +204,7 @@ impl BodyWriter {
             self.stripe.as_ref().and_then(|stripe| stripe.grant_write(chunk, self.blobs.slow_margin().is_zero()));
         let watch = |stripe: Arc<Stripe>| async move {
             let (pieces, _) = stripe.assign(chunk.placement);
-            let watches: Vec<_> = pieces.iter().map(|(vault, _)| vault.watch_gateway(&stripe)).collect();
+            let watches: Vec<_> = pieces.iter().map(|(vault, _)| vault.watch_gateway(stripe.borrowed())).collect();
             let _ = tokio::time::timeout(GATEWAY_WATCH, futures::future::join_all(watches)).await;
         };
         self.watches.push_back(self.stripe.clone().filter(|_| grant.is_some()).map(watch).map(tokio::spawn));

@@ -78,7 +78,7 @@ impl<L: Limit> Gate<L> {
 
     /// Waits until a chunk may be sent, or returns `None` after `wait_max`. The later chunks of a body use the express
     /// flow and are never rejected, since that would waste the earlier ones.
-    async fn enter(self: &Arc<Self>, flow: Flow, len: u64, wait_max: Duration) -> Option<Admitted<L>> {
+    pub(super) async fn enter(self: &Arc<Self>, flow: Flow, len: u64, wait_max: Duration) -> Option<Admitted<L>> {
         let (sender, admitted) = oneshot::channel();
         self.0.lock().waiting.push(flow, len, 0, (len, sender));
         self.admit_waiting();

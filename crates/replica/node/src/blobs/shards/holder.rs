@@ -13,7 +13,8 @@ use types::Timestamp;
 use types::object::PlacementId;
 use types::versions::LOGIC_WITH_ABANDONED_BODIES;
 
-use crate::blobs::{Blobs, ChunkError};
+use crate::blobs::chunks::ChunkError;
+use crate::blobs::handle::Blobs;
 use crate::net::repair::{Located, WireShape};
 use crate::net::requests::{Raw, ShardRequest, respond};
 

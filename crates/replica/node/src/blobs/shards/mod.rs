@@ -16,7 +16,7 @@ use std::time::Duration;
 pub(crate) use placement::layout::Shard;
 use types::ReplicaId;
 
-use super::Blobs;
+use super::handle::Blobs;
 use crate::net::RequestFailed;
 use crate::net::requests::{Ask, AskError, Request, Response};
 

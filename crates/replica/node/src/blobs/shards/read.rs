@@ -16,8 +16,8 @@ use store::vault::VaultError;
 use types::ReplicaId;
 
 use super::Shard;
-use crate::blobs::Blobs;
-use crate::blobs::fetch::Failures;
+use crate::blobs::failures::Failures;
+use crate::blobs::handle::Blobs;
 use crate::host::lifetime::blocking;
 use crate::net::requests::{AskError, Raw, ShardRequest};
 use placement::layout::are_enough;

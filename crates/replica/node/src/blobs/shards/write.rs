@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use types::{ReplicaId, Timestamp};
 
 use super::Shard;
-use crate::blobs::Blobs;
+use crate::blobs::handle::Blobs;
 use crate::error::WriteError;
 use crate::host::clock;
 use crate::host::lifetime::blocking;

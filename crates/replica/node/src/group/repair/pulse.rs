@@ -12,7 +12,7 @@ use types::ReplicaId;
 pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 
 use crate::blobs::observed::{Detour, Pulse};
-use crate::blobs::space::SpaceReport;
+use crate::blobs::space_report::SpaceReport;
 use crate::group::handle::Group;
 use crate::net::health::DiskMark;
 use crate::net::requests::Request;
