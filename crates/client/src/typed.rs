@@ -23,7 +23,8 @@ use api::mesh::{QkdPolicies, SetQkdPolicy};
 use api::objects::{Erase, Erasure, RequestOutcome};
 use api::status::{Activity, Status};
 use api::storage::{
-    InlineLimitRequest, PlacementRequest, RetentionRequest, Scrub, ScrubScope, Storage, StorageChange, StorageSettings,
+    InlineLimitRequest, PlacementRequest, ResumeScrub, RetentionRequest, Scrub, ScrubScope, Storage, StorageChange,
+    StorageSettings,
 };
 use api::targets::{TargetChange, Targets};
 use api::tokens::{Gateways, IssuedToken, NewToken};
@@ -306,6 +307,11 @@ impl Api<'_> {
     /// Starts a scrub; without a scope, of everything.
     pub async fn start_scrub(self, scope: Option<&ScrubScope>) -> Result<Parsed<Scrub>, Error> {
         self.send(Method::POST, "scrub", &scope).await
+    }
+
+    /// Continues the node's interrupted scrub with this scope. Fails with `NoSuchScrub` if there is none.
+    pub async fn resume_scrub(self, scope: Option<&ScrubScope>) -> Result<Parsed<Scrub>, Error> {
+        self.send(Method::POST, "scrub", &ResumeScrub { resume: true, scope: scope.cloned() }).await
     }
 
     /// The progress and findings of the node's newest scrub.

@@ -19,6 +19,9 @@ pub(crate) struct ScrubArgs {
     /// Record ledger entries and locked objects without any good copy as lost, so that backups and erasures work again. For the ledger, this cannot be undone
     #[arg(long, conflicts_with = "objects")]
     pub(crate) accept_loss: bool,
+    /// Continue a scrub of the same objects that a restart, a failure or --cancel has interrupted
+    #[arg(long, conflicts_with_all = ["from", "accept_loss", "cancel"])]
+    pub(crate) resume: bool,
     /// Cancel the scrubs that this command or the console has started. The background scrub continues
     #[arg(long, conflicts_with_all = ["objects", "from", "accept_loss"])]
     pub(crate) cancel: bool,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::storage::{AffectedObject, Condition, Scrub, ScrubScope};
+use client::Parsed;
 use recovery::repository::{Repository, RepositoryError, supply_spares};
 
 use super::retention::describe_gaps;
@@ -42,6 +43,10 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
     }
     let check = async |remote: &Remote| {
         // Only the member that runs the scrub knows its progress and its result.
+        let resumed = if args.resume { resume(remote, scope.as_ref()).await? } else { None };
+        if let Some((remote, running)) = resumed {
+            return Ok(follow(&remote, args, running, console).await?.0);
+        }
         let remote = remote.at_one_member().await?;
         let waiting = if args.accept_loss { targets_behind(&remote).await? } else { Vec::new() };
         // A loss is accepted only after the backups were searched.
@@ -72,6 +77,10 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
             }
             report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
             report.json["from_backups"] = sent.into();
+        }
+        if args.resume {
+            report.text =
+                format!("No interrupted scrub was found, so this one started from the beginning.\n{}", report.text);
         }
         if args.accept_loss {
             let gaps = remote.request(|api| api.ledger_storage()).await?.into_inner().gaps;
@@ -109,6 +118,18 @@ async fn cancel(remote: &Remote) -> Result<Report, Failure> {
     Ok(Report { exit, json: serde_json::json!({ "cancelled": cancelled, "failed": failed }), text })
 }
 
+/// Asks every member in turn, because only the member that ran a scrub has its position.
+async fn resume(remote: &Remote, scope: Option<&ScrubScope>) -> Result<Option<(Remote, Parsed<Scrub>)>, Failure> {
+    for member in remote.request(|api| api.status()).await?.into_inner().members {
+        let remote = remote.at_replica(member);
+        // Whatever the reason of a failure is, a scrub from the beginning misses nothing.
+        if let Ok(running) = remote.request(|api| api.resume_scrub(scope)).await {
+            return Ok(Some((remote, running)));
+        }
+    }
+    Ok(None)
+}
+
 /// The notification targets that may not have received the events of entries that are about to be given up.
 async fn targets_behind(remote: &Remote) -> Result<Vec<String>, Failure> {
     let targets = remote.request(|api| api.targets()).await?.into_inner().targets;
@@ -139,11 +160,21 @@ async fn scrub(
     accepts_loss: bool,
     console: Console,
 ) -> Result<(Report, Vec<String>), Failure> {
-    let mut scrub = if accepts_loss {
+    let started = if accepts_loss {
         remote.request(|api| api.accept_ledger_loss()).await?
     } else {
         remote.request(|api| api.start_scrub(scope)).await?
     };
+    follow(remote, args, started, console).await
+}
+
+/// Waits for the end of a running scrub.
+async fn follow(
+    remote: &Remote,
+    args: &ScrubArgs,
+    mut scrub: Parsed<Scrub>,
+    console: Console,
+) -> Result<(Report, Vec<String>), Failure> {
     let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
     while !scrub.done {
         let (percent, len) = (scrub.report.running_percent.unwrap_or(0), bytes(scrub.report.bytes));
@@ -267,6 +298,10 @@ fn describe_scrub(scrub: &Scrub, hidden: Option<&HiddenCopies>, style: Style) ->
         counted(report.damaged, "copy", "copies"),
         report.repaired
     )];
+    if let Some(resumed) = scrub.resumed {
+        let (percent, began) = (resumed.percent, super::storage::age(resumed.began_ms));
+        lines.insert(0, format!("Resumed at {percent} % a scrub that began {began}. The figures cover the rest."));
+    }
     lines.extend(scrub.metadata.iter().map(|checked| {
         let (members, len) = (counted(checked.members.into(), "member", "members"), bytes(checked.bytes));
         format!(

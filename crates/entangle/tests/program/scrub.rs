@@ -87,6 +87,47 @@ async fn a_lost_version_in_a_snapshot_is_not_named_like_its_intact_successor() {
 }
 
 #[tokio::test]
+async fn a_scrub_of_a_fork_covers_what_it_inherits_and_nothing_newer() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    node.client().put_object("photos", "cat", "a large cat ".repeat(20_000)).await.unwrap();
+    succeeds(&place, &node, "snapshot create s3://photos monday");
+    succeeds(&place, &node, "snapshot fork s3://photos monday s3://trial");
+    node.client().put_object("photos", "dog", "a large dog ".repeat(20_000)).await.unwrap();
+    flip_text(&place.path("data/vault"), "a large dog");
+    assert_eq!(succeeds(&place, &node, "--json scrub s3://trial").json()["bodies"], 1);
+    flip_text(&place.path("data/vault"), "a large cat");
+    let scrub = blocking(|| run(&place, &node, "scrub s3://trial").provided(|ended| ended.code == 3));
+    assert!(scrub.out.contains("lost s3://photos/cat"), "{scrub:?}");
+    succeeds(&place, &node, "scrub s3://trial/d");
+}
+
+#[tokio::test]
+async fn a_scrub_resumes_after_a_restart() {
+    let place = Place::new();
+    let node = place.serve(&[]);
+    node.client().create_bucket("photos").await.unwrap();
+    for number in 0..20 {
+        node.client().put_object("photos", &number.to_string(), "a large cat ".repeat(20_000)).await.unwrap();
+    }
+    assert!(succeeds(&place, &node, "scrub --resume").out.contains("started from the beginning"));
+    node.kill();
+    // What a scrub of everything leaves when it is interrupted halfway.
+    let position = place.path("data/scrub-position");
+    fs::write(&position, [2, 0x83, 0xf6, 1, 0x18, 0x80]).unwrap();
+    let upper = (0x80..=0xff).map(|prefix| fs::read_dir(place.path(&format!("data/vault/{prefix:02x}"))));
+    let left = upper.flatten().flatten().count();
+
+    let node = place.serve(&[]);
+    assert!(succeeds(&place, &node, "--json scrub s3://photos --resume").json()["resumed"].is_null());
+    fs::write(&position, [2, 0x83, 0xf6, 1, 0x18, 0x80]).unwrap();
+    let resumed = succeeds(&place, &node, "--json scrub --resume").json();
+    assert!(resumed["resumed"]["percent"] == 50 && resumed["bodies"] == left, "{resumed}");
+    assert!(!position.exists());
+}
+
+#[tokio::test]
 async fn a_removed_journal_segment_is_replaced() {
     let place = Place::new();
     let node = place.serve(&[]);

@@ -164,12 +164,13 @@ pub(crate) fn disk(disk: node::DiskStatus) -> api::disks::Disk {
 }
 
 pub(crate) fn scrub(scrub: node::ScrubStatus, health: node::ClusterHealth) -> storage::Scrub {
-    let node::ScrubStatus { began_ms, scope, done, error, findings } = scrub;
+    let node::ScrubStatus { began_ms, scope, resumed, done, error, findings } = scrub;
     storage::Scrub {
         began_ms,
         scope,
         done,
         error,
+        resumed: resumed.map(|(began_ms, percent)| storage::ResumedScrub { began_ms, percent }),
         report: repair_report(findings.report),
         objects: findings.objects.into_iter().map(affected_object).collect(),
         problems: findings.problems.into_iter().collect(),

@@ -391,6 +391,25 @@ pub struct ScrubScope {
     pub prefix: String,
 }
 
+/// The body of a `POST scrub` that continues an interrupted scrub of the node. Without one, it fails with `NoSuchScrub`. Since 0.6.0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ResumeScrub {
+    /// With `false`, the scrub starts from the beginning.
+    pub resume: bool,
+    /// The scope of that scrub; `null` for everything.
+    pub scope: Option<ScrubScope>,
+}
+
+/// The interrupted scrub that another one continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResumedScrub {
+    /// When it began.
+    pub began_ms: u64,
+    /// The part of the large bodies that it had checked, and left without a fault.
+    pub percent: u8,
+}
+
 /// The response of `GET scrub` and `POST scrub`: the node's newest scrub.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Scrub {
@@ -414,6 +433,9 @@ pub struct Scrub {
     pub health: Option<crate::health::ClusterHealth>,
     /// The check of the members' states and ledgers, once it has ended. Since 0.4.0.
     pub metadata: Option<MetadataCheck>,
+    /// Present if it continues an interrupted scrub. The totals then cover only the rest. Since 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resumed: Option<ResumedScrub>,
 }
 
 /// What the members have found in their states, inline bodies and ledgers.

@@ -24,6 +24,7 @@ use crate::blobs::health::StorageCounters;
 use crate::blobs::vaults::{Handle, VaultTraffic};
 use crate::error::WriteError;
 use crate::group::handle::Group;
+use crate::group::repair::resume::Position;
 use crate::group::repair::{self, Findings, PassError, Purpose, peers, reports};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
@@ -108,6 +109,8 @@ pub struct ScrubStatus {
     pub began_ms: u64,
     /// Its bucket and key prefix; absent for the whole cluster.
     pub scope: Option<(String, String)>,
+    /// Present if it continues an interrupted scrub: when that began, and the percentage that it had checked.
+    pub resumed: Option<(u64, u8)>,
     /// Whether it has ended.
     pub done: bool,
     /// Why it ended early, if it did.
@@ -122,6 +125,8 @@ pub(super) struct Scrub {
     scope: Option<(String, String)>,
     /// The principal who accepts the losses in the ledger that the scrub finds.
     accepted_by: Option<String>,
+    /// Where the interrupted scrub that it continues had stopped.
+    resumed: Option<Position>,
     pub(super) findings: Mutex<Findings>,
     ended: Mutex<Option<Result<(), String>>>,
 }
@@ -129,7 +134,8 @@ pub(super) struct Scrub {
 impl Scrub {
     async fn run(&self, group: &Arc<Group>) -> Result<(), String> {
         Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
-        if self.scope.is_none() {
+        // A resumed scrub has not seen all accepted losses.
+        if self.scope.is_none() && self.resumed.is_none() {
             let findings = self.findings.lock().clone();
             let updated = Box::pin(locked_losses::update(group, self.accepted_by.as_deref(), &findings)).await;
             if updated.map_err(|error| format!("the losses of locked versions were not recorded: {error}"))? {
@@ -157,16 +163,27 @@ impl Scrub {
     }
 
     async fn check(&self, group: &Group) -> Result<(), PassError> {
-        repair::run(group, &Purpose::Scrub(self.scope.clone()), &self.findings).await?;
+        let fresh = || Position { scope: self.scope.clone(), began_ms: self.began_ms, prefix: 0 };
+        let (position, purpose) = (self.resumed.clone().unwrap_or_else(fresh), Purpose::Scrub(self.scope.clone()));
+        let began_ms = position.began_ms;
+        if self.resumed.is_none() {
+            // This attempt may find a fault below the position of an earlier one.
+            Position::discard(&group.host, self.scope.as_ref());
+        }
+        self.findings.lock().first_prefix = position.prefix;
+        position.follow(&group.host, &self.findings, repair::run(group, &purpose, &self.findings)).await?;
         if self.scope.is_none() {
             let (report, membership) = (self.findings.lock().report.clone(), group.members.current());
             let vaults = group.blobs.vaults().map_or(0, |vaults| vaults.handles.len());
             // A member or a vault may have been added during the pass.
             let has_all = report.member_bytes.len() == membership.members.len() && report.vault_bytes.len() == vaults;
             if has_all && !self.findings.lock().is_partial {
-                repair::tell(group, &membership, &Request::scrubbed(self.began_ms)).await;
+                repair::tell(group, &membership, &Request::scrubbed(began_ms)).await;
             }
-            repair::publish(group, report).await;
+            // The totals of a resumed scrub lack a part of the bodies.
+            if self.resumed.is_none() {
+                repair::publish(group, report).await;
+            }
         }
         let check = Box::pin(repair::metadata::check(group, self.scope.as_ref(), &self.findings));
         Ok(repair::while_running(&group.host, progress::waiting("the members check their metadata", check)).await?)
@@ -310,13 +327,23 @@ impl Node {
     /// the same scrub, that one continues.
     #[boxed]
     pub async fn start_scrub(&self, scope: Option<(String, String)>) -> Result<(), StorageError> {
-        self.begin_scrub(scope, None).await
+        self.begin_scrub(scope, None, None).await
+    }
+
+    /// Continues the scrub with this scope that this node runs, or that was interrupted here. Returns false if there is none.
+    #[boxed]
+    pub async fn resume_scrub(&self, scope: Option<(String, String)>) -> Result<bool, StorageError> {
+        if self.scrub_status().is_some_and(|scrub| !scrub.done && scrub.scope == scope) {
+            return Ok(true);
+        }
+        let Some(position) = Position::load(&self.group().host, scope.as_ref()) else { return Ok(false) };
+        self.begin_scrub(scope, None, Some(position)).await.map(|()| true)
     }
 
     /// Begins a scrub of everything, which records the ledger entries without any good copy as lost for good.
     #[boxed]
     pub async fn accept_ledger_loss(&self, principal: &str) -> Result<(), StorageError> {
-        self.begin_scrub(None, Some(principal.to_owned())).await
+        self.begin_scrub(None, Some(principal.to_owned()), None).await
     }
 
     /// Has every scrub call `check` with the keys directory. Its error says what would stop the next start.
@@ -328,6 +355,7 @@ impl Node {
         &self,
         scope: Option<(String, String)>,
         accepted_by: Option<String>,
+        resumed: Option<Position>,
     ) -> Result<(), StorageError> {
         self.catch_up_shared().await?;
         if let Some((bucket, _)) = &scope {
@@ -343,12 +371,21 @@ impl Node {
             };
         }
         let began_ms = clock::now().wall_ns / 1_000_000;
-        let scrub =
-            Arc::new(Scrub { began_ms, scope, accepted_by, findings: Mutex::default(), ended: Mutex::default() });
+        let scrub = Arc::new(Scrub {
+            began_ms,
+            scope,
+            accepted_by,
+            resumed,
+            findings: Mutex::default(),
+            ended: Mutex::default(),
+        });
         *current = Some(scrub.clone());
         runner::once(self.group(), "requested-scrub", |group| async move {
             let ended = runner::catch_panic(Box::pin(scrub.run(&group))).await;
             let ended = ended.unwrap_or_else(|| Err("the scrub has panicked; see `entangle jobs`".to_owned()));
+            if ended.is_ok() {
+                Position::discard(&group.host, scrub.scope.as_ref());
+            }
             // The health in the result must not count the suspects that this scrub has cleared on other members.
             Box::pin(repair::pulse::refresh(&group)).await;
             scrub.ended.lock().get_or_insert(ended);
@@ -380,7 +417,8 @@ impl Node {
         let ended = scrub.ended.lock().clone().or(cancelled);
         let findings = scrub.findings.lock().clone();
         let (done, error) = (ended.is_some(), ended.and_then(Result::err));
-        Some(ScrubStatus { began_ms: scrub.began_ms, scope: scrub.scope.clone(), done, error, findings })
+        let resumed = scrub.resumed.as_ref().map(|at| (at.began_ms, (u32::from(at.prefix) * 100 / 256) as u8));
+        Some(ScrubStatus { began_ms: scrub.began_ms, scope: scrub.scope.clone(), resumed, done, error, findings })
     }
 
     /// Adds an external vault, once every reachable member has written, read, listed and deleted in it.

@@ -51,6 +51,8 @@ pub(crate) const LAST_BACKUP: &str = "last-backup";
 pub(crate) const LEDGER_HASHES: &str = "ledger-hashes";
 /// The file with the progress of the scrub. It holds no data: without it the scrub starts again.
 pub(crate) const SCRUB: &str = "scrub";
+/// The file with the position of an interrupted `entangle scrub`. Without it, that scrub starts again.
+pub(crate) const SCRUB_POSITION: &str = "scrub-position";
 /// The folder with the sums of what each volume should hold. Without it, every directory of the vault is listed once.
 pub(crate) const HOLDINGS: &str = "holdings";
 /// What repair has measured.
@@ -76,7 +78,7 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 13] = [
+    const OTHERS: [&str; 14] = [
         CACHE,
         ERASED,
         EVIDENCE,
@@ -89,6 +91,7 @@ pub fn is_own_entry(name: &str) -> bool {
         MAP,
         MARKED,
         SCRUB,
+        SCRUB_POSITION,
         TIMELINE,
     ];
     let name = name.strip_suffix(".new").unwrap_or(name);

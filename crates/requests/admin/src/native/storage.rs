@@ -7,8 +7,8 @@ use api::buckets::Usage;
 use api::jobs::Cancellation;
 use api::ledger::{AcceptLoss, FormerRetention, Gap, WithLedger};
 use api::storage::{
-    InlineLimitRequest, NewVault, Placement, PlacementChange, PlacementRequest, RetentionRequest, ScrubScope, Storage,
-    StorageChange, StorageSettings, VaultChange, VaultName,
+    InlineLimitRequest, NewVault, Placement, PlacementChange, PlacementRequest, ResumeScrub, RetentionRequest,
+    ScrubScope, Storage, StorageChange, StorageSettings, VaultChange, VaultName,
 };
 use http::StatusCode;
 use node::StorageError;
@@ -26,6 +26,16 @@ use crate::limits::SMALL_DOCUMENT_LEN_MAX;
 impl NativeRoutes {
     pub(super) async fn start_scrub(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
         let expected = ("scope of a scrub", SMALL_DOCUMENT_LEN_MAX);
+        if let Ok(ResumeScrub { resume, scope }) = document(context, expected) {
+            let scope = scope.map(|scope| (scope.bucket, scope.prefix));
+            if !resume {
+                self.node.start_scrub(scope).await.map_err(|error| refused(&error))?;
+            } else if !self.node.resume_scrub(scope).await.map_err(|error| refused(&error))? {
+                let reason = "This node has no interrupted scrub of these objects.";
+                return Err(error::custom("NoSuchScrub", StatusCode::NOT_FOUND, reason));
+            }
+            return self.scrub_status();
+        }
         let started = match document(context, expected) {
             Ok(AcceptLoss { accept_loss: true }) => self.node.accept_ledger_loss(context.caller.name()).await,
             Ok(AcceptLoss { accept_loss: false }) => self.node.start_scrub(None).await,

@@ -23,6 +23,7 @@ use types::storage::Rule;
 use types::{ReplicaId, Timestamp};
 
 use super::pieces::Search;
+use super::reach::Reach;
 use super::reports::Reports;
 use super::spool::{BUFFERED_LEN_MAX, Spool};
 use super::{Findings, PassError, Purpose, holdings, peers};
@@ -231,9 +232,10 @@ impl Inventories<'_> {
             Ok::<_, PassError>((scan, bodies, last))
         };
         let (scan, mut bodies, last) = blocking(read).await??;
-        if let Purpose::Scrub(Some((bucket, prefix))) = self.purpose {
+        if let Purpose::Scrub(Some(scope)) = self.purpose {
+            let reach = self.group.state.read(|rows| Reach::of(rows, scope))?;
             bodies.retain(|_, body| {
-                body.owners.retain(|owner| owner.bucket == *bucket && owner.key.starts_with(prefix));
+                body.owners.retain(|owner| reach.covers(owner));
                 !body.owners.is_empty()
             });
         }

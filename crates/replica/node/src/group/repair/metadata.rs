@@ -7,6 +7,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use types::ReplicaId;
 
+use super::reach::Reach;
 use super::{Affected, Condition, Findings, NAMED_MAX, peers};
 use crate::config::Engine;
 use crate::group::handle::Group;
@@ -36,6 +37,9 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
     let members = group.members.current().members.clone();
     let checks: Vec<_> = members.iter().map(|member| check_member(group, *member)).collect();
     let reports = join_all(checks).await;
+    // If the sources of a fork cannot be read, everything is reported.
+    let reach = scope.and_then(|scope| group.state.read(|rows| Reach::of(rows, scope)).ok());
+    let is_inside = |bucket: &str, key: &str| reach.as_ref().is_none_or(|reach| reach.may_cover(bucket, key));
     let (mut findings, mut totals) = (findings.lock(), MetadataTotals::default());
     let lost = reports.iter().map(|report| {
         report.as_ref().ok().map(|report| report.lost_entries.iter().flatten().copied().collect::<BTreeSet<u64>>())
@@ -73,8 +77,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
             let condition = if is_lost { Condition::Lost } else { Condition::Unavailable };
             let key = if bucket.is_empty() { format!("{key} of member {member}") } else { key };
             let object = Affected { bucket, key, version, upload, condition };
-            let is_outside =
-                scope.is_some_and(|(bucket, prefix)| object.bucket != *bucket || !object.key.starts_with(prefix));
+            let is_outside = !is_inside(&object.bucket, &object.key);
             if (is_outside && !object.bucket.is_empty()) || !named.insert(identify(&object)) {
                 continue;
             }
@@ -85,7 +88,7 @@ pub(crate) async fn check(group: &Group, scope: Option<&(String, String)>, findi
         }
     }
     for (bucket, key, version) in accepted {
-        let is_inside = scope.is_none_or(|(scoped, prefix)| bucket == *scoped && key.starts_with(prefix));
+        let is_inside = is_inside(&bucket, &key);
         let object = Affected { bucket, key, version, upload: false, condition: Condition::Lost };
         if is_inside && findings.objects.len() < NAMED_MAX && named.insert(identify(&object)) {
             findings.objects.push(object);

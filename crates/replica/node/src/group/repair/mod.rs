@@ -10,7 +10,7 @@
 //! | `perform.rs`, `write.rs`, `moved.rs`, `retire.rs` | the steps of a repair |
 //! | `lanes.rs` | the limits on transfers |
 //! | `account.rs`, `census.rs`, `findings.rs` | the results, as tallies, as a report and as named objects |
-//! | `pass.rs` | a pass |
+//! | `pass.rs`, `reach.rs`, `resume.rs` | a pass; the objects that a scrub covers, and its saved position |
 //! | `holdings.rs`, `rounds.rs`, `backlog.rs` | what may have changed, a round, and the queue |
 //! | `peers.rs`, `reports.rs`, `pulse.rs`, `metadata.rs` | requests between members |
 
@@ -28,7 +28,9 @@ pub(crate) mod peers;
 mod perform;
 mod pieces;
 pub(crate) mod pulse;
+mod reach;
 pub(crate) mod reports;
+pub(crate) mod resume;
 mod retire;
 pub(crate) mod rounds;
 mod spool;
