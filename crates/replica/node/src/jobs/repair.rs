@@ -162,7 +162,6 @@ struct Measuring {
     known_rules: RulesInUse,
     /// A placement has gone out of use, and the records may still count its objects.
     has_unused_rule: bool,
-
     due: Instant,
     /// Before this time, a round measures nothing.
     earliest: Instant,
@@ -205,7 +204,6 @@ impl Measuring {
             known_uncounted: Vec::new(),
             known_rules: RulesInUse::default(),
             has_unused_rule: false,
-
             due: now,
             earliest: now,
             ended: now,
@@ -216,7 +214,7 @@ impl Measuring {
 
     async fn run_if_due(&mut self, group: &Group) -> Step {
         let (began, situation, config) = (Instant::now(), Situation::of(group), &group.host.config);
-        self.advance_times(group, situation.as_ref());
+        self.advance_times(group, situation.as_ref(), began);
         // A member that has restarted counts as a failure until a round has compared its tokens.
         let (uncounted, is_known) = (repair::census::uncounted(group), situation == self.known);
         self.known_uncounted.retain(|member| uncounted.contains(member));
@@ -252,8 +250,8 @@ impl Measuring {
     }
 
     /// Brings the next round forward for the events that should not wait for it.
-    fn advance_times(&mut self, group: &Group, situation: Option<&Situation>) {
-        let (now, soon) = (Instant::now(), self.ended + RETRY_AFTER);
+    fn advance_times(&mut self, group: &Group, situation: Option<&Situation>, now: Instant) {
+        let soon = self.ended + RETRY_AFTER;
         if let Ok(rules) = rules_in_use(group) {
             if self.known_rules.iter().any(|(known, _)| rules.iter().all(|(rule, _)| rule != known)) {
                 (self.due, self.has_unused_rule) = (now, true);

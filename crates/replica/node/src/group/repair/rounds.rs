@@ -110,8 +110,11 @@ impl Rounds {
             }) && report.under_replicated + report.unavailable + report.surplus == 0
         });
         let now = fills(group);
-        let is_like =
-            |then: &[u64; 2], now: &[u64; 2]| then.iter().zip(now).all(|(then, now)| then.abs_diff(*now) <= then / 16);
+        // A search for copies to move lists everything, so it is repeated only after a sixteenth of the store has changed.
+        let stored: u64 = now.values().map(|[len, _]| *len).sum();
+        let is_like = |then: &[u64; 2], now: &[u64; 2]| {
+            then[0].abs_diff(now[0]) <= stored / 16 && then[1].abs_diff(now[1]) <= then[1] / 16
+        };
         let is_fruitless = self.fruitless.as_ref().is_some_and(|(epoch, then)| {
             *epoch == membership.epoch
                 && then.iter().all(|(member, then)| now.get(member).is_some_and(|now| is_like(then, now)))
