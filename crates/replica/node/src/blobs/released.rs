@@ -100,9 +100,9 @@ impl Released {
             // The files of a released body are listed when it is due.
             entry.is_whole = false;
             if entry.released_for().is_none() {
-                state.overflow.insert(id.0[0]);
                 state.remove(id);
             }
+            state.overflow.insert(id.0[0]);
             return;
         }
         if !is_whole && entry.released_for().is_none() {
