@@ -35,6 +35,7 @@ saturation          etcd,garage     throughput of three local nodes, with CPU ti
 small-requests      -               rate and CPU time of 1 KiB requests, through a gateway or against another build
 idle                etcd            the CPU share of an idle member
 upkeep              -               CPU time and system calls of upkeep, with 20,000 and with 200,000 chunk files
+rebuild             minio           the rate at which a lost member is rebuilt, and a lost disk against MinIO
 groups              -               one group against four that share a bucket
 moves               checker,sdk     a million objects moved and split under load, against rclone sync
 qkd                 -               write throughput with and without QKD keys
