@@ -303,6 +303,28 @@ fn numbers_of_copies_and_the_default_inline_limit_are_checked_and_wait_for_versi
 }
 
 #[test]
+fn the_policy_for_members_is_checked_and_waits_for_version_9() {
+    use types::storage::{ConfigureStorage, MemberPolicy, MemberShare};
+    let policy = |weight| {
+        let shares = vec![MemberShare { weight, ..MemberShare::full(types::ReplicaId(1)) }];
+        MemberPolicy { shares, ..MemberPolicy::default() }
+    };
+    let set = |weight, generation| {
+        Op::ConfigureStorage(ConfigureStorage::SetMemberPolicy { policy: Box::new(policy(weight)), generation })
+    };
+    let mut world = World::new();
+    let first = query::storage(&world.state).unwrap().generation;
+    assert_eq!(catalog::logic_needed(&set(500, first)), 9);
+    assert_eq!(world.run(set(500, first)), Outcome::Done);
+    // The first was computed from the settings before that change.
+    for op in [set(250, first), set(0, first + 1), set(1001, first + 1)] {
+        assert!(matches!(world.refused(op), Refusal::Invalid(_)));
+    }
+    let recorded = query::storage(&world.state).unwrap().member_policy;
+    assert_eq!(recorded.map(|(policy, _)| policy), Some(policy(500)));
+}
+
+#[test]
 fn ignoring_leading_slashes_waits_for_version_7() {
     let (mut world, ignore) = (World::new(), say(BUCKET, BucketChange::IgnoreLeadingSlash(true)));
     assert_eq!(catalog::logic_needed(&ignore), 7);
