@@ -22,7 +22,7 @@ pub const PREFIXES: usize = 256;
 /// The objects of each condition that a record identifies. A further object with several bad parts counts once for each.
 pub const RECORD_IDS_MAX: usize = 128;
 
-/// The totals are measured again when one in so many bodies has changed.
+/// The totals are measured again when one in so many bodies, or bytes on the members, has changed.
 const CHANGED_PART: u64 = 16;
 
 /// Sums and minima over some bodies.
@@ -73,6 +73,9 @@ pub struct Tally {
     /// Whether a chunk is not as its placement says, so that a later round has to look again.
     #[n(14)]
     pub is_unsettled: bool,
+    /// The chunks in the batches that restore redundancy, and those in other batches, as they were queued.
+    #[n(15)]
+    pub queued_chunks: [u64; 2],
 }
 
 /// A count of objects, whose parts may be in several tallies.
@@ -131,6 +134,9 @@ pub struct Record {
     /// How long the scan of the catalog took.
     #[n(6)]
     pub scan_ms: u64,
+    /// The bytes of all files of the counted members at that time, under all prefixes.
+    #[n(7)]
+    pub stored_len: u64,
 }
 
 /// The body, its time of placement, the index and length of the chunk, and the data shards, parity shards and number of a
@@ -149,6 +155,8 @@ pub struct Survey<'a> {
     pub expired_before_ms: u64,
     /// Whether enough time has passed since the last scan of the catalog to repeat it only for the totals.
     pub may_refresh: bool,
+    /// See [`Record::stored_len`].
+    pub stored_len: u64,
 }
 
 /// What has to happen to the record of a prefix.
@@ -162,6 +170,24 @@ pub enum Staleness {
     Invalid,
 }
 
+/// A member's token, from a hash that changes when it loses files and one that changes with its other doubts.
+#[must_use]
+pub fn token(losses: u64, doubts: u64) -> u64 {
+    losses << 32 | doubts & u64::from(u32::MAX)
+}
+
+impl Record {
+    /// Whether files, members or rules may have been lost or changed since an earlier record. That also concerns the uploads
+    /// that were under way, whose bodies no scan has seen.
+    #[must_use]
+    pub fn follows_a_fault(&self, earlier: Option<&Self>) -> bool {
+        let losses = |record: &Self| {
+            Vec::from_iter(record.tokens.iter().map(|(member, token)| (*member, token.map(|token| token >> 32))))
+        };
+        earlier.is_none_or(|earlier| earlier.basis != self.basis || losses(earlier) != losses(self))
+    }
+}
+
 impl Survey<'_> {
     /// The state of each record.
     #[must_use]
@@ -169,7 +195,11 @@ impl Survey<'_> {
         let known = || records.iter().flatten();
         let changes: u64 = known().map(|record| record.changes).sum();
         let bodies: u64 = known().map(|record| record.tally.bodies).sum();
-        let refreshes = self.may_refresh && changes.saturating_mul(CHANGED_PART) >= bodies;
+        let has_other_len =
+            |record: &Record| record.stored_len.abs_diff(self.stored_len) > record.stored_len / CHANGED_PART;
+        let refreshes = self.may_refresh
+            && (changes.saturating_mul(CHANGED_PART) >= bodies
+                || known().any(|record| record.changes > 0 && has_other_len(record)));
         // One scan of the catalog serves all records, so they expire together.
         let has_expired = known().any(|record| record.measured_ms < self.expired_before_ms);
         let state = |(prefix, record): (usize, &Option<Record>)| match record {
@@ -229,6 +259,7 @@ impl Tally {
         self.repair_len += other.repair_len;
         self.move_len += other.move_len;
         self.is_unsettled |= other.is_unsettled;
+        self.queued_chunks = [0, 1].map(|kind| self.queued_chunks[kind] + other.queued_chunks[kind]);
         for (condition, theirs) in &other.objects {
             let own = self.objects.entry(*condition).or_default();
             own.others += theirs.others;
@@ -320,7 +351,8 @@ mod tests {
 
     fn check(records: &[Option<Record>], tokens: &[Option<Vec<u64>>], awaited: &[ReplicaId]) -> Vec<Staleness> {
         let tokens = MEMBERS.into_iter().zip(tokens.iter().cloned()).collect();
-        Survey { basis: 1, tokens: &tokens, awaited, expired_before_ms: 0, may_refresh: true }.check(records)
+        Survey { basis: 1, tokens: &tokens, awaited, expired_before_ms: 0, may_refresh: true, stored_len: 0 }
+            .check(records)
     }
 
     #[test]
@@ -343,6 +375,13 @@ mod tests {
         let tokens = [Some(vec![5, 5]), Some(vec![5, 5])];
         assert_eq!(check(&[record(1, 99), record(1, 0)], &tokens, &[]), [Staleness::Current; 2]);
         assert_eq!(check(&[record(1, 100), record(1, 0)], &tokens, &[]), [Staleness::Aged, Staleness::Current]);
+    }
+
+    #[test]
+    fn a_few_large_writes_age_the_totals_too() {
+        let (tokens, resized) =
+            ([Some(vec![5, 5]), Some(vec![5, 5])], |changes| Some(Record { stored_len: 1000, ..record(1, changes)? }));
+        assert_eq!(check(&[resized(1), resized(0)], &tokens, &[]), [Staleness::Aged, Staleness::Current]);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The work that measuring has found, with the least redundant chunks first.
 //!
-//! The queue has a limit. What does not fit leaves its prefix unsettled, and a later round finds it again.
+//! The queue has one limit for the work that restores redundancy and one for the rest, so that repairs without space cannot
+//! displace the removals that would free it. What does not fit leaves its prefix unsettled, and a later round finds it again.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,13 @@ pub enum Urgency {
     Move,
 }
 
+impl Urgency {
+    /// The limit under which the work counts. See [`Tally::queued_chunks`].
+    fn kind(self) -> usize {
+        usize::from(!matches!(self, Self::Repair(_)))
+    }
+}
+
 /// Names a batch while it runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Ticket {
@@ -30,14 +38,24 @@ pub struct Ticket {
 /// Batches of repairs of type `T`, and the tallies of their prefixes.
 pub struct Queue<T> {
     waiting: BTreeMap<Ticket, (usize, T)>,
-    waiting_chunks: usize,
+    kinds: [Kind; 2],
     chunks_max: usize,
     prefixes: Vec<Prefix>,
     /// The batches that wait or run, by urgency.
     open: BTreeMap<Urgency, usize>,
     next_number: u64,
+    /// The prefix with which the next choice among equals begins.
+    turn: u8,
+}
+
+/// The work under one limit.
+#[derive(Clone, Copy, Default)]
+struct Kind {
+    waiting_chunks: usize,
     /// The most urgent work that did not fit.
     dropped: Option<Urgency>,
+    /// Whether a batch has completed its chunks since then. Work that only fails can wait for the next regular round.
+    has_progressed: bool,
 }
 
 #[derive(Clone, Default)]
@@ -49,18 +67,18 @@ struct Prefix {
 }
 
 impl<T> Queue<T> {
-    /// A queue in which at most so many chunks wait.
+    /// A queue in which at most so many chunks of each kind wait.
     #[must_use]
     pub fn new(chunks_max: usize) -> Self {
         let prefixes = vec![Prefix::default(); PREFIXES];
         Self {
             waiting: BTreeMap::new(),
-            waiting_chunks: 0,
+            kinds: Default::default(),
             chunks_max,
             prefixes,
             open: BTreeMap::new(),
             next_number: 0,
-            dropped: None,
+            turn: 0,
         }
     }
 
@@ -73,25 +91,53 @@ impl<T> Queue<T> {
     }
 
     /// Adds a batch. Beyond the limit, the least urgent batches are dropped.
-    pub fn push(&mut self, (prefix, urgency): (u8, Urgency), chunks: usize, tally: Tally, batch: T) {
+    pub fn push(&mut self, (prefix, urgency): (u8, Urgency), chunks: usize, mut tally: Tally, batch: T) {
+        let kind = urgency.kind();
+        tally.queued_chunks[kind] = chunks as u64;
         let ticket = Ticket { urgency, number: self.next_number, prefix };
         self.next_number += 1;
         self.prefixes[usize::from(prefix)].batches.insert(ticket, Tally { is_unsettled: true, ..tally });
         *self.open.entry(urgency).or_default() += 1;
         self.waiting.insert(ticket, (chunks, batch));
-        self.waiting_chunks += chunks;
-        while self.waiting_chunks > self.chunks_max && self.waiting.len() > 1 {
-            let Some(last) = self.waiting.keys().next_back().copied() else { break };
-            self.dropped = Some(self.dropped.map_or(last.urgency, |earlier| earlier.min(last.urgency)));
+        self.kinds[kind].waiting_chunks += chunks;
+        while self.kinds[kind].waiting_chunks > self.chunks_max.max(chunks) {
+            let Some(last) = self.waiting.keys().rfind(|ticket| ticket.urgency.kind() == kind).copied() else { break };
+            self.note_dropped(last.urgency);
             self.abandon(last);
         }
+    }
+
+    /// Chooses among prefixes with valid records those that are worth measuring now: the least redundant first, and otherwise
+    /// in turn, until the work that their records name would fill the queue.
+    pub fn choose(&mut self, mut candidates: Vec<(u8, &Tally)>) -> Vec<u8> {
+        let margin = |tally: &Tally| tally.survival.holders.into_iter().chain(tally.survival.vaults).min();
+        candidates.sort_by_key(|(prefix, tally)| (margin(tally), prefix.wrapping_sub(self.turn)));
+        let mut free = self.kinds.map(|kind| self.chunks_max.saturating_sub(kind.waiting_chunks) as u64);
+        let mut left_out = None;
+        candidates.retain(|(prefix, tally)| {
+            let wanted = tally.queued_chunks;
+            let fits = wanted == [0; 2] || wanted.iter().zip(free).any(|(wanted, free)| *wanted > 0 && free > 0);
+            if fits {
+                free = [0, 1].map(|kind| free[kind].saturating_sub(wanted[kind]));
+            } else {
+                left_out = left_out.or(Some(*prefix));
+                let urgency = Urgency::Repair(margin(tally).map_or(0, |count| count.min(255) as u8));
+                [urgency, Urgency::Move]
+                    .into_iter()
+                    .filter(|one| wanted[one.kind()] > 0)
+                    .for_each(|one| self.note_dropped(one));
+            }
+            fits
+        });
+        self.turn = left_out.unwrap_or(self.turn);
+        candidates.into_iter().map(|(prefix, _)| prefix).collect()
     }
 
     /// Takes the most urgent batch, if it is more urgent than `below`.
     pub fn pop(&mut self, below: Option<Urgency>) -> Option<(Ticket, T)> {
         let first = self.waiting.first_entry().filter(|first| below.is_none_or(|below| first.key().urgency < below))?;
         let (ticket, (chunks, batch)) = first.remove_entry();
-        self.waiting_chunks -= chunks;
+        self.kinds[ticket.urgency.kind()].waiting_chunks -= chunks;
         Some((ticket, batch))
     }
 
@@ -105,7 +151,13 @@ impl<T> Queue<T> {
     pub fn finish(&mut self, ticket: Ticket, tally: &Tally) -> u64 {
         let prefix = &mut self.prefixes[usize::from(ticket.prefix)];
         let Some(before) = prefix.batches.remove(&ticket) else { return 0 };
+        let has_progressed = tally.repaired > before.repaired || tally.surplus < before.surplus;
         prefix.rest.merge(tally, RECORD_IDS_MAX);
+        if !has_progressed {
+            let kind = ticket.urgency.kind();
+            prefix.rest.queued_chunks[kind] += before.queued_chunks[kind].saturating_sub(tally.queued_chunks[kind]);
+        }
+        self.kinds[ticket.urgency.kind()].has_progressed |= has_progressed;
         self.close(ticket);
         before.repair_len + before.move_len
     }
@@ -117,10 +169,16 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Whether work did not fit, and nothing as urgent is left. It returns `true` once.
+    /// Whether work did not fit, and the queue has done all of its kind that was as urgent. It returns `true` once.
     pub fn take_refill(&mut self) -> bool {
-        let left = self.most_urgent();
-        self.dropped.take_if(|dropped| left.is_none_or(|left| left > *dropped)).is_some()
+        let mut is_due = false;
+        for (at, kind) in self.kinds.iter_mut().enumerate() {
+            let left = self.open.keys().find(|urgency| urgency.kind() == at);
+            if kind.dropped.take_if(|dropped| left.is_none_or(|left| *left > *dropped)).is_some() {
+                is_due |= std::mem::take(&mut kind.has_progressed);
+            }
+        }
+        is_due
     }
 
     /// The most urgent work that waits or runs.
@@ -144,8 +202,14 @@ impl<T> Queue<T> {
         all
     }
 
+    fn note_dropped(&mut self, urgency: Urgency) {
+        let dropped = &mut self.kinds[urgency.kind()].dropped;
+        *dropped = Some(dropped.map_or(urgency, |earlier| earlier.min(urgency)));
+    }
+
     fn close(&mut self, ticket: Ticket) {
-        self.waiting_chunks -= self.waiting.remove(&ticket).map_or(0, |(chunks, _)| chunks);
+        self.kinds[ticket.urgency.kind()].waiting_chunks -=
+            self.waiting.remove(&ticket).map_or(0, |(chunks, _)| chunks);
         self.open.entry(ticket.urgency).and_modify(|count| *count -= 1);
         self.open.retain(|_, count| *count > 0);
     }
@@ -168,9 +232,30 @@ mod tests {
     fn the_least_redundant_chunks_come_first_and_are_dropped_last() {
         let order = |mut queue: Queue<u8>| std::iter::from_fn(|| Some(queue.pop(None)?.1)).collect::<Vec<_>>();
         assert_eq!(order(queue(40)), [3, 1, 2, 0]);
-        assert_eq!(order(queue(20)), [3, 1]);
-        let dropped = queue(20).tally(0);
-        assert!(dropped.is_unsettled && dropped.bodies == 1 && !queue(20).is_busy(0));
+        assert_eq!(order(queue(10)), [3, 2]);
+        let dropped = queue(10).tally(0);
+        assert!(dropped.is_unsettled && dropped.queued_chunks == [0, 10] && !queue(10).is_busy(0));
+    }
+
+    #[test]
+    fn only_work_that_succeeds_is_refilled_at_once() {
+        for repaired in [0, 1] {
+            let mut queue = queue(10);
+            let (ticket, _) = queue.pop(None).unwrap();
+            assert!(!queue.take_refill());
+            queue.finish(ticket, &Tally { repaired, ..Tally::default() });
+            assert_eq!(queue.take_refill(), repaired > 0);
+        }
+    }
+
+    #[test]
+    fn prefixes_take_turns_when_their_work_exceeds_the_queue() {
+        let work = |queued_chunks| Tally { queued_chunks, ..Tally::default() };
+        let tallies = [work([10, 0]), work([10, 0]), work([10, 0]), work([0, 10]), work([0, 0])];
+        let mut queue = Queue::<()>::new(10);
+        for expected in [[0, 3, 4], [1, 3, 4], [2, 3, 4]] {
+            assert_eq!(queue.choose((0..).zip(&tallies).collect()), expected);
+        }
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! Background repair of a large store: it measures only what has changed, and mends in the order of urgency.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use node::{HealthState, Node, StorageConfig};
 use testkit::cluster::Group;
-use testkit::requests::{bytes, create_bucket, put};
+use testkit::requests::{self, bytes, create_bucket, put};
 use testkit::wait::within;
+use types::Op;
 
 use crate::shards::{self, is_shard, set_code};
 use crate::storage::{self, LEN, TIMEOUT, chunks, eager, has_copies};
@@ -51,6 +53,23 @@ async fn a_round_lists_only_the_prefix_of_a_missing_file() {
     within(TIMEOUT, async || has_copies(&group, &[1, 2, 3], OBJECTS as usize, 2)).await;
     let listed = rests(&group, &[1, 2, 3]).await - before;
     assert!((1..64).contains(&listed), "{listed} of 256 prefixes were measured");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_spans_a_loss_of_files_is_repaired() {
+    let group = storage::start(3, large(), OBJECTS).await;
+    rests(&group, &[1, 2, 3]).await;
+    let (node, plain) = (group.node(1), bytes(OBJECTS, 2 * LEN));
+    let mut writer = node.place().unwrap();
+    writer.set_bucket("photos");
+    let placed = requests::place(writer, &plain).await;
+    let is_new = |path: &PathBuf| path.metadata().is_ok_and(|file| file.len() == plain.len() as u64);
+    let copies = || (1..=3).flat_map(|id| chunks(&group, id)).filter(is_new).collect::<Vec<_>>();
+    fs::remove_file(within(TIMEOUT, async || copies().get(1).cloned()).await).unwrap();
+    rests(&group, &[1, 2, 3]).await;
+    requests::write(node, Op::PutObject(requests::put_object("photos", "late", &plain, placed))).await;
+    within(TIMEOUT, async || (copies().len() == 2).then_some(())).await;
     group.stop().await;
 }
 

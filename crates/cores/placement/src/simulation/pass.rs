@@ -415,7 +415,7 @@ fn stale_records(world: &mut World, awaited: &[ReplicaId]) -> Result<BTreeMap<u8
     let tokens = members.map(|member| (member, Some(world.tokens[&member].clone()))).collect();
     let failing = (0..VAULTS).filter(|at| !world.is_up(Holder::Vault(*at))).map(|at| 1 << at).sum::<u64>();
     let basis = (world.epochs.len() as u64) << 32 | (world.generations.len() as u64) << 8 | failing;
-    let survey = Survey { basis, tokens: &tokens, awaited, expired_before_ms: 0, may_refresh: true };
+    let survey = Survey { basis, tokens: &tokens, awaited, expired_before_ms: 0, may_refresh: true, stored_len: 0 };
     let mut stale = BTreeMap::new();
     for (prefix, state) in (0..PREFIXES).zip(survey.check(&world.records)) {
         let is_absent = |member: &ReplicaId| !tokens.contains_key(member);

@@ -61,6 +61,8 @@ pub(crate) struct Health {
     pub(crate) scrubbed_ms: Mutex<Vec<u64>>,
     /// Since when each unreachable member has been so.
     pub(crate) absent: Mutex<BTreeMap<ReplicaId, Instant>>,
+    /// When a member last became reachable again, in Unix milliseconds.
+    pub(crate) returned_ms: Mutex<u64>,
     /// When this node began to scrub, in Unix milliseconds.
     pub(crate) scrub_since_ms: Mutex<u64>,
     pub(crate) garbage: Mutex<Garbage>,
@@ -85,6 +87,7 @@ impl Default for Health {
             doubts: Doubts::default(),
             scrubbed_ms: Mutex::new(vec![0; 256]),
             absent: Mutex::default(),
+            returned_ms: Mutex::new(crate::host::clock::now().wall_ns / 1_000_000),
             scrub_since_ms: Mutex::default(),
             garbage: Mutex::default(),
             drain_totals: Mutex::default(),

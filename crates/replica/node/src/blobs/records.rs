@@ -21,11 +21,19 @@ pub(crate) struct Records {
     /// The prefixes whose records the other members may lack.
     unshared: BTreeSet<u8>,
     save_by: Option<Instant>,
+    /// For each prefix, when a record last showed a fault. See [`Record::follows_a_fault`].
+    faulted_at: Vec<Option<Instant>>,
 }
 
 impl Default for Records {
     fn default() -> Self {
-        Self { records: vec![None; PREFIXES], changes: vec![0; PREFIXES], unshared: BTreeSet::new(), save_by: None }
+        Self {
+            records: vec![None; PREFIXES],
+            changes: vec![0; PREFIXES],
+            unshared: BTreeSet::new(),
+            save_by: None,
+            faulted_at: vec![None; PREFIXES],
+        }
     }
 }
 
@@ -59,14 +67,15 @@ impl Records {
     /// Takes a record that this member has measured. Changes after the `seen` ones still count.
     pub(crate) fn replace(&mut self, prefix: u8, record: Record, seen: u64) {
         let at = usize::from(prefix);
-        (self.records[at], self.changes[at]) = (Some(record), self.changes[at].saturating_sub(seen));
+        self.changes[at] = self.changes[at].saturating_sub(seen);
+        self.set(at, record);
         self.unshared.insert(prefix);
         self.save_within(SAVE_WITHIN);
     }
 
     /// Takes the tally of a prefix after some of its queued work.
     pub(crate) fn set_tally(&mut self, prefix: u8, tally: Tally) {
-        if let Some(record) = self.records[usize::from(prefix)].take() {
+        if let Some(record) = self.records[usize::from(prefix)].clone() {
             self.replace(prefix, Record { tally, ..record }, 0);
         }
     }
@@ -75,7 +84,7 @@ impl Records {
     pub(crate) fn receive(&mut self, records: Vec<(u8, Record)>) {
         for (prefix, record) in records {
             self.changes[usize::from(prefix)] = record.changes;
-            self.records[usize::from(prefix)] = Some(record);
+            self.set(prefix.into(), record);
         }
         self.save_within(SAVE_WITHIN);
     }
@@ -87,6 +96,18 @@ impl Records {
     pub(crate) fn take_unshared(&mut self) -> Vec<(u8, Record)> {
         let unshared = std::mem::take(&mut self.unshared);
         self.some(unshared)
+    }
+
+    /// Whether repair has dealt with a fault in this prefix since an upload began. It cannot have seen that upload's body.
+    pub(crate) fn has_fault_since(&self, prefix: u8, since: Instant) -> bool {
+        self.faulted_at[usize::from(prefix)] >= Some(since)
+    }
+
+    fn set(&mut self, at: usize, record: Record) {
+        if record.follows_a_fault(self.records[at].as_ref()) {
+            self.faulted_at[at] = Some(Instant::now());
+        }
+        self.records[at] = Some(record);
     }
 
     fn some(&self, prefixes: impl IntoIterator<Item = u8>) -> Vec<(u8, Record)> {

@@ -58,7 +58,7 @@ impl Blobs {
         };
         let has_new_rules =
             || !self.vaults().is_ok_and(|vaults| self.health.age_of(vaults.row.generation) >= since.elapsed());
-        let is_doubtful = is_inexact || has_new_rules();
+        let is_doubtful = is_inexact || has_new_rules() || self.health.records.lock().has_fault_since(id.0[0], since);
         if is_doubtful {
             self.health.doubts.raise(id.0[0], self.host.config.write_timeout);
         }

@@ -83,6 +83,9 @@ async fn watch_members(group: AtWork) -> Step {
     let is_absent = |member: &ReplicaId| *member != group.identity.replica && !group.links.is_up(*member);
     {
         let mut absent = group.blobs.health.absent.lock();
+        if absent.keys().any(|member| !is_absent(member)) {
+            *group.blobs.health.returned_ms.lock() = crate::host::clock::now().wall_ns / 1_000_000;
+        }
         let since = |member: ReplicaId| (member, absent.get(&member).copied().unwrap_or_else(Instant::now));
         *absent = members.into_iter().filter(is_absent).map(since).collect();
     }

@@ -202,8 +202,8 @@ requests! {
 requests! {
     enum RepairRequest in Request::Repair {}
 
-    /// The peer's token for each first byte of placement IDs.
-    0 Tokens = tokens() -> Vec<u64>, 4096;
+    /// The peer's token for each first byte of placement IDs, and the bytes of all its files.
+    0 Tokens = tokens() -> (Vec<u64>, u64), 4096;
     /// Keep these records for the next member on duty.
     1 Share = share(0 records: Vec<(u8, placement::census::Record)>) -> bool, SHORT;
     /// The peer's rate, and its clients' requests since the last such request.

@@ -25,8 +25,8 @@ use crate::host::clock;
 use crate::net::repair::{Remaining, Report};
 use crate::net::requests::{RepairRequest, encode};
 
-/// Chunks that wait in the queue; about 100 MiB.
-const CHUNKS_MAX: usize = 200_000;
+/// Chunks that wait for more redundancy, and as many others; about 100 MiB in all.
+const CHUNKS_MAX: usize = 100_000;
 
 /// Between two observations of the members' load, and two looks for more urgent work.
 const OBSERVE_EVERY: Duration = Duration::from_millis(500);
@@ -180,8 +180,11 @@ impl Backlog {
         self.state.lock().percent = Some(percent);
     }
 
-    pub(super) fn is_busy(&self, prefix: u8) -> bool {
-        self.state.lock().queue.is_busy(prefix)
+    /// Of some prefixes with valid records, those that have no work in the queue, and whose work would fit.
+    pub(super) fn choose(&self, mut candidates: Vec<(u8, &Tally)>) -> Vec<u8> {
+        let queue = &mut self.state.lock().queue;
+        candidates.retain(|(prefix, _)| !queue.is_busy(*prefix));
+        queue.choose(candidates)
     }
 
     /// Replaces the record and the work of a prefix. The measurement has seen `seen_changes` of its changed references.

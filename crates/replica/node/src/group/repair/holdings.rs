@@ -7,7 +7,7 @@ use bodies::chunk::WireChunk;
 use catalog::query;
 use futures::future::join_all;
 use placement::balance::{Balance, Fill};
-use placement::census::{PREFIXES, Record, Sample, Staleness, Survey};
+use placement::census::{PREFIXES, Record, Sample, Staleness, Survey, token};
 use placement::sites::Sites;
 use placement::space::Class;
 use store::external::Shape;
@@ -38,6 +38,7 @@ pub(super) struct Holdings {
     basis: u64,
     tokens: BTreeMap<ReplicaId, Option<Vec<u64>>>,
     awaited: Vec<ReplicaId>,
+    stored_len: u64,
 }
 
 impl Holdings {
@@ -64,11 +65,13 @@ impl Holdings {
                 (&request, membership.logic >= LOGIC_WITH_REPAIR_QUEUES || member == group.identity.replica);
             asked.push(async move {
                 let tokens = if has_tokens { peers::ask(group, member, request).await.ok() } else { None };
-                (member, tokens.filter(|tokens| tokens.len() == PREFIXES))
+                (member, tokens.filter(|(tokens, _)| tokens.len() == PREFIXES))
             });
         }
-        let tokens = join_all(asked).await.into_iter().collect();
-        Ok(Self { generation: vaults.row.generation, began_ms, basis, tokens, awaited })
+        let responses = join_all(asked).await;
+        let stored_len = responses.iter().filter_map(|(_, told)| Some(told.as_ref()?.1)).fold(0, u64::saturating_add);
+        let tokens = responses.into_iter().map(|(member, told)| (member, told.map(|(tokens, _)| tokens))).collect();
+        Ok(Self { generation: vaults.row.generation, began_ms, basis, tokens, awaited, stored_len })
     }
 
     /// The state of each record. A small store is measured whole each time, which costs little and keeps its totals exact.
@@ -102,18 +105,31 @@ impl Holdings {
     pub(super) fn record(&self, group: &Group, prefix: u8, listed: &BTreeSet<ReplicaId>) -> Record {
         let mut tokens = self.survey(group, false).tokens_of(prefix.into());
         tokens.iter_mut().filter(|(member, _)| !listed.contains(member)).for_each(|(_, token)| *token = None);
-        Record { basis: self.basis, tokens, measured_ms: self.began_ms, ..Record::default() }
+        Record {
+            basis: self.basis,
+            tokens,
+            measured_ms: self.began_ms,
+            stored_len: self.stored_len,
+            ..Record::default()
+        }
     }
 
     fn survey(&self, group: &Group, may_refresh: bool) -> Survey<'_> {
         let period_ms = u64::try_from(group.host.config.storage.scrub_period.as_millis()).unwrap_or(u64::MAX);
         let expired_before_ms = self.began_ms.saturating_sub(period_ms);
-        Survey { basis: self.basis, tokens: &self.tokens, awaited: &self.awaited, expired_before_ms, may_refresh }
+        Survey {
+            basis: self.basis,
+            tokens: &self.tokens,
+            awaited: &self.awaited,
+            expired_before_ms,
+            may_refresh,
+            stored_len: self.stored_len,
+        }
     }
 }
 
 /// Serves [`RepairRequest::Tokens`]. A token changes whenever this member has a reason to doubt a record of its prefix.
-pub(super) async fn own_tokens(group: &Group) -> Result<Vec<u64>, VaultError> {
+pub(super) async fn own_tokens(group: &Group) -> Result<(Vec<u64>, u64), VaultError> {
     let (vault, health) = (&group.blobs.vault, &group.blobs.health);
     let holdings = Box::pin(vault.holdings()).await?;
     let mut suspects = vec![0_u64; PREFIXES];
@@ -124,9 +140,17 @@ pub(super) async fn own_tokens(group: &Group) -> Result<Vec<u64>, VaultError> {
     let disks = vault.disks().into_iter().filter(|_| group.members.current().members.len() == 1);
     let disks: Vec<_> = disks.map(|disk| (disk.path, disk.drain.map(|drain| drain.is_done))).collect();
     let (disks, doubts) = (hash(format!("{disks:?}").as_bytes()), health.doubts.tokens());
-    let token =
-        |at: usize| hash([holdings[at].token, suspects[at], doubts[at], disks].map(u64::to_be_bytes).as_flattened());
-    Ok((0..holdings.len().min(PREFIXES)).map(token).collect())
+    let of_pair = |pair: [u64; 2]| hash(pair.map(u64::to_be_bytes).as_flattened());
+    let of_prefix = |at: usize| token(of_pair([holdings[at].token, disks]), of_pair([suspects[at], doubts[at]]));
+    Ok(((0..holdings.len().min(PREFIXES)).map(of_prefix).collect(), holdings.iter().map(|holding| holding.len).sum()))
+}
+
+/// The awaited members without whose tokens the records stay valid. If another member has been away since the last round, they
+/// may have acknowledged writes with too few copies, of which only they know.
+pub(super) fn excused(group: &Group) -> Vec<ReplicaId> {
+    let checked_ms = group.blobs.health.report.lock().as_ref().map_or(0, |report| report.checked_ms);
+    let has_checked = checked_ms > *group.blobs.health.returned_ms.lock();
+    if has_checked { awaited(group) } else { Vec::new() }
 }
 
 /// The members that have been unreachable so briefly that their pieces are expected back.

@@ -54,7 +54,7 @@ impl Rounds {
             reports = Reports::update_survey(group).await?;
             holdings::sample_vaults(group, &records, group.host.config.storage.repair_every).await?;
         }
-        let holdings = Box::pin(Holdings::ask(group, &frame.counted(), holdings::awaited(group))).await?;
+        let holdings = Box::pin(Holdings::ask(group, &frame.counted(), holdings::excused(group))).await?;
         let basis = Basis { frame, reports: Arc::new(reports), generation: holdings.generation };
         let states = holdings.check(group, &records);
         let is_valid = !states.contains(&Staleness::Invalid);
@@ -66,12 +66,15 @@ impl Rounds {
             return Ok(is_valid);
         }
         let balance = self.balance(group, backlog)?;
-        let is_stale = |(prefix, state): &(u8, Staleness)| match state {
-            Staleness::Invalid => true,
-            Staleness::Current if scope != Scope::All && balance.is_none() => false,
-            Staleness::Current | Staleness::Aged => !backlog.is_busy(*prefix),
-        };
-        let prefixes = (0..=u8::MAX).zip(states).filter(is_stale).map(|(prefix, _)| prefix).collect();
+        let (mut prefixes, mut aged) = (BTreeSet::new(), Vec::new());
+        for ((prefix, state), record) in (0..=u8::MAX).zip(states).zip(&records) {
+            match (state, record) {
+                (Staleness::Current, _) if scope != Scope::All && balance.is_none() => {}
+                (Staleness::Current | Staleness::Aged, Some(record)) => aged.push((prefix, &record.tally)),
+                _ => drop(prefixes.insert(prefix)),
+            }
+        }
+        prefixes.extend(backlog.choose(aged));
         let (findings, is_balancing) = (Mutex::new(Findings::default()), balance.is_some());
         let (reports, counted) = (basis.reports.clone(), basis.frame.counted());
         let inventories = Inventories {
@@ -120,7 +123,9 @@ impl Rounds {
                 && then.iter().all(|(member, then)| now.get(member).is_some_and(|now| is_like(then, now)))
         });
         let may_move = membership.logic >= LOGIC_WITH_SITES && pulses.len() == membership.members.len();
-        if !may_move || !is_calm || is_fruitless || !backlog.is_empty() {
+        let has_outage = pulses.values().any(|pulse| pulse.mark().offline > 0)
+            || group.blobs.vaults()?.handles.iter().any(|vault| vault.trouble().is_some());
+        if !may_move || has_outage || !is_calm || is_fruitless || !backlog.is_empty() {
             return Ok(None);
         }
         let balance = holdings::balance(group, &sites, &pulses.into_keys().collect());
@@ -159,7 +164,9 @@ async fn measure(
                 own.push(BodyRepair::new(first.remove(), &context));
             }
             let record = Record { scan_ms, ..holdings.record(group, prefix, &context.view.listed) };
-            let measured = Box::pin(measure_prefix(&performer, &mut account, own, record)).await?;
+            let mut measured = Box::pin(measure_prefix(&performer, &mut account, own, record)).await?;
+            // An upload that the fault has hit may take effect after the scan, and before its writer has this record.
+            measured.record.tally.is_unsettled |= measured.record.follows_a_fault(before[usize::from(prefix)].as_ref());
             let has_moves = measured.batches.iter().any(|(urgency, ..)| *urgency == Urgency::Move);
             could_move = could_move
                 .filter(|_| context.view.is_complete && context.view.is_roster_settled)

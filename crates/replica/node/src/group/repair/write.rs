@@ -6,6 +6,7 @@ use placement::pace::Lane;
 use placement::piece::{Holder, Piece, Pieces};
 use placement::repair::{Goal, Outcome, Write};
 use placement::sites::ranked;
+use placement::space::Class;
 use store::external::Shape;
 use types::ReplicaId;
 use types::versions::LOGIC_WITH_REPAIR_QUEUES;
@@ -22,6 +23,11 @@ impl Performer<'_> {
     /// `None` if the write is no longer wanted.
     pub(super) async fn write(&self, chunk: WireChunk, goal: &Goal, good: &Pieces, write: &Write) -> Option<Outcome> {
         let first = *write.pieces.first()?;
+        // A write that cannot succeed must not use up the rate of others.
+        let is_full = |piece: &Piece| piece.member().is_some_and(|member| self.is_full(member, write.class));
+        if self.context.purpose.is_background() && write.pieces.iter().all(is_full) {
+            return Some(self.failed(&"a member has too little free space"));
+        }
         let maker = self.maker(chunk, good, write);
         let sources = self.sources(chunk, good, maker);
         let _permit = self.lanes.enter(maker, &self.costs(chunk, &sources, maker, write), self.turn).await?;
@@ -169,6 +175,21 @@ impl Performer<'_> {
             Holder::Member(member) => self.view.sites.region(member),
             Holder::Vault(at) => self.context.vault(at).region(),
         }
+    }
+
+    /// By the member's last report.
+    fn is_full(&self, member: ReplicaId, class: Class) -> bool {
+        let blobs = &self.group.blobs;
+        if member == self.group.identity.replica {
+            return blobs.admit(class, 0).is_err();
+        }
+        blobs
+            .health
+            .observed
+            .members
+            .lock()
+            .get(&member)
+            .is_some_and(|(_, pulse)| pulse.space.is_some() && pulse.free_for(class) == 0)
     }
 
     fn has_queues(&self) -> bool {
