@@ -13,7 +13,8 @@ mod settings;
 pub use crate::query::objects::live_object;
 pub use diff::{Diff, DiffEntry, DiffPage, diff};
 pub use pending::{
-    KeysPage, PruneCursor, PrunePage, is_tick_due, pending_seals, prune_candidates, settle_candidates, settles_for,
+    KeysPage, PruneCursor, PrunePage, is_tick_due, pending_seals, prune_candidates, settle_candidates, settle_lens,
+    settles_for,
 };
 pub(crate) use pending::{Needs, is_blind_overwrite};
 pub(crate) use points::is_undo;

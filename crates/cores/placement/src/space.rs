@@ -74,6 +74,11 @@ impl Account {
         if free_len < kept_len.saturating_add(len) { Err(NoSpace { class, free_len, kept_len }) } else { Ok(()) }
     }
 
+    /// Fails unless a copy fits that a deletion needs first. Such a copy may use the reserve, but only down to the floor.
+    pub fn admit_before_freeing(&self, len: u64) -> Result<(), NoSpace> {
+        Self { reserve_len: self.floor_len(), ..*self }.admit(Class::Client, len)
+    }
+
     /// The bytes that writes of this class may still take.
     pub fn free_for(&self, class: Class) -> u64 {
         self.unclaimed_len().saturating_sub(self.kept_len(class))
@@ -183,6 +188,12 @@ mod tests {
         assert_eq!(account.admit(Class::Client, 3 * MIB), Ok(()));
         let refusal = NoSpace { class: Class::Client, free_len: 19 * MIB, kept_len: 16 * MIB };
         assert_eq!(account.admit(Class::Client, 4 * MIB), Err(refusal));
+    }
+
+    #[test]
+    fn a_copy_for_a_deletion_stops_at_the_floor() {
+        let account = Account { free_len: 200 * MIB, in_flight_len: 2 * MIB, ..volume(1000, 256) };
+        assert_eq!([70, 71].map(|mib| account.admit_before_freeing(mib * MIB).is_ok()), [true, false]);
     }
 
     #[test]

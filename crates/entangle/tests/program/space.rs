@@ -43,21 +43,37 @@ fn large() -> Vec<u8> {
 
 #[tokio::test]
 async fn a_member_that_cannot_store_a_large_write_is_full_although_its_reserve_is_free() {
-    let cluster = start(3, &[]).await;
+    let cluster = start(3, &[("ENTANGLE_REPAIR_INTERVAL", "2s")]).await;
     let client = cluster.client(1);
     eventually(async || client.put_object(CHUNK_BUCKET, "old", large()).await).await;
     await_status(&cluster, "Cluster healthy; can lose 1 member").await;
 
-    cluster.leave_free(1, 3 * MIB);
-    let status = await_status(&cluster, "the data directory of n1 is full").await;
-    assert!(status.contains("Cluster degraded; can lose 0 members") && status.contains("disk full"), "{status}");
-    let space = json(&cluster, "status")["status"]["group_space"][0].take();
-    assert!(space["full_in_seconds"] == 0 && space["first_full"] == "n1", "{space}");
-    let refusal = cluster.run(1, &["cluster", "maintenance", "begin", "n3"]).unwrap_err().to_string();
-    assert!(refusal.contains("n1 has no working disk with free space"), "{refusal}");
+    // The volume shrinks again in each attempt, because the member may still be removing files.
+    eventually(async || {
+        cluster.leave_free(1, 3 * MIB);
+        let status = cluster.run(1, &["status"]).unwrap_or_default();
+        let texts = [
+            "Cluster degraded; can lose 0 members",
+            "the data directory of n1 is full",
+            "disk full",
+            "available; n1 is full",
+        ];
+        ensure(texts.iter().all(|text| status.contains(text)), status)
+    })
+    .await;
+    eventually(async || {
+        cluster.leave_free(1, 3 * MIB);
+        let permit =
+            cluster.run(1, &["cluster", "maintenance", "begin", "n3"]).unwrap_or_else(|error| error.to_string());
+        ensure(permit.contains("n1 has no working disk with free space"), permit)
+    })
+    .await;
 
-    (1..=3).for_each(|member| cluster.leave_free(member, 0));
-    eventually(async || ensure(client.put_object(STATE_BUCKET, "small", vec![0; 1000]).await.is_err(), "stored")).await;
+    eventually(async || {
+        (1..=3).for_each(|member| cluster.leave_free(member, 0));
+        ensure(client.put_object(STATE_BUCKET, "small", vec![0; 100_000]).await.is_err(), "stored")
+    })
+    .await;
     client.delete_object(CHUNK_BUCKET, "old").await.unwrap();
     (1..=3).for_each(|member| cluster.leave_free(member, 512 * MIB));
     await_status(&cluster, "Cluster healthy; can lose 1 member").await;
@@ -100,7 +116,35 @@ async fn a_rollback_stops_earlier_than_clients() {
     .await;
     client.put_object(CHUNK_BUCKET, "new", large()).await.unwrap();
     let refusal = cluster.run(1, &["snapshot", "rollback", &bucket, "v1", "--yes"]).unwrap_err().to_string();
-    assert!(refusal.contains("the disk is full"), "{refusal}");
+    assert!(refusal.contains("disk is full"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_rollback_that_waits_for_space_is_reported_and_ends_once_its_keys_are_deleted() {
+    let cluster = start(1, &[]).await;
+    let (client, bucket) = (cluster.client(1), format!("s3://{STATE_BUCKET}"));
+    let keys: Vec<String> = (0..300).map(|number| format!("small/{number}")).collect();
+    for key in &keys {
+        client.put_object(STATE_BUCKET, key, vec![1; 120_000]).await.unwrap();
+    }
+    cluster.run(1, &["snapshot", "create", &bucket, "v1"]).unwrap();
+    for key in &keys {
+        client.delete_object(STATE_BUCKET, key).await.unwrap();
+    }
+    // The rollback is admitted, and can copy only a part of the bodies.
+    eventually(async || {
+        cluster.leave_free(1, 70 * MIB);
+        let free = client.api().status().await.unwrap().space.disk_free;
+        ensure(free < RECIPE.reserve_len + 80 * MIB, free)?;
+        cluster.run(1, &["snapshot", "rollback", &bucket, "v1", "--yes"]).map_err(|_| free)
+    })
+    .await;
+    cluster.leave_free(1, 48 * MIB);
+    await_status(&cluster, "a rollback or detach waits for space").await;
+    for key in &keys {
+        eventually(async || client.delete_object(STATE_BUCKET, key).await).await;
+    }
+    eventually(async || cluster.run(1, &["snapshot", "delete", &bucket, "v1"])).await;
 }
 
 #[tokio::test]

@@ -8,10 +8,10 @@ use http::StatusCode;
 use node::Usage;
 use s3s::S3Result;
 use s3wire::error;
-use types::Op;
 use types::attributes::Quota;
 use types::command::{CompleteUpload, CopyObject, VersionSelector, Versioning};
 use types::transaction::Operation;
+use types::{Op, OrderKey};
 
 use crate::state::S3Api;
 
@@ -28,8 +28,8 @@ pub(crate) struct Growth<'a> {
 enum Kind {
     #[default]
     Objects,
-    /// A part of a multipart upload.
-    Part,
+    /// The part with this number of this multipart upload.
+    Part(OrderKey, u16),
     /// The object that an upload becomes. Its parts have their space already, so unfinished uploads do not count against it.
     Completion,
 }
@@ -39,6 +39,17 @@ impl<'a> Growth<'a> {
         let mut growth = Self::default();
         growth.add(key, len);
         growth
+    }
+
+    /// The growth of a PutObject or an UploadPart with this query string.
+    pub(crate) fn upload(key: &'a str, len: u64, query: &str) -> Self {
+        let value = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+        let upload = value("uploadId").and_then(OrderKey::from_hex);
+        let part = upload.zip(value("partNumber").and_then(|number| number.parse::<u16>().ok()));
+        Self {
+            kind: part.map_or(Kind::Objects, |(upload, number)| Kind::Part(upload, number)),
+            ..Self::object(key, len)
+        }
     }
 
     fn add(&mut self, key: &'a str, len: u64) {
@@ -59,7 +70,7 @@ impl S3Api {
         }
         let (kind, len) = match op {
             Op::PutObject(put) => (Kind::Objects, Some(put.len)),
-            Op::UploadPart(part) => (Kind::Part, Some(part.len)),
+            Op::UploadPart(part) => (Kind::Part(part.upload, part.number), Some(part.len)),
             Op::CopyObject(copy) => (Kind::Objects, Some(self.source_len(copy)?)),
             Op::CompleteUpload(complete) => (Kind::Completion, self.completed_len(complete)?),
             _ => return Ok(()),
@@ -80,9 +91,10 @@ impl S3Api {
             }
         }
         let in_uploads = self.node.upload_len(bucket).filter(|_| growth.kind != Kind::Completion).unwrap_or(0);
+        let in_uploads = in_uploads.saturating_sub(self.replaced_part_len(bucket, growth)?);
+        let is_part = matches!(growth.kind, Kind::Part(..));
         // The object that an upload replaces makes up for all of its parts together, and not for each of them.
-        let (earlier_parts, used_bytes) =
-            (if growth.kind == Kind::Part { in_uploads } else { 0 }, used.bytes.saturating_add(in_uploads));
+        let (earlier_parts, used_bytes) = (if is_part { in_uploads } else { 0 }, used.bytes.saturating_add(in_uploads));
         let added_bytes = growth.added.bytes.saturating_sub(freed.bytes);
         let grows = growth.added.bytes.saturating_add(earlier_parts) > freed.bytes;
         if let Some(limit) = row
@@ -90,7 +102,7 @@ impl S3Api {
             .bytes
             .filter(|limit| grows && used_bytes.saturating_add(growth.added.bytes).saturating_sub(freed.bytes) > *limit)
         {
-            let added = if growth.kind == Kind::Part { growth.added.bytes } else { added_bytes };
+            let added = if is_part { growth.added.bytes } else { added_bytes };
             return Err(exceeded(bucket, (limit, "bytes"), (used_bytes, in_uploads), added));
         }
         let added = growth.added.objects.saturating_sub(freed.objects);
@@ -98,6 +110,15 @@ impl S3Api {
             Some(limit) => Err(exceeded(bucket, (limit, "objects"), (used.objects, 0), added)),
             None => Ok(()),
         }
+    }
+
+    /// The length of the stored part that a request sends again.
+    fn replaced_part_len(&self, bucket: &str, growth: &Growth<'_>) -> S3Result<u64> {
+        let (Kind::Part(upload, number), Some(key)) = (growth.kind, growth.replaced.first()) else { return Ok(0) };
+        let page = query::list_parts(&self.node.read(), bucket, key, upload, number.saturating_sub(1), 1);
+        let page = page.map_err(|error| error::read(&error))?;
+        let stored = page.as_ref().and_then(|page| page.parts.first()).filter(|(found, _)| *found == number);
+        Ok(stored.map_or(0, |(_, part)| part.len))
     }
 
     fn check_transaction(&self, operations: &[Operation]) -> S3Result<()> {

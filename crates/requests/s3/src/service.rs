@@ -79,7 +79,8 @@ impl S3Api {
             && !context.has_form_file()
             && let (Some(key), Some(len)) = (&permission.object, context.payload_len())
             && self.has_quota(&permission.bucket)?
-            && let Err(refusal) = self.check_growth(&permission.bucket, &Growth::object(key, len))
+            && let Err(refusal) = self
+                .check_growth(&permission.bucket, &Growth::upload(key, len, request.uri.query().unwrap_or_default()))
             && self.earlier_attempts(context, &permission.bucket, key).await?.is_empty()
         {
             return Err(refusal);

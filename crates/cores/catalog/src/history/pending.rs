@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::command::{Condition, PutObject, Versioning};
 use types::history::{Change, HISTORY_KEYS_MAX, Stale};
-use types::limits::LIST_VISITS_MAX;
+use types::limits::{INLINE_BODY_LEN_MAX, LIST_VISITS_MAX};
 use types::state::{ReadError, StateRead, Table};
 use types::{Op, OrderKey, Timestamp};
 
@@ -15,10 +15,12 @@ use crate::draft::Draft;
 use crate::query;
 use crate::query::cursor::Cursor;
 use crate::query::view::View;
-use crate::rows::{Base, BucketRow, MarkRow, ObjectRow, Row, SnapshotRow, key};
+use crate::rows::{Base, BodyAt, BucketRow, MarkRow, ObjectRow, Row, SnapshotRow, key};
 
 /// The longest time between two rises of a horizon, in seconds.
 const HORIZON_STEP_S_MAX: u64 = 3600;
+/// About the bytes of the rows that settling a changed key writes.
+const SETTLED_ROWS_LEN: u64 = 1024;
 
 /// The `Settle` commands that an operation needs before it can succeed.
 pub fn settles_for(state: &dyn StateRead, op: &Op) -> Result<Vec<Op>, ReadError> {
@@ -43,6 +45,24 @@ pub fn settles_for(state: &dyn StateRead, op: &Op) -> Result<Vec<Op>, ReadError>
         settles.extend(keys.chunks(HISTORY_KEYS_MAX).map(settle));
     }
     Ok(settles)
+}
+
+/// About how many bytes settling each of these unsettled keys adds to the state. An inline body is copied.
+pub fn settle_lens(state: &dyn StateRead, bucket: &str, keys: &[String]) -> Result<Vec<u64>, ReadError> {
+    let row = query::bucket(state, bucket)?;
+    let Some((row, base)) = row.as_ref().and_then(|row| Some((row, row.base()?))) else {
+        return Ok(vec![0; keys.len()]);
+    };
+    let (rewrite, mut lens) = (query::Rewrite::of_base(bucket, row.versioning, base), Vec::new());
+    for name in keys {
+        let stored: Option<ObjectRow> = Draft::new(state).row(&key::object(bucket, name))?;
+        let present = stored.as_ref().filter(|stored| !stored.marker);
+        let old = query::row_at(state, &base.source, name, base.position)?.map(|old| rewrite.target(present, old));
+        let inline = old.as_ref().filter(|old| !matches!(old.body, BodyAt::Placed(_)));
+        let copied_len = inline.map_or(0, |old| old.len.min(INLINE_BODY_LEN_MAX as u64));
+        lens.push(if query::is_same(present, old.as_ref()) { 0 } else { SETTLED_ROWS_LEN + copied_len });
+    }
+    Ok(lens)
 }
 
 /// The keys whose current rows an operation reads.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use catalog::history::{self, DiffPage};
 use catalog::query;
+use placement::space::Class;
 use tokio::time::{Instant, sleep};
 use types::command::AccessVersion;
 use types::history::{Change, HISTORY_KEYS_MAX, HistoryRefusal, Point, Taken};
@@ -272,6 +273,8 @@ impl Node {
         if self.bucket(bucket)?.is_some_and(|row| row.base().is_some_and(|base| base.source == bucket)) {
             self.wait_for_rollback(bucket, Instant::now() + ROLLBACK_TIMEOUT).await?;
         }
+        // Otherwise the root would revert the settings for a rollback that is then refused.
+        self.group().host.admit(Class::Move, 0)?;
         let plan = history::remote_rollback(&self.read(), bucket, at, restores_settings, self.cluster_version())??;
         for op in plan.at_root {
             self.propose(author, op).await?;

@@ -14,12 +14,20 @@ pub(crate) struct Space {
     total: AtomicU64,
     /// The bytes that were admitted since the last measurement began.
     admitted: AtomicU64,
+    /// The bytes of all [`Claim`]s.
+    claimed: AtomicU64,
+}
+
+/// The space of a copy that has not been executed yet. It stays counted until this is dropped.
+pub(crate) struct Claim<'a> {
+    space: &'a Space,
+    len: u64,
 }
 
 impl Space {
     pub(crate) fn new(folder: PathBuf, reserve: u64) -> Self {
-        let [free, total, admitted] = [u64::MAX, 0, 0].map(AtomicU64::new);
-        let space = Self { folder, reserve, free, total, admitted };
+        let [free, total, admitted, claimed] = [u64::MAX, 0, 0, 0].map(AtomicU64::new);
+        let space = Self { folder, reserve, free, total, admitted, claimed };
         space.measure();
         space
     }
@@ -54,6 +62,14 @@ impl Space {
         Ok(())
     }
 
+    /// Claims the space of a copy that a deletion may need, beside the `unstored_len` bytes that are executed and not on disk.
+    pub(crate) fn claim(&self, len: u64, unstored_len: u64) -> Result<Claim<'_>, NoSpace> {
+        let in_flight_len = self.claimed.fetch_add(len, Ordering::SeqCst).saturating_add(unstored_len);
+        let claim = Claim { space: self, len };
+        self.measure();
+        Account { in_flight_len, ..self.account() }.admit_before_freeing(len).map(|()| claim)
+    }
+
     /// Free bytes at the last measurement; 0 if the inodes are running out.
     pub(crate) fn free(&self) -> u64 {
         self.free.load(Ordering::Relaxed)
@@ -62,6 +78,12 @@ impl Space {
     /// The reserve in bytes.
     pub(crate) fn reserve(&self) -> u64 {
         self.reserve
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.space.claimed.fetch_sub(self.len, Ordering::SeqCst);
     }
 }
 

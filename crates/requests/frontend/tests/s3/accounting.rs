@@ -36,6 +36,8 @@ async fn a_quota_counts_the_parts_of_unfinished_uploads() {
     let upload = begin().await;
     let first = part(&upload, "1").await.expect_status(200);
     wait_for_uploads(&admin, 60).await;
+    // A part that is sent again replaces itself.
+    part(&upload, "1").await.expect_status(200);
     part(&upload, "2").await.expect_error(403, "QuotaExceeded");
     let refused = admin.put("/bkt/b").body(vec![0; 41]).send().await.expect_error(403, "QuotaExceeded");
     assert!(refused.element("Message").contains("60 in unfinished multipart uploads"), "{}", refused.text());

@@ -99,9 +99,7 @@ impl Blobs {
             if member == self.replica {
                 return (self.disks_with_space(class) < needed).then_some(member);
             }
-            let reported = self.health.observed.members.lock().get(&member).map(|(_, pulse)| pulse.free_for(class));
-            // The response below is about repair, which stops later than moves.
-            if class == Class::Move && reported == Some(0) {
+            if self.is_closed_to_moves(member, class) {
                 return Some(member);
             }
             let response = self.ask_holder(member, ShardRequest::locate(chunk, Vec::new())).await;
@@ -112,8 +110,20 @@ impl Blobs {
         join_all(asked).await.into_iter().flatten().next()
     }
 
+    /// Whether this is a move to another member that has reported no space for moves. That member would admit it as repair.
+    fn is_closed_to_moves(&self, member: ReplicaId, class: Class) -> bool {
+        class == Class::Move
+            && self
+                .health
+                .observed
+                .members
+                .lock()
+                .get(&member)
+                .is_some_and(|(_, pulse)| pulse.reports_space() && pulse.free_for(class) == 0)
+    }
+
     /// Encodes a verified chunk again, and writes these shards of one code unless its body was erased. `class` is
-    /// [`Class::Repair`] or [`Class::Move`]; other members treat both as repair.
+    /// [`Class::Repair`] or [`Class::Move`].
     pub(crate) async fn rewrite_shards(
         &self,
         chunk: WireChunk,
@@ -183,6 +193,9 @@ impl Blobs {
                 }
             }
             return (stored, failure);
+        }
+        if self.is_closed_to_moves(member, class) {
+            return (stored, Some("the rest of its space is kept for clients and repair".to_owned()));
         }
         // One after the other, so that the member sees which disks have a shard already.
         for (shape, shard) in shards {

@@ -96,11 +96,18 @@ fn class_of(op: &Op) -> Class {
         Op::Transact(transact) => transact.operations.iter().all(|part| matches!(part, Operation::Delete { .. })),
         // Otherwise they would be accepted and then wait for space.
         Op::History(history)
-            if matches!(history.change, Change::Rollback(_) | Change::Recover { .. } | Change::Detach) =>
+            if matches!(
+                history.change,
+                Change::Rollback(_)
+                    | Change::RollbackReverted { .. }
+                    | Change::RollbackWithAcls { .. }
+                    | Change::Recover { .. }
+                    | Change::Detach
+            ) =>
         {
             return Class::Move;
         }
-        // A `Settle` serves a write that was admitted already, or the job of rollbacks, which checks the space itself.
+        // The proposer of a `Settle` has checked the space for the bodies that it copies.
         Op::History(history) => matches!(
             history.change,
             Change::Delete { .. }

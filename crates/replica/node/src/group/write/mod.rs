@@ -20,7 +20,7 @@ mod forward;
 mod groups;
 mod in_flight;
 mod propose;
-mod settle;
+pub(crate) mod settle;
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -9,9 +9,12 @@ use super::Writes;
 use super::accept::{Deadline, Wait, WriteRequest};
 use super::ack::Written;
 use crate::error::WriteError;
+use crate::host::space::Claim;
 
 /// One attempt is enough, unless this member lags behind the coordinator or the bucket gets another base meanwhile.
 const ATTEMPTS_MAX: usize = 5;
+/// Until it is compacted, a copied body is on disk twice: in the log of the state, and in its tables.
+pub(crate) const COPIES_ON_DISK: u64 = 2;
 
 impl Writes {
     /// Settles the keys of a command that was refused as unsettled, and writes it again with the same deadline.
@@ -28,6 +31,7 @@ impl Writes {
             }
             let settles = catalog::history::settles_for(&self.state.view(), &command.op);
             for settle in settles.map_err(|error| WriteError::Failed(error.to_string()))? {
+                let _claim = self.claim_space(&settle)?;
                 self.settle(settle).await?;
             }
             let Command { principal, request, op, judged, .. } = *command;
@@ -52,6 +56,19 @@ impl Writes {
             }
             keys.drain(..progress.handled as usize);
         }
+    }
+
+    /// A deletion is admitted on a full disk, but the bodies that its `Settle` copies first must not use up the disk.
+    fn claim_space(&self, settle: &Op) -> Result<Option<Claim<'_>>, WriteError> {
+        let Op::History(history) = settle else { return Ok(None) };
+        let Change::Settle { keys, .. } = &history.change else { return Ok(None) };
+        let lens = catalog::history::settle_lens(&self.state.view(), &history.bucket, keys);
+        let len: u64 = lens.map_err(|error| WriteError::Failed(error.to_string()))?.iter().sum();
+        if len == 0 {
+            return Ok(None);
+        }
+        let claim = self.host.space.claim(COPIES_ON_DISK * len, COPIES_ON_DISK * self.overlay.len() as u64);
+        claim.map(Some).map_err(|refusal| WriteError::DiskFull { free: refusal.free_len, reserve: refusal.kept_len })
     }
 
     /// Writes an operation of the node that has no body and is never unsettled.

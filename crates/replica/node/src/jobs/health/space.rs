@@ -1,5 +1,6 @@
 //! What the free space of the members means for health: which of them are full or will be, and whether repair has space to work.
 
+use catalog::query;
 use placement::space::outlook::{self, Load};
 use placement::space::{Class, LARGE_WRITE_LEN};
 use types::ReplicaId;
@@ -8,6 +9,7 @@ use super::runbooks::{self, Problem};
 use super::verdict::Facts;
 use crate::blobs::observed::Pulse;
 use crate::blobs::vaults::Handle;
+use crate::group::handle::Group;
 use crate::net::health::HealthState::Degraded;
 use crate::net::health::{GroupSpace, Tolerance};
 use crate::net::repair::Report;
@@ -76,4 +78,18 @@ pub(super) fn of_repair<'a>(holders: impl Iterator<Item = (String, &'a Pulse)>) 
         names.join(", ")
     );
     (!names.is_empty()).then(|| runbooks::FULL_CLUSTER.problem(Degraded, text))
+}
+
+/// The problem of a rollback or a detach that waits for space.
+pub(super) fn of_settling(group: &Group, facts: &Facts) -> Option<Problem> {
+    let is_short =
+        |pulse: &Pulse| pulse.reports_space() && pulse.data_directory().free_for(Class::Move) < LARGE_WRITE_LEN;
+    let (member, _) = facts.pulses.iter().find(|(_, pulse)| is_short(pulse))?;
+    let buckets = group.state.read(|rows| query::buckets(rows)).ok()?;
+    buckets.iter().find(|(_, row)| row.base().is_some_and(|base| base.is_settling))?;
+    let text = format!(
+        "a rollback or detach waits for space in the data directory of {}, where the rest is kept for clients (enlarge its volume, or delete objects)",
+        facts.label(*member)
+    );
+    Some(runbooks::FULL_CLUSTER.problem(Degraded, text))
 }

@@ -357,6 +357,7 @@ impl Facts {
             let holders = self.pulses.iter().filter(|(member, _)| self.membership.is_holder(**member));
             problems.extend(space::of_repair(holders.map(|(member, pulse)| (self.label(*member), pulse))));
         }
+        problems.extend(space::of_settling(group, self));
         problems.extend(self.move_problems.iter().cloned());
         problems.extend(self.spread_problems());
         let Promise { intact, present, unapplied, .. } = self.promise;

@@ -4,26 +4,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use catalog::history::{KeysPage, settle_candidates};
+use catalog::history::{KeysPage, settle_candidates, settle_lens};
 use catalog::query;
 use catalog::rows::Base;
 use placement::space::Class;
 use types::history::Change;
-use types::limits::INLINE_BODY_LEN_MAX;
+
 use types::state::ReadError;
 use types::{OrderKey, Outcome};
 
 use super::Buckets;
-use crate::error::{HistoryError, WriteError};
+use crate::error::HistoryError;
 use crate::group::handle::Group;
 use crate::group::repair::pulse;
+use crate::group::write::settle::COPIES_ON_DISK;
 use crate::host::lifetime::blocking;
 use crate::host::progress;
 use crate::jobs::background::AtWork;
 use crate::jobs::job::{Job, JobError, Next, Step};
 
-/// What settling a key may add to a data directory: a small body, and as much again for its compaction.
-const KEY_LEN_ESTIMATE: u64 = 2 * INLINE_BODY_LEN_MAX as u64;
 /// The members measure their free space within this time.
 const MEASURED_WITHIN: Duration = Duration::from_millis(1500);
 /// An allowance expires after this time, because clients use the same space.
@@ -34,8 +33,8 @@ pub(super) struct Settling {
     buckets: Buckets,
     /// By the ID of a base, the key up to which everything is settled.
     cursors: BTreeMap<OrderKey, String>,
-    /// The keys that may still be settled, and when the members' free space was asked for that.
-    allowance: Option<(usize, Instant)>,
+    /// The bytes that may still be copied, and when the members' free space was asked for that.
+    allowance: Option<(u64, Instant)>,
 }
 
 impl Job for Settling {
@@ -45,56 +44,70 @@ impl Job for Settling {
         let bases = buckets.filter_map(|(bucket, row)| Some((bucket, row.base().filter(|base| base.is_settling)?)));
         let bases: Vec<(&String, &Base)> = bases.collect();
         self.cursors.retain(|id, _| bases.iter().any(|(_, base)| base.id == *id));
-        let mut has_more = false;
+        let (mut has_more, mut is_short, mut has_settled) = (false, false, false);
         for (bucket, base) in bases {
             progress::advance();
-            if self.allowance.is_none_or(|(_, at)| at.elapsed() >= ALLOWANCE_AGE_MAX) {
-                self.allowance = Some((Box::pin(keys_that_fit(group)).await?, Instant::now()));
-            }
-            let Some((keys_left, _)) = &mut self.allowance else { continue };
+            let (reader, name, expected) = (group.clone(), bucket.clone(), base.clone());
             let after = self.cursors.get(&base.id).cloned();
-            if let Some(next) = settle_page(group, (bucket, base), after, keys_left).await? {
+            let found = blocking(move || find(&reader, &name, &expected, after.as_deref())).await?;
+            let Some((mut page, lens)) = found? else { continue };
+            let needs_space = lens.iter().any(|len| *len > 0);
+            if needs_space && self.allowance.is_none_or(|(_, at)| at.elapsed() >= ALLOWANCE_AGE_MAX) {
+                self.allowance = Some((Box::pin(len_that_fits(group)).await, Instant::now()));
+            }
+            let fitting = match &mut self.allowance {
+                Some((left_len, _)) => take_fitting(left_len, &lens),
+                None => lens.len(),
+            };
+            if fitting < page.keys.len() {
+                is_short = true;
+                page.keys.truncate(fitting);
+                let Some(last) = page.keys.last().cloned() else { continue };
+                page.next = Some(last);
+            }
+            has_settled = true;
+            if let Some(next) = settle_page(group, bucket, base, page).await? {
                 self.cursors.insert(base.id, next);
                 has_more = true;
             }
-            if *keys_left == 0 {
-                self.allowance = None;
-                return Ok(Next::After(MEASURED_WITHIN));
-            }
         }
-        Ok(Next::at_once_if(has_more))
+        if !is_short {
+            return Ok(Next::at_once_if(has_more));
+        }
+        self.allowance = None;
+        if has_settled {
+            return Ok(Next::After(MEASURED_WITHIN));
+        }
+        let reason = "a member keeps the rest of its data directory for clients; add space or delete objects";
+        Err(JobError::waiting(reason).retry_after(MEASURED_WITHIN))
     }
 }
 
-/// How many keys fit into the data directory of every member that responds. Fails if none does.
-async fn keys_that_fit(group: &Group) -> Result<usize, JobError> {
+/// The bytes of copies that fit into the data directory of every member that responds.
+async fn len_that_fits(group: &Group) -> u64 {
     let pulses = pulse::refresh(group).await;
     let reported = pulses.values().filter(|pulse| pulse.reports_space());
     let free_len = reported.map(|pulse| pulse.data_directory().free_for(Class::Move)).min().unwrap_or(0);
-    match free_len.saturating_sub(group.state.overlay.len() as u64) / KEY_LEN_ESTIMATE {
-        0 => Err(JobError::waiting(
-            "a member keeps the rest of its data directory for clients; add space or delete objects",
-        )
-        .retry_after(MEASURED_WITHIN)),
-        keys => Ok(usize::try_from(keys).unwrap_or(usize::MAX)),
-    }
+    free_len.saturating_sub(group.state.overlay.len() as u64) / COPIES_ON_DISK
 }
 
-/// Settles up to `keys_left` keys of the page after a key, and ends the base if that was the last. Returns the key after which to continue.
+/// Subtracts the first lengths, as long as they fit. Returns their number.
+fn take_fitting(left_len: &mut u64, lens: &[u64]) -> usize {
+    for (count, len) in lens.iter().enumerate() {
+        let Some(rest) = left_len.checked_sub(*len) else { return count };
+        *left_len = rest;
+    }
+    lens.len()
+}
+
+/// Settles a page, and ends the base if that was the last. Returns the key after which to continue.
 async fn settle_page(
     group: &Arc<Group>,
-    (bucket, base): (&str, &Base),
-    after: Option<String>,
-    keys_left: &mut usize,
+    bucket: &str,
+    base: &Base,
+    page: KeysPage,
 ) -> Result<Option<String>, HistoryError> {
-    let (reader, name, expected) = (group.clone(), bucket.to_owned(), base.clone());
-    let page = blocking(move || find(&reader, &name, &expected, after.as_deref())).await;
-    let Some(KeysPage { mut keys, mut next }) = page.map_err(|_| WriteError::Stopping)?? else { return Ok(None) };
-    if keys.len() > *keys_left {
-        keys.truncate(*keys_left);
-        next = keys.last().cloned();
-    }
-    *keys_left -= keys.len();
+    let KeysPage { keys, next } = page;
     // `Finish` trusts its proposer, so it must not follow a page that was refused.
     if !keys.is_empty() && !group.writes.settle(Change::Settle { source: base.source.clone(), keys }.of(bucket)).await?
     {
@@ -107,9 +120,18 @@ async fn settle_page(
     Ok(next)
 }
 
-/// `None` if the bucket no longer has this base.
-fn find(group: &Group, bucket: &str, base: &Base, after: Option<&str>) -> Result<Option<KeysPage>, ReadError> {
+/// The page after a key, and what settling each of its keys adds. `None` if the bucket no longer has this base.
+fn find(
+    group: &Group,
+    bucket: &str,
+    base: &Base,
+    after: Option<&str>,
+) -> Result<Option<(KeysPage, Vec<u64>)>, ReadError> {
     let view = group.state.view();
-    let has_base = query::bucket(&view, bucket)?.is_some_and(|row| row.base().is_some_and(|found| found.id == base.id));
-    has_base.then(|| settle_candidates(&view, bucket, base, after)).transpose()
+    if !query::bucket(&view, bucket)?.is_some_and(|row| row.base().is_some_and(|found| found.id == base.id)) {
+        return Ok(None);
+    }
+    let page = settle_candidates(&view, bucket, base, after)?;
+    let lens = settle_lens(&view, bucket, &page.keys)?;
+    Ok(Some((page, lens)))
 }
