@@ -88,7 +88,15 @@ fn of_members(
     (rule, owner): (&Rule, &str),
     (had, has): (&Tolerance<'_>, &Tolerance<'_>),
 ) -> Option<Loss> {
-    if let (None, Some(shortfall)) = (had.shortfall(), has.shortfall()) {
+    // A code that has stayed through growth has a shortfall already, which must not get worse.
+    let is_worse = had.shortfall().is_none() || has.intact < had.intact || has.pieces.0 < had.pieces.0;
+    let loses_region = |code: &(u8, u8)| {
+        let (was, is) = (before.roster(), after.roster());
+        let is_new = |region: &str| is.depends_on(*code, region) && !was.depends_on(*code, region);
+        has.pieces.0 > 1 && after.sites.regions().into_iter().any(is_new)
+    };
+    let of_regions = || rule.member_code().filter(loses_region).map(|code| Shortfall::Regions { code });
+    if let Some(shortfall) = has.shortfall().filter(|_| is_worse).or_else(of_regions) {
         return Some(Loss::Code { owner: owner.to_owned(), shortfall });
     }
     // Under a code, these are the copies of a write during an outage.
@@ -189,6 +197,21 @@ mod tests {
             ("cab", 1, rules(2, 1), true),
         ] {
             let loss = check(&members(regions, f), Change::Demote(FIRST), &rules);
+            assert_eq!(loss.is_some(), is_refused, "{regions} {rules:?}: {loss:?}");
+        }
+    }
+
+    #[test]
+    fn a_demotion_must_not_weaken_a_code_that_has_stayed_through_growth() {
+        for (regions, f, rules, is_refused) in [
+            ("caabb", 2, rules(2, 1), true),
+            ("aabbc", 2, rules(2, 1), false),
+            ("aaaaa", 2, rules(2, 1), false),
+            ("aaaaa", 2, rules(4, 1), true),
+        ] {
+            let mut holders = members(regions, f);
+            holders.sites.policy = Some(types::storage::MemberPolicy::default());
+            let loss = check(&holders, Change::Demote(FIRST), &rules);
             assert_eq!(loss.is_some(), is_refused, "{regions} {rules:?}: {loss:?}");
         }
     }

@@ -81,6 +81,11 @@ impl Roster {
         if survived < tolerated {
             return Some(Shortfall::Members { code, members, survived, tolerated });
         }
+        self.region_shortfall(code)
+    }
+
+    /// The same for regions alone.
+    pub(crate) fn region_shortfall(&self, code: (u8, u8)) -> Option<Shortfall> {
         let is_fatal = |region: &str| self.depends_on(code, region);
         (self.sites.regions_matter() && self.sites.regions().into_iter().any(is_fatal))
             .then_some(Shortfall::Regions { code })

@@ -1,5 +1,7 @@
 //! Keeps a group's [`MemberPolicy`] current: what stays when the members change, and the weights of the members.
 
+use std::time::Duration;
+
 use types::ReplicaId;
 use types::storage::{DEFAULT_COPIES_MAX, MemberPolicy, MemberShare, Rule, WEIGHT_MAX};
 
@@ -11,6 +13,41 @@ const EQUAL_WITHIN_PERCENT: u128 = 10;
 /// Weights stay until one member's capacity for each unit of weight exceeds another's by this many percent. Every change
 /// moves shards.
 const STALE_FROM_PERCENT: u128 = 25;
+
+/// A larger capacity must last this long, because the new disk may be about to replace another.
+const GROWTH_LASTS: Duration = Duration::from_secs(3600);
+/// A smaller one must last this long, because a new disk may be on its way.
+const LOSS_LASTS: Duration = Duration::from_secs(24 * 3600);
+
+/// Delays new weights until a change of capacities has lasted. Otherwise swapping a disk would move shards away and back.
+#[derive(Default, Debug)]
+pub struct CapacityWatch {
+    /// The capacities that the weights last agreed with.
+    agreed: Vec<(ReplicaId, u64)>,
+    stale_since: Option<Duration>,
+}
+
+impl CapacityWatch {
+    /// Whether to [`reweigh`] now. A member that has come with a recent epoch gets its weight at once, and nothing waits
+    /// while a member lacks space. `now` counts from any fixed time.
+    pub fn is_due(
+        &mut self,
+        sites: &Sites,
+        capacities: &[(ReplicaId, u64)],
+        (now, epoch_age): (Duration, Duration),
+        lacks_space: bool,
+    ) -> bool {
+        if !reweigh(&mut MemberPolicy::default(), sites, capacities) {
+            *self = Self { agreed: capacities.to_vec(), stale_since: None };
+            return false;
+        }
+        let lasted = now.saturating_sub(*self.stale_since.get_or_insert(now));
+        let agreed = |member: ReplicaId| self.agreed.iter().find(|(known, _)| *known == member).map(|(_, len)| *len);
+        let is_new = epoch_age < GROWTH_LASTS && capacities.iter().any(|(member, _)| agreed(*member).is_none());
+        let is_growth = capacities.iter().all(|(member, len)| agreed(*member).is_some_and(|before| *len >= before));
+        is_new || lacks_space || lasted >= if is_growth { GROWTH_LASTS } else { LOSS_LASTS }
+    }
+}
 
 /// The most failures that a quorum of so many members can tolerate, which is the default.
 pub fn most_faults(members: usize) -> u32 {
@@ -81,7 +118,6 @@ fn set_share(policy: &mut MemberPolicy, share: MemberShare) {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::time::Duration;
 
     use types::object::PlacementId;
 
@@ -168,6 +204,31 @@ mod tests {
         assert_eq!(weighed(uneven.clone(), &[8000, 7000, 2100, 1800]), uneven);
         assert_eq!(weighed(uneven, &[8000; 4]).policy.unwrap().shares, []);
         assert_eq!(weights(&weighed(group(2, None), &[u64::MAX, 0])), [1000, 1]);
+    }
+
+    #[test]
+    fn weights_follow_a_new_member_at_once_and_a_changed_capacity_once_it_has_lasted() {
+        let is_due = |watch: &mut CapacityWatch, lens: &[u64], hours: u32, lacks_space: bool| {
+            let (sites, now) = (group(lens.len(), None), GROWTH_LASTS * hours);
+            let capacities: Vec<_> = sites.holders().into_iter().zip(lens.iter().copied()).collect();
+            watch.is_due(&sites, &capacities, (now, now), lacks_space)
+        };
+        let mut watch = CapacityWatch::default();
+        for (lens, hours, lacks_space, expected) in [
+            (&[4, 4, 4][..], 0, false, false),
+            (&[4, 4, 4, 2], 0, false, true),
+            (&[4, 4, 4], 0, false, false),
+            (&[4, 4, 2], 0, false, false),
+            (&[4, 4, 2], 23, false, false),
+            (&[4, 4, 2], 23, true, true),
+            (&[4, 4, 2], 24, false, true),
+            (&[4, 4, 4], 25, false, false),
+            (&[4, 4, 8], 26, false, false),
+            (&[4, 4, 8], 27, false, true),
+        ] {
+            assert_eq!(is_due(&mut watch, lens, hours, lacks_space), expected, "{lens:?} after {hours} h");
+        }
+        assert!(!is_due(&mut CapacityWatch::default(), &[4, 4, 2], 30, false), "after a restart");
     }
 
     #[test]

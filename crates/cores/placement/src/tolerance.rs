@@ -108,7 +108,12 @@ impl Tolerance<'_> {
         self.holders.roster().shortfall(self.rule.member_code()?)
     }
 
-    /// The same for a rule that states a number of copies.
+    /// Its shortfall in regions, which one in members would hide.
+    pub fn region_shortfall(&self) -> Option<Shortfall> {
+        self.holders.roster().region_shortfall(self.rule.member_code()?)
+    }
+
+    /// Why a rule that states a number of copies gives fewer than it should, if it does.
     pub fn few_copies(&self) -> Option<FewCopies> {
         let (asked, sites) = (self.rule.member_copies()?, &self.holders.sites);
         let (stored, default) = (sites.copies(self.rule), sites.copies(&Rule::MEMBERS));

@@ -341,6 +341,10 @@ async fn a_code_and_the_chosen_faults_stay_when_members_join() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_moves_only_the_shards_of_the_replaced_member() {
     let mut group = start(4, 5, eager()).await;
+    // Without these rows the founders would share one region, and the successor, alone in another, would get a shard of every body.
+    for node in 1..=4 {
+        requests::write(group.node(1), Op::PutNode(group.entry_of(node))).await;
+    }
     set_code(group.node(1), "photos", 2, 1).await;
     put_coded(&group, 12).await;
     let names = |group: &Group, nodes: [u32; 4]| {

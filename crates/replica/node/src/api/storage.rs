@@ -624,11 +624,12 @@ impl Node {
             });
         }
         let shortfall = tolerance.shortfall()?;
+        let regions = tolerance.region_shortfall().map(|shortfall| format!("; {shortfall}")).unwrap_or_default();
         Some(match shortfall {
             _ if tolerance.pieces.0 == 1 => format!("{shortfall}; objects are stored as full copies instead"),
             Shortfall::Disks { .. } | Shortfall::Regions { .. } => shortfall.to_string(),
-            Shortfall::Members { .. } if rule.accepted.is_some() => format!("{shortfall}; it was forced"),
-            Shortfall::Members { .. } => format!("{shortfall}; it was set for other members, and stays"),
+            Shortfall::Members { .. } if rule.accepted.is_some() => format!("{shortfall}{regions}; it was forced"),
+            Shortfall::Members { .. } => format!("{shortfall}{regions}; it was set for other members, and stays"),
         })
     }
 

@@ -16,6 +16,8 @@ pub(crate) struct SpaceReport {
     pub(crate) for_moves: u64,
     /// The seconds until the data directory or those volumes are full, at the growth of the last day.
     pub(crate) full_in_s: Option<u64>,
+    /// The figures leave such a disk out.
+    pub(crate) has_draining_disk: bool,
 }
 
 impl SpaceReport {
@@ -25,6 +27,7 @@ impl SpaceReport {
         let free_for = |class| sum(&|volume| volume.free_for_bodies(class));
         Self {
             data_directory_total: data_directory.total_len,
+            has_draining_disk: false,
             capacity: sum(&Account::capacity_len),
             for_clients: free_for(Class::Client),
             for_repair: free_for(Class::Repair),

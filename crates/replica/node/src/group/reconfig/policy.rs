@@ -17,8 +17,11 @@ use crate::group::handle::Group;
 /// A record is computed again if another change of the storage settings has overtaken it.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The failures to tolerate, if an operator has set them.
+/// The failures to tolerate, if an operator has set them. Below cluster version 9, a change of members forgets them.
 pub(crate) fn chosen_faults(group: &Group, membership: &Membership) -> Result<Option<u32>, ReadError> {
+    if group.cluster.logic() < LOGIC_WITH_MEMBER_POLICY {
+        return Ok(None);
+    }
     Ok(policy::chosen_faults(&group.state.read(|rows| read_sites(rows, membership))?))
 }
 
@@ -43,10 +46,6 @@ pub(crate) async fn reweigh(
     membership: &Membership,
     capacities: &[(ReplicaId, u64)],
 ) -> Result<(), ChangeError> {
-    let sites = group.state.read(|rows| read_sites(rows, membership))?;
-    if !policy::reweigh(&mut MemberPolicy::default(), &sites, capacities) {
-        return Ok(());
-    }
     record(group, membership, |policy, sites| _ = policy::reweigh(policy, sites, capacities)).await
 }
 

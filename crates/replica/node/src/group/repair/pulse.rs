@@ -46,7 +46,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         disk_free: data_directory.free_len,
         disk_reserve: data_directory.reserve_len,
         capacity: (data_directory.total_len > 0).then_some(space.capacity),
-        space: Some(space),
+        space: Some(SpaceReport { has_draining_disk: disks.iter().any(|disk| disk.drain.is_some()), ..space }),
         disks_free_for_moves: (!disks.is_empty()).then_some(space.for_moves),
         disk_states: impaired.map(|disk| (disk.path.display().to_string(), disk.condition.name().to_owned())).collect(),
         disks: Some(disks.len() as u32),
