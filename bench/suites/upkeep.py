@@ -94,8 +94,8 @@ def main() -> None:
     parser.add_argument("--speed", type=int, default=1, help="divides repair.interval: with 30, --seconds 120 has the rounds and sweeps of an hour")
     parser.add_argument("--settle", type=float, default=60, help="seconds between the last write and the measurement")
     options = parser.parse_args()
-    print(suite.heading(options))
     options.folder.mkdir(parents=True, exist_ok=True)
+    print(suite.heading(options))
     meters: dict[str, Meter] = {"CPU time, ms": cpu_ms, "system calls": system_calls}
     phases = [(f"idle for {options.seconds:g} s", options.seconds, False), (f"deleting {DELETED} objects", DELETION_SECONDS, True)]
     with contextlib.ExitStack() as stack:
@@ -109,7 +109,7 @@ def main() -> None:
         }
     growths = {name: many / max(few, 1) for name, (few, many) in found.items()}
     rows = [[name, f"{few:,.0f}", f"{many:,.0f}", f"{growths[name]:.2f}"] for name, (few, many) in found.items()]
-    wan.table(sys.stdout, [f"sum of {options.members} members", *titles, "growth"], rows)
+    wan.table(sys.stdout, ["all members together", *titles, "growth"], rows)
     sys.exit(3 if max(growths.values()) > GROWTH_MAX else 0)
 
 
