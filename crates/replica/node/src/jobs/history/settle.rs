@@ -128,7 +128,7 @@ fn find(
     after: Option<&str>,
 ) -> Result<Option<(KeysPage, Vec<u64>)>, ReadError> {
     let view = group.state.view();
-    if !query::bucket(&view, bucket)?.is_some_and(|row| row.base().is_some_and(|found| found.id == base.id)) {
+    if query::bucket(&view, bucket)?.is_none_or(|row| row.base().is_none_or(|found| found.id != base.id)) {
         return Ok(None);
     }
     let page = settle_candidates(&view, bucket, base, after)?;
