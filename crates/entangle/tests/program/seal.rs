@@ -163,7 +163,11 @@ async fn a_node_starts_after_a_kill_at_each_step_of_sealing_renewal_and_unsealin
         let obstacle = site.place.path(&format!("data-keys/{name}.partial"));
         for key in [Some("old"), Some("new"), None] {
             let change = |node: &Serving| key.map_or_else(|| site.at(node, "seal off"), |key| site.seal(node, key));
-            fs::create_dir(&obstacle).unwrap();
+            // The node may be writing this file, or a kill may have left it.
+            blocking(|| {
+                let _ = fs::remove_file(&obstacle);
+                fs::create_dir(&obstacle)
+            });
             // Unsealing writes no record, so this kill follows its last step.
             let (ended, completes) = (change(&node), name == "seal" && key.is_none());
             assert_eq!(ended.code == 0, completes, "{name} {key:?}: {ended:?}");
