@@ -78,12 +78,14 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 14] = [
+    const OTHERS: [&str; 16] = [
         CACHE,
         ERASED,
         EVIDENCE,
         HANDOVERS,
+        DOUBTS,
         HOLDINGS,
+        REPAIR,
         KEYS_INSIDE,
         KEY_USAGE,
         LAST_BACKUP,
