@@ -148,7 +148,7 @@ impl Pass {
         })
     }
 
-    /// Returns whether the pass goes on.
+    /// Returns whether the pass has more to do.
     pub(super) fn advance(&mut self, world: &mut World) -> Result<bool, Violation> {
         if let Some(holder) = self.unlisted.pop() {
             self.list(world, holder);
