@@ -31,6 +31,8 @@ pub(crate) enum Mutant {
     TrustsUnsettledVaults,
     /// A copy that is being removed is confirmed to others.
     ConfirmsMarkedCopy,
+    /// A holder removes its copy although the body has got a reference since the keepers were asked.
+    TrustsOldConfirmations,
     /// A fenced holder removes and confirms.
     IgnoresFence,
     /// A holder obeys a pass of another epoch.
@@ -49,7 +51,7 @@ pub(crate) enum Mutant {
 
 #[cfg(test)]
 impl Mutant {
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::TakesUnknownForAbsent,
         Self::IgnoresUnlisted,
         Self::SkipsSearch,
@@ -64,6 +66,7 @@ impl Mutant {
         Self::IgnoresNewReference,
         Self::TrustsUnsettledVaults,
         Self::ConfirmsMarkedCopy,
+        Self::TrustsOldConfirmations,
         Self::IgnoresFence,
         Self::ObeysOldEpoch,
         Self::ObeysOldRules,

@@ -4,6 +4,8 @@
 //! keeper verify its copy, and only then removes its own. A marked copy is confirmed to nobody. So the keepers of the removal that
 //! began last all still have their copies, even if members disagree on regions or rules, which change without an epoch.
 //! No pass orders it for a body that has got a reference since the scan, because that reference may want more copies.
+//! The holder checks the references again after the confirmations. While it waited, the body may have lost its copies to another
+//! placement and got new ones, of which the confirmations say nothing.
 //!
 //! **A replaced piece** goes by time, because shards and vaults have fixed holders. Two passes with different rules or references
 //! could each delete what the other relies on. So a pass reads the wanted pieces back only when the rules, the members and all
@@ -61,6 +63,13 @@ impl Holder {
 #[must_use]
 pub fn may_confirm(is_marked: bool) -> bool {
     !is_marked || is_on(Mutant::ConfirmsMarkedCopy)
+}
+
+/// Whether the confirmations that a holder began to collect at `began` still count. `newest` is the body's newest reference by a
+/// linearizable read after them.
+#[must_use]
+pub fn are_confirmations_current(newest: Option<Timestamp>, began: Timestamp) -> bool {
+    newest.is_some_and(|newest| newest < began || is_on(Mutant::TrustsOldConfirmations))
 }
 
 /// Whether the keepers are other full members in as many regions as possible. Only the pass knows how many the rule wants.

@@ -145,7 +145,7 @@ fn repair_keeps_its_promises_in_100_000_seeds() {
 fn every_mutant_is_found() {
     let is_missed = |mutant: &Mutant| {
         ACTIVE.set(Some(*mutant));
-        let found = (0..SEARCHED_MAX).find(|seed| Simulation::run(*seed).is_err());
+        let found = RARE_SEEDS.into_iter().chain(0..SEARCHED_MAX).find(|seed| Simulation::run(*seed).is_err());
         ACTIVE.set(None);
         found.is_none_or(|seed| Simulation::run(seed).is_err())
     };
@@ -154,3 +154,6 @@ fn every_mutant_is_found() {
 
 /// The seeds in which a mutant must be found.
 const SEARCHED_MAX: u64 = 20_000;
+
+/// Seeds that find a mutant which the others miss. A change of the simulation's random draws needs a new search for them.
+const RARE_SEEDS: [u64; 1] = [78_731];

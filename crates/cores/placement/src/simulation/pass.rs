@@ -11,7 +11,7 @@ use super::world::{File, GRACE, PREFIXES, References, Seen, VAULTS, World, goal}
 use crate::balance::{Balance, Fill};
 use crate::census::{Record, Staleness, Survey};
 use crate::piece::{Holder, Piece, Pieces};
-use crate::removal::{Order, are_references_settled, can_replace, may_confirm};
+use crate::removal::{Order, are_confirmations_current, are_references_settled, can_replace, may_confirm};
 use crate::repair::{Condition, Doubts, Facts, Goal, Observation, Options, Outcome, Repair, Step, VaultView, View};
 use crate::sites::Sites;
 
@@ -60,7 +60,7 @@ struct Transfer {
     step: Step,
     left: Vec<Piece>,
     done: Vec<Piece>,
-    deadline: Timestamp,
+    began: Timestamp,
 }
 
 impl Pass {
@@ -216,7 +216,7 @@ impl Pass {
         if world.body(id).references.is_empty() && !matches!(step, Step::Read(_) | Step::Search) {
             return Some(Outcome::Deleted);
         }
-        let newest = world.body(id).references.values().max().map(|since| Timestamp(*since));
+        let newest = world.newest_reference(id);
         let left = match &step {
             Step::Read(piece) => {
                 chunk.has_unread_piece |= !world.is_up(piece.holder);
@@ -255,7 +255,7 @@ impl Pass {
                 pieces.iter().collect()
             }
         };
-        self.transfer = Some(Transfer { step, left, done: Vec::new(), deadline: Timestamp(world.now + GRACE / 2) });
+        self.transfer = Some(Transfer { step, left, done: Vec::new(), began: Timestamp(world.now) });
         None
     }
 
@@ -266,7 +266,7 @@ impl Pass {
         chunk: &Chunk,
         mut transfer: Transfer,
     ) -> Result<Option<Outcome>, Violation> {
-        let (id, generation, deadline) = (chunk.goal.body, self.generation, transfer.deadline);
+        let (id, generation, deadline) = (chunk.goal.body, self.generation, transfer.began.plus_ns(GRACE / 2));
         let outcome = match (&transfer.step, transfer.left.pop()) {
             (Step::Write(_), None) => Some(Outcome::Written(std::mem::take(&mut transfer.done))),
             (Step::Write(write), Some(piece)) => {
@@ -279,9 +279,11 @@ impl Pass {
             }
             (Step::Release(member, keepers), None) => {
                 let order = Order { epoch: Some(self.epoch), generation, deadline: None };
-                let is_done = world.holder(*member).is_some_and(|holder| {
-                    holder.obeys(order) && can_replace(&world.epochs[holder.epoch.0 as usize - 1].1, keepers, *member)
-                });
+                let is_done = are_confirmations_current(world.newest_reference(id), transfer.began)
+                    && world.holder(*member).is_some_and(|holder| {
+                        holder.obeys(order)
+                            && can_replace(&world.epochs[holder.epoch.0 as usize - 1].1, keepers, *member)
+                    });
                 if is_done {
                     remove(world, chunk, Piece::copy(*member), Seen::Release)?;
                 }

@@ -162,6 +162,10 @@ impl World {
         self.bodies.entry(id).or_default()
     }
 
+    pub(super) fn newest_reference(&self, id: PlacementId) -> Option<Timestamp> {
+        self.bodies[&id].references.values().max().map(|since| Timestamp(*since))
+    }
+
     pub(super) fn is_up(&self, holder: Holder) -> bool {
         self.conditions.get(&holder).is_some_and(|condition| condition.down_since.is_none())
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bodies::chunk::WireChunk;
-use placement::removal::{Holder, Order, can_replace, may_confirm};
+use placement::removal::{Holder, Order, are_confirmations_current, can_replace, may_confirm};
 use placement::sites::{copies, ranked};
 use store::external::Shape;
 use types::versions::LOGIC_WITH_SITES;
@@ -61,12 +61,16 @@ impl Blobs {
     }
 
     /// Removes the local copy if all keepers confirm theirs, unless the order is stale. Returns whether it did.
+    ///
+    /// `newest_reference` is awaited after the confirmations, and must be a linearizable read.
     pub(crate) async fn release_copy(
         self: &Arc<Self>,
         chunk: WireChunk,
         keepers: &[ReplicaId],
         (epoch, generation): (Epoch, u64),
+        newest_reference: impl Future<Output = Option<Timestamp>>,
     ) -> Result<bool, ChunkError> {
+        let began = Timestamp(clock::now().wall_ns);
         let Some(mark) = self.releasing.mark((chunk.placement, chunk.index)) else { return Ok(false) };
         let request = Request::confirm(chunk, Some(epoch));
         for keeper in keepers {
@@ -75,7 +79,9 @@ impl Blobs {
                 return Ok(false);
             }
         }
-        if !can_replace(&self.sites()?, keepers, self.replica) {
+        if !can_replace(&self.sites()?, keepers, self.replica)
+            || !are_confirmations_current(newest_reference.await, began)
+        {
             return Ok(false);
         }
         // A task keeps the mark and the fence until the file is gone, even if the request is cancelled.
