@@ -182,7 +182,7 @@ impl Scrub {
             }
             // The totals of a resumed scrub lack a part of the bodies.
             if self.resumed.is_none() {
-                repair::publish(group, report).await;
+                repair::publish(group, Report { is_of_scrub: Some(true), ..report }).await;
             }
         }
         let check = Box::pin(repair::metadata::check(group, self.scope.as_ref(), &self.findings));

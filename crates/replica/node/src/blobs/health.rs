@@ -55,6 +55,8 @@ pub(crate) struct Health {
     /// Chunks whose listing cannot be trusted. Repair passes read all their copies.
     pub(crate) suspects: Mutex<BTreeSet<(PlacementId, u32)>>,
     pub(crate) report: Mutex<Option<Report>>,
+    /// When the report of a requested scrub last arrived.
+    scrub_reported_at: Mutex<Option<Instant>>,
     pub(crate) records: Mutex<Records>,
     pub(crate) doubts: Doubts,
     /// When each 256th of the bodies was last scrubbed, in Unix milliseconds; 0: never.
@@ -83,6 +85,7 @@ impl Default for Health {
             counters: Mutex::default(),
             suspects: Mutex::default(),
             report: Mutex::default(),
+            scrub_reported_at: Mutex::default(),
             records: Mutex::default(),
             doubts: Doubts::default(),
             scrubbed_ms: Mutex::new(vec![0; 256]),
@@ -107,6 +110,18 @@ impl Health {
 
     pub(crate) fn counters(&self) -> StorageCounters {
         *self.counters.lock()
+    }
+
+    pub(crate) fn receive_report(&self, mut report: Report) {
+        if report.is_of_scrub.take() == Some(true) {
+            *self.scrub_reported_at.lock() = Some(Instant::now());
+        }
+        *self.report.lock() = Some(report);
+    }
+
+    /// Whether a scrub has reported since this time. It has read the copies, and so knows more than a round that began before.
+    pub(crate) fn has_scrub_report_since(&self, since: Instant) -> bool {
+        *self.scrub_reported_at.lock() >= Some(since)
     }
 
     pub(crate) fn suspect(&self, chunk: WireChunk) {

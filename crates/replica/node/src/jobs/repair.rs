@@ -266,7 +266,7 @@ impl Measuring {
         if self.known.as_ref().zip(situation).is_some_and(|(old, new)| losses(new) > losses(old)) {
             self.earliest = now;
         }
-        if self.backlog.needs_refill() {
+        if self.backlog.needs_round() {
             self.due = now;
         }
         let census = group.blobs.health.report.lock().as_ref().and_then(|report| report.census.clone());

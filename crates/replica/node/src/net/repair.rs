@@ -98,6 +98,10 @@ pub struct Report {
     /// The work that waits in the queue of repair; absent if there is none, and before release 0.6.0.
     #[n(20)]
     pub remaining: Option<Remaining>,
+    /// Present while a requested scrub sends its report to the members.
+    #[n(21)]
+    #[serde(skip)]
+    pub is_of_scrub: Option<bool>,
 }
 
 /// See [`Report::remaining`].

@@ -53,6 +53,8 @@ struct State {
     queue: Queue<Batch>,
     /// Of the last round, with the time at which a round last ended.
     basis: Option<(Basis, u64)>,
+    /// A report was held back, because a scrub has reported since its round began.
+    is_overtaken: bool,
     /// The prefixes whose tallies in the queue are newer than their records.
     changed: BTreeSet<u8>,
     /// How far the running round is.
@@ -65,6 +67,7 @@ struct State {
 /// What the records of a round apply to.
 #[derive(Clone)]
 pub(super) struct Basis {
+    pub(super) began: Instant,
     pub(super) frame: Frame,
     pub(super) reports: Arc<Reports>,
     pub(super) generation: u64,
@@ -82,6 +85,7 @@ impl Default for Backlog {
         let state = State {
             queue,
             basis: None,
+            is_overtaken: false,
             changed: BTreeSet::new(),
             percent: None,
             done_len: 0,
@@ -96,9 +100,11 @@ impl Backlog {
         self.state.lock().queue.most_urgent().is_none()
     }
 
-    /// Whether the queue was too short for all the work, and has now done what was more urgent than the rest.
-    pub(crate) fn needs_refill(&self) -> bool {
-        self.state.lock().queue.take_refill()
+    /// Whether the next round should not wait for its time. That is so if a report was held back, or if the queue was too short
+    /// for all the work and has now done what was more urgent than the rest.
+    pub(crate) fn needs_round(&self) -> bool {
+        let state = &mut *self.state.lock();
+        state.queue.take_refill() | std::mem::take(&mut state.is_overtaken)
     }
 
     /// Drops all work, because another member is on duty.
@@ -284,7 +290,12 @@ impl Backlog {
             (state.basis, state.percent) = (Some((basis, checked_ms)), None);
         }
         drop(records);
-        let (Basis { mut frame, reports, generation }, checked_ms) = state.basis.clone()?;
+        let (Basis { began, mut frame, reports, generation }, checked_ms) = state.basis.clone()?;
+        // These records may call a chunk healthy that the scrub has found lost. The next round reads the scrub's suspects.
+        state.is_overtaken = group.blobs.health.has_scrub_report_since(began);
+        if state.is_overtaken {
+            return None;
+        }
         let mut total = Tally::default();
         for record in all {
             let record = record?;
@@ -350,5 +361,34 @@ fn keep_inherited(group: &Group, report: &mut Report) {
         if let Some((load, known)) = report.vault_loads.as_mut().and_then(|loads| loads.get_mut(name)).zip(known) {
             load.pieces = load.pieces.max(known.pieces);
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use testkit::wait::until;
+
+    use super::super::rounds::{Rounds, Scope};
+    use super::*;
+    use crate::{Node, NodeConfig};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_earlier_round_does_not_replace_the_report_of_a_scrub() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        until(async || node.ready().is_ok()).await;
+        let (group, backlog, mut rounds) = (node.group(), Backlog::default(), Rounds::default());
+        Box::pin(rounds.run(group, &backlog, Scope::Stale)).await.unwrap();
+        assert!(backlog.report(group, None).is_some() && !backlog.needs_round());
+
+        super::super::publish(group, Report { lost: 1, is_of_scrub: Some(true), ..Report::default() }).await;
+        assert!(backlog.report(group, None).is_none());
+        assert!(backlog.needs_round());
+
+        Box::pin(rounds.run(group, &backlog, Scope::Stale)).await.unwrap();
+        backlog.publish_progress(group).await;
+        assert!(backlog.report(group, None).is_some() && !backlog.needs_round());
+        node.shutdown().await;
     }
 }

@@ -12,7 +12,7 @@ use futures::future::{BoxFuture, FutureExt as _, join_all};
 use placement::space::Class;
 use types::object::PlacementId;
 use types::storage::{VaultSpec, VaultState};
-use types::{Epoch, ReplicaId};
+use types::{Epoch, ReplicaId, Timestamp};
 
 use crate::blobs::ChunkError;
 use crate::blobs::fetch::Whereabouts;
@@ -89,7 +89,8 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
         Request::Fetch(chunk, reply) => respond(reply, blobs.acquire(chunk, Class::Repair).await?),
         Request::ReleaseChunk(chunk, reply) => respond(reply, blobs.release(chunk).await?),
         Request::ReleaseCopy(chunk, keepers, epoch, generation, reply) => {
-            respond(reply, Box::pin(blobs.release_copy(chunk, &keepers, (epoch, generation))).await?)
+            let newest = newest_reference(group, chunk.placement);
+            respond(reply, Box::pin(blobs.release_copy(chunk, &keepers, (epoch, generation), newest)).await?)
         }
         Request::Discard(chunks, generation, deadline, reply) => {
             respond(reply, blobs.discard(&chunks, generation, deadline).await?)
@@ -114,7 +115,7 @@ pub(crate) async fn serve(group: &Group, request: Request) -> Result<Bytes, Serv
             respond(reply, true)
         }
         Request::Publish(report, reply) => {
-            *health.report.lock() = Some(*report);
+            health.receive_report(*report);
             respond(reply, true)
         }
         Request::Scrubbed(began_ms, reply) => {
@@ -148,6 +149,12 @@ async fn serve_repair(group: &Group, request: RepairRequest) -> Result<Bytes, Se
             respond(reply, blobs.rebuild_shards(chunk, &shards(missing)?, &whereabouts, class).await)
         }
     })
+}
+
+/// When a body last got a reference, by a linearizable read. `None` if it has none, or if the read fails.
+async fn newest_reference(group: &Group, body: PlacementId) -> Option<Timestamp> {
+    group.reads.catch_up_everywhere().await.ok()?;
+    Some(group.state.read(|rows| catalog::query::newest_reference(rows, body)).ok()??.timestamp)
 }
 
 /// Asks the members which of some due bodies they may still read. A member whose request fails may read all of them.

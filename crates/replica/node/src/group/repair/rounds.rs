@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use bodies::chunk::WireChunk;
 use parking_lot::Mutex;
@@ -48,6 +49,7 @@ pub(crate) enum Scope {
 impl Rounds {
     /// Returns whether it has published a report.
     pub(crate) async fn run(&mut self, group: &Group, backlog: &Backlog, scope: Scope) -> Result<bool, PassError> {
+        let began = Instant::now();
         let (frame, records) = (Frame::begin(group).await, group.blobs.health.records.lock().all());
         let mut reports = Reports::default();
         if !group.blobs.vaults()?.handles.is_empty() {
@@ -55,7 +57,7 @@ impl Rounds {
             holdings::sample_vaults(group, &records, group.host.config.storage.repair_every).await?;
         }
         let holdings = Box::pin(Holdings::ask(group, &frame.counted(), holdings::excused(group))).await?;
-        let basis = Basis { frame, reports: Arc::new(reports), generation: holdings.generation };
+        let basis = Basis { began, frame, reports: Arc::new(reports), generation: holdings.generation };
         let states = holdings.check(group, &records);
         let is_valid = !states.contains(&Staleness::Invalid);
         // After a restart, health must not wait for the prefixes that only have unfinished work or old totals.
