@@ -23,6 +23,7 @@ pub(crate) fn ensure(holds: bool, rule: &str) -> Checked {
 /// Checks one item of a `DeleteObjects`.
 pub(crate) fn delete_item(item: &types::command::DeleteItem) -> Checked {
     key(&item.key)?;
+    ensure(item.source.as_deref().is_none_or(is_bucket_name), "the source of the fork is not a bucket name")?;
     if let Some(expired) = &item.expired {
         let plain = !item.bypass && item.condition == Condition::default();
         ensure(plain, "the lifecycle removes without a condition, and nothing that is locked")?;

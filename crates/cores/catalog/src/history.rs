@@ -13,10 +13,10 @@ mod settings;
 pub use crate::query::objects::live_object;
 pub use diff::{Diff, DiffEntry, DiffPage, diff};
 pub use pending::{
-    KeysPage, PruneCursor, PrunePage, is_tick_due, pending_seals, prune_candidates, settle_candidates, settle_lens,
-    settles_for,
+    KeysPage, PruneCursor, PrunePage, is_tick_due, name_sources, pending_seals, prune_candidates, removals_free_space,
+    settle_candidates, settle_lens, settles_for,
 };
-pub(crate) use pending::{Needs, is_blind_overwrite};
+pub(crate) use pending::{Needs, deletes_unsettled, is_blind_overwrite};
 pub(crate) use points::is_undo;
 pub use points::{erasure_spans_forks, forks, resolve, snapshot, snapshots};
 pub use remote::{RemoteRollback, remote_rollback};

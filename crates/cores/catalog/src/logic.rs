@@ -30,6 +30,9 @@ pub(crate) fn principal_len_max(command: &Command) -> usize {
 /// The version that a group must go by before this may be proposed: older builds would execute it in another way, or not at all.
 #[must_use]
 pub fn logic_needed(op: &Op) -> u32 {
+    if op.deletions().any(|(_, item)| item.source.is_some()) {
+        return LOGIC_WITH_UNSETTLED_DELETES;
+    }
     if uses_kms(op) {
         return LOGIC_WITH_SSE_KMS;
     }

@@ -26,4 +26,5 @@ mod routes;
 pub(crate) mod standing;
 pub(crate) mod storage;
 pub(crate) mod transaction;
+mod unsettled;
 pub(crate) mod upload;

@@ -364,7 +364,10 @@ impl fmt::Display for HistoryRefusal {
             Self::SnapshotExists => "the bucket already has a snapshot of this name",
             Self::TooManySnapshots => "snapshot limit (1,000 of each kind per bucket) reached; delete some first",
             Self::Retained => "the snapshot is retained until a later date, which cannot be shortened",
-            Self::InUse => "a fork or a rollback reads from the snapshot; detach or delete the fork, or wait",
+            Self::InUse => {
+                "a fork or a rollback reads from the snapshot; detach or delete the fork, or wait for the rollback \
+                 (`entangle status` reports one that lacks space)"
+            }
             Self::TimeUnavailable => "the time is outside the bucket's history window, or during a rollback or fork",
             Self::WindowShortened => "only an administrator may shorten the history window",
             Self::RollingBack => "the bucket is being rolled back; try again when that has finished",

@@ -277,7 +277,7 @@ impl Workload {
             _ => None,
         };
         let condition = if self.random.one_in(4) { self.condition() } else { Condition::default() };
-        DeleteItem { key: self.key(), version, condition, bypass: self.random.one_in(6), expired: None }
+        DeleteItem { key: self.key(), version, condition, bypass: self.random.one_in(6), ..DeleteItem::default() }
     }
 
     fn copy(&mut self, clock: Timestamp) -> CopyObject {

@@ -142,8 +142,40 @@ async fn a_rollback_that_waits_for_space_is_reported_and_ends_once_its_keys_are_
     cluster.leave_free(1, 48 * MIB);
     await_status(&cluster, "a rollback or detach waits for space").await;
     for key in &keys {
-        eventually(async || client.delete_object(STATE_BUCKET, key).await).await;
+        client.delete_object(STATE_BUCKET, key).await.unwrap();
     }
+    eventually(async || cluster.run(1, &["snapshot", "delete", &bucket, "v1"])).await;
+}
+
+#[tokio::test]
+async fn a_rollback_that_waits_for_space_removes_newer_objects_once_its_undo_snapshot_is_deleted() {
+    let cluster = start(1, &[]).await;
+    let (client, bucket) = (cluster.client(1), format!("s3://{STATE_BUCKET}"));
+    let keys: Vec<String> = (0..300).map(|number| format!("small/{number}")).collect();
+    for key in &keys {
+        client.put_object(STATE_BUCKET, key, vec![1; 120_000]).await.unwrap();
+    }
+    cluster.run(1, &["snapshot", "create", &bucket, "v1"]).unwrap();
+    for key in &keys {
+        client.delete_object(STATE_BUCKET, key).await.unwrap();
+    }
+    // The job reaches this key last, and no listing shows it during the rollback.
+    client.put_object(STATE_BUCKET, "younger", vec![2; 1000]).await.unwrap();
+    eventually(async || {
+        cluster.leave_free(1, 70 * MIB);
+        let free = client.api().status().await.unwrap().space.disk_free;
+        ensure(free < RECIPE.reserve_len + 80 * MIB, free)?;
+        cluster.run(1, &["snapshot", "rollback", &bucket, "v1", "--yes"]).map_err(|_| free)
+    })
+    .await;
+    cluster.leave_free(1, 16 * MIB);
+    await_status(&cluster, "a rollback or detach waits for space").await;
+    for key in &keys {
+        client.delete_object(STATE_BUCKET, key).await.unwrap();
+    }
+    let listing = cluster.run(1, &["snapshot", "list", &bucket]).unwrap();
+    let undo = listing.split_whitespace().find(|word| word.starts_with("undo-")).unwrap();
+    cluster.run(1, &["snapshot", "delete", &bucket, undo]).unwrap();
     eventually(async || cluster.run(1, &["snapshot", "delete", &bucket, "v1"])).await;
 }
 

@@ -61,7 +61,7 @@ impl S3Api {
         let condition = mirror::with_name(condition, &call.headers);
         let version = version_selector(input.version_id.as_deref())?;
         let bypass = self.bypass(&input.bucket, input.bypass_governance_retention).await?;
-        let item = DeleteItem { key: input.key, version, condition, bypass, expired: None };
+        let item = DeleteItem { key: input.key, version, condition, bypass, ..DeleteItem::default() };
         let op = Op::DeleteObjects(DeleteObjects { bucket: input.bucket, items: vec![item] });
         let (outcome, headers) = self.write(&call, op).await?;
         let Outcome::Deleted(results) = &outcome else { return Err(unexpected(&outcome)) };

@@ -6,6 +6,7 @@ use types::{Slot, SlotSet};
 
 use crate::check::{self, Checked, ensure};
 use crate::context::{Run, Stop, serving_row, versions};
+use crate::history;
 use crate::query::{self, Name};
 
 /// Replicas may order a command differently against writes to a slot that it does not touch, so it must not read tags there.
@@ -38,10 +39,17 @@ fn is_current(run: &Run<'_>, bucket: &str, seen: &SeenTags) -> Result<bool, Stop
     check::key(&seen.key)?;
     let row = serving_row(&run.draft, bucket, &seen.key)?;
     let name = Name::of(&row, bucket, &seen.key, run.order(0));
-    let mut found = versions::current(&run.draft, name)?;
-    if let Some(version) = seen.version {
-        found = query::named_version(&run.draft, name, found.as_ref(), version)?;
-    }
+    let is_deleted_unsettled = || {
+        let mut items = run.command.op.deletions().filter(|(of, item)| *of == bucket && item.key == seen.key);
+        items.any(|(_, item)| history::deletes_unsettled(bucket, &row, item, run.command.logic))
+    };
+    let found = match (versions::current(&run.draft, name), seen.version) {
+        (Err(Stop::Unsettled), version) if is_deleted_unsettled() => {
+            history::live_object(&run.draft, bucket, &row, &seen.key, version)?
+        }
+        (current, None) => current?,
+        (current, Some(version)) => query::named_version(&run.draft, name, current?.as_ref(), version)?,
+    };
     Ok(seen.matches(found.as_ref().map_or(&[][..], |row| &row.attributes.tags)))
 }
 

@@ -3,10 +3,13 @@
 use core::ops::ControlFlow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::command::{Condition, PutObject, Versioning};
+use types::attributes::CannedAcl;
+use types::command::{Condition, DeleteItem, PutObject, Versioning};
 use types::history::{Change, HISTORY_KEYS_MAX, Stale};
 use types::limits::{INLINE_BODY_LEN_MAX, LIST_VISITS_MAX};
 use types::state::{ReadError, StateRead, Table};
+use types::transaction::Operation;
+use types::versions::LOGIC_WITH_UNSETTLED_DELETES;
 use types::{Op, OrderKey, Timestamp};
 
 use super::diff::{self, Diff};
@@ -22,10 +25,40 @@ const HORIZON_STEP_S_MAX: u64 = 3600;
 /// About the bytes of the rows that settling a changed key writes.
 const SETTLED_ROWS_LEN: u64 = 1024;
 
-/// The `Settle` commands that an operation needs before it can succeed.
-pub fn settles_for(state: &dyn StateRead, op: &Op) -> Result<Vec<Op>, ReadError> {
+/// Lets the deletions in forks name their source, so that they need no `Settle`. Call this before [`settles_for`].
+pub fn name_sources(state: &dyn StateRead, op: &mut Op, logic: u32) -> Result<(), ReadError> {
+    let source_of = |bucket: &str| -> Result<_, ReadError> {
+        let base = query::bucket(state, bucket)?.and_then(|row| row.history?.base);
+        Ok(base.map(|base| base.source).filter(|source| source != bucket))
+    };
+    match op {
+        _ if logic < LOGIC_WITH_UNSETTLED_DELETES => {}
+        Op::DeleteObjects(delete) => {
+            let source = source_of(&delete.bucket)?;
+            delete.items.iter_mut().for_each(|item| item.source.clone_from(&source));
+        }
+        Op::Transact(transact) => {
+            for operation in &mut transact.operations {
+                if let Operation::Delete { bucket, item } = operation {
+                    item.source = source_of(bucket)?;
+                }
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// The `Settle` commands that an operation needs before it can succeed under the cluster version `logic`.
+pub fn settles_for(state: &dyn StateRead, op: &Op, logic: u32) -> Result<Vec<Op>, ReadError> {
+    let mut read = keys_read(op);
+    for (bucket, item) in op.deletions() {
+        if needs_settle(state, bucket, item, logic)? {
+            read.push((bucket, &item.key));
+        }
+    }
     let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (bucket, key) in keys_read(op).into_iter().filter(|(bucket, key)| query::possible(bucket, key)) {
+    for (bucket, key) in read.into_iter().filter(|(bucket, key)| query::possible(bucket, key)) {
         named.entry(bucket).or_default().insert(key);
     }
     let mut settles = Vec::new();
@@ -60,19 +93,63 @@ pub fn settle_lens(state: &dyn StateRead, bucket: &str, keys: &[String]) -> Resu
         let old = query::row_at(state, &base.source, name, base.position)?.map(|old| rewrite.target(present, old));
         let inline = old.as_ref().filter(|old| !matches!(old.body, BodyAt::Placed(_)));
         let copied_len = inline.map_or(0, |old| old.len.min(INLINE_BODY_LEN_MAX as u64));
-        lens.push(if query::is_same(present, old.as_ref()) { 0 } else { SETTLED_ROWS_LEN + copied_len });
+        let is_free = query::is_same(present, old.as_ref()) || (old.is_none() && removals_free_space(row));
+        lens.push(if is_free { 0 } else { SETTLED_ROWS_LEN + copied_len });
     }
     Ok(lens)
 }
 
-/// The keys whose current rows an operation reads.
+/// Whether a rollback frees the space of the objects that it removes, because no version, snapshot or window keeps them.
+#[must_use]
+pub fn removals_free_space(row: &BucketRow) -> bool {
+    let Some((history, base)) = row.history.as_deref().zip(row.base()) else { return false };
+    row.versioning == Versioning::Off && history.kept_window().is_none() && history.newest == Some(base.position)
+}
+
+/// Whether a deletion can be executed on an unsettled key. A delete marker cannot, because it keeps the restored version below it.
+pub(crate) fn deletes_unsettled(bucket: &str, row: &BucketRow, item: &DeleteItem, logic: u32) -> bool {
+    let Some(base) = row.base().filter(|_| logic >= LOGIC_WITH_UNSETTLED_DELETES) else { return false };
+    let touches_source = base.source == bucket || item.source.as_ref() == Some(&base.source);
+    touches_source
+        && match query::Rewrite::of_base(bucket, row.versioning, base).versioning {
+            Versioning::Off => true,
+            Versioning::Enabled => item.version.is_some(),
+            Versioning::Suspended => false,
+        }
+}
+
+/// Whether a deletion may be refused while its key is unsettled.
+fn needs_settle(state: &dyn StateRead, bucket: &str, item: &DeleteItem, logic: u32) -> Result<bool, ReadError> {
+    let Some(row) = query::bucket(state, bucket)? else { return Ok(false) };
+    if !deletes_unsettled(bucket, &row, item, logic) {
+        return Ok(true);
+    }
+    // Only the ACL of an object that was not private can depend on the version that is removed.
+    let base = row.base().filter(|_| row.versioning != Versioning::Off && query::possible(bucket, &item.key));
+    let old = base.map(|base| query::row_at(state, bucket, &item.key, base.position)).transpose()?.flatten();
+    Ok(old.is_some_and(|old| old.attributes.acl != CannedAcl::Private))
+}
+
+/// The keys whose current rows an operation reads, apart from those that it only deletes.
 fn keys_read(op: &Op) -> Vec<(&str, &str)> {
     match op {
-        Op::DeleteObjects(delete) => delete.items.iter().map(|item| (&*delete.bucket, &*item.key)).collect(),
         Op::CopyObject(copy) => vec![(&*copy.bucket, &*copy.key), (&*copy.source.bucket, &*copy.source.key)],
-        Op::Transact(transact) => transact.keys().collect(),
+        Op::Transact(transact) => {
+            let compared = transact.compares.iter().map(|compare| (&*compare.bucket, &*compare.key));
+            let written = transact.operations.iter().flat_map(|operation| match operation {
+                Operation::Put(_) => vec![operation.key()],
+                Operation::Copy(copy) => vec![operation.key(), (&*copy.source.bucket, &*copy.source.key)],
+                Operation::Delete { .. } => Vec::new(),
+            });
+            compared.chain(written).collect()
+        }
         Op::Batch(batch) => batch.keys().collect(),
-        Op::CreateUpload(_) | Op::UploadPart(_) | Op::AbortUpload(_) | Op::Erase(_) | Op::History(_) => Vec::new(),
+        Op::DeleteObjects(_)
+        | Op::CreateUpload(_)
+        | Op::UploadPart(_)
+        | Op::AbortUpload(_)
+        | Op::Erase(_)
+        | Op::History(_) => Vec::new(),
         _ => op.first_key().into_iter().collect(),
     }
 }

@@ -8,6 +8,7 @@ use types::outcome::{DeleteResult, Written};
 use types::{OrderKey, Outcome, Refusal};
 
 use super::attributes::named_attributes;
+use super::unsettled::{self, Deletion};
 use super::{import, lifecycle};
 use crate::context::{Run, Stop, bodies, bucket_row, fact, record, versions};
 use crate::lock::Removal;
@@ -124,10 +125,18 @@ pub(super) fn delete_one(
         return Err(Refusal::TooManyRows.into());
     }
     let name = Name::of(bucket, bucket_name, &item.key, told.order);
+    let result = nothing_at(told.order);
+    if history::deletes_unsettled(bucket_name, bucket, item, run.command.logic)
+        && record::is_unsettled(&run.draft, name)?
+        && let Deletion::Done(removed) = unsettled::delete(run, bucket, name, item, told)?
+    {
+        return Ok(removed
+            .filter(|_| item.version.is_some())
+            .map_or(result, |version| removed_at(told.order, &version)));
+    }
     let current = versions::current(&run.draft, name)?;
     told.detail.predecessor = current.as_ref().map(|row| row.order);
     condition::judge(&item.condition, current.as_ref()).map_err(Stop::Condition)?;
-    let result = nothing_at(told.order);
     let Some(selector) = item.version else {
         return delete_current(run, bucket, name, current, told, result);
     };
@@ -139,12 +148,17 @@ pub(super) fn delete_one(
     versions::remove(&mut run.draft, name, current.clone(), version.order, removal)?;
     let left = versions::current(&run.draft, name)?;
     fact::tell(told, run.command, fact::removed(&version, &current, left.as_ref()));
-    Ok(DeleteResult {
+    Ok(removed_at(told.order, &version))
+}
+
+/// The result of a deletion that removed the version which it named.
+fn removed_at(order: OrderKey, version: &ObjectRow) -> DeleteResult {
+    DeleteResult {
         removed: version.version_id(),
         removed_marker: version.marker,
         null_version: version.null,
-        ..result
-    })
+        ..nothing_at(order)
+    }
 }
 
 /// A deletion that names no version: removes the object, or lays a delete marker over it.

@@ -126,7 +126,7 @@ impl Scenario {
             self.count("from a time");
         }
         self.bucket(source).snapshots.entry(snapshot.clone()).or_insert(Snapshot { contents, ..Snapshot::default() });
-        Some(Base { source: source.to_owned(), snapshot, settled: BTreeSet::new() })
+        Some(Base { source: source.to_owned(), snapshot, settled: BTreeSet::new(), rewritten: BTreeSet::new() })
     }
 
     fn roll_back(&mut self, bucket: &str) {
@@ -140,11 +140,14 @@ impl Scenario {
         let base = self.new_base(bucket, bucket, contents.clone());
         let model = self.bucket(bucket);
         model.snapshots.insert(undo.name, Snapshot { contents: model.contents(), ..Snapshot::default() });
-        for key in KEYS {
-            model.restore(key, &contents, is_undo);
-        }
-        model.base = base;
+        let rewritten =
+            KEYS.into_iter().filter(|key| model.restore(key, &contents, is_undo)).map(str::to_owned).collect();
+        model.base = base.map(|base| Base { rewritten, ..base });
         self.count(if is_undo { "undone" } else { "rolled back" });
+        for _ in 0..self.draw.below(3) {
+            let key = self.key();
+            self.delete_version(bucket, key);
+        }
     }
 
     fn fork(&mut self, source: &str) {

@@ -56,10 +56,10 @@ pub(super) fn bucket(state: &MemoryState, name: &str, model: &Bucket, draw: &mut
     }
 }
 
-/// The versions of one key, newest first.
+/// The versions of one key, newest first. A pending version may have the ID of a stored one.
 pub(super) fn versions(state: &MemoryState, bucket: &str, key: &str) -> Vec<VersionEntry> {
     let list = ListVersions { bucket, prefix: key, max: 1000, ..ListVersions::default() };
-    query::list_versions(state, &list).unwrap().versions.into_iter().filter(|entry| entry.key == key).collect()
+    query::list_settled_versions(state, &list).unwrap().versions.into_iter().filter(|entry| entry.key == key).collect()
 }
 
 /// The placed bodies that repair, backup and membership changes would find.

@@ -68,6 +68,9 @@ fn explore(seeds: Range<u64>) {
         "dropped",
         "fork deleted",
         "unsettled",
+        "deleted from a fork",
+        "pending version deleted",
+        "deleted below a pending version",
         "pruned",
         "window restored",
     ] {
@@ -162,12 +165,17 @@ impl Scenario {
             return outcome;
         }
         self.count("unsettled");
-        self.settle_for(op);
-        self.run(op.clone())
+        let mut op = op.clone();
+        history::name_sources(&self.state, &mut op, catalog::LOGIC_VERSION).unwrap();
+        if op.deletions().any(|(_, item)| item.source.is_some()) {
+            self.count("deleted from a fork");
+        }
+        self.settle_for(&op);
+        self.run(op)
     }
 
     fn settle_for(&mut self, op: &Op) {
-        for settle in history::settles_for(&self.state, op).unwrap() {
+        for settle in history::settles_for(&self.state, op, catalog::LOGIC_VERSION).unwrap() {
             let Op::History(named) = &settle else { panic!("{settle:?}") };
             named.keys().unwrap().into_iter().for_each(|key| self.bucket(&named.bucket).settle(key));
             assert!(matches!(self.run(settle), Outcome::Progress(_)));

@@ -63,6 +63,8 @@ pub(super) struct Base {
     pub(super) snapshot: String,
     /// Only an erasure in the source, dropping a fork and the lifecycle show which keys are settled.
     pub(super) settled: BTreeSet<String>,
+    /// The keys that a rollback has changed. Until such a key is settled, its newest version is pending.
+    pub(super) rewritten: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -134,6 +136,19 @@ impl Bucket {
 
     pub(super) fn is_settled(&self, key: &str) -> bool {
         self.base.as_ref().is_none_or(|base| base.settled.contains(key))
+    }
+
+    pub(super) fn is_pending(&self, key: &str) -> bool {
+        !self.is_settled(key) && self.base.as_ref().is_some_and(|base| base.rewritten.contains(key))
+    }
+
+    /// A pending version is never written if the version below it has become the same.
+    pub(super) fn drop_needless_pending(&mut self, key: &str) {
+        let versions = self.versions.get_mut(key).unwrap();
+        if versions[0].object.as_ref() == versions.get(1).and_then(|below| below.object.as_ref()) {
+            versions.remove(0);
+            self.base.as_mut().unwrap().rewritten.remove(key);
+        }
     }
 
     pub(super) fn erase(&mut self, key: &str) {

@@ -103,26 +103,43 @@ impl Scenario {
         keys.into_iter().for_each(|key| self.bucket(bucket).set(key, None));
     }
 
-    /// Settles a key, and picks one of its versions, usually the current one: its index, and how a client names it.
+    /// Picks a version of a key, usually the current one: its index, and how a client names it.
     fn version(&mut self, bucket: &str, key: &str) -> Option<(usize, types::command::VersionSelector)> {
-        self.settle_for(&ops::delete(bucket, key, None));
         let versions = compare::versions(&self.state, bucket, key);
         let index = pick(&mut self.draw, &[0, 0, 1, 2]).min(versions.len().checked_sub(1)?);
         Some((index, versions[index].row.selector()))
     }
 
-    fn delete_version(&mut self, bucket: &str, key: &str) {
-        let Some((index, version)) = self.version(bucket, key) else { return };
+    pub(super) fn delete_version(&mut self, bucket: &str, key: &str) {
+        let Some((_, version)) = self.version(bucket, key) else { return };
+        let is_named: Vec<bool> =
+            compare::versions(&self.state, bucket, key).iter().map(|entry| entry.row.selector() == version).collect();
         let Outcome::Deleted(results) = self.request(&ops::delete(bucket, key, Some(version))) else { panic!() };
-        let versions = self.bucket(bucket).versions.get_mut(key).unwrap();
-        assert_eq!(results[0].refused, versions[index].is_held.then_some(Refusal::Locked));
-        if versions[index].is_held {
+        let model = self.bucket(bucket);
+        let is_pending = model.is_pending(key);
+        if !is_pending {
+            model.settle(key);
+        }
+        let versions = model.versions.get_mut(key).unwrap();
+        let is_held = versions.iter().zip(&is_named).any(|(version, is_named)| *is_named && version.is_held);
+        assert_eq!(results[0].refused, is_held.then_some(Refusal::Locked));
+        if is_held {
             return self.count("locked");
         }
-        versions.remove(index);
+        let mut flags = is_named.iter();
+        versions.retain(|_| !flags.next().unwrap());
+        if is_pending && is_named[0] {
+            model.settle(key);
+            self.count("pending version deleted");
+        } else if is_pending {
+            model.drop_needless_pending(key);
+            self.count("deleted below a pending version");
+        }
     }
 
     fn change(&mut self, bucket: &str, key: &str) {
+        // Settling gives a pending version its ID.
+        self.settle_for(&Op::PutObject(PutObject { condition: ops::if_absent(), ..ops::put_object(bucket, key, "") }));
         let Some((index, version)) = self.version(bucket, key) else { return };
         let (kind, flag) = (self.draw.below(3), !self.draw.one_in(3));
         let model = self.bucket(bucket);

@@ -36,7 +36,7 @@ fn one_unsettled_key_refuses_a_whole_multi_delete_and_its_retry_is_executed() {
     let delete = delete_all(FORK, vec![item("a", None), item("b", None)]);
     assert_eq!(world.call(delete.clone(), token("call", 1)), Outcome::Refused(Refusal::Unsettled));
     assert!(query::object(&world.state, FORK, "a", None).unwrap().is_some());
-    assert_eq!(history::settles_for(&world.state, &delete).unwrap(), [settle(FORK, &["b"])]);
+    assert_eq!(history::settles_for(&world.state, &delete, world.logic).unwrap(), [settle(FORK, &["b"])]);
     world.run(settle(FORK, &["b"]));
     assert!(matches!(world.call(delete, token("call", 1)), Outcome::Deleted(_)));
     assert_eq!(query::object(&world.state, FORK, "b", None).unwrap(), None);

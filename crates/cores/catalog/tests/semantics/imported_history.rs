@@ -109,7 +109,7 @@ fn an_import_does_not_replace_what_a_fork_inherits() {
     taken(&mut world, Change::Fork { source: BUCKET.to_owned(), at: named("v1") }.of("fork"));
     let op = import("fork", origin(None, None));
     assert_eq!(world.refused(op.clone()), Refusal::Unsettled);
-    for settle in history::settles_for(&world.state, &op).unwrap() {
+    for settle in history::settles_for(&world.state, &op, world.logic).unwrap() {
         world.run(settle);
     }
     assert_eq!(world.refused(op), Refusal::PreconditionFailed);

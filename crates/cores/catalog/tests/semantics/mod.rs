@@ -29,4 +29,5 @@ mod rules;
 mod seen_tags;
 mod snapshots;
 mod transactions;
+mod unsettled;
 mod versioning;

@@ -264,6 +264,17 @@ pub enum CodecError {
 }
 
 impl Op {
+    /// The items of a multi-delete and the deletions of a transaction, each with its bucket.
+    pub fn deletions(&self) -> impl Iterator<Item = (&str, &DeleteItem)> {
+        let delete = if let Self::DeleteObjects(delete) = self { Some(delete) } else { None };
+        let operations = if let Self::Transact(transact) = self { &transact.operations[..] } else { &[] };
+        let items = delete.into_iter().flat_map(|delete| delete.items.iter().map(|item| (&*delete.bucket, item)));
+        items.chain(operations.iter().filter_map(|operation| match operation {
+            Operation::Delete { bucket, item } => Some((bucket.as_str(), item)),
+            _ => None,
+        }))
+    }
+
     /// The bucket and the first key that it writes; `None` where it writes what keys share.
     #[must_use]
     pub fn first_key(&self) -> Option<(&str, &str)> {
@@ -375,6 +386,11 @@ impl Command {
     #[must_use]
     pub fn slots(&self) -> SlotSet {
         let one = |bucket: &str, key: &str| SlotSet::of(vec![Slot::of(bucket, key)]);
+        let with_sources = |mut slots: Vec<Slot>| {
+            let deletions = self.parts().iter().flat_map(|part| part.op.deletions());
+            slots.extend(deletions.filter_map(|(_, item)| Some(Slot::of(item.source.as_ref()?, &item.key))));
+            SlotSet::of(slots)
+        };
         match &self.op {
             Op::Genesis(_)
             | Op::CreateBucket(_)
@@ -395,7 +411,7 @@ impl Command {
             Op::PutObject(put) => one(&put.bucket, &put.key),
             Op::DeleteObjects(delete) if delete.items.is_empty() => one(&delete.bucket, ""),
             Op::DeleteObjects(delete) => {
-                SlotSet::of(delete.items.iter().map(|item| Slot::of(&delete.bucket, &item.key)).collect())
+                with_sources(delete.items.iter().map(|item| Slot::of(&delete.bucket, &item.key)).collect())
             }
             Op::CopyObject(copy) => {
                 SlotSet::of(vec![Slot::of(&copy.source.bucket, &copy.source.key), Slot::of(&copy.bucket, &copy.key)])
@@ -410,9 +426,11 @@ impl Command {
             Op::Erase(erase) if erase.spans_forks => SlotSet::All,
             Op::Erase(erase) => one(&erase.bucket, &erase.key),
             Op::History(history) => history.slots(),
-            Op::Batch(batch) => SlotSet::of(batch.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect()),
+            Op::Batch(batch) => with_sources(batch.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect()),
             Op::Transact(transact) if transact.operations.is_empty() && transact.compares.is_empty() => one("", ""),
-            Op::Transact(transact) => SlotSet::of(transact.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect()),
+            Op::Transact(transact) => {
+                with_sources(transact.keys().map(|(bucket, key)| Slot::of(bucket, key)).collect())
+            }
         }
     }
 }

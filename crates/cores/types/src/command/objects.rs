@@ -148,6 +148,10 @@ pub struct DeleteItem {
     /// The lifecycle of the bucket asks for it, not a client. From version 3 of the logic on.
     #[n(4)]
     pub expired: Option<Expired>,
+    /// The source bucket, if the key is in a fork. The item then also touches the key's slot in that bucket, and may read the
+    /// inherited object. Needs cluster version 9.
+    #[n(5)]
+    pub source: Option<String>,
 }
 
 /// See [`Op::DeleteObjects`](super::Op::DeleteObjects). Items are independent, as in S3: one may fail while others succeed.

@@ -12,8 +12,7 @@ use types::{OrderKey, Refusal};
 use super::timeline;
 use crate::context::{Run, Stop, bucket_row, fact, record, versions};
 use crate::history::{self, Needs};
-use crate::lock;
-use crate::ops::{copy, import, object};
+use crate::ops::{copy, object, unsettled};
 use crate::query::{self, Name, Rewrite};
 use crate::rows::{BodyAt, BucketRow, MarkRow, ObjectRow, Row, key};
 
@@ -191,11 +190,7 @@ impl<'a> Copier<'a> {
             self.copied_len += old.len.min(INLINE_BODY_LEN_MAX as u64);
         }
         let body = copy::share(&mut run.draft, &old, told.order)?;
-        // Unlike an import, the copy of an imported version gets the default retention.
-        let mut attributes = old.attributes.clone();
-        let imported = attributes.imported.take().and_then(|imported| import::restored(imported, run.timestamp));
-        let mut attributes = lock::of_new(self.row.lock, attributes, run.timestamp)?;
-        attributes.imported = imported;
+        let attributes = unsettled::restored_attributes(self.row, &old, run.timestamp)?;
         let new = ObjectRow { order: told.order, body, attributes, ..old };
         self.progress.written += 1;
         versions::write(&mut run.draft, name, self.row.versioning, current, new)

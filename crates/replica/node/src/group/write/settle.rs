@@ -17,7 +17,7 @@ const ATTEMPTS_MAX: usize = 5;
 pub(crate) const COPIES_ON_DISK: u64 = 2;
 
 impl Writes {
-    /// Settles the keys of a command that was refused as unsettled, and writes it again with the same deadline.
+    /// Settles the keys that a refused command needs, and writes it again with the same deadline.
     pub(super) async fn settle_and_retry(
         &self,
         mut command: Box<Command>,
@@ -29,7 +29,11 @@ impl Writes {
                 // The key range's home may have executed a rollback that this member has not.
                 self.write_own(Op::Barrier).await?;
             }
-            let settles = catalog::history::settles_for(&self.state.view(), &command.op);
+            let settles = {
+                let (view, logic) = (self.state.view(), self.cluster.logic());
+                catalog::history::name_sources(&view, &mut command.op, logic)
+                    .and_then(|()| catalog::history::settles_for(&view, &command.op, logic))
+            };
             for settle in settles.map_err(|error| WriteError::Failed(error.to_string()))? {
                 let _claim = self.claim_space(&settle)?;
                 self.settle(settle).await?;
@@ -58,7 +62,8 @@ impl Writes {
         }
     }
 
-    /// A deletion is admitted on a full disk, but the bodies that its `Settle` copies first must not use up the disk.
+    /// A delete marker or the lifting of a lock is admitted on a full disk, but the body that its `Settle` copies first must not use
+    /// up the disk. Before cluster version 9, every deletion needs that copy.
     fn claim_space(&self, settle: &Op) -> Result<Option<Claim<'_>>, WriteError> {
         let Op::History(history) = settle else { return Ok(None) };
         let Change::Settle { keys, .. } = &history.change else { return Ok(None) };

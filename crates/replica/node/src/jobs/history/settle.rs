@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use catalog::history::{KeysPage, settle_candidates, settle_lens};
+use catalog::history::{KeysPage, removals_free_space, settle_candidates, settle_lens};
 use catalog::query;
 use catalog::rows::Base;
 use placement::space::Class;
 use types::history::Change;
-
 use types::state::ReadError;
 use types::{OrderKey, Outcome};
 
@@ -35,22 +34,25 @@ pub(super) struct Settling {
     cursors: BTreeMap<OrderKey, String>,
     /// The bytes that may still be copied, and when the members' free space was asked for that.
     allowance: Option<(u64, Instant)>,
+    /// By the ID of a base that lacks space, the key up to which its removals are done. `None` once all are.
+    removed: BTreeMap<OrderKey, Option<String>>,
 }
 
 impl Job for Settling {
     /// Handles one page of each bucket, so that a large rollback does not delay a small one.
     async fn step(&mut self, group: &AtWork) -> Step {
         let buckets = self.buckets.current(&group.state)?.iter();
-        let bases = buckets.filter_map(|(bucket, row)| Some((bucket, row.base().filter(|base| base.is_settling)?)));
-        let bases: Vec<(&String, &Base)> = bases.collect();
-        self.cursors.retain(|id, _| bases.iter().any(|(_, base)| base.id == *id));
-        let (mut has_more, mut is_short, mut has_settled) = (false, false, false);
-        for (bucket, base) in bases {
+        let bases = buckets.filter_map(|(bucket, row)| {
+            Some((bucket, row.base().filter(|base| base.is_settling)?, removals_free_space(row)))
+        });
+        let bases: Vec<(&String, &Base, bool)> = bases.collect();
+        self.cursors.retain(|id, _| bases.iter().any(|(_, base, _)| base.id == *id));
+        self.removed.retain(|id, _| bases.iter().any(|(_, base, frees)| base.id == *id && *frees));
+        let (mut has_more, mut is_short, mut has_settled, mut is_removing) = (false, false, false, false);
+        for (bucket, base, frees) in bases {
             progress::advance();
-            let (reader, name, expected) = (group.clone(), bucket.clone(), base.clone());
             let after = self.cursors.get(&base.id).cloned();
-            let found = blocking(move || find(&reader, &name, &expected, after.as_deref())).await?;
-            let Some((mut page, lens)) = found? else { continue };
+            let Some((mut page, lens)) = find(group, bucket, base, after.clone()).await? else { continue };
             let needs_space = lens.iter().any(|len| *len > 0);
             if needs_space && self.allowance.is_none_or(|(_, at)| at.elapsed() >= ALLOWANCE_AGE_MAX) {
                 self.allowance = Some((Box::pin(len_that_fits(group)).await, Instant::now()));
@@ -61,6 +63,12 @@ impl Job for Settling {
             };
             if fitting < page.keys.len() {
                 is_short = true;
+                let removed = self.removed.get(&base.id);
+                if frees && removed.is_none_or(Option::is_some) {
+                    let next = remove_page(group, bucket, base, removed.cloned().unwrap_or(after)).await?;
+                    is_removing |= next.is_some();
+                    self.removed.insert(base.id, next);
+                }
                 page.keys.truncate(fitting);
                 let Some(last) = page.keys.last().cloned() else { continue };
                 page.next = Some(last);
@@ -73,6 +81,9 @@ impl Job for Settling {
         }
         if !is_short {
             return Ok(Next::at_once_if(has_more));
+        }
+        if is_removing && !has_settled {
+            return Ok(Next::AT_ONCE);
         }
         self.allowance = None;
         if has_settled {
@@ -120,8 +131,34 @@ async fn settle_page(
     Ok(next)
 }
 
+/// Settles the keys of a page that need no space, so that a key which waits for space does not hold up those that free it.
+/// Returns the key after which to continue.
+async fn remove_page(
+    group: &Arc<Group>,
+    bucket: &str,
+    base: &Base,
+    after: Option<String>,
+) -> Result<Option<String>, JobError> {
+    let Some((page, lens)) = find(group, bucket, base, after).await? else { return Ok(None) };
+    let keys: Vec<String> = page.keys.into_iter().zip(lens).filter(|(_, len)| *len == 0).map(|(key, _)| key).collect();
+    if !keys.is_empty() {
+        group.writes.settle(Change::Settle { source: base.source.clone(), keys }.of(bucket)).await?;
+    }
+    Ok(page.next)
+}
+
 /// The page after a key, and what settling each of its keys adds. `None` if the bucket no longer has this base.
-fn find(
+async fn find(
+    group: &Arc<Group>,
+    bucket: &str,
+    base: &Base,
+    after: Option<String>,
+) -> Result<Option<(KeysPage, Vec<u64>)>, JobError> {
+    let (group, bucket, base) = (Arc::clone(group), bucket.to_owned(), base.clone());
+    Ok(blocking(move || read_page(&group, &bucket, &base, after.as_deref())).await??)
+}
+
+fn read_page(
     group: &Group,
     bucket: &str,
     base: &Base,
