@@ -20,6 +20,8 @@ pub enum Loss {
     OneMember,
     #[error("{owner} would lack full members: {shortfall}")]
     Code { owner: String, shortfall: Shortfall },
+    #[error("the code {}+{} of {owner} would not survive the loss of the region {region}", code.0, code.1)]
+    CodeRegion { owner: String, code: (u8, u8), region: String },
     #[error("the copies of {owner} would drop from {before} to {after}")]
     Copies { owner: String, before: usize, after: usize },
     #[error("the code {}+{} of {owner} needs {} working disks, and the drain would leave {left}", code.0, code.1, code.0 + code.1)]
@@ -36,6 +38,24 @@ pub enum Loss {
     TooFewHolders(usize),
 }
 
+/// Why a group cannot have so few full members, even with `--force`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FewHolders {
+    /// No member would store large bodies.
+    None,
+    /// A single member would, in a group that promises to survive its loss.
+    One,
+}
+
+/// Checks the full members that a change leaves. A removal may leave one, because the others may be lost for good.
+pub fn few_holders(holders: usize, f: u32, adds_arbiter: bool) -> Option<FewHolders> {
+    match holders {
+        0 => Some(FewHolders::None),
+        1 if adds_arbiter && f > 0 => Some(FewHolders::One),
+        _ => None,
+    }
+}
+
 /// The first loss that a change would cause under these rules, each with its owner.
 pub fn check(before: &Holders, change: Change<'_>, rules: &[(Rule, String)]) -> Option<Loss> {
     let mut after = before.after(change);
@@ -45,11 +65,14 @@ pub fn check(before: &Holders, change: Change<'_>, rules: &[(Rule, String)]) -> 
         let (had, has) = (tolerates(before, rule), tolerates(&after, rule));
         match change {
             Change::Stop(member) => of_writes(&after, member, &has),
-            Change::Demote(_) if rule.vaults.is_empty() => of_members(before, &after, (rule, owner), (&had, &has)),
+            Change::Demote(_) if rule.vaults.is_empty() => of_members(before, &after, (rule, owner), (&had, &has))
+                .or_else(|| of_code_regions(before, &after, (rule, owner))),
+            // Fewer members tolerate fewer failures of members, which is what a removal asks for.
+            Change::Remove(_) | Change::Replace(..) | Change::Demote(_) => {
+                of_code_regions(before, &after, (rule, owner))
+            }
             Change::DrainDisk(_) => of_disks(&after, owner, &has),
             Change::DrainVault(name) => of_vaults(before, name, (rule, owner), (&had, &has)),
-            // Fewer members tolerate less, which is what a removal asks for.
-            _ => None,
         }
     };
     let of_group = match change {
@@ -58,7 +81,7 @@ pub fn check(before: &Holders, change: Change<'_>, rules: &[(Rule, String)]) -> 
         // A group that tolerates no failure promises no redundancy.
         Change::Remove(_) | Change::Replace(..) if after.sites.f == 0 => return None,
         // The change itself refuses this, even with --force.
-        Change::Demote(_) if after.sites.holders().len() <= usize::from(after.sites.f > 0) => return None,
+        Change::Demote(_) if few_holders(after.sites.holders().len(), after.sites.f, true).is_some() => return None,
         Change::Replace(..) => of_quorum(before, &after).or_else(|| of_spread(before, &after)),
         Change::Remove(_) | Change::Demote(_) => of_spread(before, &after),
         Change::Stop(_) | Change::DrainDisk(_) | Change::DrainVault(_) => None,
@@ -82,6 +105,21 @@ fn of_spread(before: &Holders, after: &Holders) -> Option<Loss> {
     }
 }
 
+/// Whether a code on the members would depend on more regions than before. A dependence may move from one region to another,
+/// as it does while a group migrates. Members that are down for now do not change the layout.
+fn of_code_regions(before: &Holders, after: &Holders, (rule, owner): (&Rule, &str)) -> Option<Loss> {
+    let code = rule.member_code()?;
+    // Full copies that replace the code have no such weakness.
+    after.roster().layout(rule)?;
+    let [had, has] = [before, after].map(|holders| {
+        let intact = holders.intact();
+        let tolerance = tolerates(&intact, rule);
+        Vec::from_iter(holders.sites.regions().into_iter().filter(|region| tolerance.depends_on(region)))
+    });
+    let region = has.iter().find(|region| !had.contains(region)).filter(|_| has.len() > had.len())?;
+    Some(Loss::CodeRegion { owner: owner.to_owned(), code, region: (*region).to_owned() })
+}
+
 fn of_members(
     before: &Holders,
     after: &Holders,
@@ -90,13 +128,7 @@ fn of_members(
 ) -> Option<Loss> {
     // A code that has stayed through growth has a shortfall already, which must not get worse.
     let is_worse = had.shortfall().is_none() || has.intact < had.intact || has.pieces.0 < had.pieces.0;
-    let loses_region = |code: &(u8, u8)| {
-        let (was, is) = (before.roster(), after.roster());
-        let is_new = |region: &str| is.depends_on(*code, region) && !was.depends_on(*code, region);
-        has.pieces.0 > 1 && after.sites.regions().into_iter().any(is_new)
-    };
-    let of_regions = || rule.member_code().filter(loses_region).map(|code| Shortfall::Regions { code });
-    if let Some(shortfall) = has.shortfall().filter(|_| is_worse).or_else(of_regions) {
+    if let Some(shortfall) = has.shortfall().filter(|_| is_worse) {
         return Some(Loss::Code { owner: owner.to_owned(), shortfall });
     }
     // Under a code, these are the copies of a write during an outage.
@@ -213,6 +245,34 @@ mod tests {
             holders.sites.policy = Some(types::storage::MemberPolicy::default());
             let loss = check(&holders, Change::Demote(FIRST), &rules);
             assert_eq!(loss.is_some(), is_refused, "{regions} {rules:?}: {loss:?}");
+        }
+    }
+
+    #[test]
+    fn no_departure_of_a_running_member_may_make_a_code_depend_on_a_region() {
+        let loss = |code, region: &str| Some(Loss::CodeRegion { owner: "photos".into(), code, region: region.into() });
+        for (regions, f, code, change, expected) in [
+            ("caab", 1, (2, 1), Change::Remove(FIRST), loss((2, 1), "a")),
+            ("caabb", 2, (3, 2), Change::Remove(FIRST), loss((3, 2), "a")),
+            ("caabb", 2, (2, 1), Change::Demote(FIRST), loss((2, 1), "a")),
+            ("caab", 1, (2, 1), Change::Replace(FIRST, "b"), loss((2, 1), "a")),
+            ("caab", 1, (2, 1), Change::Replace(FIRST, "c"), None),
+            ("caab", 1, (2, 1), Change::Replace(FIRST, "d"), None),
+            ("aabbc", 2, (3, 2), Change::Remove(FIRST), None),
+            ("aabbcc", 2, (4, 2), Change::Remove(FIRST), None),
+            ("aabbC", 2, (2, 2), Change::Remove(FIRST), None),
+            // These depend on a region already, promise no redundancy afterwards, or get full copies.
+            ("aaaa", 1, (2, 1), Change::Remove(FIRST), None),
+            ("aab", 1, (2, 1), Change::Replace(FIRST, "b"), None),
+            ("abc", 1, (2, 1), Change::Remove(FIRST), None),
+            ("abcd", 1, (3, 1), Change::Remove(FIRST), None),
+        ] {
+            let (mut holders, rules) = (members(regions, f), rules(code.0, code.1));
+            holders.sites.policy = Some(types::storage::MemberPolicy::default());
+            assert_eq!(check(&holders, change, &rules), expected, "{regions} {code:?} {change:?}");
+            if change != Change::Demote(FIRST) {
+                assert_eq!(check(&holders.after(Change::Stop(FIRST)), change, &rules), None, "the member is down");
+            }
         }
     }
 

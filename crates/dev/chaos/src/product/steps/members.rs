@@ -1,5 +1,6 @@
 //! Changes of members and groups, and the maintenance permit.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -58,13 +59,17 @@ pub(super) fn remove(run: &mut Run, step: &Step) -> Result<()> {
         run.live.add_member(&group, site.full())?;
     }
     let _leaving = run.live.members.remove(member);
-    insist(
-        run,
-        step,
-        run.live.serving_in(&group)?,
-        &line,
-        |live, _| Ok(live.membership(&group, &name)? != Some(true)),
-    )?;
+    let (serving, has_code) = (run.live.serving_in(&group)?, run.memory.has_member_code);
+    let is_gone = |live: &mut Deployment| -> Result<bool> { Ok(live.membership(&group, &name)? != Some(true)) };
+    // A removal that would make a code depend on a region needs `--force`.
+    let needs_force = Cell::new(false);
+    insist(run, step, serving, &line, |live, ran| {
+        needs_force.set(has_code && ran.json.to_string().contains("would not survive the loss of the region"));
+        Ok(needs_force.get() || is_gone(live)?)
+    })?;
+    if needs_force.get() {
+        insist(run, step, serving, &format!("{line} --force"), |live, _| is_gone(live))?;
+    }
     storage::fit_copies(run, &group)
 }
 
