@@ -4,6 +4,7 @@
 pub mod balance;
 pub mod census;
 pub mod guard;
+pub mod health;
 pub mod holders;
 pub mod layout;
 mod mutant;
