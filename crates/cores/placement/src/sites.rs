@@ -225,7 +225,7 @@ impl Sites {
         self.members.iter().filter(|member| !member.is_arbiter)
     }
 
-    fn domain(&self, id: ReplicaId) -> &str {
+    pub(crate) fn domain(&self, id: ReplicaId) -> &str {
         if self.spans_regions { self.region(id) } else { "" }
     }
 }
@@ -242,6 +242,11 @@ pub fn ranked(members: &[ReplicaId], body: PlacementId) -> Vec<ReplicaId> {
 /// Copies of a chunk on the disks of members. One alone would be gone with a member that is removed.
 pub fn copies(f: u32, members: usize) -> usize {
     usize::try_from(f.max(1)).map_or(members, |f| members.min(f + 1))
+}
+
+/// The members that must hold every body before a change of members below cluster version 5.
+pub fn holders_for_change(f: u32, members: usize) -> usize {
+    usize::try_from(f).map_or(members, |f| members.min(f + 1))
 }
 
 /// The hash by which the holders of a body are ranked. The lowest comes first.

@@ -11,7 +11,9 @@
 //!
 //! So background work never takes the space that clients need, and clients never take the space that deletions need.
 
+pub mod floor;
 pub mod outlook;
+pub mod rebuild;
 
 use minicbor::{Decode, Encode};
 use types::limits::{CHUNK_LEN, RESERVE_LEN};
@@ -144,6 +146,18 @@ impl Account {
         let share = (self.capacity_len() / STEP_DIVISOR).min(self.reserve_len.saturating_mul(STEP_RESERVES_MAX));
         share.max(self.reserve_len / 4).max(LARGE_WRITE_LEN)
     }
+}
+
+/// Whether a class that may still take so many bytes can store a large write.
+pub fn fits_large_write(free_len: u64) -> bool {
+    free_len >= LARGE_WRITE_LEN
+}
+
+/// The bytes that moves may still store on each full member of a group. Takes the data directories of all members, and what
+/// the volumes for bodies of each full member allow.
+pub fn free_for_moves(mut directories: impl Iterator<Item = Account>, for_bodies: impl Iterator<Item = u64>) -> u64 {
+    // Arbiters store the rows and the small bodies too.
+    if directories.any(|directory| directory.free_for(Class::Move) == 0) { 0 } else { for_bodies.min().unwrap_or(0) }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! When a volume will be full, and whether repair would have space after failures.
+//! When a volume will be full.
 
 /// An estimate of this many seconds means a year or more.
 pub const HORIZON_S: u64 = 365 * DAY_S;
@@ -9,15 +9,6 @@ const SPAN_S_MIN: u64 = 3600;
 const SAMPLES_MIN: i128 = 10;
 /// Keeps the sums of [`growth_per_day`] from overflowing.
 const SAMPLES_MAX: usize = 2048;
-
-/// The space of a member that stores large bodies, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub struct Load {
-    /// Its pieces.
-    pub stored_len: u64,
-    /// What repair may still store on it.
-    pub free_len: u64,
-}
 
 /// The bytes by which the used space grows in a day, as a least-squares fit of the last day. Each sample is a time in seconds
 /// and the used bytes, oldest first. Returns 0 if the used space shrinks, and `None` if the samples are too few.
@@ -53,15 +44,6 @@ pub fn earliest(estimates: impl IntoIterator<Item = Option<u64>>) -> Option<u64>
     (is_complete || least < HORIZON_S).then_some(least)
 }
 
-/// The bytes that the other members lack to take over the pieces of the worst `lost` members.
-pub fn rebuild_shortfall(members: &[Load], lost: usize) -> u64 {
-    // A lost member adds its pieces to the need, and takes its free space from the supply.
-    let mut costs: Vec<u64> = members.iter().map(|member| member.stored_len.saturating_add(member.free_len)).collect();
-    costs.sort_unstable();
-    let cost = costs.into_iter().rev().take(lost).fold(0, u64::saturating_add);
-    cost.saturating_sub(members.iter().map(|member| member.free_len).fold(0, u64::saturating_add))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -89,17 +71,5 @@ mod tests {
         assert_eq!(earliest([Some(HORIZON_S), Some(HORIZON_S)]), Some(HORIZON_S));
         assert_eq!(earliest([Some(HORIZON_S), None]), None);
         assert_eq!(earliest([Some(9), None, Some(7)]), Some(7));
-    }
-
-    #[test]
-    fn the_shortfall_is_that_of_the_worst_members() {
-        let shortfall = |members: &[(u64, u64)], lost| {
-            let members: Vec<_> = members.iter().map(|&(stored_len, free_len)| Load { stored_len, free_len }).collect();
-            rebuild_shortfall(&members, lost)
-        };
-        assert_eq!(shortfall(&[(60, 40); 3], 1), 0);
-        assert_eq!(shortfall(&[(80, 20); 3], 1), 40);
-        assert_eq!(shortfall(&[(50, 0), (50, 0), (30, 500)], 1), 30);
-        assert_eq!([0, 1, 2].map(|lost| shortfall(&[(70, 30); 5], lost)), [0, 0, 50]);
     }
 }

@@ -17,8 +17,7 @@ impl Stripe {
         let promised = in_vaults(&pieces)?;
         let is_replaceable = |name: &&str| {
             let others = self.without(name).vaults.into_iter().map(|vault| (vault, Shape::COPY));
-            in_vaults(&others.filter(is_usable).collect::<Vec<_>>())
-                .is_some_and(|left| left.vaults >= promised.vaults && left.vault_regions >= promised.vault_regions)
+            in_vaults(&others.filter(is_usable).collect::<Vec<_>>()).is_some_and(|left| !left.is_below(promised))
         };
         let names = pieces.iter().map(|(vault, _)| vault.name());
         grant.replaceable = may_hedge.then(|| names.filter(is_replaceable).map(str::to_owned).collect());

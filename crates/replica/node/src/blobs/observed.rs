@@ -7,14 +7,15 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use placement::space::{Account, Class, LARGE_WRITE_LEN};
+use placement::health::measurement::DiskMark;
+use placement::space::{Account, Class, LARGE_WRITE_LEN, fits_large_write};
 use serde::{Deserialize, Serialize};
 use store::vault::{DiskCondition, Vault};
 use types::ReplicaId;
 use types::storage::Rule;
 
 use super::space_report::SpaceReport;
-use crate::net::health::{DiskMark, GroupVerdict};
+use crate::net::health::GroupVerdict;
 use crate::net::repair::Report;
 use crate::replica::gate::SharedGeneration;
 
@@ -197,7 +198,7 @@ impl Pulse {
 
     /// Whether its volumes for large bodies are full or out of service.
     pub(crate) fn lacks_body_space(&self) -> bool {
-        self.reports_space() && self.body_free_for(Class::Client) < LARGE_WRITE_LEN
+        self.reports_space() && !fits_large_write(self.body_free_for(Class::Client))
     }
 
     /// The bytes of large bodies that it may still store in this class, on all its disks.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::query;
+use placement::health::margins::Margins;
 use placement::survival::{of_pieces, survived};
 use store::external::Shape;
 use types::object::PlacementId;
@@ -12,7 +13,6 @@ use types::storage::Rule;
 
 use super::admission::{Gate, VaultLimit};
 use super::vaults::{Handle, RuleVaults, Vaults};
-use crate::net::health::Margins;
 
 /// A piece of a chunk in one vault.
 pub(crate) type Piece = (Arc<Handle>, Shape);

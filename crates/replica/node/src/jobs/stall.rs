@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use placement::health::quorum::is_quorum;
+use placement::space::floor::{Floor, Peer};
 use types::ReplicaId;
 
 use super::background::AtWork;
@@ -57,29 +59,26 @@ impl Job for StallCheck {
 impl StallCheck {
     fn decide(&mut self, group: &Group, now: Instant) -> Decision {
         let (host, membership, peers) = (&group.host, group.members.current(), pulse::of_peers(group));
-        let (timeout, f) = (host.config.storage.disk_timeout, membership.f as usize);
-        let count = |test: &dyn Fn(&Pulse) -> bool| peers.values().filter(|pulse| test(pulse)).count();
+        let timeout = host.config.storage.disk_timeout;
         let working = peers.iter().filter(|(peer, pulse)| {
             group.links.is_up(**peer) && !pulse.is_down() && pulse.disk_wait() < timeout / WORKING_DIVISOR
         });
-        let is_spare = working.count() + f >= membership.members.len();
+        let is_spare = is_quorum(working.count(), membership.members.len(), membership.f);
 
         let waits = pulse::disk_waits(group);
         let (part, longest) = waits.longest();
         self.hang.observe(Sample { flush: waits.journal.max(waits.probe), longest, is_spare }, timeout, now);
 
-        // Without the margin, a member near the floor would come and go with every temporary file.
         let account = host.space.account();
-        let is_short = if self.is_exhausted { !account.has_recovered() } else { account.is_used_up() };
-        let used_up = count(&|peer| peer.data_directory().is_used_up());
-        let is_usable = |member: &&ReplicaId| {
-            let is_fit = |peer: &Pulse| peer.stalled_disk.is_none() && !peer.data_directory().is_used_up();
-            group.links.link_to(**member).is_some() && peers.get(*member).is_none_or(is_fit)
+        let peer = |member: &ReplicaId| Peer {
+            is_linked: group.links.link_to(*member).is_some(),
+            is_stalled: peers.get(member).is_some_and(|pulse| pulse.stalled_disk.is_some()),
+            account: peers.get(member).map(Pulse::data_directory),
         };
-        let lacking = membership.members.len().saturating_sub(1 + membership.members.iter().filter(is_usable).count());
-        // A member that the group needs continues, so that reads and deletes work. The others then accept nothing else.
-        let is_needed = used_up >= f || (lacking >= f && account.has_half_floor());
-        self.is_exhausted = is_short && !is_needed;
+        let others: Vec<Peer> =
+            membership.members.iter().filter(|member| **member != group.identity.replica).map(peer).collect();
+        let floor = Floor::of(&account, self.is_exhausted, &others, membership.members.len(), membership.f);
+        self.is_exhausted = floor.is_exhausted;
 
         let cause = if self.is_exhausted {
             Some(format!(
@@ -99,7 +98,7 @@ impl StallCheck {
             is_stalled: self.hang.is_overdue || self.hang.is_refusing,
             refusal: cause.map(|cause| format!("the disk of {} {cause}", host.data_path())),
             is_paused: self.is_exhausted || (self.hang.is_overdue && self.hang.is_refusing && lacks_memory()),
-            is_group_full: count(&|peer| peer.data_directory().is_near_floor()) > f || (used_up > 0 && lacking > f),
+            is_group_full: floor.is_group_full,
             is_lagging: self.observe_slowness(group.links.own_measure().is_slow(), now),
         }
     }

@@ -1,105 +1,15 @@
 //! What members and groups tell each other of their health (`docs/formats/health.md`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use minicbor::{Decode, Encode};
+use placement::health::margins::least;
+pub use placement::health::measurement::Census;
 use placement::holders::Holders;
 use placement::regions::{self, Stored};
 use serde::Serialize;
 use types::ReplicaId;
 use types::storage::Rule;
-
-/// What a pass has found: the failures that the worst chunk survives, and the holders that were counted for that.
-///
-/// Each chunk counts either on the members or in the vaults, so that failures of the two kinds can be combined.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub struct Census {
-    /// The members when the pass began.
-    #[n(0)]
-    pub(crate) members: Vec<ReplicaId>,
-    /// The members whose files were counted, with the state of their disks before they were listed.
-    #[n(1)]
-    pub(crate) counted_members: BTreeMap<ReplicaId, DiskMark>,
-    /// The vaults whose pieces were counted.
-    #[n(2)]
-    pub(crate) counted_vaults: BTreeSet<String>,
-    #[n(3)]
-    pub(crate) margins: Margins,
-    /// The members without which some chunk cannot be read.
-    #[n(4)]
-    pub(crate) indispensable: BTreeSet<ReplicaId>,
-    /// Absent before release 0.5.0.
-    #[n(5)]
-    pub(crate) regions: Option<RegionCensus>,
-    /// The arbiters when the pass began. Absent before release 0.5.0.
-    #[n(6)]
-    pub(crate) arbiters: Option<Vec<ReplicaId>>,
-}
-
-/// What a pass has found out about the loss of each region.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub(crate) struct RegionCensus {
-    /// The region of each member when the pass began.
-    #[n(0)]
-    pub(crate) members: BTreeMap<ReplicaId, String>,
-    /// The readable chunks that could not be read without the members and vaults of a region. Regions with none are left out.
-    #[n(1)]
-    pub(crate) lost_chunks: BTreeMap<String, u64>,
-    /// Each member's count of degraded writes when the pass began. The pass has seen those writes.
-    #[n(2)]
-    pub(crate) degraded_writes: BTreeMap<ReplicaId, u64>,
-}
-
-/// Changes whenever a member may have lost or regained files.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub(crate) struct DiskMark {
-    /// When its process started.
-    #[n(0)]
-    pub(crate) started_ms: u64,
-    /// How often a disk has gone out of service since then.
-    #[n(1)]
-    pub(crate) losses: u32,
-    /// The disks that are out of service.
-    #[n(2)]
-    pub(crate) offline: u32,
-}
-
-/// The failures that some chunks survive. `None`: no chunk depends on that kind of holder.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub(crate) struct Margins {
-    /// Members or, on a single node, disks.
-    #[n(0)]
-    pub(crate) holders: Option<u32>,
-    #[n(1)]
-    pub(crate) vaults: Option<u32>,
-    #[n(2)]
-    pub(crate) vault_regions: Option<u32>,
-}
-
-impl Margins {
-    pub(crate) fn least(self, other: Self) -> Self {
-        Self {
-            holders: least(self.holders, other.holders),
-            vaults: least(self.vaults, other.vaults),
-            vault_regions: least(self.vault_regions, other.vault_regions),
-        }
-    }
-
-    /// What is left at worst after these failures.
-    pub(crate) fn after(self, holders: u32, vaults: u32) -> Self {
-        Self {
-            holders: self.holders.map(|margin| margin.saturating_sub(holders)),
-            vaults: self.vaults.map(|margin| margin.saturating_sub(vaults)),
-            vault_regions: self.vault_regions.map(|margin| margin.saturating_sub(vaults)),
-        }
-    }
-
-    pub(crate) fn is_below(self, other: Self) -> bool {
-        [(self.holders, other.holders), (self.vaults, other.vaults), (self.vault_regions, other.vault_regions)]
-            .into_iter()
-            .any(|(own, other)| own.is_some() && own < other)
-    }
-}
 
 /// The state of a group or of the cluster, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize)]
@@ -328,10 +238,6 @@ impl ClusterHealth {
     pub fn tolerance_of(&self, group: u32) -> Option<Tolerance> {
         self.groups.iter().find(|verdict| verdict.id == group)?.tolerates
     }
-}
-
-fn least(one: Option<u32>, other: Option<u32>) -> Option<u32> {
-    one.into_iter().chain(other).min()
 }
 
 #[cfg(test)]

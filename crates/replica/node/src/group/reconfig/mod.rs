@@ -12,7 +12,10 @@ use std::time::Duration;
 
 use catalog::query;
 use dace::{Membership, Reconfig, ReconfigError};
+use placement::guard::{FewHolders, few_holders};
+use placement::health::quorum::is_quorum;
 use placement::policy::faults_for;
+use placement::sites::holders_for_change;
 use tokio::sync::oneshot;
 use types::versions::LOGIC_WITH_SITES;
 use types::{CommandId, Epoch, Op, Outcome, ReplicaId};
@@ -86,11 +89,6 @@ fn is_done(present: &Membership, change: Change) -> bool {
     }
 }
 
-/// How many of so many members have to have a body, where `f` of them may fail.
-fn needed(f: u32, members: usize) -> usize {
-    usize::try_from(f).map_or(members, |f| members.min(f + 1))
-}
-
 /// The next epoch that a change asks for. `chosen` are the failures to tolerate, if an operator has set them.
 fn next(present: &Membership, change: Change, chosen: Option<u32>) -> Result<Reconfig, ChangeError> {
     let (mut members, mut arbiters) = (present.members.clone(), present.arbiters.clone());
@@ -137,12 +135,10 @@ fn next(present: &Membership, change: Change, chosen: Option<u32>) -> Result<Rec
     }
     arbiters.retain(|arbiter| members.contains(arbiter));
     arbiters.sort_unstable();
-    // A removal may leave one full member, because the others may be lost for good.
-    let adds_arbiter = arbiters.len() > present.arbiters.len();
-    match members.len() - arbiters.len() {
-        0 => Err(ChangeError::NoHolder),
-        1 if adds_arbiter && f > 0 => Err(ChangeError::OneHolder),
-        _ => Ok(Reconfig { members, f, logic: present.logic, arbiters }),
+    match few_holders(members.len() - arbiters.len(), f, arbiters.len() > present.arbiters.len()) {
+        Some(FewHolders::None) => Err(ChangeError::NoHolder),
+        Some(FewHolders::One) => Err(ChangeError::OneHolder),
+        None => Ok(Reconfig { members, f, logic: present.logic, arbiters }),
     }
 }
 
@@ -244,8 +240,9 @@ pub(crate) async fn change(
         return Err(ChangeError::Upgraded(present.logic));
     }
     // The core counts connected members too, but the last frames of a dead one can clear its suspicion for a moment.
-    if silent > next.f as usize {
-        let (needed, connected) = (next.members.len() - next.f as usize, next.members.len() - silent);
+    let connected = next.members.len() - silent;
+    if !is_quorum(connected, next.members.len(), next.f) {
+        let needed = next.members.len() - next.f as usize;
         return Err(ReconfigError::Connected { needed, connected }.into());
     }
     Box::pin(check_permit(group, &present, change)).await?;
@@ -260,7 +257,7 @@ pub(crate) async fn change(
         } else if next.logic >= catalog::LOGIC_WITH_VAULTS {
             Box::pin(secure::before(group, &next.holders(), next.f)).await
         } else {
-            have_bodies(group, &stay, needed(next.f, stay.len())).await
+            have_bodies(group, &stay, holders_for_change(next.f, stay.len())).await
         };
         waive(force, secured)?;
         // The permit may have been granted while the bodies were copied.
@@ -347,7 +344,7 @@ async fn secure_epoch(group: &Group, membership: &Membership) -> Result<(), Chan
     if membership.logic >= catalog::LOGIC_WITH_VAULTS {
         return Box::pin(secure::after(group, membership)).await;
     }
-    have_bodies(group, &membership.members, needed(membership.f, membership.members.len())).await
+    have_bodies(group, &membership.members, holders_for_change(membership.f, membership.members.len())).await
 }
 
 fn waive(force: bool, secured: Result<(), ChangeError>) -> Result<(), ChangeError> {

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::census::Tally;
+use placement::health::margins::Margins;
+use placement::health::measurement::{Census, DiskMark, RegionCensus, degraded_writes_seen};
 use placement::repair::Condition;
 use types::ReplicaId;
 
 use super::pulse::{self, Pulses};
 use super::reports::Reports;
 use crate::group::handle::Group;
-use crate::net::health::{Census, DiskMark, Margins, RegionCensus};
 use crate::net::repair::{Report, SegmentCounts, VaultLoad};
 
 /// Beyond this many, an object with several bad parts is counted once for each.
@@ -118,12 +119,8 @@ pub(crate) fn uncounted(group: &Group) -> Vec<(ReplicaId, u64)> {
 
 /// The members that have acknowledged a write with too few copies or regions since the pass of `census` began.
 pub(crate) fn degraded_writers(census: Option<&Census>, pulses: &Pulses) -> Vec<ReplicaId> {
-    let seen = |member: &ReplicaId, started_ms: u64| {
-        let census = census?;
-        census.counted_members.get(member).filter(|mark| mark.started_ms == started_ms)?;
-        census.regions.as_ref()?.degraded_writes.get(member).copied()
-    };
-    let newer =
-        pulses.iter().filter(|(member, pulse)| pulse.degraded_writes > seen(member, pulse.started_ms).unwrap_or(0));
+    let newer = pulses
+        .iter()
+        .filter(|(member, pulse)| pulse.degraded_writes > degraded_writes_seen(census, **member, pulse.started_ms));
     newer.map(|(member, _)| *member).collect()
 }

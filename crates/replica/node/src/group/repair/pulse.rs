@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use placement::health::measurement::DiskMark;
 use serde::Deserialize as _;
 use serde_json::Value;
 use store::vault::DiskCondition;
@@ -14,7 +15,6 @@ pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 use crate::blobs::observed::{Detour, Pulse};
 use crate::blobs::space_report::SpaceReport;
 use crate::group::handle::Group;
-use crate::net::health::DiskMark;
 use crate::net::requests::Request;
 
 /// An older response of a member or a group says nothing about it.

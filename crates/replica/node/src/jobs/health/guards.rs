@@ -9,8 +9,8 @@ use types::ReplicaId;
 use types::state::ReadError;
 use types::storage::Rule;
 
+use super::facts::Facts;
 use super::promise::rules_in_use;
-use super::verdict::Facts;
 use super::{model, relays};
 use crate::group::handle::Group;
 use crate::group::repair::pulse;

@@ -1,35 +1,41 @@
-//! The one computation of health (`docs/health.md`): how many more members, regions, disks and vaults can fail.
-//!
-//! A figure is the lower of what the last pass has measured (`group::repair::census`) and what the placements guarantee for
-//! objects written since, less everything that has failed since that pass began. It can be too low until the next pass ends.
+//! Observes and words the health of the cluster (`docs/health.md`). `placement::health` computes the figures and decides.
 //!
 //! | file | purpose |
 //! | --- | --- |
-//! | `model.rs` | the group as the core `placement` sees it |
-//! | `promise.rs` | what the placements guarantee |
-//! | `verdict.rs` | the state and the figures of this group |
-//! | `relays.rs` | which members depend on a relay, or have no link |
+//! | `model.rs` | the members, disks and vaults as the core `placement` sees them |
+//! | `promise.rs` | the placements in use |
+//! | `facts.rs` | everything that this node has observed of its group |
+//! | `verdict.rs` | the state, the figures and all problems of this group |
+//! | `members.rs` | the problems of members, their disks and their jobs |
 //! | `lag.rs` | the problem of a member that is far behind |
-//! | `groups.rs` | the health of the other groups, and of the cluster |
-//! | `permit.rs` | whether a member may be stopped |
-//! | `moves.rs` | what restores and moves have left for an administrator |
+//! | `objects.rs` | the problems of stored objects and of vaults |
+//! | `regions.rs` | what the loss of each region would cost |
+//! | `relays.rs` | which members depend on a relay, or have no link |
+//! | `keys.rs` | the problems of seals and KMS keys |
 //! | `default_keys.rs` | the buckets that cannot use their default KMS key |
 //! | `needed_keys.rs` | the stored versions whose KMS key a member cannot use |
+//! | `moves.rs` | what restores and moves have left for an administrator |
 //! | `space.rs` | which members are full, and whether repair has space |
 //! | `runbooks.rs` | the page of the manual for each problem |
+//! | `groups.rs` | the health of the other groups, and of the cluster |
+//! | `permit.rs` | whether a member may be stopped |
 //! | `survey.rs` | whether the group can give or take a bucket |
-//! | `guards.rs` | whether a drain or a replacement lowers a figure for good |
+//! | `guards.rs` | whether a drain or a change of members lowers a figure for good |
 
 mod default_keys;
+mod facts;
 pub(crate) mod groups;
 pub(crate) mod guards;
+mod keys;
 mod lag;
+mod members;
 pub(crate) mod model;
 mod moves;
 mod needed_keys;
+mod objects;
 pub(crate) mod permit;
 pub(super) mod promise;
-
+mod regions;
 mod relays;
 mod runbooks;
 mod space;

@@ -1,19 +1,18 @@
-//! Decides whether a member may be stopped: the others must keep a quorum, read every object, and take writes.
+//! Gathers fresh facts for the maintenance permit, and words the refusals. `placement::health::permit` decides.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use placement::guard::{self, Loss};
-use placement::holders::{self, Holders, State};
+use placement::health::permit::{self, Refusal};
 use placement::policy::faults_for;
 use types::state::ReadError;
 use types::versions::LOGIC_WITH_MEASURES;
 use types::{Epoch, ReplicaId};
 
+use super::facts::Facts;
 use super::relays;
-use super::verdict::Facts;
 use crate::error::ChangeError;
 use crate::group::handle::Group;
 use crate::group::reconfig::{Change, policy};
@@ -51,7 +50,10 @@ pub enum StopRefusal {
     #[error("some objects cannot be read without {0}; run `entangle scrub` and correct what it shows, or use --force")]
     Indispensable(String),
     /// Too few of the others could store a write.
-    #[error("{0} has no working disk with free space, so writes would fail; correct that first, or use --force")]
+    #[error(
+        "{0} has no working disk with free space, so writes would fail; correct that first (a member without space can \
+         get the permit), or use --force"
+    )]
     Unwritable(String),
     /// A placement needs every full member for a write.
     #[error(
@@ -97,10 +99,7 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
         let waited = began.elapsed().max(WAIT_MIN);
         let is_last = tokio::time::Instant::now() >= deadline;
         let facts = Facts::read(group, pulse::refresh(group).await, report.take())?;
-        let spare = facts.membership.f.saturating_sub(1);
-        match check_disks(group, &facts, Some(member), waited, spare)
-            .and_then(|()| decide(group, &facts, member, force))
-        {
+        match decide(&facts, member, force, waited) {
             Err(StopRefusal::Stalled(_) | StopRefusal::Behind(_) | StopRefusal::Relay(_) | StopRefusal::Changing)
                 if !is_last =>
             {
@@ -124,7 +123,7 @@ pub(crate) async fn check(group: &Arc<Group>, member: ReplicaId, force: bool) ->
                 tokio::time::sleep(RETRY_AFTER).await;
                 None
             }
-            Err(_) if facts.has_suspects() => None,
+            Err(_) if facts.evidence().has_suspects() => None,
             Err(_) => group.blobs.health.report.lock().clone(),
         };
     }
@@ -169,7 +168,9 @@ pub(crate) async fn check_change(group: &Arc<Group>, change: Change) -> Result<(
     loop {
         let waited = began.elapsed().max(WAIT_MIN);
         let facts = Facts::read(group, pulse::refresh(group).await, None)?;
-        match check_disks(group, &facts, leaving, waited, spare) {
+        match permit::check_votes(&facts.voters, leaving, waited, spare)
+            .map_err(|refusal| describe(&facts, leaving, refusal))
+        {
             Err(_) if waited < LISTING_WAIT => tokio::time::sleep(RETRY_AFTER).await,
             checked => return checked.map_err(|refusal| ChangeError::Consensus(refusal.to_string())),
         }
@@ -192,99 +193,46 @@ async fn probe_disks(group: &Group, except: Option<ReplicaId>) {
     let _ = tokio::time::timeout(PROBE_WAIT, join_all(probes)).await;
 }
 
-/// A disk that has just begun to hang is not reported as stalled yet. So a member counts only once it has finished the
-/// operations that were running when the request arrived, `waited` ago. Besides `leaving`, a quorum can do without `spare` more.
-fn check_disks(
-    group: &Group,
-    facts: &Facts,
-    leaving: Option<ReplicaId>,
-    waited: Duration,
-    spare: u32,
-) -> Result<(), StopRefusal> {
-    let (mut lacking, mut refusal) = (0, None);
-    for &other in facts.membership.members.iter().filter(|other| Some(**other) != leaving) {
-        match facts.pulses.get(&other) {
-            Some(pulse) if pulse.stalled_disk.is_some() || pulse.disk_wait() >= waited => {
-                let path = pulse.stalled_disk.as_ref().map(|path| format!(" ({path})")).unwrap_or_default();
-                refusal = Some(StopRefusal::Stalled(facts.label(other) + &path));
-            }
-            Some(pulse) if pulse.behind.cannot_vote() && !pulse.is_disabled() => {
-                refusal = Some(StopRefusal::Behind(facts.label(other)));
-            }
-            None if !group.links.is_up(other) => {}
-            // The stall may be what keeps the member from reporting.
-            None if group.links.measure_of(other).is_stalled() => {
-                refusal = Some(StopRefusal::Stalled(facts.label(other)));
-            }
-            _ => continue,
-        }
-        lacking += 1;
-    }
-    refusal.filter(|_| lacking > spare).map_or(Ok(()), Err)
-}
-
-fn decide(group: &Group, facts: &Facts, member: ReplicaId, force: bool) -> Result<(), StopRefusal> {
+fn decide(facts: &Facts, member: ReplicaId, force: bool, waited: Duration) -> Result<(), StopRefusal> {
+    let (evidence, word) = (facts.evidence(), |refusal| describe(facts, Some(member), refusal));
+    permit::check_votes_for_stop(&facts.voters, member, waited, facts.membership.f).map_err(word)?;
     if facts.pulses.values().any(|pulse| pulse.is_changing_members) {
         return Err(StopRefusal::Changing);
     }
-    let is_reachable = |member: ReplicaId| member == group.identity.replica || group.links.is_up(member);
-    let mut down = facts.down();
-    let is_disabled = |member: &ReplicaId| facts.pulses.get(member).is_some_and(|pulse| pulse.is_disabled());
-    let is_behind = |member: &ReplicaId| facts.pulses.get(member).is_some_and(|pulse| pulse.behind.may_not_vote());
-    down.retain(|other| {
-        *other != member && (!force || !is_reachable(*other) || is_disabled(other) || is_behind(other))
-    });
-    // A cluster that tolerates no failure still has to be upgraded.
-    let states = down.iter().chain([&member]).map(|other| (*other, State::Down)).collect();
-    let voters = Holders { states, ..Holders::new(facts.holders.sites.clone()) };
-    if let Some(first) = down.first().filter(|_| voters.quorum().is_none()) {
-        let refusal = if is_behind(first) && !is_disabled(first) { StopRefusal::Behind } else { StopRefusal::Quorum };
-        return Err(refusal(facts.label(*first)));
-    }
+    permit::check_quorum(&facts.holders, &facts.voters, member, force).map_err(word)?;
     if !force && facts.pulses.get(&member).is_some_and(|pulse| pulse.seal == SealState::Blocked) {
         return Err(StopRefusal::Sealed(facts.label(member)));
     }
-    if force || facts.membership.f == 0 {
+    if force || !permit::protects_data(&facts.holders) {
         return Ok(());
     }
     // A new detour counts too: in a rolling restart, the links of the previous member have only just come up.
     if let Some(path) = relays::present(facts).find(|path| path.needs(facts, member)) {
         return Err(StopRefusal::Relay(path.describe(facts)));
     }
-    check_reads(facts, member)?;
-    // Stopping a member without free space costs no write, and may be the only way to give it more.
-    if facts.membership.is_arbiter(member) || facts.pulses.get(&member).is_none_or(|pulse| !pulse.takes_writes()) {
-        return Ok(());
+    permit::check_placements(&evidence, member).map_err(word)?;
+    // Earlier members may be unable to list their files. They store only full copies, on a quorum.
+    if facts.membership.logic >= catalog::LOGIC_WITH_VAULTS {
+        permit::check_stored(&evidence, member, facts.report.unavailable > 0).map_err(word)?;
     }
-    let rules: Vec<_> = facts.promise.rules.iter().map(|rule| (rule.clone(), String::new())).collect();
-    match guard::check(&facts.holders, holders::Change::Stop(member), &rules) {
-        None => Ok(()),
-        Some(Loss::FullMember(other)) => Err(StopRefusal::Unwritable(facts.label(other))),
-        Some(Loss::DownMember(other)) => Err(StopRefusal::Quorum(facts.label(other))),
-        Some(Loss::TooFewHolders(left)) => Err(StopRefusal::TooFewHolders(facts.label(member), left.max(1))),
-        Some(_) => Err(StopRefusal::Indispensable(facts.label(member))),
-    }
+    permit::check_writes(&evidence, member).map_err(word)
 }
 
-/// Every object must be readable without the member.
-fn check_reads(facts: &Facts, member: ReplicaId) -> Result<(), StopRefusal> {
-    if let Some(bucket) = facts.promise.unprotected_bucket.as_ref().filter(|_| !facts.membership.is_arbiter(member)) {
-        return Err(match facts.membership.holders().len() {
-            1 => StopRefusal::Indispensable(facts.label(member)),
-            _ => StopRefusal::WeakCode(bucket.clone()),
-        });
-    }
-    // Such members may be unable to list their files. They store only full copies, on a quorum.
-    if facts.membership.logic < catalog::LOGIC_WITH_VAULTS {
-        return Ok(());
-    }
-    match facts.exact_census() {
-        None => Err(StopRefusal::Unknown(facts.label(member))),
-        // A member that is only suspected for a moment was not listed, and its objects then look unavailable.
-        Some(census) if census.indispensable.contains(&member) || facts.may_hold_unavailable(member) => {
-            Err(StopRefusal::Indispensable(facts.label(member)))
+/// Puts the names of the members into a refusal.
+fn describe(facts: &Facts, leaving: Option<ReplicaId>, refusal: Refusal) -> StopRefusal {
+    let name = leaving.map(|member| facts.label(member)).unwrap_or_default();
+    match refusal {
+        Refusal::Down(other) => StopRefusal::Quorum(facts.label(other)),
+        Refusal::Behind(other) => StopRefusal::Behind(facts.label(other)),
+        Refusal::Stalled(other) => {
+            let path = facts.pulses.get(&other).and_then(|pulse| pulse.stalled_disk.as_ref());
+            StopRefusal::Stalled(facts.label(other) + &path.map(|path| format!(" ({path})")).unwrap_or_default())
         }
-        Some(_) => Ok(()),
+        Refusal::Full(other) => StopRefusal::Unwritable(facts.label(other)),
+        Refusal::TooFewHolders(left) => StopRefusal::TooFewHolders(name, left),
+        Refusal::Indispensable => StopRefusal::Indispensable(name),
+        Refusal::WeakCode(bucket) => StopRefusal::WeakCode(bucket),
+        Refusal::Unknown => StopRefusal::Unknown(name),
     }
 }
 
@@ -296,7 +244,7 @@ async fn assess(
 ) -> Option<Report> {
     let is_exact = |report: &Report| {
         Facts::read(&group, pulse::recent(&group), Some(report.clone()))
-            .is_ok_and(|facts| facts.exact_census().is_some())
+            .is_ok_and(|facts| facts.evidence().exact_census().is_some())
     };
     if let Some((_, report)) = slot.as_ref().filter(|(until, report)| Instant::now() < *until && is_exact(report)) {
         return Some(report.clone());

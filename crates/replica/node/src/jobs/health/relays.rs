@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use types::ReplicaId;
 
+use super::facts::Facts;
 use super::runbooks::{self, Problem};
-use super::verdict::Facts;
 use crate::net::health::HealthState::Degraded;
 use crate::net::health::RegionLoss;
 

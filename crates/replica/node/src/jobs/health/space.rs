@@ -1,22 +1,21 @@
 //! What the free space of the members means for health: which of them are full or will be, and whether repair has space to work.
 
 use catalog::query;
-use placement::space::outlook::{self, Load};
-use placement::space::{Class, LARGE_WRITE_LEN};
+use placement::space::rebuild::{self, Load};
+use placement::space::{Class, fits_large_write, outlook};
 use types::ReplicaId;
 
+use super::facts::Facts;
 use super::runbooks::{self, Problem};
-use super::verdict::Facts;
 use crate::blobs::observed::Pulse;
 use crate::blobs::vaults::Handle;
 use crate::group::handle::Group;
 use crate::net::health::HealthState::Degraded;
 use crate::net::health::{GroupSpace, Tolerance};
-use crate::net::repair::Report;
 
 /// The space of the group, now and after the failures that it `tolerates`.
-pub(super) fn of_group(facts: &Facts, report: &Report, tolerates: Option<Tolerance>) -> GroupSpace {
-    let (membership, pulses) = (&facts.membership, &facts.pulses);
+pub(super) fn of_group(facts: &Facts, tolerates: Option<Tolerance>) -> GroupSpace {
+    let (membership, pulses, report) = (&facts.membership, &facts.pulses, &facts.report);
     let holders = || pulses.iter().filter(|(member, _)| membership.is_holder(**member));
     let sum = |len: fn(&Pulse) -> u64| holders().map(|(_, pulse)| len(pulse)).fold(0, u64::saturating_add);
     let is_full =
@@ -29,10 +28,13 @@ pub(super) fn of_group(facts: &Facts, report: &Report, tolerates: Option<Toleran
     let full_in_s = outlook::earliest(membership.members.iter().map(estimate));
     let first = |seconds| membership.members.iter().find(|member| estimate(member) == Some(seconds));
     let load = |(member, pulse): (&ReplicaId, &Pulse)| Load {
+        member: *member,
         stored_len: report.member_bytes.get(&member.0).copied().unwrap_or(0),
         free_len: pulse.free_for(Class::Repair),
     };
     let loads: Vec<Load> = holders().map(load).collect();
+    let shard_len = report.shard_bytes.unwrap_or(0);
+    let shortfall = |lost| rebuild::shortfall(&facts.holders, &facts.promise.rules, &loads, shard_len, lost);
     GroupSpace {
         capacity_len: sum(|pulse| pulse.capacity.unwrap_or(0)),
         available_len: sum(|pulse| pulse.free_for(Class::Client)),
@@ -42,8 +44,7 @@ pub(super) fn of_group(facts: &Facts, report: &Report, tolerates: Option<Toleran
             .and_then(first)
             .map(|member| facts.label(*member)),
         full_members: membership.members.iter().copied().filter(is_full).collect(),
-        rebuild_shortfall_len: tolerates
-            .map(|tolerates| outlook::rebuild_shortfall(&loads, tolerates.members as usize)),
+        rebuild_shortfall_len: tolerates.map(|tolerates| shortfall(tolerates.members as usize)),
     }
 }
 
@@ -69,10 +70,15 @@ pub(super) fn of_vault(vault: &Handle, scope: &str) -> Option<Problem> {
     (!vault.takes_writes() && vault.trouble().is_none()).then(|| runbooks::FAILING_VAULT.problem(Degraded, text))
 }
 
-/// Names the members at which repair has stopped, although they take writes. Call it while objects lack redundancy.
-pub(super) fn of_repair<'a>(holders: impl Iterator<Item = (String, &'a Pulse)>) -> Option<Problem> {
-    let is_stopped = |pulse: &Pulse| pulse.takes_writes() && pulse.free_for(Class::Repair) < LARGE_WRITE_LEN;
-    let names: Vec<String> = holders.filter(|(_, pulse)| is_stopped(pulse)).map(|(name, _)| name).collect();
+/// While objects lack redundancy, names the members at which repair has stopped although they take writes.
+pub(super) fn of_repair(facts: &Facts) -> Option<Problem> {
+    if facts.report.under_replicated == 0 {
+        return None;
+    }
+    let is_stopped = |pulse: &Pulse| pulse.takes_writes() && !fits_large_write(pulse.free_for(Class::Repair));
+    let stopped =
+        facts.pulses.iter().filter(|(member, pulse)| facts.membership.is_holder(**member) && is_stopped(pulse));
+    let names: Vec<String> = stopped.map(|(member, _)| facts.label(*member)).collect();
     let text = format!(
         "repair lacks the space to restore redundancy on {}, where the rest is kept for clients (add space, or delete objects)",
         names.join(", ")
@@ -83,7 +89,7 @@ pub(super) fn of_repair<'a>(holders: impl Iterator<Item = (String, &'a Pulse)>) 
 /// The problem of a rollback or a detach that waits for space.
 pub(super) fn of_settling(group: &Group, facts: &Facts) -> Option<Problem> {
     let is_short =
-        |pulse: &Pulse| pulse.reports_space() && pulse.data_directory().free_for(Class::Move) < LARGE_WRITE_LEN;
+        |pulse: &Pulse| pulse.reports_space() && !fits_large_write(pulse.data_directory().free_for(Class::Move));
     let (member, _) = facts.pulses.iter().find(|(_, pulse)| is_short(pulse))?;
     let buckets = group.state.read(|rows| query::buckets(rows)).ok()?;
     buckets.iter().find(|(_, row)| row.base().is_some_and(|base| base.is_settling))?;

@@ -2,13 +2,14 @@
 
 use catalog::query;
 use placement::holders::Holders;
-use placement::space::Class;
+use placement::space::{self, Class};
 use placement::tolerance::tolerates;
 use types::ReplicaId;
 use types::state::ReadError;
 use types::storage::{Rule, VaultState};
 
-use super::verdict::{self, Facts};
+use super::facts::Facts;
+use super::verdict;
 use crate::error::WriteError;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, Pulses};
@@ -44,12 +45,9 @@ pub(crate) fn free_len(group: &Group, pulses: &Pulses) -> u64 {
 }
 
 fn free_on_holders(pulses: &Pulses, arbiters: &[ReplicaId]) -> u64 {
-    // Arbiters store the rows and the small bodies too.
-    if pulses.values().any(|pulse| pulse.data_directory().free_for(Class::Move) == 0) {
-        return 0;
-    }
     let holders = pulses.iter().filter(|(member, _)| !arbiters.contains(member));
-    holders.map(|(_, pulse)| pulse.free_for(Class::Move)).min().unwrap_or(0)
+    let for_bodies = holders.map(|(_, pulse)| pulse.free_for(Class::Move));
+    space::free_for_moves(pulses.values().map(|pulse| pulse.data_directory()), for_bodies)
 }
 
 fn of_bucket(group: &Group, facts: &Facts, bucket: &str, brought: Option<&Rule>) -> Result<BucketSurvey, ReadError> {
