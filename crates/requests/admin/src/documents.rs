@@ -255,6 +255,7 @@ fn repair_report(report: node::RepairReport) -> storage::RepairReport {
         member_bytes,
         running_percent,
         vault_loads: _,
+        is_of_scrub: _,
         census: _,
         segments: _,
         shard_bytes,
