@@ -246,8 +246,13 @@ impl Measuring {
             Ok(_) => interval,
             Err(_) => interval.min(RETRY_AFTER),
         };
-        // A flapping link must not keep the cluster listing without a pause.
-        self.earliest = Instant::now() + (began.elapsed() * 4).min(config.storage.repair_every);
+        // The first round of a new cluster can precede the record of its first member, and is then repeated. After a pause,
+        // the repetition would list all that clients have written meanwhile.
+        let bodies = group.blobs.health.report.lock().as_ref().map_or(u64::MAX, |report| report.bodies);
+        if self.known.is_some() || ended.is_err() || bodies >= config.storage.small_store_bodies {
+            // A flapping link must not keep the cluster listing without a pause.
+            self.earliest = Instant::now() + (began.elapsed() * 4).min(config.storage.repair_every);
+        }
         (self.known, self.due, self.ended) = (situation, Instant::now() + pause, Instant::now());
         ended
     }
