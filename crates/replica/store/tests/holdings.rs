@@ -137,6 +137,19 @@ async fn damaged_or_unwritable_slots_are_rebuilt_with_new_tokens() {
 }
 
 #[tokio::test]
+async fn removals_count_as_durable_only_if_every_disk_has_flushed_them() {
+    let node = Node::new(&["a"]);
+    for (prefix, is_away) in [(1, false), (2, true)] {
+        node.put(prefix, 0).await;
+        node.vault.remove(vec![chunk(prefix, 0)]).await.unwrap();
+        if is_away {
+            fs::rename(node.path("a"), node.path("away")).unwrap();
+        }
+        assert_eq!(node.vault.flush_removals().await, !is_away);
+    }
+}
+
+#[tokio::test]
 async fn no_token_comes_back_when_a_disk_goes_returns_or_is_removed() {
     let node = Node::new(&[]);
     let mut tokens = vec![node.vault.holdings().await.unwrap()[1].token];

@@ -147,7 +147,7 @@ impl Node {
             group.transfer.fetcher.forget();
             jobs::key_usage::save(&group);
             jobs::timeline::finish(&group.host);
-            group.blobs.vault.close();
+            jobs::unswept::close_vault(&group, &runtime);
             group.host.release_folder();
         });
         if ended.await.is_err() {

@@ -40,6 +40,8 @@ struct State {
     unreachable: BTreeSet<u8>,
     /// The same, but a listing has to wait until `bodies` has shrunk.
     overflow: BTreeSet<u8>,
+    /// The tokens of the vault's holdings when they were last compared.
+    tokens: Option<Vec<u64>>,
     /// The released bodies have changed since [`Released::take_changed`].
     is_changed: bool,
 }
@@ -203,7 +205,23 @@ impl Released {
         self.state.lock().unlisted.extend(prefixes);
     }
 
-    /// The same, once all disks are in service.
+    /// Has the prefixes searched whose tokens have changed since the last call. Files may have come there other than through the
+    /// vault, for example with a disk.
+    pub(crate) fn compare_tokens(&self, tokens: Vec<u64>) {
+        let state = &mut *self.state.lock();
+        let pairs = (0..=u8::MAX).zip(state.tokens.iter().flatten().zip(&tokens));
+        state.unlisted.extend(pairs.filter(|(_, (old, new))| old != new).map(|(prefix, _)| prefix));
+        state.tokens = Some(tokens);
+    }
+
+    /// The tokens that were last compared, and all prefixes that may hold garbage while their tokens stay the same.
+    pub(crate) fn unswept(&self) -> Option<(Vec<u64>, BTreeSet<u8>)> {
+        let state = self.state.lock();
+        let unlisted = state.unlisted.iter().chain(&state.unreachable).chain(&state.overflow).copied();
+        Some((state.tokens.clone()?, unlisted.chain(state.bodies.keys().map(|id| id.0[0])).collect()))
+    }
+
+    /// Like [`Released::list_soon`], once all disks are in service.
     pub(crate) fn list_after_outage(&self, prefixes: impl IntoIterator<Item = u8>) {
         self.state.lock().unreachable.extend(prefixes);
     }

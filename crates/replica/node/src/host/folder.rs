@@ -65,6 +65,8 @@ pub(crate) const ERASED: &str = "erased";
 pub(crate) const MARKED: &str = "marked";
 /// The file with the bodies that have lost their last reference, and are not removed yet. Without it they stay longer.
 pub(crate) const RELEASED: &str = "released";
+/// The file in which a clean shutdown says where garbage may be left. Without it, every directory of the vault is listed once.
+pub(crate) const UNSWEPT: &str = "unswept";
 /// Marks a member that has failed, so that its next start checks the files of its state and ledger.
 pub const SUSPECT: &str = "suspect";
 /// The folder of the chunk cache.
@@ -78,7 +80,7 @@ pub fn is_own_entry(name: &str) -> bool {
     const FIXED: [&str; 6] = ["format", "cluster", "lock", "shadow", "epochs", "state.current"];
     const MARKERS: [&str; 10] =
         [ALLOW_ADMIN, AWAITS_DATA, CUT_OFF, ISOLATED, QUARANTINE, REJOIN, RELEASED, RESCUED, RESTORED, SUSPECT];
-    const OTHERS: [&str; 16] = [
+    const OTHERS: [&str; 17] = [
         CACHE,
         ERASED,
         EVIDENCE,
@@ -95,6 +97,7 @@ pub fn is_own_entry(name: &str) -> bool {
         SCRUB,
         SCRUB_POSITION,
         TIMELINE,
+        UNSWEPT,
     ];
     let name = name.strip_suffix(".new").unwrap_or(name);
     state_number(name).is_some() || [&PARTS[..], &FIXED, &MARKERS, &OTHERS].iter().any(|names| names.contains(&name))

@@ -5,7 +5,7 @@
 //! reference (`blobs/released.rs`), after a short delay. Either stays while a download or a backup at any member may read it.
 //!
 //! The names of the files come from the rows that a deletion removed, and from the vault's record of its writes. A prefix is
-//! listed only where those may be incomplete: after a start, a state transfer or a change of disks, and in each slot of the scrub.
+//! listed only where those may be incomplete: after a crash, a state transfer or a change of disks, and in each slot of the scrub.
 
 use std::time::{Duration, Instant};
 

@@ -10,7 +10,7 @@ use super::background::AtWork;
 use super::erase::Progress;
 use super::garbage::{self, Orphans};
 use super::job::{Job, JobError, Next, Schedule, Step};
-use super::{collect, runner};
+use super::{collect, runner, unswept};
 use crate::group::handle::Group;
 use crate::group::repair::while_running;
 use crate::host::folder::{RELEASED, write_durably};
@@ -38,33 +38,31 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
     super::old_states::spawn(group);
     let saved = std::fs::read(group.host.config.data.join(RELEASED)).unwrap_or_default();
     saved.as_chunks().0.iter().for_each(|body| group.blobs.released.insert(PlacementId(*body), None));
-    // The last process may have left garbage anywhere.
-    group.blobs.released.list_soon(0..=u8::MAX);
+    unswept::resume(group);
     runner::repeat(group, "collect-released", Schedule::every(FULL_PAUSE_MIN), sweep_released);
     runner::repeat(group, "collect-unlisted", Schedule::every(FULL_PAUSE_MIN), sweep_unlisted);
     runner::repeat(group, "collect-full", Schedule::every(FULL_PAUSE_MIN), sweep_if_full);
     let erasure = erasure.clone();
     let period = group.host.config.storage.repair_every.saturating_mul(2).clamp(SWEEP_EVERY_MIN, SWEEP_EVERY_MAX);
-    let new = move || Sweeps { erasure: erasure.clone(), tokens: None };
+    let new = move || Sweeps { erasure: erasure.clone(), is_first: true };
     runner::start(group, "collect", Schedule::every(period).fixed_rate(), new);
 }
 
 struct Sweeps {
     erasure: Arc<Mutex<Progress>>,
-    /// The tokens of the vault's holdings before the last sweep.
-    tokens: Option<Vec<u64>>,
+    is_first: bool,
 }
 
 impl Job for Sweeps {
     async fn step(&mut self, group: &AtWork) -> Step {
-        // Another token means that files may have come other than through the vault, for example with a disk.
         let holdings =
             while_running(&group.host, progress::waiting("the disks are listed", group.blobs.vault.holdings()));
-        if let Ok(holdings) = holdings.await? {
-            let tokens: Vec<u64> = holdings.iter().map(|holding| holding.token).collect();
-            let before = self.tokens.replace(tokens.clone()).unwrap_or_default();
-            let pairs = (0..=u8::MAX).zip(before.into_iter().zip(tokens));
-            group.blobs.released.list_soon(pairs.filter(|(_, (old, new))| old != new).map(|(prefix, _)| prefix));
+        let (holdings, released) = (holdings.await?, &group.blobs.released);
+        match (holdings, std::mem::take(&mut self.is_first)) {
+            (Ok(holdings), _) => released.compare_tokens(holdings.iter().map(|holding| holding.token).collect()),
+            // Any directory may have changed while the node was stopped.
+            (Err(_), true) => released.list_soon(0..=u8::MAX),
+            (Err(_), false) => {}
         }
         collect::sweep(group, &self.erasure, collect::Pace::Background).await.map(|()| Next::Done)
     }

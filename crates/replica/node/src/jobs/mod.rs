@@ -40,6 +40,7 @@ pub(crate) mod scrub;
 pub(crate) mod seal;
 pub(crate) mod stall;
 pub(crate) mod timeline;
+pub(crate) mod unswept;
 mod usage;
 mod weights;
 

@@ -146,6 +146,12 @@ impl Vault {
         swept.chunks_removed += names.len() as u64;
         Ok(())
     }
+
+    /// Makes the removals so far durable, and returns whether every disk has done so. Call it once, before [`Vault::close`]: a
+    /// directory whose flush has failed is not tried again.
+    pub async fn flush_removals(&self) -> bool {
+        listing::flush_removals(&self.volumes).await
+    }
 }
 
 fn by_body(files: BTreeMap<Name, u64>) -> BTreeMap<(PlacementId, Timestamp), StoredBody> {

@@ -114,7 +114,12 @@ fn create(folder: &Path, name: Name, staged: &Path) -> io::Result<File> {
 
 /// Flushes the directory of a file.
 pub(super) fn flush_name(folder: &Path, name: Name) -> Result<(), VaultError> {
-    let directory = folder.join(format!("{:02x}", name.prefix()));
+    flush_prefix(folder, name.prefix())
+}
+
+/// Flushes the directory of a prefix.
+pub(super) fn flush_prefix(folder: &Path, prefix: u8) -> Result<(), VaultError> {
+    let directory = folder.join(format!("{prefix:02x}"));
     prepare::sync(&directory).map_err(|error| io_failed(&directory, &error))
 }
 

@@ -97,6 +97,12 @@ pub(super) async fn remove(volumes: &Volumes, names: Vec<Name>) -> Result<bool, 
     Ok(on_each(volumes, remove).await?.1)
 }
 
+/// Returns whether every volume has made its removals durable.
+pub(super) async fn flush_removals(volumes: &Volumes) -> bool {
+    let flushed = on_each(volumes, |volume| async move { volume.flush_removals().await }).await;
+    flushed.is_ok_and(|(_, is_complete)| is_complete)
+}
+
 async fn list_once(volumes: &Volumes, prefix: u8) -> Result<Listing, VaultError> {
     let (listed, is_complete) = on_each(volumes, |volume| async move { volume.list(prefix).await }).await?;
     let mut listing = Listing { files: BTreeMap::new(), volumes: Vec::new(), is_complete };

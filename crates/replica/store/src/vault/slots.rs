@@ -84,6 +84,8 @@ struct Tracking {
     settled: u64,
     /// Temporary files that are being written.
     staged: u32,
+    /// A file has been removed since [`Slots::take_removals`].
+    has_removals: bool,
     /// For each running listing, the files that the vault has changed since it began, and their lengths now.
     listings: BTreeMap<u64, BTreeMap<Name, Option<u64>>>,
 }
@@ -138,6 +140,11 @@ impl Slots {
         let id = tracking.listings.last_key_value().map_or(0, |(id, _)| id + 1);
         tracking.listings.insert(id, BTreeMap::new());
         Comparison { slots: self, prefix, id, doubts: tracking.doubts }
+    }
+
+    /// Whether a file under a prefix has been removed since the last call. Blocks.
+    pub(super) fn take_removals(&self, prefix: u8) -> bool {
+        std::mem::take(&mut self.slot(prefix).tracking.lock().has_removals)
     }
 
     /// Notes that the volume is out of service, and so misses removals. Does no IO.
@@ -224,6 +231,7 @@ impl Change<'_> {
             new.inspect(|len| known.sum.add(name, *len));
         }
         new.inspect(|len| self.slots.written.record(name, *len));
+        self.tracking.has_removals |= new.is_none();
         // A truncation leaves the stamp as it is, and the sum has the length from before it.
         if old.zip(new).is_some_and(|(old, new)| old != new) {
             self.tracking.doubts += 1;

@@ -231,6 +231,19 @@ impl Volume {
         removed
     }
 
+    /// Flushes the directories from which files have been removed.
+    pub(super) async fn flush_removals(&self) -> Result<(), VaultError> {
+        let slots = self.slots.clone();
+        self.run(Kind::Bulk, move |folder, disk, call| {
+            for prefix in (0..=u8::MAX).filter(|prefix| slots.take_removals(*prefix)) {
+                call.progress();
+                directory::flush_prefix(folder, prefix)?;
+            }
+            check_mounted(folder, disk)
+        })
+        .await
+    }
+
     pub(super) async fn check_mounted(&self) -> Result<(), VaultError> {
         self.run(Kind::Lookup, |folder, disk, _| check_mounted(folder, disk)).await
     }
