@@ -7,6 +7,7 @@ mod autopilot;
 mod directory;
 pub(crate) mod disks;
 mod groups;
+mod health;
 pub(crate) mod hedges;
 pub(crate) mod history;
 mod identity;
@@ -26,9 +27,11 @@ pub mod plan;
 mod rebuild;
 mod requests;
 mod restored;
+mod scrub;
 mod status;
 mod storage;
 pub(crate) mod upkeep;
+mod vaults;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,13 +74,15 @@ pub use self::autopilot::{AutopilotError, RecordedDecision};
 pub use activity::MemberHealth;
 pub use archive::{ArchiveStatus, RestoreStatus};
 pub use audit::{LogPage, LogQuery};
+pub use health::{HealthStatus, VaultStatus};
 pub use identity::KeyUses;
 pub use inherited::InheritedLedger;
 pub use membership::ZoneState;
 pub use peers::Peers;
 pub use rebuild::Rebuild;
+pub use scrub::ScrubStatus;
 pub use status::{JournalStatus, LedgerStatus, NodeStatus, SpaceStatus};
-pub use storage::{HealthStatus, ScrubStatus, StorageError, VaultStatus};
+pub use storage::StorageError;
 
 /// A running node. Cheap to clone; the node lives until [`Node::shutdown`] or the end of the process.
 #[derive(Clone)]
@@ -92,7 +97,7 @@ struct Running {
     /// This member's progress with erasures.
     erasure: Arc<Mutex<Progress>>,
     /// The newest scrub that a client started here.
-    scrub: Mutex<Option<Arc<storage::Scrub>>>,
+    scrub: Mutex<Option<Arc<scrub::Scrub>>>,
     /// The timestamp of the last barrier that a read by time proposed.
     last_barrier: tokio::sync::Mutex<types::Timestamp>,
 }
