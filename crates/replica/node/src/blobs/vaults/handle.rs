@@ -1,6 +1,5 @@
-//! The external vaults as this node uses them: clients, encryption, health and counters.
+//! The requests to one external vault: encrypted pieces, listings, probes and its marker.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,22 +10,20 @@ use bodies::connection::{Connection, hung, unless_stalled};
 use bodies::grant::VaultAddress;
 use bodies::keys::pieces::{PieceKey, StorageKey, sealed_len, stored_len};
 use bytes::Bytes;
-use catalog::rows::{StorageRow, VaultRow};
+use catalog::rows::VaultRow;
 use futures::StreamExt as _;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use placement::stripe::Stripe;
 use placement::survival::of_pieces;
 use store::external::{External, ExternalError, Listing, PieceName, Progress, Shape};
 use tokio::sync::watch;
-use types::state::ReadError;
 use types::storage::{Rule, VaultState};
 
-use super::admission::{Gate, VaultLimit};
-use super::backup::Backup;
-use super::histories::Histories;
-use super::unconfirmed::UnconfirmedWrites;
+use super::seen::{Seen, VaultTraffic};
+use crate::blobs::histories::Histories;
+use crate::blobs::unconfirmed::UnconfirmedWrites;
 use crate::host::Host;
-use crate::host::folder::{MARKED, RESTORED, write_durably};
+use crate::host::folder::{MARKED, write_durably};
 use crate::host::keys::random;
 use crate::host::lifetime::blocking;
 use crate::host::progress;
@@ -34,8 +31,6 @@ use crate::net::repair::VaultDistance;
 
 /// A request waits this long for the member's first check of a vault, which may write its marker.
 const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause between two probes of a failing vault is a tenth of the outage so far, within these bounds.
-const PROBE_PAUSE: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(30)];
 /// A vault's round trip is measured this rarely, and for at most this long.
 const MEASURE_EVERY: Duration = Duration::from_secs(24 * 3600);
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,83 +43,21 @@ pub(crate) struct VaultFailure {
     pub(crate) source: ExternalError,
 }
 
-/// What this node has asked of one vault since it started.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize)]
-pub struct VaultTraffic {
-    /// Requests, with retries and the pages of listings.
-    pub requests: u64,
-    /// Those that failed or returned wrong bytes.
-    pub errors: u64,
-    /// Bytes read.
-    pub read_bytes: u64,
-    /// Bytes written.
-    pub written_bytes: u64,
-    /// Bytes read or written, if the vault is in another region than this node.
-    pub cross_region_bytes: u64,
-}
-
-/// The vaults of one generation of the catalog.
-#[derive(Default)]
-pub(crate) struct Vaults {
-    pub(crate) row: StorageRow,
-    pub(crate) handles: Vec<Arc<Handle>>,
-    /// This data directory was restored or rescued, and has not yet left the folders of its source.
-    pub(crate) is_restored: bool,
-    /// The repository that has the bodies which a restore has not fetched yet.
-    pub(crate) backup: Option<Arc<Backup>>,
-    /// The upload window of each list of vaults that a rule names.
-    pub(super) windows: Mutex<BTreeMap<Vec<String>, Arc<Gate<VaultLimit>>>>,
-}
-
-impl Vaults {
-    /// Builds handles for a generation; vaults that remain keep their clients and counters.
-    pub(crate) fn new(host: &Host, row: StorageRow, before: &Self) -> Result<Self, ReadError> {
-        let is_restored = row.quarantine.is_some() || host.config.data.join(RESTORED).exists();
-        let mut handles = Vec::new();
-        for vault in &row.vaults {
-            let key = StorageKey::open(&host.keys.cluster, &row.sealed_key);
-            let key = Arc::new(key.map_err(|error| ReadError(format!("the key of the vaults: {error}")))?);
-            let state = if is_restored { VaultState::Inherited } else { vault.state };
-            let mut handle = Handle::new(host, VaultRow { state, ..vault.clone() }, key);
-            if let Some(old) =
-                before.handles.iter().find(|old| (&old.row.spec, &old.row.folder) == (&vault.spec, &vault.folder))
-            {
-                handle.shared = old.shared.clone();
-            }
-            handles.push(Arc::new(handle));
-        }
-        let backup = match (&row.backup, &before.backup) {
-            (Some(source), Some(known)) if known.source == *source => Some(known.clone()),
-            (source, _) => source.as_ref().map(|source| Backup::new(host, source).map(Arc::new)).transpose()?,
-        };
-        Ok(Self { row, handles, is_restored, backup, windows: Mutex::default() })
-    }
-
-    pub(crate) fn named(&self, name: &str) -> Option<&Arc<Handle>> {
-        self.handles.iter().find(|handle| handle.name() == name)
-    }
-
-    /// The vaults in which this cluster may write and delete.
-    pub(crate) fn own(&self) -> impl Iterator<Item = &Arc<Handle>> {
-        self.handles.iter().filter(|handle| handle.is_own())
-    }
-}
-
 /// A rule and its vaults.
 #[derive(Clone, Copy)]
 pub(crate) struct RuleVaults<'a> {
-    pub(super) rule: &'a Rule,
-    pub(super) vaults: &'a [Arc<Handle>],
+    pub(in crate::blobs) rule: &'a Rule,
+    pub(in crate::blobs) vaults: &'a [Arc<Handle>],
 }
 
 impl<'a> RuleVaults<'a> {
     /// The same without the clients.
-    pub(super) fn model(self) -> Stripe<'a> {
+    pub(in crate::blobs) fn model(self) -> Stripe<'a> {
         Stripe { rule: self.rule, vaults: self.vaults.iter().map(|vault| (vault.name(), vault.region())).collect() }
     }
 
     /// Whether these pieces are enough for a write. They may be in other vaults.
-    pub(super) fn is_safe(self, pieces: &[(Arc<Handle>, Shape)]) -> bool {
+    pub(in crate::blobs) fn is_safe(self, pieces: &[(Arc<Handle>, Shape)]) -> bool {
         let survival = of_pieces(pieces.iter().map(|(vault, shape)| (vault.name(), vault.region(), *shape)));
         survival.is_some_and(|survival| self.model().is_safe(survival))
     }
@@ -149,31 +82,6 @@ struct Shared {
     unconfirmed: UnconfirmedWrites,
 }
 
-#[derive(Default)]
-struct Seen {
-    traffic: VaultTraffic,
-    /// Moving average of reads.
-    latency: Duration,
-    /// Since when reads, listings or deletions fail, and the last reason.
-    down: Option<(Instant, ExternalError)>,
-    /// The same for writes. A full vault refuses only those.
-    refusing: Option<(Instant, ExternalError)>,
-    was_marked: bool,
-    is_being_checked: bool,
-    /// When the last check ended.
-    checked_at: Option<Instant>,
-    /// When the round trip was measured, and the result.
-    measured: Option<(Instant, Duration)>,
-}
-
-impl Seen {
-    /// Since when the vault takes no writes, and why.
-    fn write_fault(&self) -> Option<(Instant, ExternalError)> {
-        let faults = || self.down.iter().chain(&self.refusing);
-        Some((faults().map(|(since, _)| *since).min()?, faults().next()?.1.clone()))
-    }
-}
-
 impl Handle {
     pub(crate) fn new(host: &Host, row: VaultRow, key: Arc<StorageKey>) -> Self {
         let directory = host.config.vault_credentials();
@@ -181,7 +89,7 @@ impl Handle {
         let place = format!("{}\n{}\n{}", row.spec.url, row.spec.endpoint.as_deref().unwrap_or_default(), row.folder);
         let marked_file = host.config.data.join(MARKED).join(blake3::hash(place.as_bytes()).to_hex().as_str());
         let was_marked = marked_file.exists();
-        let seen = Mutex::new(Seen { was_marked, ..Seen::default() });
+        let seen = Mutex::new(Seen::new(was_marked));
         let shared = Arc::new(Shared {
             connection,
             is_checked: watch::Sender::new(false),
@@ -190,6 +98,11 @@ impl Handle {
             unconfirmed: UnconfirmedWrites::new(host.config.storage.grace, was_marked.then_some(host.started_at)),
         });
         Self { is_remote: row.spec.region != host.config.region, row, key, marked_file, shared }
+    }
+
+    /// Continues with the client and the observations of the same vault's handle in an earlier generation.
+    pub(super) fn take_over(&mut self, earlier: &Self) {
+        self.shared = earlier.shared.clone();
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -205,60 +118,59 @@ impl Handle {
     }
 
     pub(crate) fn traffic(&self) -> VaultTraffic {
-        VaultTraffic { requests: self.shared.connection.requests(), ..self.shared.seen.lock().traffic }
+        VaultTraffic { requests: self.shared.connection.requests(), ..self.seen().traffic() }
     }
 
     /// For how long the vault could not be read, listed or deleted from, and why.
     pub(crate) fn trouble(&self) -> Option<(Duration, String)> {
-        self.shared.seen.lock().down.as_ref().map(|(since, reason)| (since.elapsed(), reason.to_string()))
+        self.seen().outage().map(|(since, reason)| (since.elapsed(), reason.to_string()))
     }
 
     /// Whether new pieces may go to the vault. One that takes none may still be read and emptied.
     pub(crate) fn takes_writes(&self) -> bool {
-        self.shared.seen.lock().write_fault().is_none()
+        self.seen().write_fault().is_none()
     }
 
     /// For how long the vault has taken no writes, and why.
     pub(crate) fn write_trouble(&self) -> Option<(Duration, String)> {
-        self.shared.seen.lock().write_fault().map(|(since, reason)| (since.elapsed(), reason.to_string()))
+        self.seen().write_fault().map(|(since, reason)| (since.elapsed(), reason.to_string()))
     }
 
     /// The last failure, while the vault takes no writes.
     pub(crate) fn write_outage(&self) -> Option<VaultFailure> {
-        self.shared.seen.lock().write_fault().map(|(_, reason)| self.failure(reason))
+        self.seen().write_fault().map(|(_, reason)| self.failure(reason))
     }
 
     /// The last failure, while the vault cannot be read, listed or deleted from.
     pub(crate) fn outage(&self) -> Option<VaultFailure> {
-        self.shared.seen.lock().down.as_ref().map(|(_, reason)| self.failure(reason.clone()))
+        self.seen().outage().map(|(_, reason)| self.failure(reason.clone()))
     }
 
     /// Whether requests fail because the vault's marker is missing or wrong.
     pub(crate) fn is_unrecognised(&self) -> bool {
-        matches!(self.shared.seen.lock().down, Some((_, ExternalError::Unrecognised(_))))
+        matches!(self.seen().outage(), Some((_, ExternalError::Unrecognised(_))))
     }
 
     pub(crate) fn histories(&self) -> &Histories {
         &self.shared.histories
     }
 
-    pub(super) fn unconfirmed(&self) -> &UnconfirmedWrites {
+    pub(in crate::blobs) fn unconfirmed(&self) -> &UnconfirmedWrites {
         &self.shared.unconfirmed
     }
 
     /// Sorts working vaults first, then those that do not lag, then those in this node's region, then the fastest.
     pub(crate) fn distance(&self) -> (bool, bool, bool, Duration) {
-        let seen = self.shared.seen.lock();
-        (seen.down.is_some(), self.histories().reads.is_lagging(), self.is_remote, seen.latency)
+        let seen = self.seen();
+        (seen.outage().is_some(), self.histories().reads.is_lagging(), self.is_remote, seen.latency())
     }
 
     /// Records a read that took so long, or was abandoned after so long.
     pub(crate) fn note_latency(&self, took: Duration) {
-        let mut seen = self.shared.seen.lock();
-        seen.latency = if seen.latency.is_zero() { took } else { (seen.latency * 3 + took) / 4 };
+        self.seen().note_latency(took);
     }
 
-    pub(super) fn piece_key(&self, chunk: WireChunk, shape: Shape) -> PieceKey {
+    pub(in crate::blobs) fn piece_key(&self, chunk: WireChunk, shape: Shape) -> PieceKey {
         self.key.of(&chunk.piece(shape), &chunk.chunk.digest)
     }
 
@@ -290,7 +202,7 @@ impl Handle {
     }
 
     /// Marks the vault as down if it hangs while a gateway uploads to it, so that the member does not wait for it again.
-    pub(super) async fn watch_gateway(&self, stripe: RuleVaults<'_>) {
+    pub(in crate::blobs) async fn watch_gateway(&self, stripe: RuleVaults<'_>) {
         self.hangs(&self.shared.connection.progress(), Some(stripe)).await;
     }
 
@@ -332,7 +244,7 @@ impl Handle {
         match blocking(move || key.unseal(&name, &chunk.chunk.digest, start, &sealed)).await {
             Ok(Some(plain)) => Ok(plain),
             Ok(None) => {
-                self.shared.seen.lock().traffic.errors += 1;
+                self.seen().count_error();
                 Err(self.failure(ExternalError::Damaged))
             }
             Err(error) => Err(self.failure(ExternalError::Failed(error.to_string()))),
@@ -386,7 +298,7 @@ impl Handle {
             let written = self.shared.connection.call(|client| async move { client.put_probe(&token).await }).await;
             written.map_err(|error| self.note_failed_write(error))?;
         }
-        let was_refusing = self.shared.seen.lock().refusing.take().is_some();
+        let was_refusing = self.seen().end_refusal();
         self.call(|client| async move {
             if is_own {
                 client.check_probe(&token).await?;
@@ -404,7 +316,7 @@ impl Handle {
         })
         .await?;
         self.shared.connection.note_written();
-        if self.shared.seen.lock().down.take().is_some() || was_refusing {
+        if self.seen().end_outage() || was_refusing {
             tracing::info!(vault = self.name(), "the vault works again");
         }
         Ok(())
@@ -422,7 +334,7 @@ impl Handle {
                 .or_else(|error| if error == ExternalError::Missing { Ok(()) } else { Err(error) })
         })
         .await?;
-        if self.shared.seen.lock().down.take().is_some() {
+        if self.seen().end_outage() {
             tracing::info!(vault = self.name(), "the vault can be read again, and still refuses writes");
         }
         Ok(())
@@ -430,7 +342,7 @@ impl Handle {
 
     /// Whether the last write failed, whatever other requests do.
     pub(crate) fn has_refused_write(&self) -> bool {
-        self.shared.seen.lock().refusing.is_some()
+        self.seen().is_refusing()
     }
 
     /// Runs a request that fails if it stalls. A failure marks the vault as down until a probe succeeds.
@@ -443,7 +355,7 @@ impl Handle {
             Ok(value) => Ok(value),
             Err(ExternalError::Missing) => Err(self.failure(ExternalError::Missing)),
             Err(error @ (ExternalError::Damaged | ExternalError::Archived(_))) => {
-                self.shared.seen.lock().traffic.errors += 1;
+                self.seen().count_error();
                 Err(self.failure(error))
             }
             Err(error) => Err(self.note_down(error)),
@@ -466,7 +378,7 @@ impl Handle {
 
     /// The region and the round trip. With `measures`, times two reads of the marker if it has not done so lately.
     pub(crate) async fn report_distance(&self, measures: bool) -> VaultDistance {
-        let is_known = self.shared.seen.lock().measured.is_some_and(|(at, _)| at.elapsed() < MEASURE_EVERY);
+        let is_known = self.seen().round_trip().is_some_and(|(at, _)| at.elapsed() < MEASURE_EVERY);
         if measures && !is_known {
             let mut round_trip = MEASURE_TIMEOUT;
             // The first read may have to connect.
@@ -475,22 +387,22 @@ impl Handle {
                 let _ = tokio::time::timeout(MEASURE_TIMEOUT, self.read_marker()).await;
                 round_trip = round_trip.min(began.elapsed());
             }
-            self.shared.seen.lock().measured = Some((Instant::now(), round_trip));
+            self.seen().note_round_trip(round_trip);
         }
-        let round_trip_us = self.shared.seen.lock().measured.and_then(|(_, took)| took.as_micros().try_into().ok());
+        let round_trip_us = self.seen().round_trip().and_then(|(_, took)| took.as_micros().try_into().ok());
         VaultDistance { is_remote: self.is_remote, round_trip_us }
     }
 
     /// Whether this member has ever seen the vault's marker.
     pub(crate) fn was_marked(&self) -> bool {
-        self.shared.seen.lock().was_marked
+        self.seen().was_marked()
     }
 
     /// Reads the marker, and records that it was seen. A failure does not mark the vault as down.
     pub(crate) async fn read_marker(&self) -> Result<(), ExternalError> {
         let connection = &self.shared.connection;
         connection.call(|client| async move { connection.recognise(&client, Duration::ZERO).await }).await?;
-        if !std::mem::replace(&mut self.shared.seen.lock().was_marked, true) {
+        if self.seen().note_marker() {
             let file = self.marked_file.clone();
             let record = move || {
                 file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
@@ -544,24 +456,17 @@ impl Handle {
 
     /// Whether the first check, or a probe of the failing vault, is due. If so, the caller must call `end_check`.
     pub(crate) fn begin_check(&self) -> bool {
-        let mut seen = self.shared.seen.lock();
-        let pause = seen.write_fault().map(|(since, _)| (since.elapsed() / 10).clamp(PROBE_PAUSE[0], PROBE_PAUSE[1]));
-        let is_due = seen.checked_at.is_none_or(|at| pause.is_some_and(|pause| at.elapsed() >= pause));
-        is_due && !std::mem::replace(&mut seen.is_being_checked, true)
+        self.seen().begin_check()
     }
 
     pub(crate) fn end_check(&self) {
-        let mut seen = self.shared.seen.lock();
-        (seen.is_being_checked, seen.checked_at) = (false, Some(Instant::now()));
+        self.seen().end_check();
         self.shared.is_checked.send_replace(true);
     }
 
     /// Ends the pause before the next probe of a failing vault.
     pub(crate) fn check_soon(&self) {
-        let mut seen = self.shared.seen.lock();
-        if seen.write_fault().is_some() {
-            seen.checked_at = None;
-        }
+        self.seen().check_soon();
     }
 
     fn expect_own(&self) -> Result<(), VaultFailure> {
@@ -571,13 +476,9 @@ impl Handle {
     }
 
     pub(crate) fn note_down(&self, error: ExternalError) -> VaultFailure {
-        let mut seen = self.shared.seen.lock();
-        seen.traffic.errors += 1;
-        if seen.down.is_none() {
+        if self.seen().note_outage(error.clone()) {
             tracing::warn!(vault = self.name(), %error, "a vault is failing");
         }
-        let since = seen.down.as_ref().map_or_else(Instant::now, |(since, _)| *since);
-        seen.down = Some((since, error.clone()));
         self.failure(error)
     }
 
@@ -586,21 +487,18 @@ impl Handle {
         if matches!(error, ExternalError::Config(_) | ExternalError::Unrecognised(_)) {
             return self.note_down(error);
         }
-        let mut seen = self.shared.seen.lock();
-        seen.traffic.errors += 1;
-        if seen.write_fault().is_none() {
+        if self.seen().note_refusal(error.clone()) {
             tracing::warn!(vault = self.name(), %error, "a vault is failing to store pieces");
         }
-        let since = seen.refusing.as_ref().map_or_else(Instant::now, |(since, _)| *since);
-        seen.refusing = Some((since, error.clone()));
         self.failure(error)
     }
 
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.shared.seen.lock()
+    }
+
     fn count(&self, read: usize, written: usize) {
-        let traffic = &mut self.shared.seen.lock().traffic;
-        traffic.read_bytes += read as u64;
-        traffic.written_bytes += written as u64;
-        traffic.cross_region_bytes += if self.is_remote { (read + written) as u64 } else { 0 };
+        self.seen().count(read as u64, written as u64, self.is_remote);
     }
 
     pub(crate) fn failure(&self, source: ExternalError) -> VaultFailure {
