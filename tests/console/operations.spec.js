@@ -1,7 +1,7 @@
 // The progress of long operations, and cancelling them.
 
 import { execFileSync } from "node:child_process";
-import { mkdirSync, renameSync } from "node:fs";
+import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 
 import { expect, test } from "@playwright/test";
@@ -107,4 +107,18 @@ test("the console and the CLI cancel a scrub at another member", async ({ page }
   expect(await cluster.run("scrub", "--cancel")).toMatchObject({ cancelled: [2] });
   expect(await scrub("GET")).toMatchObject(cancelled);
   expect(await cluster.run("scrub", "--cancel")).toMatchObject({ cancelled: [] });
+});
+
+test("the console resumes an interrupted scrub", async ({ page }) => {
+  const node = await cluster.serve("node");
+  await signIn(page, node.console, ADMIN);
+  await visit(page, "storage");
+  await button(page, "Scrub now").click();
+  await page.getByLabel("Resume an interrupted scrub").check();
+  await submit(page, "Start", {}, "No reachable member has an interrupted scrub");
+  // What a scrub of everything leaves when it is interrupted halfway.
+  writeFileSync(cluster.path("node/scrub-position"), Buffer.from([2, 0x83, 0xf6, 1, 0x18, 0x80]));
+  await submit(page, "Start");
+  await expect(page.getByText("At 50 % of a scrub")).toBeVisible();
+  await expect(page.getByText("Finished")).toBeVisible();
 });

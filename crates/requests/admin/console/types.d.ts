@@ -40,6 +40,7 @@ interface RepairReport {
 interface Scrub extends RepairReport {
   began_ms: number;
   scope: [bucket: string, prefix: string] | null;
+  resumed?: { began_ms: number; percent: number } | null;
   done: boolean;
   error: string | null;
   problems: string[];

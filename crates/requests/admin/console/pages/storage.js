@@ -1,11 +1,11 @@
 // Large objects: their redundancy, scrubs, external vaults and placement.
 
 import { get, native, unless } from "../api.js";
-import { status } from "../cluster.js";
+import { atMember, membersOf, status } from "../cluster.js";
 import { ask, checkbox, confirm, field, labelled, select } from "../dialogs.js";
 import { h } from "../dom.js";
 import { ago, bytes, capitalized, count, counted, date, duration, placement, words } from "../format.js";
-import { href, objectHref, reload } from "../router.js";
+import { go, href, objectHref, reload } from "../router.js";
 import {
   badge,
   button,
@@ -277,6 +277,10 @@ async function scrub(signal) {
         "Last manual scrub",
         h("div", "inline", last.done ? ended : badge("info", "Running"), `started ${ago(last.began_ms)}`),
       ],
+      !!last.resumed && [
+        "Resumed",
+        `At ${last.resumed.percent} % of a scrub that started ${ago(last.resumed.began_ms)}. The figures cover the rest.`,
+      ],
       !last.done && [
         "Progress",
         editable(scrubProgress(last, health), h("a", { href: href("jobs") }, "Cancel it under Jobs")),
@@ -301,10 +305,27 @@ function startScrub() {
   const fields = [
     h("p", "", "The scrub reads at full speed. Reading from a vault can cost egress fees."),
     field("Bucket", { name: "bucket" }, "Leave it empty to scrub all buckets."),
+    checkbox("Resume an interrupted scrub of these objects", { name: "resume" }),
   ];
-  ask({ title: "Scrub now", action: "Start" }, fields, (value) =>
-    native("POST", "scrub", value("bucket") ? { bucket: value("bucket") } : null).then(reload),
-  );
+  ask({ title: "Scrub now", action: "Start" }, fields, (value, data) => {
+    const scope = value("bucket") ? { bucket: value("bucket") } : null;
+    return data.has("resume") ? resumeScrub(scope) : native("POST", "scrub", scope).then(reload);
+  });
+}
+
+/**
+ * Asks every member in turn, because only the member that ran a scrub has its position.
+ * @param {{ bucket: string } | null} scope
+ */
+async function resumeScrub(scope) {
+  const now = await status();
+  const body = { resume: true, scope };
+  for (const member of membersOf(now).filter(({ up }) => up)) {
+    if (!(await unless(atMember(now, member, "POST", "scrub", { body }), 404))) continue;
+    // This page shows only the scrubs of its own node.
+    return member.own ? reload() : go(href("jobs"));
+  }
+  throw new Error("No reachable member has an interrupted scrub of these objects. Start a new one.");
 }
 
 function addVault() {
