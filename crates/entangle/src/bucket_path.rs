@@ -11,6 +11,15 @@ pub(crate) fn name(text: &str) -> &str {
     text.trim_start_matches(SCHEME).trim_end_matches('/')
 }
 
+/// [`name`] for a command that puts it into a URL, where an empty name or a slash would address something else.
+pub(crate) fn checked_name(text: &str) -> Result<&str, Failure> {
+    let name = name(text);
+    if name.is_empty() || name.contains('/') {
+        return Err(Failure::usage(format!("{text:?} is not the name of a bucket")));
+    }
+    Ok(name)
+}
+
 /// [`name`] as a value parser for clap.
 pub(crate) fn parse_name(text: &str) -> Result<String, Infallible> {
     Ok(name(text).to_owned())

@@ -49,10 +49,7 @@ pub(super) async fn run(
 }
 
 async fn create(args: &BucketCreateArgs, environment: &Environment) -> anyhow::Result<Report> {
-    let name = bucket_path::name(&args.bucket);
-    if name.is_empty() || name.contains('/') {
-        return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
-    }
+    let name = bucket_path::checked_name(&args.bucket)?;
     crate::remote::refuse_group(&args.remote)?;
     let remote = Remote::open(&args.remote, environment)?;
     // In us-east-1, S3 reports success for a bucket that exists, which may be in another location.

@@ -22,10 +22,7 @@ pub(super) async fn run(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let name = bucket_path::name(&args.bucket);
-    if name.is_empty() || name.contains('/') {
-        return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
-    }
+    let name = bucket_path::checked_name(&args.bucket)?;
     if args.remote.group.is_some() {
         let advice = "to delete one group's spare copy or orphan, use `entangle group purge`";
         return Err(Failure::usage(format!("a bucket is deleted in all groups, so leave out --group; {advice}")).into());

@@ -34,10 +34,7 @@ pub(super) async fn run(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let (bucket, common) = (bucket_path::name(&args.bucket), &args.common);
-    if bucket.is_empty() || bucket.contains('/') {
-        return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
-    }
+    let (bucket, common) = (bucket_path::checked_name(&args.bucket)?, &args.common);
     crate::remote::refuse_group(&common.remote)?;
     let remote = Remote::open(&common.remote, environment)?;
     let Some(location) = args.location.clone() else { return cancel(&remote, bucket, common, console).await };

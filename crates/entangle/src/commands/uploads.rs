@@ -30,10 +30,7 @@ pub(super) async fn run(
     console: Console,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
-    let name = bucket_path::name(&args.bucket);
-    if name.is_empty() || name.contains('/') {
-        return Err(Failure::usage(format!("{:?} is not the name of a bucket", args.bucket)).into());
-    }
+    let name = bucket_path::checked_name(&args.bucket)?;
     let remote = Remote::open(&args.remote, environment)?;
     let list = List::uploads(name).prefix(args.prefix.as_deref().unwrap_or_default());
     let (mut next, mut named, mut total, mut len) = (Some(list.clone()), Vec::<Upload>::new(), 0_u64, 0_u64);
