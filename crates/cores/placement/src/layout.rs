@@ -134,6 +134,7 @@ impl Layout {
         dealer.deal(self.width());
         let holders = match_shards(self.width(), dealer.loads.clone(), &scores);
         let ((data, parity), member) = (self.code, |at: usize| self.members[at].0.member);
+        (0..self.members.len()).filter(|at| !is_usable(member(*at))).for_each(|at| dealer.give_up(at));
         let mut shards = Vec::new();
         for (shard, at) in (0..).zip(holders) {
             let spare = || dealer.deal_among(|spare, load| load == 0 && is_usable(member(spare)));
@@ -287,6 +288,15 @@ mod tests {
             let copies: Vec<ReplicaId> = random[2..].iter().take(usize::from(random[0] % 3)).map(member).collect();
             let shards: Vec<Shard> = random[8..].chunks(2).take(usize::from(random[1] % 12)).map(shard).collect();
             assert_eq!(tolerance(&ids(5), &copies, &shards), by_trial(5, &copies, &shards), "{copies:?} {shards:?}");
+        }
+    }
+
+    #[test]
+    fn a_stand_in_keeps_the_shards_spread_over_regions() {
+        let layout = roster("aabbcc", 1).layout(&rule(2, 1)).unwrap();
+        for body in bodies() {
+            let shards = layout.plan(body, |member| member != ReplicaId(1));
+            assert_eq!(layout.regions_survived(shards.iter().copied()), Some(1), "{shards:?}");
         }
     }
 

@@ -49,6 +49,11 @@ impl<R: Ord> Dealer<R> {
         (0..count).map_while(|_| self.deal_among(|_, _| true)).collect()
     }
 
+    /// Stops counting the pieces of a failed holder for its region, so that its neighbours are the first to stand in.
+    pub(crate) fn give_up(&mut self, holder: usize) {
+        self.region_loads[self.holders[holder].0] -= self.loads[holder];
+    }
+
     /// Deals a piece to one of the holders whose index and load `may_take` accepts.
     pub(crate) fn deal_among(&mut self, may_take: impl Fn(usize, usize) -> bool) -> Option<usize> {
         let open = (0..self.loads.len()).filter(|at| may_take(*at, self.loads[*at]));
