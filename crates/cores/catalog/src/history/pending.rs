@@ -3,7 +3,6 @@
 use core::ops::ControlFlow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::attributes::CannedAcl;
 use types::command::{Condition, DeleteItem, PutObject, Versioning};
 use types::history::{Change, HISTORY_KEYS_MAX, Stale};
 use types::limits::{INLINE_BODY_LEN_MAX, LIST_VISITS_MAX};
@@ -124,10 +123,9 @@ fn needs_settle(state: &dyn StateRead, bucket: &str, item: &DeleteItem, logic: u
     if !deletes_unsettled(bucket, &row, item, logic) {
         return Ok(true);
     }
-    // Only the ACL of an object that was not private can depend on the version that is removed.
-    let base = row.base().filter(|_| row.versioning != Versioning::Off && query::possible(bucket, &item.key));
-    let old = base.map(|base| query::row_at(state, bucket, &item.key, base.position)).transpose()?.flatten();
-    Ok(old.is_some_and(|old| old.attributes.acl != CannedAcl::Private))
+    // The pending version depends only on the newest stored one.
+    let Some(version) = item.version.filter(|_| row.versioning != Versioning::Off) else { return Ok(false) };
+    Ok(query::stored_object(state, bucket, &item.key, None)?.is_some_and(|stored| stored.selector() == version))
 }
 
 /// The keys whose current rows an operation reads, apart from those that it only deletes.

@@ -60,8 +60,9 @@ pub(super) fn delete(
     }
     if settles {
         record::mark_settled(&mut run.draft, name);
-    } else if !query::is_same(object(shown.as_ref()), object(read_shown(run)?.as_ref())) {
-        // The pending version takes its ACL from the stored one, and must not become public because that one is removed.
+    } else if !is_same_version(object(shown.as_ref()), object(read_shown(run)?.as_ref())) {
+        // The pending version takes its ACL from the stored one, and must not become public because that one is removed. Nor may
+        // an older version with the same contents take its place: a client has seen that one as noncurrent, and may delete it next.
         return Err(Stop::Unsettled);
     }
 
@@ -76,6 +77,10 @@ pub(super) fn restored_attributes(bucket: &BucketRow, old: &ObjectRow, now: Time
     let mut attributes = old.attributes.clone();
     let imported = attributes.imported.take().and_then(|imported| import::restored(imported, now));
     Ok(Attributes { imported, ..lock::of_new(bucket.lock, attributes, now)? })
+}
+
+fn is_same_version(before: Option<&ObjectRow>, after: Option<&ObjectRow>) -> bool {
+    query::is_same(before, after) && before.map(ObjectRow::selector) == after.map(ObjectRow::selector)
 }
 
 fn object(row: Option<&ObjectRow>) -> Option<&ObjectRow> {

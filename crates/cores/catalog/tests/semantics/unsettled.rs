@@ -103,6 +103,21 @@ fn a_versioned_bucket_is_emptied_during_a_rollback_without_a_copy() {
 }
 
 #[test]
+fn deleting_the_noncurrent_versions_keeps_the_restored_one() {
+    let mut world = World::new();
+    world.written(put("key", "old"));
+    assert_eq!(world.run(enable(BUCKET)), Outcome::Done);
+    taken(&mut world, create("v1"));
+    let new = world.written(put("key", "new")).order;
+    taken(&mut world, Change::Rollback(named("v1")).of(BUCKET));
+    for version in [VersionSelector::Id(new), VersionSelector::Null] {
+        assert_eq!(refusal(&mut world, delete(BUCKET, "key", Some(version))), None);
+    }
+    finish(&mut world);
+    assert_eq!(world.read("key").as_deref(), Some("old"));
+}
+
+#[test]
 fn a_delete_marker_keeps_the_restored_version_below_it() {
     let mut world = World::versioned();
     with_bases(&mut world);
