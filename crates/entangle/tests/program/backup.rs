@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use testkit::wait::until;
+use testkit::wait::{blocking, eventually, until};
 
 use crate::cluster::{change, founded, join};
+use crate::scrub::succeeds;
 use crate::support::{Place, Serving};
 
 fn body(number: usize) -> Vec<u8> {
@@ -171,4 +172,36 @@ async fn a_restore_onto_a_cluster_counts_copies_and_waits_for_an_unmounted_repos
     // Fails if the node has written into the mount point.
     std::fs::rename(&away, &repository).unwrap();
     assert!(node.client().read_object("photos", "cat", 1 << 20).await.unwrap() == body(3));
+}
+
+#[tokio::test]
+async fn a_restore_keeps_its_repository_while_the_vaults_lack_the_bodies() {
+    let place = Place::new();
+    let (node, vault) = (place.serve(&[]), place.path("external"));
+    std::fs::create_dir(&vault).unwrap();
+    node.client().create_bucket("photos").await.unwrap();
+    succeeds(&place, &node, &format!("vault add near {} --region eu", vault.display()));
+    succeeds(&place, &node, "bucket placement s3://photos --vaults near --force");
+    eventually(async || node.client().put_object("photos", "cat", body(3)).await).await;
+    std::fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
+    back_up(&place, &node, "data-keys");
+    node.kill();
+    std::fs::remove_dir_all(&vault).and_then(|()| std::fs::create_dir(&vault)).unwrap();
+
+    // The restore fetches nothing, because the other two members never join.
+    let flags = ["--key-file", "backup.key", "--data", "new", "--members", "3", "--mesh", "127.0.0.1:9"];
+    place.run(&[&["restore", "--from", "repository"][..], &flags].concat()).succeeded().unwrap();
+    let node = place.serve(&["--data", "new", "--mesh", "127.0.0.1:0"]);
+    for command in [["cluster", "release"].as_slice(), &["vault", "adopt", "near"]] {
+        blocking(|| place.run(&[command, &["--endpoint", node.endpoint(), "--keys", "new-keys"]].concat()).succeeded());
+    }
+    let (client, mut rounds) = (node.client_with(&place, "new-keys"), std::collections::BTreeSet::new());
+    until(async || {
+        let Ok(status) = client.status().await else { return false };
+        assert!(status["health"]["restore"].is_object(), "the restore has ended: {}", status["health"]);
+        rounds.extend(status["health"]["repair"]["checked_ms"].as_u64());
+        rounds.len() > 4
+    })
+    .await;
+    assert!(client.read_object("photos", "cat", 1 << 20).await.unwrap() == body(3));
 }

@@ -323,7 +323,7 @@ impl Repair {
             surplus: if sheds { self.surplus(facts).iter().count() as u64 } else { 0 },
             is_sure: self.is_sure,
             is_suspect: is_suspect && !self.is_left,
-            is_settled_in_vaults: self.is_left || self.is_settled_in_vaults(facts),
+            is_settled_in_vaults: (self.is_left && condition == Condition::Healthy) || self.is_settled_in_vaults(facts),
         }
     }
 

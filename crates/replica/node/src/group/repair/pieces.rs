@@ -80,6 +80,11 @@ impl Search<'_> {
             }
         }
         wanted.merge(moving(bodies));
+        // A restore forgets its repository once a round finds nothing missing, so that round may assume nothing.
+        if self.vaults.backup.is_some() {
+            let in_vaults = bodies.values().filter(|body| !body.goal.stripes.is_empty());
+            in_vaults.for_each(|body| wanted.insert(body.placement.id));
+        }
         wanted
     }
 

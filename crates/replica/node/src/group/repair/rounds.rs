@@ -89,7 +89,12 @@ impl Rounds {
             balance,
             scan: None,
         };
-        let could_move = Box::pin(measure(inventories, backlog, &holdings, &records)).await?;
+        let survey = &group.blobs.health.survey;
+        let owed = survey.lock().pending(|_| true);
+        // The next round must not take the bodies to be in their vaults that this one has failed to check.
+        let could_move = Box::pin(measure(inventories, backlog, &holdings, &records))
+            .await
+            .inspect_err(|_| survey.lock().unsettled.prefixes.extend(owed))?;
         if is_balancing && could_move == Some(false) {
             self.fruitless = Some((group.members.current().epoch, fills(group)));
         }
