@@ -133,6 +133,9 @@ async fn serve_repair(group: &Group, request: RepairRequest) -> Result<Bytes, Se
             respond(reply, super::holdings::own_tokens(group).await.map_err(ChunkError::from)?)
         }
         RepairRequest::Share(records, reply) => {
+            // If this member takes the duty, it must not assume the pieces in vaults that the sender has found missing.
+            let unsettled = records.iter().filter(|(_, record)| record.tally.is_unsettled).map(|(prefix, _)| *prefix);
+            blobs.health.survey.lock().unsettled.prefixes.extend(unsettled);
             blobs.health.records.lock().receive(records);
             respond(reply, true)
         }
@@ -247,6 +250,19 @@ mod tests {
     use super::*;
     use crate::host::stall::Decision;
     use crate::{Node, NodeConfig};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_member_lists_the_vaults_where_another_has_left_work() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        until(async || node.ready().is_ok()).await;
+        let (group, mut unsettled) = (node.group(), placement::census::Record::default());
+        unsettled.tally.is_unsettled = true;
+        let request = RepairRequest::share(vec![(3, placement::census::Record::default()), (7, unsettled)]);
+        ask(group, group.identity.replica, &request).await.unwrap();
+        assert_eq!(group.blobs.health.survey.lock().pending(|_| true), [7].into());
+        node.shutdown().await;
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_member_with_a_used_up_disk_keeps_only_the_bodies_that_it_is_reading() {
