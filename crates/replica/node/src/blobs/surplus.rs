@@ -70,7 +70,7 @@ impl Blobs {
         (epoch, generation): (Epoch, u64),
         newest_reference: impl Future<Output = Option<Timestamp>>,
     ) -> Result<bool, ChunkError> {
-        let began = Timestamp(clock::now().wall_ns);
+        let began = self.host.cluster_clock.now();
         let Some(mark) = self.releasing.mark((chunk.placement, chunk.index)) else { return Ok(false) };
         let request = Request::confirm(chunk, Some(epoch));
         for keeper in keepers {
