@@ -47,7 +47,7 @@ enum Kind {
     Write,
     /// Deletes the key or changes a version, and may leave no version with its own order key.
     Change,
-    /// Deletes a version by its ID. That cannot be a newer write's version.
+    /// Deletes a version by its ID. That cannot be a newer write's version, but a rollback shows a version under its old ID.
     RemoveVersion,
     /// Stores what the key has shown since a fork or a rollback, and so is no change of its own.
     Settle,
@@ -81,7 +81,8 @@ pub(super) fn check<'a>(run: &mut Run<'a>) -> Result<Verdict<'a>, ReadError> {
             _ if is_prompt => Some(prompt(run.timestamp)),
             kind => {
                 let before = newest_change(run, target)?;
-                if kind != Kind::RemoveVersion && before.is_some_and(|before| overtakes(before, own)) {
+                let rival = if kind == Kind::RemoveVersion { rollback(run, target.bucket)? } else { before };
+                if rival.is_some_and(|rival| overtakes(rival, own)) {
                     return Ok(Verdict::Overtaken);
                 }
                 // An older write must not hide a newer one from a third that is older still.
@@ -144,10 +145,13 @@ fn newest_change(run: &mut Run<'_>, Target { bucket, key, .. }: Target<'_>) -> R
     let (marker, erased) = (read(key::changed(bucket, key).as_ref())?, read(&key::erased(Slot::of(bucket, key)))?);
     let current = run.draft.row::<ObjectRow>(key::object_on_stack(bucket, key).as_ref())?;
     let unmarked = current.map(|row| row.order).filter(|order| marker.is_none_or(|marker| marker.order < *order));
-    // A rollback changes all keys at once, and writes their rows later.
-    let rollback = run.bucket(bucket)?.and_then(|row| row.base().map(|base| base.id));
     let marked = marker.into_iter().chain(erased).map(|marker| marker.newest);
-    Ok(marked.chain(unmarked.into_iter().chain(rollback).map(|order| prompt(order.timestamp))).max())
+    Ok(marked.chain(unmarked.map(|order| prompt(order.timestamp))).chain(rollback(run, bucket)?).max())
+}
+
+/// A rollback changes all keys at once, and writes their rows later.
+fn rollback(run: &mut Run<'_>, bucket: &str) -> Result<Option<ChangeTimes>, ReadError> {
+    Ok(run.bucket(bucket)?.and_then(|row| row.base().map(|base| prompt(base.id.timestamp))))
 }
 
 fn targets(command: &Command) -> Vec<Target<'_>> {

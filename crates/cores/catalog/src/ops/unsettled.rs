@@ -60,7 +60,7 @@ pub(super) fn delete(
     }
     if settles {
         record::mark_settled(&mut run.draft, name);
-    } else if !is_same_version(object(shown.as_ref()), object(read_shown(run)?.as_ref())) {
+    } else if !is_same_version(shown.as_ref(), read_shown(run)?.as_ref()) {
         // The pending version takes its ACL from the stored one, and must not become public because that one is removed. Nor may
         // an older version with the same contents take its place: a client has seen that one as noncurrent, and may delete it next.
         return Err(Stop::Unsettled);
@@ -79,8 +79,10 @@ pub(super) fn restored_attributes(bucket: &BucketRow, old: &ObjectRow, now: Time
     Ok(Attributes { imported, ..lock::of_new(bucket.lock, attributes, now)? })
 }
 
+/// A pending delete marker may vanish with the key's last version.
 fn is_same_version(before: Option<&ObjectRow>, after: Option<&ObjectRow>) -> bool {
-    query::is_same(before, after) && before.map(ObjectRow::selector) == after.map(ObjectRow::selector)
+    query::is_same(object(before), object(after))
+        && after.is_none_or(|after| before.is_some_and(|before| before.selector() == after.selector()))
 }
 
 fn object(row: Option<&ObjectRow>) -> Option<&ObjectRow> {

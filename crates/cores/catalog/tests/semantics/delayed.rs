@@ -177,6 +177,8 @@ fn a_rollback_is_a_change_and_settling_is_none() {
     let mut world = with_writes(World::versioned()).0;
     succeeds(&mut world, 0, Change::Rollback(named("before")).of(BUCKET));
     assert_eq!(run(&mut world, 1500, put("key", "late")), OVERTAKEN);
+    let restored = catalog::query::object(&world.state, BUCKET, "key", None).unwrap().unwrap().selector();
+    assert_eq!(run(&mut world, 2500, delete(BUCKET, "key", Some(restored))), OVERTAKEN);
     world.now = world.now.plus_ns(3000 * MS);
     succeeds(&mut world, 0, settle());
     succeeds(&mut world, 3000, put("key", "slow"));

@@ -118,6 +118,20 @@ fn deleting_the_noncurrent_versions_keeps_the_restored_one() {
 }
 
 #[test]
+fn deleting_noncurrent_versions_brings_no_deleted_object_back() {
+    let mut world = World::versioned();
+    taken(&mut world, create("v1"));
+    world.written(put("key", "new"));
+    let (Outcome::Deleted(results), _) = request(&mut world, delete(BUCKET, "key", None)) else { panic!("refused") };
+    let newest = world.written(put("key", "newest")).order;
+    taken(&mut world, Change::Rollback(named("v1")).of(BUCKET));
+    for version in [newest, results[0].marker.unwrap()] {
+        assert_eq!(refusal(&mut world, delete(BUCKET, "key", Some(VersionSelector::Id(version)))), None);
+        assert_eq!(world.read("key"), None);
+    }
+}
+
+#[test]
 fn a_delete_marker_keeps_the_restored_version_below_it() {
     let mut world = World::versioned();
     with_bases(&mut world);
