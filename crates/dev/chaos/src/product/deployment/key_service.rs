@@ -109,7 +109,9 @@ impl Deployment {
 
     /// Whether a command may fail or wait because of the present outage.
     pub(crate) fn lacks_service_for(&self, line: &str) -> bool {
-        self.outage().is_some() && COMMANDS_WITH_SERVICE.iter().any(|command| line.starts_with(command))
+        let checks_keys = line.starts_with("backup ") && line.contains("--verify");
+        self.outage().is_some()
+            && (checks_keys || COMMANDS_WITH_SERVICE.iter().any(|command| line.starts_with(command)))
     }
 
     /// Applies to later starts and commands.
