@@ -52,6 +52,26 @@ pub struct ReadError(pub String);
 /// What [`StateRead::scan`] calls for each row: key and value.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// The length and the BLAKE3 hash of an inline body.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BodyDigest {
+    /// Length in bytes.
+    pub len: u32,
+    /// The hash of the bytes.
+    pub hash: [u8; 32],
+}
+
+impl BodyDigest {
+    /// Hashes a body. Inline bodies are far shorter than 4 GiB.
+    #[must_use]
+    pub fn of(bytes: &[u8]) -> Self {
+        Self { len: u32::try_from(bytes.len()).unwrap_or(u32::MAX), hash: *blake3::hash(bytes).as_bytes() }
+    }
+}
+
+/// What [`StateRead::scan_digests`] calls for each inline body: its key and its digest.
+pub type VisitDigest<'a> = dyn FnMut(&[u8], BodyDigest) -> ControlFlow<()> + 'a;
+
 /// A consistent view of the state.
 pub trait StateRead {
     /// The row's value, if there is one.
@@ -60,4 +80,10 @@ pub trait StateRead {
     /// Visits the rows with `start <= key < end` in rising key order, until `visit` breaks. An empty `end`
     /// means no upper bound.
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError>;
+
+    /// Like a scan of [`Table::Bodies`], but visits digests. A stored state reads no pack file for this, so it returns
+    /// the digest with which a body was stored, even if the bytes are damaged.
+    fn scan_digests(&self, start: &[u8], end: &[u8], visit: &mut VisitDigest<'_>) -> Result<(), ReadError> {
+        self.scan(Table::Bodies, start, end, &mut |key, value| visit(key, BodyDigest::of(value)))
+    }
 }

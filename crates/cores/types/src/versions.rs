@@ -196,3 +196,5 @@ pub const LOGIC_WITH_MEMBER_POLICY: u32 = 9;
 pub const LOGIC_WITH_ABANDONED_BODIES: u32 = 9;
 /// The cluster version in which a delete removes an object of a fork or a rollback without settling its key first.
 pub const LOGIC_WITH_UNSETTLED_DELETES: u32 = 9;
+/// The cluster version whose members keep inline bodies in pack files, and compare and back them up by their digests.
+pub const LOGIC_WITH_PACKS: u32 = 9;
