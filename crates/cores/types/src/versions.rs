@@ -198,3 +198,11 @@ pub const LOGIC_WITH_ABANDONED_BODIES: u32 = 9;
 pub const LOGIC_WITH_UNSETTLED_DELETES: u32 = 9;
 /// The cluster version whose members keep inline bodies in pack files, and compare and back them up by their digests.
 pub const LOGIC_WITH_PACKS: u32 = 9;
+/// The cluster version in which a restore can [write to a key that a client has deleted](crate::import::Imported::revives).
+pub const LOGIC_WITH_REVIVALS: u32 = 9;
+/// The cluster version whose members store the block hashes of full copies, so that a short range reads little.
+pub const LOGIC_WITH_BLOCK_HASHES: u32 = 9;
+/// The cluster version in which a restore or a rescue [records the source](crate::takeover::Takeover) of its state.
+pub const LOGIC_WITH_TAKEOVER_RECORDS: u32 = 9;
+/// The cluster version in which a restored root [recovers its rows](crate::groups::Offer) from the other groups.
+pub const LOGIC_WITH_ROOT_RECOVERY: u32 = 9;

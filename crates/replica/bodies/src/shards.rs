@@ -13,7 +13,7 @@ use types::object::Chunk;
 
 use crate::chunk::WireChunk;
 use crate::keys::pieces::whole_blocks;
-use crate::range::{self, BlockHashes, hashes_len};
+use crate::range::{BlockHashes, hashes_len};
 use crate::task::blocking;
 
 /// Combinations of shards that are decoded in search of one that matches the digest.
@@ -47,8 +47,9 @@ pub fn allocated_len(len: usize, (data, parity): (u8, u8)) -> usize {
     (usize::from(data) + usize::from(parity) - len / part_len) * part_len
 }
 
-/// A range of a chunk, as verified slices of its data shards in the vault of a single node. If a shard has no valid tag, the
-/// chunk's digest decides. With `may_tag`, shards are tagged once the whole chunk has matched the digest.
+/// A range of a chunk, as verified slices of its data shards in the vault of a single node. A short range is read alone, and
+/// verified by the block hashes. Otherwise the chunk's digest decides, unless all shards have valid tags. With `may_tag`, shards
+/// are tagged once the whole chunk has matched the digest.
 #[boxed]
 pub async fn read_data_shards(
     vault: &Vault,
@@ -58,25 +59,68 @@ pub async fn read_data_shards(
     may_tag: bool,
 ) -> Result<Vec<Bytes>, VaultError> {
     let len = chunk.chunk.len as usize;
-    let blocks = Some(whole_blocks(&wanted, len)).filter(|blocks| blocks.len() <= len / 2).unwrap_or(0..len);
-    let (part_len, is_whole) = (shard_len(len, code.0), blocks.len() == len);
+    let (part_len, blocks) = (shard_len(len, code.0), whole_blocks(&wanted, len));
+    if blocks.len() <= len / 2 {
+        let bytes = read_blocks(vault, chunk, code, blocks.clone()).await?;
+        return Ok(vec![bytes.slice(wanted.start - blocks.start..wanted.end - blocks.start)]);
+    }
     let read = |shape: Shape| vault.get_data_shard(chunk.piece(shape), chunk.chunk, stored_len(chunk.chunk, shape));
-    let reads: Vec<_> =
-        shapes(code).take(blocks.end.div_ceil(part_len)).skip(blocks.start / part_len).map(read).collect();
+    let reads: Vec<_> = shapes(code).take(len.div_ceil(part_len)).map(read).collect();
     let shards: Vec<DataShard> = try_join_all(reads).await?;
     if !shards.iter().all(DataShard::is_tagged) {
-        let (hashes, parts) = (shards[0].contents().slice(part_len..), slices(&shards, part_len, &blocks));
-        let verified = blocking(move || matches_digest(chunk.chunk, &blocks, &hashes, &parts)).await;
-        if !verified.map_err(|stopping| VaultError::Offline(stopping.to_string()))? {
-            return Err(VaultError::Damaged(format!("the stripe of shard {}", chunk.piece(shards[0].shape()))));
-        }
-        if may_tag && is_whole {
+        let parts = slices(&shards, part_len, &(0..len));
+        verify(chunk, shards[0].shape(), move || matches_digest(chunk.chunk, &parts).then_some(())).await?;
+        if may_tag {
             for shard in &shards {
                 vault.tag_shard(shard).await;
             }
         }
     }
     Ok(slices(&shards, part_len, &wanted))
+}
+
+/// The data shards that hold a range of a chunk, each with its share of the range, counted from the start of the shard.
+pub fn data_ranges(chunk: Chunk, (data, parity): (u8, u8), range: &Range<usize>) -> Vec<(Shape, Range<usize>)> {
+    let part_len = shard_len(chunk.len as usize, data);
+    let share = |shard: u8| {
+        let clip = |at: usize| at.saturating_sub(usize::from(shard) * part_len).min(part_len);
+        (Shape { data, parity, shard }, clip(range.start)..clip(range.end))
+    };
+    (0..data).map(share).filter(|(_, share)| !share.is_empty()).collect()
+}
+
+/// Whole blocks of a chunk, verified, from the data shards of a single node.
+async fn read_blocks(
+    vault: &Vault,
+    chunk: WireChunk,
+    code: (u8, u8),
+    blocks: Range<usize>,
+) -> Result<Bytes, VaultError> {
+    let ranges = data_ranges(chunk.chunk, code, &blocks);
+    let Some((first, _)) = ranges.first().cloned() else { return Err(VaultError::Range(blocks)) };
+    let mut reads = Vec::new();
+    for (shape, range) in ranges {
+        reads.push(vault.get_shard_range((chunk.piece(shape), chunk.chunk), range, true));
+    }
+    let parts = try_join_all(reads).await?;
+    let join = move || {
+        let bytes: Bytes = match &parts[..] {
+            [part] => part.bytes.clone(),
+            _ => parts.iter().map(|part| &part.bytes[..]).collect::<Vec<_>>().concat().into(),
+        };
+        parts.first()?.hashes.matches(blocks.start, &bytes).then_some(bytes)
+    };
+    verify(chunk, first, join).await
+}
+
+/// Runs a check of the bytes of a stripe on a blocking thread. `None` means damage.
+async fn verify<T: Send + 'static>(
+    chunk: WireChunk,
+    shape: Shape,
+    check: impl FnOnce() -> Option<T> + Send + 'static,
+) -> Result<T, VaultError> {
+    let checked = blocking(check).await.map_err(|stopping| VaultError::Offline(stopping.to_string()))?;
+    checked.ok_or_else(|| VaultError::Damaged(format!("the stripe of shard {}", chunk.piece(shape))))
 }
 
 /// The verified chunk, from distinct shards of one code. If the first ones do not match the digest, tries others. Blocks.
@@ -134,12 +178,8 @@ fn slices(shards: &[DataShard], part_len: usize, range: &Range<usize>) -> Vec<By
     shards.iter().map(slice).filter(|bytes| !bytes.is_empty()).collect()
 }
 
-/// Whether `parts` are these blocks of the chunk. Only a part of the chunk needs the block hashes.
-fn matches_digest(chunk: Chunk, blocks: &Range<usize>, hashes: &[u8], parts: &[Bytes]) -> bool {
-    if blocks.len() < chunk.len as usize {
-        let proof: Vec<&[u8]> = [hashes].into_iter().chain(parts.iter().map(|part| &part[..])).collect();
-        return range::verify(chunk, blocks, &proof.concat().into()).is_some();
-    }
+/// Whether `parts` together are the chunk.
+fn matches_digest(chunk: Chunk, parts: &[Bytes]) -> bool {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
         hasher.update(part);

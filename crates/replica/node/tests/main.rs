@@ -37,8 +37,10 @@ mod listings;
 mod members;
 mod mesh;
 mod node;
+mod packs;
 #[cfg(feature = "raft")]
 mod raft;
+mod ranges;
 mod recovery_with_arbiters;
 mod repair;
 mod repository;

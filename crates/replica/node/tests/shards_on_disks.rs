@@ -160,7 +160,10 @@ async fn data_shards_get_a_tag_only_after_their_whole_chunk_has_matched_its_dige
         [(&short, true, false), (&whole, false, false), (&whole, true, true), (&short, true, true)]
     {
         let parts = read_data_shards(&vault, chunk, CODE, wanted.clone(), may_tag).await.unwrap();
-        assert!(parts.len() == 2 && parts.concat() == good[wanted.clone()], "{wanted:?}");
+        assert!(
+            parts.len() == if *wanted == whole { 2 } else { 1 } && parts.concat() == good[wanted.clone()],
+            "{wanted:?}"
+        );
         assert_eq!(is_tagged().await, gets_tag && has_attributes, "{wanted:?} {may_tag}");
     }
 }

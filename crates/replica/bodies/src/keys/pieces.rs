@@ -9,13 +9,12 @@ use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use bytes::Bytes;
 use store::external::code::shard_len;
 use store::external::{PieceName, Shape};
+pub(crate) use store::vault::BLOCK_LEN;
 use zeroize::Zeroizing;
 
 use super::{ClusterKey, Secret, UnsealError, random};
 use crate::chunk::WireChunk;
 
-/// Plain bytes of a block.
-pub(crate) const BLOCK_LEN: usize = 64 * 1024;
 const TAG_LEN: usize = 16;
 const OVERHEAD_LEN: usize = NONCE_LEN + TAG_LEN;
 const DOMAIN: &[u8] = b"entangle/piece/v1\n";

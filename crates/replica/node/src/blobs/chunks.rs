@@ -1,17 +1,20 @@
 //! Chunks in the local vault, as other members send and ask for them.
 
+use std::ops::Range;
+
 use bodies::chunk::WireChunk;
 use bodies::range;
 use bytes::Bytes;
 use placement::space::Class;
-use store::vault::{ChunkName, VaultError};
+use store::vault::{ChunkName, Vault, VaultError};
 use tokio::sync::SemaphorePermit;
 use types::limits::CHUNK_LEN;
 use types::state::ReadError;
+use types::versions::LOGIC_WITH_BLOCK_HASHES;
 
 use super::handle::Blobs;
 use crate::error::WriteError;
-use crate::host::lifetime::{Stopping, blocking};
+use crate::host::lifetime::Stopping;
 use crate::net::requests::{AskError, Raw, Request};
 use crate::net::{Link, RequestFailed};
 
@@ -38,8 +41,8 @@ impl Blobs {
     /// Writes a verified chunk to the local vault.
     pub(crate) async fn put_chunk(&self, chunk: WireChunk, bytes: Bytes, class: Class) -> Result<(), ChunkError> {
         self.host.metrics.placed(bytes.len());
-        let stored =
-            self.vault.for_class(class).put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes).await?;
+        let vault = self.hashing_vault().for_class(class);
+        let stored = vault.put_chunk(chunk.placement, chunk.placed_at, chunk.index, bytes).await?;
         if stored == chunk.chunk { Ok(()) } else { Err(ChunkError::Mismatch) }
     }
 
@@ -61,13 +64,31 @@ impl Blobs {
 
     /// Whole blocks of a chunk with their proof, for another member.
     pub(crate) async fn give_range(&self, chunk: WireChunk, start: u64, end: u64) -> Result<Bytes, ChunkError> {
-        let _permit = self.permit_range_read(chunk).await;
-        let bytes = self.give_chunk(chunk).await?;
         let blocks = usize::try_from(start).ok().zip(usize::try_from(end).ok()).ok_or(ChunkError::Mismatch)?;
-        blocking(move || range::prove(&bytes, blocks.0..blocks.1)).await?.ok_or(ChunkError::Mismatch)
+        let _permit = self.permit_range_read(chunk).await;
+        let found = self.hashing_vault().get_blocks(chunk.name(), chunk.chunk.len, blocks.0..blocks.1).await;
+        if matches!(found, Err(VaultError::Damaged(_))) {
+            self.health.suspect(chunk);
+        }
+        found.map(|excerpt| range::prove(&excerpt.hashes, &excerpt.bytes)).map_err(ChunkError::from)
     }
 
-    /// Waits until a whole chunk, or a shard of it, may be read for the sake of a range.
+    /// The local vault, which stores the block hashes of full copies if the cluster version allows. A single node runs the newest.
+    pub(super) fn hashing_vault(&self) -> Vault {
+        let is_allowed = self.is_single_node() || self.membership().logic >= LOGIC_WITH_BLOCK_HASHES;
+        self.vault.clone().with_block_hashes(is_allowed)
+    }
+
+    /// The local copy of a chunk, or these whole blocks of it.
+    pub(super) async fn own_copy(&self, chunk: WireChunk, blocks: Option<Range<usize>>) -> Result<Bytes, VaultError> {
+        let (name, len) = (chunk.name(), chunk.chunk.len);
+        match blocks {
+            Some(blocks) => Ok(Box::pin(self.hashing_vault().get_blocks(name, len, blocks)).await?.bytes),
+            None => self.vault.get_tagged(name, len).await,
+        }
+    }
+
+    /// Waits until a range may be read for another member. Without stored block hashes, that takes the whole chunk.
     pub(super) async fn permit_range_read(&self, chunk: WireChunk) -> Option<SemaphorePermit<'_>> {
         self.range_reads.acquire_many(chunk.chunk.len.min(CHUNK_LEN as u32)).await.ok()
     }

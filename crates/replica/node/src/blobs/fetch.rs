@@ -107,11 +107,16 @@ impl Blobs {
         wanted: Range<usize>,
         whereabouts: &Whereabouts,
     ) -> Result<Bytes, BodyError> {
-        let local = match self.read_local(chunk, whereabouts).await {
-            Ok(bytes) => return Ok(bytes.slice(wanted)),
+        let len = chunk.chunk.len as usize;
+        // A tag is twice as fast to check as block hashes, so most of a chunk is better read whole.
+        let is_short = |blocks: &Range<usize>| blocks.len() <= len / 2 && self.hashing_vault().stores_hashes_of(len);
+        let short = Some(whole_blocks(&wanted, len)).filter(is_short);
+        let start = short.as_ref().map_or(0, |blocks| blocks.start);
+        let local = match self.read_local(chunk, short, whereabouts).await {
+            Ok(bytes) => return Ok(bytes.slice(wanted.start - start..wanted.end - start)),
             Err(error) => error,
         };
-        let (len, is_missing) = (chunk.chunk.len as usize, matches!(local, VaultError::Missing(_)));
+        let is_missing = matches!(local, VaultError::Missing(_));
         let (blobs, range, round) = (self.clone(), wanted.clone(), self.cache.round());
         if is_missing
             && let Ok(Some(bytes)) = blocking(move || blobs.cache.get(chunk.placement, chunk.index, &range)).await
@@ -148,20 +153,25 @@ impl Blobs {
         Ok(fetched.slice(wanted.start - start..wanted.end - start))
     }
 
-    /// The local copy. Finding that there is none takes a response from every disk, so where shards or pieces are expected,
+    /// The local copy, or these blocks of it. Finding that there is none takes a response from every disk, so where shards or pieces are expected,
     /// those are read too if a disk is slow.
-    async fn read_local(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, VaultError> {
+    async fn read_local(
+        &self,
+        chunk: WireChunk,
+        blocks: Option<Range<usize>>,
+        whereabouts: &Whereabouts,
+    ) -> Result<Bytes, VaultError> {
         let expects_copy = whereabouts.expects_copy();
         if expects_copy && !self.is_single_node() {
-            return self.read_own_copy(chunk, whereabouts).await;
+            return self.read_own_copy(chunk, blocks, whereabouts).await;
         }
-        let local = self.vault.get_tagged(chunk.name(), chunk.chunk.len);
+        let local = self.own_copy(chunk, blocks.clone());
         if expects_copy {
             return local.await;
         }
         let elsewhere = async {
             tokio::time::sleep(LATE_MIN).await;
-            self.fetch(chunk, None, whereabouts).await
+            self.fetch(chunk, blocks, whereabouts).await
         };
         tokio::select! {
             local = local => local,
@@ -170,17 +180,22 @@ impl Blobs {
     }
 
     /// The result of the local read or, if that is late, the copy of another member.
-    async fn read_own_copy(&self, chunk: WireChunk, whereabouts: &Whereabouts) -> Result<Bytes, VaultError> {
-        let (len, history) = (chunk.chunk.len as usize, self.hedging.of(self.replica).reads);
-        let failure = Mutex::new(None);
+    async fn read_own_copy(
+        &self,
+        chunk: WireChunk,
+        blocks: Option<Range<usize>>,
+        whereabouts: &Whereabouts,
+    ) -> Result<Bytes, VaultError> {
+        let len = blocks.as_ref().map_or(chunk.chunk.len as usize, ExactSizeIterator::len);
+        let (history, failure) = (self.hedging.of(self.replica).reads, Mutex::new(None));
         let local = async {
-            let read = self.vault.get_tagged(chunk.name(), chunk.chunk.len).await;
+            let read = self.own_copy(chunk, blocks.clone()).await;
             read.map_err(|error| *failure.lock() = Some(error)).ok()
         };
         let elsewhere = async {
             // After an error the caller continues with the cache and with the repair of a damaged copy.
             let has_failed = failure.lock().is_some();
-            if has_failed { None } else { self.fetch(chunk, None, whereabouts).await.ok() }
+            if has_failed { None } else { self.fetch(chunk, blocks.clone(), whereabouts).await.ok() }
         };
         let mut local = Source::new(history, len, Duration::ZERO, local.boxed());
         local.late_after += self.slow_margin();

@@ -54,27 +54,28 @@ impl Blobs {
     ) -> Result<Chunk, WriteError> {
         let layout = if stripe.is_some() { Ok(None) } else { self.layout(bucket) };
         let layout = layout.map_err(|error| WriteError::Body(error.to_string()))?;
-        let (hashed, is_coded) = (bytes.clone(), layout.is_some());
-        let hash = move || match is_coded.then(|| BlockHashes::of(&hashed)) {
-            Some(hashes) => (hashes.digest(&hashed), Some(hashes)),
-            None => (*blake3::hash(&hashed).as_bytes(), None),
-        };
+        let is_copy = stripe.is_none() && layout.is_none();
+        let wants_hashes = layout.is_some() || (is_copy && self.hashing_vault().stores_hashes_of(bytes.len()));
+        let hashed = bytes.clone();
+        let hash = move || BlockHashes::digest_with(&hashed, wants_hashes);
         let (digest, hashes) = blocking(hash).await.map_err(|_| WriteError::Stopping)?;
         let len = u32::try_from(bytes.len()).map_err(|error| WriteError::Body(error.to_string()))?;
         let chunk = WireChunk::new(id, placed_at, index, Chunk { len, digest });
-        match (stripe, layout.zip(hashes)) {
-            (Some(stripe), _) => Box::pin(self.store_in_vaults(stripe, chunk, bytes)).await?,
-            (None, Some((layout, hashes))) if layout.is_single_node() => {
+        match (stripe, layout, hashes) {
+            (Some(stripe), ..) => Box::pin(self.store_in_vaults(stripe, chunk, bytes)).await?,
+            (None, Some(layout), Some(hashes)) if layout.is_single_node() => {
                 Box::pin(self.store_on_disks(&layout, chunk, bytes, hashes)).await?;
             }
-            (None, None) if self.is_single_node() => self.store_here(chunk, bytes).await?,
-            (None, code) => Box::pin(self.store_on_members(bucket, chunk, bytes, code, offer)).await?,
+            (None, None, hashes) if self.is_single_node() => self.store_here(chunk, bytes, hashes).await?,
+            (None, layout, hashes) => {
+                Box::pin(self.store_on_members(bucket, chunk, (bytes, hashes), layout, offer)).await?;
+            }
         }
         Ok(chunk.chunk)
     }
 
-    async fn store_here(&self, chunk: WireChunk, bytes: Bytes) -> Result<(), WriteError> {
-        self.vault.put_named(chunk.name(), bytes).await.map_err(|error| match error {
+    async fn store_here(&self, chunk: WireChunk, bytes: Bytes, hashes: Option<BlockHashes>) -> Result<(), WriteError> {
+        self.hashing_vault().put_hashed(chunk.name(), bytes, hashes).await.map_err(|error| match error {
             // With disks, the data directory's figures would mislead.
             VaultError::Full(_) if self.vault.disks().is_empty() => self.host.disk_full(),
             error @ (VaultError::Full(_) | VaultError::NoDisk(_)) => WriteError::Copies(error.to_string()),
@@ -87,15 +88,15 @@ impl Blobs {
         self: &Arc<Self>,
         bucket: &str,
         chunk: WireChunk,
-        bytes: Bytes,
-        code: Option<(Layout, BlockHashes)>,
+        (bytes, hashes): (Bytes, Option<BlockHashes>),
+        layout: Option<Layout>,
         offer: Option<Offer>,
     ) -> Result<(), WriteError> {
         let is_fetched = self.membership().logic < catalog::LOGIC_WITH_VAULTS;
         if is_fetched {
-            self.store_here(chunk, bytes.clone()).await?;
+            self.store_here(chunk, bytes.clone(), None).await?;
         }
-        let ((layout, hashes), len) = (code.unzip(), bytes.len());
+        let len = bytes.len();
         let plan = self.member_plan((bucket, chunk.placement), len, layout.as_ref())?;
         let offer = offer.filter(|_| layout.is_none()).and_then(|offer| Some((offer, self.holders_in_flight(&plan)?)));
         // The write may be acknowledged, and the object erased, while a hedge is still on its way.
@@ -106,7 +107,7 @@ impl Blobs {
             chunk,
             bytes,
             is_fetched,
-            hashes: Mutex::new(hashes),
+            hashes,
             shards: OnceCell::new(),
             failures: Mutex::default(),
         });
@@ -188,7 +189,7 @@ struct MemberUpload {
     is_fetched: bool,
     /// Who is told of the local copy, and the planned holders.
     offer: Option<(Offer, Vec<ReplicaId>)>,
-    hashes: Mutex<Option<BlockHashes>>,
+    hashes: Option<BlockHashes>,
     shards: OnceCell<Vec<Contents>>,
     failures: Mutex<Vec<(ReplicaId, WriteError)>>,
 }
@@ -213,7 +214,7 @@ impl MemberUpload {
         let (chunk, bytes) = (self.chunk, self.bytes.clone());
         if member == self.blobs.replica {
             if !self.is_fetched {
-                self.blobs.store_here(chunk, bytes).await?;
+                self.blobs.store_here(chunk, bytes, self.hashes.clone()).await?;
             }
             if let Some((offer, holders)) = &self.offer {
                 offer.send_replace(Some((chunk.chunk, holders.clone())));
@@ -235,10 +236,9 @@ impl MemberUpload {
 
     async fn put_shards(&self, member: ReplicaId, shapes: Vec<Shape>) -> Result<(), WriteError> {
         let Some(code) = shapes.first().map(|shape| shape.code()) else { return Ok(()) };
-        let encoded = self.shards.get_or_try_init(|| {
-            let hashes = self.hashes.lock().take();
-            self.blobs.encode(self.chunk, self.bytes.clone(), hashes, code)
-        });
+        let encoded = self
+            .shards
+            .get_or_try_init(|| self.blobs.encode(self.chunk, self.bytes.clone(), self.hashes.clone(), code));
         let encoded = encoded.await?;
         let own = shapes.into_iter().map(|shape| (shape, encoded[usize::from(shape.shard)].clone())).collect();
         let (_, failure) = Box::pin(self.blobs.put_at(member, self.chunk, own, Class::Client)).await;

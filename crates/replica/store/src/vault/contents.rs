@@ -3,6 +3,8 @@
 use blake3::hazmat::{HasherExt as _, Mode, merge_subtrees_root};
 use bytes::Bytes;
 
+use super::blocks::BlockHashes;
+
 pub(super) const CHECKSUM_LEN: usize = 32;
 
 /// The contents of a file. A shard comes in two parts, so that a data shard is written straight from the buffer of its chunk.
@@ -17,11 +19,13 @@ pub struct Contents {
     pub subtree_hash: Option<[u8; 32]>,
     /// Set to tag a data shard. The writer must have cut `bytes` from a chunk for which it computed or verified this digest.
     pub chunk_digest: Option<[u8; 32]>,
+    /// Set to store a full copy with the hashes of its blocks.
+    pub block_hashes: Option<BlockHashes>,
 }
 
 impl From<Bytes> for Contents {
     fn from(bytes: Bytes) -> Self {
-        Self { bytes, trailer: Bytes::new(), subtree_hash: None, chunk_digest: None }
+        Self { bytes, trailer: Bytes::new(), subtree_hash: None, chunk_digest: None, block_hashes: None }
     }
 }
 

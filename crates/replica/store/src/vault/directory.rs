@@ -15,7 +15,7 @@ use super::contents::{CHECKSUM_LEN, Contents, has_valid_checksum};
 use super::name::Name;
 use super::slots::Slots;
 use super::tag::{TagKey, TagState, TaggedShard};
-use super::{Buffers, SHARD_LEN_MAX, VaultError, direct, io_failed, prepare};
+use super::{Buffers, SHARD_LEN_MAX, VaultError, direct, excerpt, io_failed, prepare};
 use crate::external::PieceName;
 
 /// The upper half of the numbers of this process's temporary files. Other temporary files were left by a crash.
@@ -80,6 +80,9 @@ pub(super) fn write(
             }
             (Name::Chunk(name), Some(key)) => key.attach(&open, &name.digest, &contents.bytes),
             (Name::Chunk(_), None) => {}
+        }
+        if let Some(hashes) = &contents.block_hashes {
+            excerpt::attach(&open, hashes);
         }
         let len = contents.total_len() as u64;
         drop(contents);

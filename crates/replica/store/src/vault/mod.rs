@@ -16,6 +16,7 @@ use types::limits::{CHUNK_LEN, RESERVE_LEN};
 use types::object::{Chunk, Placement, PlacementId};
 
 mod balance;
+mod blocks;
 mod buffers;
 mod calls;
 mod collect;
@@ -24,6 +25,7 @@ mod direct;
 mod directory;
 mod disk;
 mod encode;
+mod excerpt;
 mod flushes;
 mod holdings;
 mod listing;
@@ -45,10 +47,12 @@ mod volumes;
 mod write;
 mod written;
 
+pub use blocks::{BLOCK_LEN, BlockHashes};
 pub use buffers::Buffers;
 pub use collect::{StoredBody, Swept, collectable};
 pub use contents::Contents;
 pub use encode::encode_shards;
+pub use excerpt::Excerpt;
 pub use holdings::Holding;
 pub use locate::LocatedFile;
 pub use manage::{DISKS_MAX, DiskError};
@@ -76,6 +80,8 @@ pub struct Vault {
     reserve_len: u64,
     /// Decides how much more than the reserve the writes through this handle leave free.
     class: Class,
+    /// Whether the writes and reads through this handle store the block hashes of full copies.
+    stores_hashes: bool,
 }
 
 /// What can go wrong with a vault.
@@ -101,6 +107,9 @@ pub enum VaultError {
     /// No chunk has this length.
     #[error("invalid chunk length of {0} bytes: it must be 1 to {CHUNK_LEN}")]
     Len(usize),
+    /// The range cannot be read from a file of this chunk.
+    #[error("invalid range {0:?} of a chunk or shard")]
+    Range(std::ops::Range<usize>),
     /// The disk answered with an error.
     #[error("{file}: {reason}")]
     Io {
@@ -139,13 +148,13 @@ impl Vault {
     fn open(path: &Path, timeout: Duration, holdings: Option<&Path>) -> Result<Self, VaultError> {
         prepare::prepare(path)?;
         let volumes = Volumes::open(path, Mode::Serve, timeout, holdings)?;
-        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN, class: Class::Client })
+        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN, class: Class::Client, stores_hashes: false })
     }
 
     /// The vault in a local folder that is one already, with its disks. Nothing is made, removed or locked.
     pub fn existing(path: impl AsRef<Path>) -> Result<Self, VaultError> {
         let volumes = Volumes::open(path.as_ref(), Mode::Inspect, DISK_TIMEOUT, None)?;
-        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN, class: Class::Client })
+        Ok(Self { volumes: Arc::new(volumes), reserve_len: RESERVE_LEN, class: Class::Client, stores_hashes: false })
     }
 
     /// Fails unless the folder is a vault that this build can open. Does not look at its disks.
@@ -157,6 +166,18 @@ impl Vault {
     #[must_use]
     pub fn with_reserve(self, len: u64) -> Self {
         Self { reserve_len: len, ..self }
+    }
+
+    /// The same vault, which stores the block hashes of full copies or not. [`Vault::get_blocks`] uses stored ones either way.
+    #[must_use]
+    pub fn with_block_hashes(self, stores_hashes: bool) -> Self {
+        Self { stores_hashes, ..self }
+    }
+
+    /// Whether a full copy of this length is stored with its block hashes.
+    #[must_use]
+    pub fn stores_hashes_of(&self, len: usize) -> bool {
+        self.stores_hashes && len >= BlockHashes::STORED_FROM_LEN
     }
 
     /// The age of the oldest unfinished operation on the bodies in the data directory.
@@ -186,17 +207,30 @@ impl Vault {
         bytes: Bytes,
     ) -> Result<Chunk, VaultError> {
         let (len, hashed) = (u32::try_from(bytes.len()).unwrap_or(u32::MAX), bytes.clone());
-        let digest = blocking(self.volumes.folder(), move || Ok(*blake3::hash(&hashed).as_bytes())).await?;
-        self.put_named(ChunkName { placement, placed_at, index, digest }, bytes).await?;
+        let wants_hashes = self.stores_hashes_of(bytes.len());
+        let hash = move || Ok(BlockHashes::digest_with(&hashed, wants_hashes));
+        let (digest, hashes) = blocking(self.volumes.folder(), hash).await?;
+        self.put_hashed(ChunkName { placement, placed_at, index, digest }, bytes, hashes).await?;
         Ok(Chunk { len, digest })
     }
 
     /// Places a chunk whose digest the caller has just computed or verified.
     pub async fn put_named(&self, name: ChunkName, bytes: Bytes) -> Result<(), VaultError> {
+        self.put_hashed(name, bytes, None).await
+    }
+
+    /// The same with its block hashes, if the caller has them. Otherwise the first read of a short range computes them.
+    pub async fn put_hashed(
+        &self,
+        name: ChunkName,
+        bytes: Bytes,
+        hashes: Option<BlockHashes>,
+    ) -> Result<(), VaultError> {
         if bytes.is_empty() || bytes.len() > CHUNK_LEN {
             return Err(VaultError::Len(bytes.len()));
         }
-        write::chunk(&self.volumes, name, bytes, self.limit()).await
+        let block_hashes = hashes.filter(|_| self.stores_hashes_of(bytes.len()));
+        write::chunk(&self.volumes, name, Contents { block_hashes, ..bytes.into() }, self.limit()).await
     }
 
     /// Stores shards of one stripe durably, each on a disk that holds no other shard of that stripe. If such disks run out, the

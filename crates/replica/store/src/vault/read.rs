@@ -1,19 +1,24 @@
 //! Finds the volume that holds a file, and reads it.
 
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use types::limits::RESERVE_LEN;
+use types::limits::{CHUNK_LEN, RESERVE_LEN};
 use types::object::Chunk;
 
+use super::blocks::{self, BLOCK_LEN};
 use super::directory::{ReadOptions, Verified};
+use super::excerpt::{self, Excerpt};
 use super::name::Name;
 use super::tag::TagState;
 use super::volume::Volume;
 use super::volumes::Volumes;
-use super::{Vault, VaultError};
+use super::{ChunkName, Vault, VaultError};
+use crate::external::code::shard_len;
 use crate::external::{PieceName, Shape};
 
 /// Searches for a file while other files are being moved. A file is moved once, so a second search nearly always decides.
@@ -68,8 +73,35 @@ impl Vault {
             chunk: Some(chunk),
             buffers: Some(self.volumes.buffers.clone()),
         };
-        let (volume, verified) = find(&self.volumes, Name::Shard(name), &options).await?;
+        let (volume, verified) = find_whole(&self.volumes, Name::Shard(name), &options).await?;
         Ok(DataShard { name, chunk, volume, verified })
+    }
+
+    /// Whole blocks of a full copy of `len` bytes, verified against its digest. Reads only those blocks if the file has valid
+    /// block hashes, and so does not notice damage elsewhere in it.
+    pub async fn get_blocks(&self, name: ChunkName, len: u32, blocks: Range<usize>) -> Result<Excerpt, VaultError> {
+        if len as usize > CHUNK_LEN || !blocks::are_whole(&blocks, len as usize) {
+            return Err(VaultError::Range(blocks));
+        }
+        let may_attach = self.stores_hashes;
+        let read = move |folder: &Path| excerpt::of_chunk(folder, (name, len), blocks, may_attach);
+        find_excerpt(&self.volumes, Name::Chunk(name), false, read).await
+    }
+
+    /// A range of a shard of a chunk with several blocks. **The bytes are not verified:** the caller joins them to whole blocks,
+    /// and compares those with the hashes. `has_stripe` says that this node holds all shards of the chunk.
+    pub async fn get_shard_range(
+        &self,
+        (name, chunk): (PieceName, Chunk),
+        range: Range<usize>,
+        has_stripe: bool,
+    ) -> Result<Excerpt, VaultError> {
+        let len = chunk.len as usize;
+        if len <= BLOCK_LEN || len > CHUNK_LEN || range.is_empty() || range.end > shard_len(len, name.shape.data) {
+            return Err(VaultError::Range(range));
+        }
+        let read = move |folder: &Path| excerpt::of_shard(folder, (name, chunk), range);
+        find_excerpt(&self.volumes, Name::Shard(name), has_stripe, read).await
     }
 
     /// Tags a data shard, unless it has a tag. The caller must have verified its whole part against the chunk's digest.
@@ -83,18 +115,46 @@ impl Vault {
 
 /// The verified contents of a file.
 pub(super) async fn contents(volumes: &Volumes, name: Name, options: ReadOptions) -> Result<Bytes, VaultError> {
-    Ok(find(volumes, name, &options).await?.1.into_contents())
+    Ok(find_whole(volumes, name, &options).await?.1.into_contents())
 }
 
-async fn find(volumes: &Volumes, name: Name, options: &ReadOptions) -> Result<(Arc<Volume>, Verified), VaultError> {
+async fn find_whole(
+    volumes: &Volumes,
+    name: Name,
+    options: &ReadOptions,
+) -> Result<(Arc<Volume>, Verified), VaultError> {
+    let read = |volume: Arc<Volume>| async move { volume.read(name, options.clone()).await };
+    find(volumes, name, options.chunk.is_some(), &read).await
+}
+
+async fn find_excerpt(
+    volumes: &Volumes,
+    name: Name,
+    has_stripe: bool,
+    read: impl FnOnce(&Path) -> Result<Excerpt, VaultError> + Clone + Send + Sync + 'static,
+) -> Result<Excerpt, VaultError> {
+    let read = |volume: Arc<Volume>| {
+        let read = read.clone();
+        async move { volume.read_excerpt(name, read).await }
+    };
+    Ok(find(volumes, name, has_stripe, &read).await?.1)
+}
+
+/// Calls `read` on volumes until one has a good file.
+async fn find<T, F: Future<Output = Result<T, VaultError>>>(
+    volumes: &Volumes,
+    name: Name,
+    has_stripe: bool,
+    read: &impl Fn(Arc<Volume>) -> F,
+) -> Result<(Arc<Volume>, T), VaultError> {
     let mut searches = 0;
     loop {
         let moves = volumes.moves.load(Ordering::SeqCst);
         let found = if volumes.has_disks() {
-            Box::pin(search(volumes, name, options)).await
+            Box::pin(search(volumes, name, has_stripe, read)).await
         } else {
             let volume = &volumes.data_directory;
-            volume.read(name, options.clone()).await.map(|verified| (volume.clone(), verified))
+            read(volume.clone()).await.map(|found| (volume.clone(), found))
         };
         searches += 1;
         if found.is_ok() || searches == SEARCHES_MAX || volumes.moves.load(Ordering::SeqCst) == moves {
@@ -104,10 +164,15 @@ async fn find(volumes: &Volumes, name: Name, options: &ReadOptions) -> Result<(A
 }
 
 /// Reads the likeliest volume. After a miss it asks all others at once, so a slow disk delays only its own files.
-async fn search(volumes: &Volumes, name: Name, options: &ReadOptions) -> Result<(Arc<Volume>, Verified), VaultError> {
+async fn search<T, F: Future<Output = Result<T, VaultError>>>(
+    volumes: &Volumes,
+    name: Name,
+    has_stripe: bool,
+    read: &impl Fn(Arc<Volume>) -> F,
+) -> Result<(Arc<Volume>, T), VaultError> {
     let mut readable: Vec<_> = volumes.all().into_iter().filter(|volume| volume.is_readable()).collect();
     match name {
-        Name::Shard(shard) if options.chunk.is_some() => rank_in_stripe(volumes, &mut readable, shard),
+        Name::Shard(shard) if has_stripe => rank_in_stripe(volumes, &mut readable, shard),
         _ => volumes.rank(&mut readable, name, RESERVE_LEN),
     }
     let mut readable = readable.into_iter();
@@ -119,9 +184,9 @@ async fn search(volumes: &Volumes, name: Name, options: &ReadOptions) -> Result<
     let mut holders = readable.map(holder).collect::<FuturesUnordered<_>>().filter_map(std::future::ready);
     let mut damage = None::<VaultError>;
     while let Some(volume) = next {
-        let read = volume.read(name, options.clone()).await;
-        match read {
-            Ok(verified) => return Ok((volume, verified)),
+        let found = read(volume.clone()).await;
+        match found {
+            Ok(found) => return Ok((volume, found)),
             Err(VaultError::Missing(_) | VaultError::Offline(_)) => {}
             // A failing disk may return errors for files that it never had, which must not pass for damaged copies.
             Err(VaultError::Io { .. }) if !volume.is_healthy() => {}

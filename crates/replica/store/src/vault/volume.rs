@@ -14,6 +14,7 @@ use super::calls::{Call, Kind};
 use super::contents::Contents;
 use super::directory::{ReadOptions, Verified};
 use super::disk::{Disk, VAULT};
+use super::excerpt::Excerpt;
 use super::flushes::SharedFlushes;
 use super::name::Name;
 use super::slots::Slots;
@@ -141,10 +142,28 @@ impl Volume {
 
     pub(super) async fn read(&self, name: Name, options: ReadOptions) -> Result<Verified, VaultError> {
         let expected_len = options.len.unwrap_or(u64::MAX).min(nominal_len(name));
-        let read =
-            self.run(Kind::Read(expected_len), move |folder, _, _| directory::read(folder, name, &options)).await;
+        self.read_with(expected_len, move |folder| directory::read(folder, name, &options), |read| read.contents_len)
+            .await
+    }
+
+    /// Reads a range of a file. It takes the permits of the whole file, which may have to be read.
+    pub(super) async fn read_excerpt(
+        &self,
+        name: Name,
+        read: impl FnOnce(&Path) -> Result<Excerpt, VaultError> + Send + 'static,
+    ) -> Result<Excerpt, VaultError> {
+        self.read_with(nominal_len(name), read, |excerpt| excerpt.read_len).await
+    }
+
+    async fn read_with<T: Send + 'static>(
+        &self,
+        expected_len: u64,
+        read: impl FnOnce(&Path) -> Result<T, VaultError> + Send + 'static,
+        len_of: fn(&T) -> usize,
+    ) -> Result<T, VaultError> {
+        let read = self.run(Kind::Read(expected_len), move |folder, _, _| read(folder)).await;
         match (&self.disk, &read) {
-            (Some(disk), Ok(verified)) => disk.usage.lock().read_len += verified.contents_len as u64,
+            (Some(disk), Ok(found)) => disk.usage.lock().read_len += len_of(found) as u64,
             (Some(disk), Err(VaultError::Io { .. } | VaultError::Damaged(_))) => disk.note_damage(),
             _ => {}
         }

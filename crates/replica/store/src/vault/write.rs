@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
@@ -17,25 +16,30 @@ use crate::external::{PieceName, Shape};
 /// How long a write of shards waits for a further disk to say what it holds.
 const SURVEY_WAIT: Duration = Duration::from_millis(500);
 
-pub(super) async fn chunk(volumes: &Volumes, name: ChunkName, bytes: Bytes, limit: Limit) -> Result<(), VaultError> {
-    copies(volumes, Name::Chunk(name), bytes, (Vec::new(), 1), limit).await.map(drop)
+pub(super) async fn chunk(
+    volumes: &Volumes,
+    name: ChunkName,
+    contents: impl Into<Contents>,
+    limit: Limit,
+) -> Result<(), VaultError> {
+    copies(volumes, Name::Chunk(name), contents, (Vec::new(), 1), limit).await.map(drop)
 }
 
 /// Writes a file to further volumes until `count` of them hold it, including the `holders` so far. Returns all holders.
 pub(super) async fn copies(
     volumes: &Volumes,
     name: Name,
-    bytes: Bytes,
+    contents: impl Into<Contents>,
     (mut holders, count): (Vec<Arc<Volume>>, usize),
     limit: Limit,
 ) -> Result<Vec<Arc<Volume>>, VaultError> {
-    let (mut tried, mut failure) = (holders.clone(), None);
+    let (contents, mut tried, mut failure) = (contents.into(), holders.clone(), None);
     while holders.len() < count {
         let mut untried = volumes.writable();
         untried.retain(|volume| !contains(&tried, volume));
         volumes.rank(&mut untried, name, limit.reserve_len);
         let Some(volume) = untried.into_iter().next() else { return Err(failure.unwrap_or_else(|| no_disk(volumes))) };
-        match write(volumes, &volume, name, bytes.clone().into(), limit).await {
+        match write(volumes, &volume, name, contents.clone(), limit).await {
             Ok(()) => holders.push(volume.clone()),
             Err(error) => failure = Some(error),
         }

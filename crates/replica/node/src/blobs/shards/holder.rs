@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use bodies::chunk::WireChunk;
-use bodies::range::hashes_len;
 use bodies::shards::{shapes, stored_len};
 use bytes::Bytes;
 use placement::space::Class;
@@ -97,20 +96,26 @@ impl Blobs {
         self.vaults().map(|vaults| vaults.row.codes().to_vec()).unwrap_or_default()
     }
 
-    /// The shard, or a range of it with the block hashes. Empty if this member has no good one.
+    /// The shard, or a range of it with the block hashes. Empty if this member has no good one. The asker verifies a range.
     async fn give_shard(&self, chunk: WireChunk, shape: Shape, range: Option<(u32, u32)>) -> Result<Bytes, ChunkError> {
-        let _permit = if range.is_some() { self.permit_range_read(chunk).await } else { None };
-        let bytes = match self.own_shard(chunk, shape).await {
-            Ok(bytes) => bytes,
-            Err(VaultError::Missing(_)) => return Ok(Bytes::new()),
-            Err(error) => {
-                self.health.suspect(chunk);
-                return if matches!(error, VaultError::Damaged(_)) { Ok(Bytes::new()) } else { Err(error.into()) };
+        let read = match range {
+            None => self.own_shard(chunk, shape).await,
+            Some((start, end)) => {
+                let _permit = self.permit_range_read(chunk).await;
+                let (shard, range) = ((chunk.piece(shape), chunk.chunk), start as usize..end as usize);
+                let read = Box::pin(self.vault.get_shard_range(shard, range, self.is_single_node())).await;
+                read.map(|excerpt| [&excerpt.bytes[..], excerpt.hashes.as_bytes()].concat().into())
             }
         };
-        let Some((start, end)) = range else { return Ok(bytes) };
-        let (part, hashes) = bytes.split_at(bytes.len() - hashes_len(chunk.chunk));
-        Ok([part.get(start as usize..end as usize).ok_or(ChunkError::Mismatch)?, hashes].concat().into())
+        match read {
+            Ok(bytes) => Ok(bytes),
+            Err(VaultError::Missing(_)) => Ok(Bytes::new()),
+            Err(error @ VaultError::Range(_)) => Err(error.into()),
+            Err(error) => {
+                self.health.suspect(chunk);
+                if matches!(error, VaultError::Damaged(_)) { Ok(Bytes::new()) } else { Err(error.into()) }
+            }
+        }
     }
 
     async fn own_shard(&self, chunk: WireChunk, shape: Shape) -> Result<Bytes, VaultError> {

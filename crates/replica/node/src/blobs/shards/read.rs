@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures::future::{FutureExt as _, join_all, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use store::external::Shape;
-use store::external::code::shard_len;
 use store::vault::VaultError;
 use types::ReplicaId;
 
@@ -149,10 +148,9 @@ impl Blobs {
         shards: &[Shard],
         failures: &Failures,
     ) -> Option<Bytes> {
-        let len = shard_len(chunk.chunk.len as usize, shards.first()?.1.data);
-        let read_part = |number: usize| async move {
-            let holder = shards.iter().find(|(_, shape)| usize::from(shape.shard) == number).ok_or(())?;
-            let wanted = blocks.start.saturating_sub(number * len)..(blocks.end - number * len).min(len);
+        let ranges = shards::data_ranges(chunk.chunk, shards.first()?.1.code(), blocks);
+        let read_part = |(shape, wanted): (Shape, Range<usize>)| async move {
+            let holder = shards.iter().find(|shard| shard.1 == shape).ok_or(())?;
             // The other shards stand in for a slow data shard, if enough of them are quick.
             let is_quick = |member: ReplicaId| self.source_rank(member).0 == Availability::Up;
             if !is_quick(holder.0)
@@ -165,10 +163,15 @@ impl Blobs {
             let (_, mut bytes) = unless_late(&self.hedging.reads, source, chunk.chunk.len as usize).await.ok_or(())?;
             Ok::<_, ()>((bytes.split_to(wanted.len()), bytes))
         };
-        let parts = try_join_all((blocks.start / len..blocks.end.div_ceil(len)).map(read_part)).await.ok()?;
+        let parts = try_join_all(ranges.into_iter().map(read_part)).await.ok()?;
         let proof: Vec<&[u8]> =
             [&parts.first()?.1[..]].into_iter().chain(parts.iter().map(|part| &part.0[..])).collect();
-        range::verify(chunk.chunk, blocks, &proof.concat().into())
+        let verified = range::verify(chunk.chunk, blocks, &proof.concat().into());
+        if verified.is_none() {
+            // The holders have not compared their shards with the checksums, so only this node knows of the damage.
+            self.health.suspect(chunk);
+        }
+        verified
     }
 
     /// A shard, or a range of it. Either is followed by the block hashes, and has the right length.
