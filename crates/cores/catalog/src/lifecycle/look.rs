@@ -11,18 +11,18 @@ use super::rules::{Stage, expiry, subject, upload_expiry};
 use crate::lock::Removal;
 use crate::query::{ListUploads, ListVersions, VersionEntry, VersionMarker, list_stored_versions, list_uploads};
 
-/// Where a look through a bucket ended.
+/// Where a look through a bucket ended. It is valid only for the same rules. The number is that of the prefixes that are done.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Place {
     /// Among the versions.
-    Versions(Box<Walk>),
+    Versions(usize, Box<Walk>),
     /// Among the uploads, behind this one.
-    Uploads(Option<(String, Option<OrderKey>)>),
+    Uploads(usize, Option<(String, Option<OrderKey>)>),
 }
 
 impl Default for Place {
     fn default() -> Self {
-        Self::Versions(Box::default())
+        Self::Versions(0, Box::default())
     }
 }
 
@@ -33,13 +33,13 @@ pub struct Look {
     pub items: Vec<DeleteItem>,
     /// Uploads to drop: key and id.
     pub uploads: Vec<(String, OrderKey)>,
-    /// How much was looked at.
+    /// The versions and uploads that were looked at. A prefix without any counts as one.
     pub visited: usize,
     /// Where to go on; `None` at the end of the bucket.
     pub next: Option<Place>,
 }
 
-/// Looks at a page of a bucket, for what its rules say is due.
+/// Looks at a page of a bucket, for what its rules say is due. Reads only the keys under the prefixes of enabled rules.
 pub fn look(
     state: &dyn StateRead,
     bucket: &str,
@@ -48,8 +48,8 @@ pub fn look(
     now: Timestamp,
 ) -> Result<Look, ReadError> {
     match place {
-        Place::Versions(walk) => versions(state, bucket, lifecycle, *walk, now),
-        Place::Uploads(after) => uploads(state, bucket, lifecycle, after.as_ref(), now),
+        Place::Versions(done, walk) => versions(state, bucket, lifecycle, (done, *walk), now),
+        Place::Uploads(done, after) => uploads(state, bucket, lifecycle, (done, after), now),
     }
 }
 
@@ -57,76 +57,81 @@ fn versions(
     state: &dyn StateRead,
     bucket: &str,
     lifecycle: &Lifecycle,
-    mut walk: Walk,
+    (done, mut walk): (usize, Walk),
     now: Timestamp,
 ) -> Result<Look, ReadError> {
-    let uploads = Some(Place::Uploads(None));
-    let Some(prefix) = common_prefix(lifecycle, |rule| rule.expiration.is_some() || rule.noncurrent.is_some()) else {
-        return Ok(Look { next: uploads, ..Look::default() });
-    };
-    let after = walk.after.take();
-    let list = ListVersions {
-        bucket,
-        prefix,
-        delimiter: "",
-        key_after: after.as_ref().map(|after| after.key.as_str()),
-        version_after: after.as_ref().and_then(|after| after.version),
-        max: LIST_PAGE_MAX,
-    };
-    let page = list_stored_versions(state, &list)?;
-    let mut look = Look { visited: page.versions.len(), ..Look::default() };
-    for entry in &page.versions {
-        walk.visit(lifecycle, entry, now, &mut look.items);
+    let prefixes = prefixes(lifecycle, |rule| rule.expiration.is_some() || rule.noncurrent.is_some());
+    let mut look = Look::default();
+    for (number, prefix) in prefixes.into_iter().enumerate().skip(done) {
+        if look.visited >= LIST_PAGE_MAX {
+            return Ok(Look { next: Some(Place::Versions(number, Box::default())), ..look });
+        }
+        let after = walk.after.take();
+        let list = ListVersions {
+            bucket,
+            prefix,
+            delimiter: "",
+            key_after: after.as_ref().map(|after| after.key.as_str()),
+            version_after: after.as_ref().and_then(|after| after.version),
+            max: LIST_PAGE_MAX - look.visited,
+        };
+        let page = list_stored_versions(state, &list)?;
+        look.visited += page.versions.len().max(1);
+        for entry in &page.versions {
+            walk.visit(lifecycle, entry, now, &mut look.items);
+        }
+        if page.next.is_some() {
+            walk.after = page.next;
+            return Ok(Look { next: Some(Place::Versions(number, Box::new(walk))), ..look });
+        }
+        look.items.extend(core::mem::take(&mut walk).top);
     }
-    look.next = match page.next {
-        Some(next) => {
-            walk.after = Some(next);
-            Some(Place::Versions(Box::new(walk)))
-        }
-        None => {
-            look.items.extend(walk.top);
-            uploads
-        }
-    };
-    Ok(look)
+    Ok(Look { next: Some(Place::Uploads(0, None)), ..look })
 }
 
 fn uploads(
     state: &dyn StateRead,
     bucket: &str,
     lifecycle: &Lifecycle,
-    after: Option<&(String, Option<OrderKey>)>,
+    (done, mut after): (usize, Option<(String, Option<OrderKey>)>),
     now: Timestamp,
 ) -> Result<Look, ReadError> {
-    let Some(prefix) = common_prefix(lifecycle, |rule| rule.abort_days.is_some()) else { return Ok(Look::default()) };
-    let list = ListUploads {
-        bucket,
-        prefix,
-        delimiter: "",
-        key_after: after.map(|(key, _)| key.as_str()),
-        upload_after: after.and_then(|(_, upload)| *upload),
-        max: LIST_PAGE_MAX,
-    };
-    let page = list_uploads(state, &list)?;
-    let mut look = Look { visited: page.uploads.len(), ..Look::default() };
-    for entry in page.uploads {
-        let expiry = upload_expiry(lifecycle, &entry.key, entry.upload.timestamp);
-        if expiry.is_some_and(|expiry| expiry.is_due(now)) {
-            look.uploads.push((entry.key, entry.upload));
+    let mut look = Look::default();
+    for (number, prefix) in prefixes(lifecycle, |rule| rule.abort_days.is_some()).into_iter().enumerate().skip(done) {
+        if look.visited >= LIST_PAGE_MAX {
+            return Ok(Look { next: Some(Place::Uploads(number, None)), ..look });
+        }
+        let after = after.take();
+        let list = ListUploads {
+            bucket,
+            prefix,
+            delimiter: "",
+            key_after: after.as_ref().map(|(key, _)| key.as_str()),
+            upload_after: after.as_ref().and_then(|(_, upload)| *upload),
+            max: LIST_PAGE_MAX - look.visited,
+        };
+        let page = list_uploads(state, &list)?;
+        look.visited += page.uploads.len().max(1);
+        for entry in page.uploads {
+            let expiry = upload_expiry(lifecycle, &entry.key, entry.upload.timestamp);
+            if expiry.is_some_and(|expiry| expiry.is_due(now)) {
+                look.uploads.push((entry.key, entry.upload));
+            }
+        }
+        if page.next.is_some() {
+            return Ok(Look { next: Some(Place::Uploads(number, page.next)), ..look });
         }
     }
-    look.next = page.next.map(|next| Place::Uploads(Some(next)));
     Ok(look)
 }
 
-/// What all keys have in common that these rules speak of; `None` if there is no such rule.
-fn common_prefix(lifecycle: &Lifecycle, acts: impl Fn(&LifecycleRule) -> bool) -> Option<&str> {
+/// The prefixes of the enabled rules that act so, in order, without those that lie under another.
+fn prefixes(lifecycle: &Lifecycle, acts: impl Fn(&LifecycleRule) -> bool) -> Vec<&str> {
     let rules = lifecycle.rules.iter().filter(|rule| rule.enabled && acts(rule));
-    let prefixes = rules.map(|rule| rule.filter.prefix.as_deref().unwrap_or_default());
-    prefixes.reduce(|a, b| {
-        let shared = a.chars().zip(b.chars()).take_while(|(a, b)| a == b);
-        &a[..shared.map(|(c, _)| c.len_utf8()).sum()]
-    })
+    let mut prefixes: Vec<&str> = rules.map(|rule| rule.filter.prefix.as_deref().unwrap_or_default()).collect();
+    prefixes.sort_unstable();
+    prefixes.dedup_by(|longer, kept| longer.starts_with(*kept));
+    prefixes
 }
 
 /// A way down the versions of a key, newest first, with what is known of those above.

@@ -294,3 +294,28 @@ fn what_is_found_is_due_and_in_the_end_nothing_is_left_to_find() {
     }
     assert!(gone > 1000, "{gone}");
 }
+
+#[test]
+fn a_round_visits_only_the_prefixes_of_its_rules_and_each_key_once() {
+    let mut world = World::versioned();
+    for (prefix, count) in [("a/", 3), ("b/", 1200), ("kept/", 500), ("z/", 7)] {
+        for number in 0..count {
+            world.written(put(&format!("{prefix}{number}"), "1"));
+        }
+    }
+    let named = |prefix: &str| of_prefix(prefix, LifecycleRule { id: prefix.to_owned(), ..after(1) });
+    let disabled = LifecycleRule { enabled: false, ..named("kept/") };
+    world.run(set(vec![named("z/"), named("b/1"), named("b/"), disabled, named("none/"), named("a/")]));
+    pass_days(&mut world, 3);
+    let row = query::lifecycle(&world.state, BUCKET).unwrap().unwrap();
+    let (mut place, mut visits, mut due) = (Some(Place::default()), Vec::new(), Vec::new());
+    while let Some(at) = place {
+        let found = look(&world.state, BUCKET, &row.lifecycle, at, world.now).unwrap();
+        visits.push(found.visited);
+        due.extend(found.items.into_iter().map(|item| item.key));
+        place = found.next;
+    }
+    // The empty prefix counts as one visit, and the last page is that of the uploads.
+    assert_eq!(visits, [1000, 211, 0]);
+    assert!(due.len() == 1210 && due.is_sorted_by(|one, next| one < next), "{}", due.len());
+}
