@@ -97,7 +97,7 @@ pub use error::{BodyError, ChangeError, HistoryError, ProofError, StartError, St
 pub use group::autopilot::{AutopilotStatus, Piloting};
 pub use group::identity::name_of;
 pub use group::ledger::{Inclusion, WitnessAccount, WitnessRound};
-pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Kept, Position, ReadView};
+pub use group::read::{AsOf, BodyStream, BucketCache, CachedObject, Detail, Kept, Needs, Position, ReadView};
 pub use group::reconfig::{Change, MemberRole};
 pub use group::repair::{Affected, Condition, Findings, MetadataTotals};
 pub use group::transfer::progress::TransferStatus;

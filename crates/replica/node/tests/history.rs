@@ -40,7 +40,7 @@ async fn read(node: &Node, bucket: &str, key: &str) -> Option<Vec<u8>> {
 
 async fn read_at(node: &Node, bucket: &str, key: &str, point: &Point) -> Option<Vec<u8>> {
     within(TIMEOUT, async || node.view_at(bucket, point).await.ok()).await;
-    let object = node.object_at(bucket, key, point).unwrap()?;
+    let object = node.object_at(bucket, key, point, &|_| node::Detail::Bytes).unwrap()?;
     let pieces: Vec<Bytes> = node.body(&object, 0..object.row.len).try_collect().await.unwrap();
     Some(pieces.concat())
 }
@@ -155,7 +155,10 @@ async fn an_offline_backup_holds_history_and_pruning_releases_it() {
     expect_retained(&node, "photos", 2, LEN + 3).await;
 
     change(&node, "photos", Change::Delete { name: "v1".to_owned() }).await;
-    assert!(matches!(node.object_at("photos", "small", &v1()), Err(HistoryError::Refused(_))), "it is not cached");
+    assert!(
+        matches!(node.object_at("photos", "small", &v1(), &|_| node::Detail::Row), Err(HistoryError::Refused(_))),
+        "it is not cached"
+    );
     expect_retained(&node, "photos", 0, 0).await;
     node.shutdown().await;
     drop(node);

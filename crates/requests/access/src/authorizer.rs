@@ -212,7 +212,7 @@ impl Authorizer {
                 (None, ObjectTags::Of(object)) => Some(Arc::clone(object)),
                 // If the point cannot be read, the operation says so.
                 (None, _) if reads_object_tags(principal, rules) || reads_version_id(principal, rules) => {
-                    self.node.object_at(&permission.bucket, key, point).ok().flatten()
+                    self.node.object_at(&permission.bucket, key, point, &|_| node::Detail::Row).ok().flatten()
                 }
                 (shown, _) => shown,
             };
@@ -286,8 +286,10 @@ impl Authorizer {
         let Some((source, key)) = rules.and_then(Rules::source_reading_tags).zip(permission.object.as_ref()) else {
             return Ok(Vec::new());
         };
-        let inherited =
-            self.node.object_at(&source.bucket, key, &source.point).map_err(|error| error::history(&error))?;
+        let inherited = self
+            .node
+            .object_at(&source.bucket, key, &source.point, &|_| node::Detail::Row)
+            .map_err(|error| error::history(&error))?;
         let Some(inherited) = inherited else { return Ok(Vec::new()) };
         let mut tags = vec![inherited.row.attributes.tags.clone()];
         for version in [None, Some(inherited.row.selector())] {
@@ -316,7 +318,7 @@ impl Authorizer {
         key: &str,
         version: Option<VersionSelector>,
     ) -> S3Result<Option<Arc<CachedObject>>> {
-        self.node.object(bucket, key, version).map_err(|error| error::read(&error))
+        self.node.object_row(bucket, key, version).map_err(|error| error::read(&error))
     }
 
     /// Authorizes reading the ledger entry `order` of the object that `permission` names. Conditions see the version that the entry

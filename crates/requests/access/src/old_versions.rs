@@ -58,7 +58,8 @@ pub async fn resolve_local(
         None => search(node, bucket, key, BTreeSet::from([id])).await?.remove(&id),
         // If the point cannot be read, the operation says so once the request is authorized.
         Some(point) => {
-            let object = node.reach_point(point).await.and_then(|()| node.object_at(bucket, key, point));
+            let object =
+                node.reach_point(point).await.and_then(|()| node.object_at(bucket, key, point, &|_| node::Detail::Row));
             object.ok().flatten().filter(|object| old_id(&object.row) == Some(id)).map(|object| object.row.order)
         }
     };

@@ -147,7 +147,7 @@ impl Sender {
         let is_deletion = matches!(change.kind, ChangeKind::Delete | ChangeKind::DeleteMarker | ChangeKind::Remove);
         let needs_row = dialect == Dialect::Minio && !is_deletion;
         // An object that cannot be read must not hold back all later events, so its event has only what the ledger has.
-        let object = if needs_row { node.object(bucket, key, change.version).ok().flatten() } else { None };
+        let object = if needs_row { node.object_row(bucket, key, change.version).ok().flatten() } else { None };
         let row = object.as_ref().map(|object| &object.row).filter(|row| is_changed_version(change, row));
         Ok(Some(Message {
             // Two targets may publish the same event to one stream, which would drop the second under the same ID.

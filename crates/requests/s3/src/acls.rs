@@ -56,7 +56,7 @@ impl S3Api {
         request: S3Request<GetObjectAclInput>,
     ) -> S3Result<S3Response<GetObjectAclOutput>> {
         let (context, input) = (RequestContext::of(&request)?, request.input);
-        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref()).await?;
+        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref(), node::Detail::Row).await?;
         let grants = Some(self.grants(object.row.attributes.acl));
         Ok(S3Response::new(GetObjectAclOutput { grants, owner: Some(self.owner()), ..GetObjectAclOutput::default() }))
     }

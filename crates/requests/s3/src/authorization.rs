@@ -52,8 +52,13 @@ impl S3Api {
         let found = async {
             reads::catch_up(&self.node, &source.bucket, &source.key).await?;
             match point {
-                None => self.find_local(&source.bucket, &source.key, version.as_deref()).await,
-                Some(point) => self.find_at((&source.bucket, point), &source.key, version.as_deref()).await,
+                None => {
+                    self.find_local(&source.bucket, &source.key, version.as_deref(), &|_| node::Detail::Bytes).await
+                }
+                Some(point) => {
+                    self.find_at((&source.bucket, point), &source.key, version.as_deref(), &|_| node::Detail::Bytes)
+                        .await
+                }
             }
         };
         let found: S3Result<Arc<CachedObject>> = found.await;
@@ -72,7 +77,7 @@ impl S3Api {
     /// The tags of the source of a copy, in the local state.
     fn source_tags(&self, source: &Source) -> S3Result<Tags> {
         let found =
-            self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
+            self.node.object_row(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
         Ok(found.map(|object| object.row.attributes.tags.clone()).unwrap_or_default())
     }
 

@@ -193,7 +193,7 @@ impl S3Api {
     /// meanwhile, the command copies the new one or refuses it.
     fn can_share(&self, source: &Source, is_encrypted: bool) -> S3Result<bool> {
         let found =
-            self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
+            self.node.object_row(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
         let Some(row) = found.as_ref().map(|object| &object.row) else { return Ok(false) };
         // Only a bucket that requires encryption shows that a newer source is encrypted too.
         let stays_encrypted = row.encrypted && self.demands_encryption(&source.bucket)?;

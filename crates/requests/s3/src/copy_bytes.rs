@@ -152,7 +152,7 @@ impl S3Api {
         if let Some(customer_key) = customer_key.filter(|_| call.token.is_some()) {
             // The copy is committed, so a failure here costs only the checksum.
             let _ = reads::catch_up(&self.node, &bucket, &key).await;
-            let found = self.node.object(&bucket, &key, written.version.map(VersionSelector::Id));
+            let found = self.node.object_row(&bucket, &key, written.version.map(VersionSelector::Id));
             let found = found.ok().flatten().filter(|object| object.row.order == written.order);
             written.checksum = found.and_then(|object| customer_key.checksum(&object.row.attributes));
         }

@@ -129,8 +129,10 @@ impl S3Api {
         self.authorizer.authorize(&to(read)).await?;
         let version_text = version.map(selector_text);
         let object = match &point {
-            None => self.find_local(&bucket, &key, version_text.as_deref()).await?,
-            Some(point) => self.find_at((&bucket, point), &key, version_text.as_deref()).await?,
+            None => self.find_local(&bucket, &key, version_text.as_deref(), &|_| node::Detail::Bytes).await?,
+            Some(point) => {
+                self.find_at((&bucket, point), &key, version_text.as_deref(), &|_| node::Detail::Bytes).await?
+            }
         };
         let takes_tags = extent.has_tags && !object.row.attributes.tags.is_empty();
         for action in [read].into_iter().chain(takes_tags.then_some(read_tags)) {

@@ -8,8 +8,8 @@ use bytes::Buf as _;
 use catalog::rows::{IndexedPart, ObjectRow};
 use futures::{StreamExt as _, TryFutureExt as _};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
-use node::CachedObject;
 use node::memory::{Transfer, holding};
+use node::{CachedObject, Detail, Needs};
 use s3s::dto::{
     Checksum as ChecksumDto, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
     GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, ObjectPart, Range, TimestampFormat,
@@ -60,6 +60,23 @@ pub(crate) struct Read<'a> {
     pub(crate) overrides: [Option<&'a str>; 5],
     pub(crate) wants_checksum: bool,
     pub(crate) wants_body: bool,
+}
+
+impl Read<'_> {
+    /// How much of a version the response takes. Only a response with bytes needs the body.
+    fn needs(&self, row: &ObjectRow, headers: &HeaderMap) -> Detail {
+        let modified_secs = row.modified_ms() / 1000;
+        let is_stopped =
+            !self.condition.is_empty() && self.condition.evaluate(&row.etag(), modified_secs) != Verdict::Proceed;
+        let is_unsatisfiable = self.range.is_some_and(|range| range.check(row.len).is_err())
+            && is_range_wanted(headers, &row.etag(), modified_secs);
+        match (self.wants_body, self.part) {
+            _ if is_stopped || is_unsatisfiable => Detail::Row,
+            (true, _) => Detail::Bytes,
+            (false, Some(_)) => Detail::Parts,
+            (false, None) => Detail::Row,
+        }
+    }
 }
 
 const SOURCE_VERSION: HeaderName = HeaderName::from_static(s3wire::import::SOURCE_VERSION_HEADER);
@@ -138,18 +155,19 @@ impl S3Api {
         let Permission { bucket, point, .. } = context.permission()?;
         let mut prefetch = None;
         // `rewrite_version` may have found the version already, after the same barrier.
-        let object = if let Some(object) = read.version.and_then(|_| context.take_shown()) {
-            object
-        } else {
+        let shown = read.version.and_then(|_| context.take_shown());
+        if shown.is_none() {
             if read.wants_body && point.is_none() && self.node.has_distant_peers() {
                 prefetch = Box::pin(self.refresh_and_prefetch(context, &headers, bucket, &read)).await?;
             } else {
                 self.refresh(context, &headers, bucket, read.key).await?;
             }
-            match point {
-                None => self.find_local(bucket, read.key, read.version).await?,
-                Some(point) => Box::pin(self.find_at((bucket, point), read.key, read.version)).await?,
-            }
+        }
+        let needs = |row: &ObjectRow| read.needs(row, &headers);
+        let object = match (shown.filter(|object| object.meets(&needs)), point) {
+            (Some(object), _) => object,
+            (None, None) => self.find_local(bucket, read.key, read.version, &needs).await?,
+            (None, Some(point)) => Box::pin(self.find_at((bucket, point), read.key, read.version, &needs)).await?,
         };
         let mut opened = open(context, object, &headers, uri, &read)?;
         // As in AWS, a HEAD needs the key only for the checksum.
@@ -254,7 +272,7 @@ impl S3Api {
         headers::refuse_unapplied(&request.headers)?;
         let context = RequestContext::of(&request)?;
         let input = request.input;
-        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref()).await?;
+        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref(), Detail::Parts).await?;
         let row = &object.row;
         let customer_key = CustomerKey::verify(CustomerKey::of_object(&context)?, &row.attributes)?;
         self.data_key(&row.attributes).await?;
@@ -294,10 +312,10 @@ impl S3Api {
         Ok(extra.attach(S3Response::new(output)))
     }
 
-    /// Looks up an object version with a linearizable read. A delete marker is an error.
+    /// Looks up the row of an object version with a linearizable read. A delete marker is an error.
     pub(crate) async fn find(&self, bucket: &str, key: &str, version: Option<&str>) -> S3Result<Arc<CachedObject>> {
         reads::catch_up(&self.node, bucket, key).await?;
-        self.find_local(bucket, key, version).await
+        self.find_local(bucket, key, version, &|_| Detail::Row).await
     }
 
     /// Looks up an object version in the local state.
@@ -306,9 +324,10 @@ impl S3Api {
         bucket: &str,
         key: &str,
         version: Option<&str>,
+        needs: &Needs<'_>,
     ) -> S3Result<Arc<CachedObject>> {
         let selector = version_selector(version)?;
-        let found = self.node.object(bucket, key, selector).map_err(|error| error::read(&error))?;
+        let found = self.node.object_with(bucket, key, selector, needs).map_err(|error| error::read(&error))?;
         let Some(object) = found else {
             Box::pin(reads::expect_bucket(&self.node, bucket)).await?;
             return Err(match version {

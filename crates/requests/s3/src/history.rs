@@ -66,12 +66,13 @@ impl S3Api {
         context: &RequestContext,
         key: &str,
         version: Option<&str>,
+        detail: node::Detail,
     ) -> S3Result<Arc<CachedObject>> {
         let permission = context.permission()?;
         reads::catch_up(&self.node, &permission.bucket, key).await?;
         let object = match &permission.point {
-            None => self.find_local(&permission.bucket, key, version).await?,
-            Some(point) => self.find_at((&permission.bucket, point), key, version).await?,
+            None => self.find_local(&permission.bucket, key, version, &|_| detail).await?,
+            Some(point) => self.find_at((&permission.bucket, point), key, version, &|_| detail).await?,
         };
         context.set_shown(&object);
         Ok(object)
@@ -83,11 +84,12 @@ impl S3Api {
         (bucket, point): (&str, &Point),
         key: &str,
         version: Option<&str>,
+        needs: &node::Needs<'_>,
     ) -> S3Result<Arc<CachedObject>> {
         let selector = version_selector(version)?;
         let failed = |error| unreadable(bucket, point, &error);
         self.node.reach_point(point).await.map_err(failed)?;
-        let found = self.node.object_at(bucket, key, point).map_err(failed)?;
+        let found = self.node.object_at(bucket, key, point, needs).map_err(failed)?;
         let found = found.filter(|object| selector.is_none_or(|selector| selector == object.row.selector()));
         found.ok_or_else(|| match version {
             None => s3_error!(NoSuchKey).field("Key", key),

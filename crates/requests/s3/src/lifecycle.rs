@@ -119,7 +119,7 @@ impl S3Api {
         let has_rules = self.lifecycle(bucket).is_ok_and(|kept| kept.is_some_and(|kept| kept.0.is_some()));
         // Errors are ignored: the write has succeeded, and must not be reported as failed.
         if has_rules
-            && let Ok(Some(object)) = self.node.object(bucket, key, None)
+            && let Ok(Some(object)) = self.node.object_row(bucket, key, None)
             && object.row.order == written.order
             && let Ok(Some(text)) = self.expiration(&object)
             && let Ok(value) = HeaderValue::try_from(text)

@@ -233,7 +233,7 @@ impl Listener {
             return Ok((!is_withheld).then(|| event.line(&self.source, None, is_mirror)));
         }
         let version = change.version.filter(|_| !is_mirror);
-        let found = self.node.object(&change.bucket, &change.key, version).map_err(|error| error::read(&error))?;
+        let found = self.node.object_row(&change.bucket, &change.key, version).map_err(|error| error::read(&error))?;
         let row = found
             .as_ref()
             .map(|object| &object.row)
@@ -270,7 +270,7 @@ impl Listener {
             // The key may have been written again, and the tags of that object say nothing about this one.
             let is_same =
                 |order| order == change.order || (change.kind == ChangeKind::Attributes && order < change.order);
-            let found = self.node.object(bucket, key, change.version).map_err(|error| error::read(&error))?;
+            let found = self.node.object_row(bucket, key, change.version).map_err(|error| error::read(&error))?;
             let found = found.filter(|object| !object.row.marker && is_same(object.row.order));
             read.object_tags = found.map_or(ObjectTags::Lost, ObjectTags::Of);
         }

@@ -117,7 +117,7 @@ impl S3Api {
 
     /// The attributes of an object in a bucket that has object lock.
     async fn lockable(&self, context: &RequestContext, key: &str, version: Option<&str>) -> S3Result<Attributes> {
-        let object = self.find_addressed(context, key, version).await?;
+        let object = self.find_addressed(context, key, version, node::Detail::Row).await?;
         if reads::expect_bucket(&self.node, &context.permission()?.bucket).await?.lock.is_none() {
             return Err(s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration"));
         }

@@ -391,7 +391,7 @@ impl S3Api {
             let checksum_kind = row.checksum.map(|(_, kind)| kind);
             return Ok(Some(UploadSettings { attributes: row.attributes, is_encrypted: row.encrypted, checksum_kind }));
         }
-        let object = self.node.object(bucket, key, None).map_err(|error| error::read(&error))?;
+        let object = self.node.object_row(bucket, key, None).map_err(|error| error::read(&error))?;
         Ok(object.filter(|object| object.row.body == BodyAt::Parts(upload)).map(|object| UploadSettings {
             attributes: object.row.attributes.clone(),
             is_encrypted: object.row.encrypted,

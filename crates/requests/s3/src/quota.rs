@@ -85,7 +85,7 @@ impl S3Api {
         let mut freed = Usage::default();
         for key in growth.replaced.iter().filter(|_| row.versioning != Versioning::Enabled) {
             let old =
-                self.node.object(bucket, key, Some(VersionSelector::Null)).map_err(|error| error::read(&error))?;
+                self.node.object_row(bucket, key, Some(VersionSelector::Null)).map_err(|error| error::read(&error))?;
             if let Some(old) = old.filter(|old| !old.row.marker) {
                 freed = Usage { objects: freed.objects + 1, bytes: freed.bytes.saturating_add(old.row.len) };
             }
@@ -145,7 +145,7 @@ impl S3Api {
 
     fn source_len(&self, CopyObject { source, .. }: &CopyObject) -> S3Result<u64> {
         let found =
-            self.node.object(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
+            self.node.object_row(&source.bucket, &source.key, source.version).map_err(|error| error::read(&error))?;
         Ok(found.map_or(0, |object| object.row.len))
     }
 

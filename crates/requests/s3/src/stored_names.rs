@@ -90,9 +90,9 @@ impl S3Api {
         } else {
             reads::catch_up(&self.node, bucket, &key).await?;
         }
-        // The read needs this barrier and this lookup anyway, and does not repeat them.
+        // The read needs this barrier and this row anyway, and does not repeat the barrier.
         if reads_object
-            && let Some(object) = self.node.object(bucket, &key, version).map_err(|error| error::read(&error))?
+            && let Some(object) = self.node.object_row(bucket, &key, version).map_err(|error| error::read(&error))?
         {
             if !object.row.marker {
                 context.set_shown(&object);

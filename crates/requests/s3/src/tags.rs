@@ -31,7 +31,7 @@ impl S3Api {
     ) -> S3Result<S3Response<GetObjectTaggingOutput>> {
         let context = access::RequestContext::of(&request)?;
         let input = request.input;
-        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref()).await?;
+        let object = self.find_addressed(&context, &input.key, input.version_id.as_deref(), node::Detail::Row).await?;
         let version_id = self.shown_version(&object, input.version_id.is_some())?;
         let tag_set = object.row.attributes.tags.iter().map(tag).collect();
         Ok(S3Response::new(GetObjectTaggingOutput { tag_set, version_id }))

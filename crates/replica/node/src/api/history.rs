@@ -142,8 +142,14 @@ impl Node {
     }
 
     /// An object as it was at a point, from the local state: see [`Node::reach_point`].
-    pub fn object_at(&self, bucket: &str, key: &str, point: &Point) -> Result<Option<Arc<CachedObject>>, HistoryError> {
-        self.group().reads.object_at(bucket, key, point)
+    pub fn object_at(
+        &self,
+        bucket: &str,
+        key: &str,
+        point: &Point,
+        needs: &crate::Needs<'_>,
+    ) -> Result<Option<Arc<CachedObject>>, HistoryError> {
+        self.group().reads.object_at(bucket, key, point, needs)
     }
 
     /// Fails unless the bucket can be read at a point, by the local state.

@@ -296,7 +296,28 @@ impl Node {
         key: &str,
         version: Option<VersionSelector>,
     ) -> Result<Option<Arc<CachedObject>>, ReadError> {
-        self.group().reads.object(bucket, key, version)
+        self.object_with(bucket, key, version, &|_| crate::Detail::Bytes)
+    }
+
+    /// The same for a caller that needs only the row. It reads no body and no parts.
+    pub fn object_row(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: Option<VersionSelector>,
+    ) -> Result<Option<Arc<CachedObject>>, ReadError> {
+        self.object_with(bucket, key, version, &|_| crate::Detail::Row)
+    }
+
+    /// The same with as much as `needs` asks for, once it has seen the row.
+    pub fn object_with(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: Option<VersionSelector>,
+        needs: &crate::Needs<'_>,
+    ) -> Result<Option<Arc<CachedObject>>, ReadError> {
+        self.group().reads.object(bucket, key, version, needs)
     }
 
     /// A version in the local state whose bytes are not inline. It may be outdated, and serves only to fetch those bytes early.

@@ -108,7 +108,7 @@ impl NativeRoutes {
         reads::catch_up(&self.node, bucket, key).await?;
         // A receipt reveals as much as HeadObject, so it needs the same permission.
         let action = if version.is_some() { Action::GetObjectVersion } else { Action::GetObject };
-        let found = self.node.object(bucket, key, version).map_err(|error| error::read(&error))?;
+        let found = self.node.object_row(bucket, key, version).map_err(|error| error::read(&error))?;
         let object_tags = found.clone().map_or(ObjectTags::Stored, ObjectTags::Of);
         let permission = Permission { object_tags, ..permission.to(action, bucket, key).of_version(version) };
         self.authorizer.authorize(&permission).await?;

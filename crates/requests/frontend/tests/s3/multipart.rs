@@ -215,3 +215,41 @@ async fn parts_copied_from_objects() {
     conditional.send().await.expect_error(412, "PreconditionFailed");
     server.stop().await;
 }
+
+/// The object cache holds exactly what the lookups have read.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_that_return_no_bytes_read_no_body() {
+    const LEN: usize = 100_000;
+    let (server, client) = Server::with_bucket().await;
+    client.put("/bkt/whole").body(part(1, LEN)).send().await.expect_status(200);
+    let upload = start(&client, "/bkt/parts").await;
+    let sent = client.put("/bkt/parts").query("partNumber", "1").query("uploadId", &upload).body(part(1, LEN));
+    let tag = sent.send().await.expect_status(200).header("etag").to_owned();
+    client.post("/bkt/parts").query("uploadId", &upload).body(completion(&[(1, &tag)])).send().await.expect_status(200);
+    let loaded_len = || server.node.status().space.cache_len;
+    for (target, key) in [("/bkt/whole", "whole"), ("/bkt/parts", "parts")] {
+        let before = loaded_len();
+        let head = client.head(target).send().await.expect_status(200);
+        assert_eq!(head.header("content-length"), LEN.to_string());
+        client.get(target).header("if-none-match", head.header("etag")).send().await.expect_status(304);
+        client.get(target).header("if-match", "\"other\"").send().await.expect_status(412);
+        client.get(target).header("range", "bytes=200000-").send().await.expect_status(416);
+        client.get(target).query("tagging", "").send().await.expect_status(200);
+        client.get(target).query("acl", "").send().await.expect_status(200);
+        let found = server.node.object_row("bkt", key, None).unwrap().unwrap();
+        assert!(found.detail == node::Detail::Row && found.parts.is_empty() && found.inline().is_none(), "{key}");
+
+        let first = client.head(target).query("partNumber", "1").send().await;
+        assert_eq!(first.header("content-length"), LEN.to_string());
+        let attributes = client.get(target).query("attributes", "").header("x-amz-object-attributes", "ObjectParts");
+        attributes.send().await.expect_status(200);
+        assert!(loaded_len() < before + 2048, "{key}: {} bytes", loaded_len() - before);
+
+        // An outdated `If-Range` turns the unsatisfiable range into the whole object.
+        let whole = client.get(target).header("range", "bytes=200000-").header("if-range", "\"other\"");
+        assert!(whole.send().await.expect_status(200).body == part(1, LEN));
+        assert!(client.get(target).query("versionId", "null").send().await.expect_status(200).body == part(1, LEN));
+        assert!(loaded_len() > before + LEN as u64, "{key}");
+    }
+    server.stop().await;
+}

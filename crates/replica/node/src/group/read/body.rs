@@ -18,7 +18,7 @@ use types::ReplicaId;
 use types::limits::{BODY_CHUNKS_IN_FLIGHT_MAX, CHUNK_LEN};
 use types::object::{Placement, SealedKey};
 
-use super::cache::{CachedObject, Piece};
+use super::cache::{CachedObject, Detail, Piece};
 use crate::blobs::Blobs;
 use crate::blobs::fetch::Whereabouts;
 use crate::blobs::pins::{Pin as BodyPin, Pins};
@@ -76,6 +76,10 @@ impl Expected {
 }
 
 pub(crate) fn stream(blobs: Arc<Blobs>, object: &CachedObject, range: Range<u64>) -> BodyStream {
+    if object.detail < Detail::Bytes {
+        let error = BodyError::Unavailable("the object was looked up without its body".to_owned());
+        return Box::pin(stream::iter([Err(error)]));
+    }
     if object.pieces.iter().any(|piece| matches!(piece, Piece::Locked(..))) {
         return Box::pin(stream::iter([Err(BodyError::Unavailable(BodyKeyError::Locked.to_string()))]));
     }
@@ -296,6 +300,7 @@ fn plan(pins: &Arc<Pins>, pieces: &[Piece], range: &Range<u64>) -> Vec<Fetch> {
             }
             // Leaving out only this piece would shift the bytes after it.
             Piece::Locked(..) => return Vec::new(),
+            Piece::Placed(..) if end <= range.start || range.end <= offset => {}
             Piece::Placed(placement, sealed_key) => {
                 let mut at = offset;
                 let (placement, sealed_key) = (placement.clone(), sealed_key.clone());
@@ -332,6 +337,22 @@ mod tests {
         assert_eq!(within(10, 10, &(12..15)), Some(2..5));
         assert_eq!(within(10, 10, &(20..30)), None);
         assert_eq!(within(10, 10, &(0..10)), None);
+    }
+
+    #[test]
+    fn a_range_reads_only_the_chunks_of_the_parts_that_it_touches() {
+        let part = |id| {
+            let chunks = vec![types::object::Chunk { len: 10, digest: [0; 32] }; 2];
+            let (id, placed_at) = (types::object::PlacementId([id; 16]), types::Timestamp(1));
+            Piece::Placed(Placement { id, placed_at, chunks }, None)
+        };
+        let read = |fetch| match fetch {
+            Fetch::Chunk { body, index, wanted } => Some((body.placement.id.0[0], index, wanted)),
+            Fetch::Inline(_) => None,
+        };
+        let fetches = plan(&Arc::default(), &[0, 1, 2, 3].map(part), &(39..60));
+        let reads: Vec<_> = fetches.into_iter().filter_map(read).collect();
+        assert_eq!(reads, [(1, 1, 9..10), (2, 0, 0..10), (2, 1, 0..10)]);
     }
 
     #[test]

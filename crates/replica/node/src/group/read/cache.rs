@@ -15,7 +15,21 @@ use types::state::ReadError;
 
 use crate::replica::gate::Generation;
 
-/// An object as it was read at one instant: its row, and where its bytes are.
+/// How much of an object a lookup reads. Each level includes the earlier ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Detail {
+    /// Only its row.
+    Row,
+    /// The numbers, lengths and checksums of its parts, which take one more row.
+    Parts,
+    /// Its inline bodies, and where its other bytes are.
+    Bytes,
+}
+
+/// Decides from the row of an object how much more of it is read. The rest then belongs to the same version as that row.
+pub type Needs<'a> = dyn Fn(&ObjectRow) -> Detail + Sync + 'a;
+
+/// An object as it was read at one instant: its row and, if they were needed, its parts and where its bytes are.
 #[derive(Debug)]
 pub struct CachedObject {
     /// The bucket.
@@ -24,8 +38,11 @@ pub struct CachedObject {
     pub key: String,
     /// Its row; may be a delete marker.
     pub row: ObjectRow,
-    /// Its parts, if it was uploaded in parts.
+    /// How much was read.
+    pub detail: Detail,
+    /// Its parts, if it was uploaded in parts. Empty below [`Detail::Parts`].
     pub parts: Vec<IndexedPart>,
+    /// Empty below [`Detail::Bytes`].
     pub(crate) pieces: Vec<Piece>,
     pub(crate) generation: Generation,
     /// With SSE-KMS, the result of [`CachedObject::unlock`], which only a caller with a valid data key gets.
@@ -72,11 +89,17 @@ impl Piece {
 }
 
 impl CachedObject {
+    /// Whether enough of it was read for these needs.
+    #[must_use]
+    pub fn meets(&self, needs: &Needs<'_>) -> bool {
+        self.detail == Detail::Bytes || self.detail >= needs(&self.row)
+    }
+
     /// All of its bytes, if they are at hand without touching the vault.
     #[must_use]
     pub fn inline(&self) -> Option<Bytes> {
         match self.pieces.as_slice() {
-            [] => Some(Bytes::new()),
+            [] if self.detail == Detail::Bytes => Some(Bytes::new()),
             [Piece::Inline(bytes)] => Some(bytes.clone()),
             _ => None,
         }
@@ -96,6 +119,7 @@ impl CachedObject {
             bucket: self.bucket.clone(),
             key: self.key.clone(),
             row: self.row.clone(),
+            detail: self.detail,
             parts: self.parts.clone(),
             pieces: self.pieces.iter().map(unlock).collect::<Result<_, _>>()?,
             generation: self.generation,

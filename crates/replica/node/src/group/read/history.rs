@@ -1,6 +1,6 @@
 //! Reads single objects that depend on history: those of a snapshot or a time, and those of a bucket with a base.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use catalog::history;
 use catalog::query;
@@ -10,7 +10,7 @@ use types::history::Point;
 use types::state::{ReadError, StateRead};
 
 use super::Reads;
-use super::cache::CachedObject;
+use super::cache::{CachedObject, Needs};
 use crate::error::HistoryError;
 use crate::replica::gate::Generation;
 
@@ -21,6 +21,7 @@ impl Reads {
         bucket: &str,
         key: &str,
         point: &Point,
+        needs: &Needs<'_>,
     ) -> Result<Option<Arc<CachedObject>>, HistoryError> {
         // The result depends only on the key's slot and on shared rows, so it is cached like a live object. No bucket has this name.
         let cached_as = match point {
@@ -29,6 +30,7 @@ impl Reads {
         };
         let slot = Slot::of(bucket, key);
         let cached = self.cache.find(&cached_as, key, self.state.overlay.generation(slot));
+        let cached = cached.filter(|object| object.meets(needs));
         self.host.metrics.cache(cached.is_some());
         if cached.is_some() {
             return Ok(cached);
@@ -36,7 +38,9 @@ impl Reads {
         let object = self.at_one_instant([slot, slot], |state, generation| {
             let position = history::resolve(state, bucket, point)??;
             let row = history::object_at(state, bucket, key, position)?;
-            Ok::<_, HistoryError>(row.map(|row| self.assemble(state, (bucket, key), row, generation)).transpose()?)
+            Ok::<_, HistoryError>(
+                row.map(|row| self.assemble(state, (bucket, key), row, generation, needs)).transpose()?,
+            )
         })?;
         object.iter().for_each(|object| self.cache.keep_as(&cached_as, object));
         Ok(object)
@@ -48,11 +52,12 @@ impl Reads {
         (bucket, key): (&str, &str),
         version: Option<VersionSelector>,
         source: &str,
+        needs: &Needs<'_>,
     ) -> Result<Option<Arc<CachedObject>>, ReadError> {
         self.at_one_instant([Slot::of(bucket, key), Slot::of(source, key)], |state, generation| {
             let Some(row) = query::bucket(state, bucket)? else { return Ok(None) };
             let found = history::live_object(state, bucket, &row, key, version)?;
-            found.map(|found| self.assemble(state, (bucket, key), found, generation)).transpose()
+            found.map(|found| self.assemble(state, (bucket, key), found, generation, needs)).transpose()
         })
     }
 
@@ -74,16 +79,8 @@ impl Reads {
         (bucket, key): (&str, &str),
         row: catalog::rows::ObjectRow,
         generation: Generation,
+        needs: &Needs<'_>,
     ) -> Result<Arc<CachedObject>, ReadError> {
-        let (pieces, parts) = self.layout(state, &row)?;
-        Ok(Arc::new(CachedObject {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-            row,
-            parts,
-            pieces,
-            generation,
-            unlocked: OnceLock::new(),
-        }))
+        Ok(self.layout(state, &row, needs(&row))?.into_object((bucket, key), row, generation))
     }
 }

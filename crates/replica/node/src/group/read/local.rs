@@ -10,9 +10,10 @@ use types::command::VersionSelector;
 use types::state::{ReadError, StateRead};
 
 use super::Reads;
-use super::cache::{CachedObject, Piece};
+use super::cache::{CachedObject, Detail, Needs, Piece};
 use crate::host::keys::ClusterKey;
 use crate::replica::check::inline_body;
+use crate::replica::gate::Generation;
 
 impl Reads {
     /// A version of an object. Rows that are read one after the other may belong to two instants; when that shows,
@@ -22,10 +23,12 @@ impl Reads {
         bucket: &str,
         key: &str,
         version: Option<VersionSelector>,
+        needs: &Needs<'_>,
     ) -> Result<Option<Arc<CachedObject>>, ReadError> {
         let generation = self.state.overlay.generation(Slot::of(bucket, key));
         if version.is_none()
             && let Some(found) = self.cache.find(bucket, key, generation)
+            && found.meets(needs)
         {
             self.host.metrics.cache(true);
             return Ok(Some(found));
@@ -34,29 +37,26 @@ impl Reads {
         // After the generation was read: an entry from before a rollback then has an old one, and is never served.
         let row = self.buckets.read(&self.state, bucket, |rows| query::bucket(rows, bucket))?;
         if let Some(base) = row.as_ref().and_then(|row| row.base()) {
-            return self.object_through_base((bucket, key), version, &base.source);
+            return self.object_through_base((bucket, key), version, &base.source, needs);
         }
         let cluster = &self.host.keys.cluster;
-        let Some((row, (pieces, parts))) =
-            (match self.state.read(|rows| quick(rows, cluster, (bucket, key), version))? {
-                Quick::Absent => None,
-                Quick::Whole(row, layout) => Some((*row, layout)),
-                Quick::Torn => {
-                    let view = self.state.view();
-                    match query::stored_object(&view, bucket, key, version)? {
-                        Some(row) => {
-                            let layout = self.layout(&view, &row)?;
-                            Some((row, layout))
-                        }
-                        None => None,
+        let Some((row, layout)) = (match self.state.read(|rows| quick(rows, cluster, (bucket, key), version, needs))? {
+            Quick::Absent => None,
+            Quick::Whole(row, layout) => Some((*row, layout)),
+            Quick::Torn => {
+                let view = self.state.view();
+                match query::stored_object(&view, bucket, key, version)? {
+                    Some(row) => {
+                        let layout = self.layout(&view, &row, needs(&row))?;
+                        Some((row, layout))
                     }
+                    None => None,
                 }
-            })
-        else {
+            }
+        }) else {
             return Ok(None);
         };
-        let (bucket, key) = (bucket.to_owned(), key.to_owned());
-        let object = Arc::new(CachedObject { bucket, key, row, parts, pieces, generation, unlocked: OnceLock::new() });
+        let object = layout.into_object((bucket, key), row, generation);
         if version.is_none() {
             self.cache.keep(&object);
         }
@@ -64,8 +64,8 @@ impl Reads {
     }
 
     /// The layout of an object in a consistent view. A damaged inline body comes from another member.
-    pub(super) fn layout(&self, view: &dyn StateRead, row: &ObjectRow) -> Result<Layout, ReadError> {
-        layout(view, &self.host.keys.cluster, row, &|body| self.state.inline_body(view, body))
+    pub(super) fn layout(&self, view: &dyn StateRead, row: &ObjectRow, detail: Detail) -> Result<Layout, ReadError> {
+        layout(view, &self.host.keys.cluster, (row, detail), &|body| self.state.inline_body(view, body))
     }
 
     /// Looks at a small object without decoding its body, and without counting for the cache.
@@ -77,16 +77,33 @@ impl Reads {
     ) -> Option<Arc<CachedObject>> {
         let generation = self.state.overlay.generation(Slot::of(bucket, key));
         let cached = version.is_none().then(|| self.cache.find(bucket, key, generation)).flatten();
+        let cached = cached.filter(|object| object.detail == Detail::Bytes);
         let stored = || {
             let row = self.state.read(|rows| query::stored_object(rows, bucket, key, version)).ok()??;
-            (row.body != BodyAt::Inline).then(|| self.object(bucket, key, version).ok())??
+            (row.body != BodyAt::Inline).then(|| self.object(bucket, key, version, &|_| Detail::Bytes).ok())??
         };
         cached.or_else(stored).filter(|object| object.inline().is_none())
     }
 }
 
-/// Where an object's bytes are, and its parts.
-type Layout = (Vec<Piece>, Vec<IndexedPart>);
+/// What was read of an object besides its row.
+pub(super) struct Layout {
+    detail: Detail,
+    parts: Vec<IndexedPart>,
+    pieces: Vec<Piece>,
+}
+
+impl Layout {
+    pub(super) fn into_object(
+        self,
+        (bucket, key): (&str, &str),
+        row: ObjectRow,
+        generation: Generation,
+    ) -> Arc<CachedObject> {
+        let (Self { detail, parts, pieces }, bucket, key) = (self, bucket.to_owned(), key.to_owned());
+        Arc::new(CachedObject { bucket, key, row, detail, parts, pieces, generation, unlocked: OnceLock::new() })
+    }
+}
 
 enum Quick {
     Absent,
@@ -102,10 +119,11 @@ fn quick(
     cluster: &ClusterKey,
     (bucket, key): (&str, &str),
     version: Option<VersionSelector>,
+    needs: &Needs<'_>,
 ) -> Result<Quick, ReadError> {
     let Some(row) = query::stored_object(state, bucket, key, version)? else { return Ok(Quick::Absent) };
     let read = |body| inline_body(state, body)?.ok_or_else(|| ReadError(String::new()));
-    Ok(match layout(state, cluster, &row, &read) {
+    Ok(match layout(state, cluster, (&row, needs(&row)), &read) {
         Ok(layout) => Quick::Whole(Box::new(row), layout),
         Err(_) => Quick::Torn,
     })
@@ -118,10 +136,14 @@ type ReadInline<'a> = dyn Fn(InlineBody) -> Result<Bytes, ReadError> + 'a;
 fn layout(
     view: &dyn StateRead,
     cluster: &ClusterKey,
-    row: &ObjectRow,
+    (row, detail): (&ObjectRow, Detail),
     read: &ReadInline<'_>,
 ) -> Result<Layout, ReadError> {
-    let parts = query::parts(view, row)?.map(|index| index.parts).unwrap_or_default();
+    let index = if detail >= Detail::Parts { query::parts(view, row)? } else { None };
+    let parts = index.map(|index| index.parts).unwrap_or_default();
+    if detail < Detail::Bytes {
+        return Ok(Layout { detail, parts, pieces: Vec::new() });
+    }
     let piece = |Segment { at, digest, sealed_key, len, .. }| {
         // The stored value may be a slice of a whole proposal or of a memtable's chunk, which the cache must not keep.
         let inline = |key| read(InlineBody { key, digest, len }).map(|bytes| Bytes::copy_from_slice(&bytes));
@@ -131,5 +153,6 @@ fn layout(
             (SegmentAt::Inline(key), Some(sealed_key)) => Piece::encrypted(cluster, inline(key)?, sealed_key),
         }
     };
-    Ok((query::layout(view, row, 0..row.len)?.into_iter().map(piece).collect::<Result<_, _>>()?, parts))
+    let pieces = query::layout(view, row, 0..row.len)?.into_iter().map(piece).collect::<Result<_, _>>()?;
+    Ok(Layout { detail, parts, pieces })
 }

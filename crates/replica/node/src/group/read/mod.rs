@@ -33,7 +33,7 @@ use stale::FreshSince;
 
 pub use body::BodyStream;
 pub use buckets::{BucketCache, Kept};
-pub use cache::CachedObject;
+pub use cache::{CachedObject, Detail, Needs};
 pub use stale::{AsOf, Position};
 
 /// The read path of one group, with its caches and leases.
