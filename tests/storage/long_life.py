@@ -225,7 +225,7 @@ def single(cluster):
     cluster.run("restore", "--from", "file.backup", "--data", "from-file", "--keys", "n0-keys")
     serve()
     data = cluster.directory / "n0"
-    for needle, directory in [(objects["/box/medium3"][5000:5032], "state*/**/blobs"), (objects["/box/large0"][:32], "vault"), (b"Qz7-named-Xw", "ledger")]:
+    for needle, directory in [(objects["/box/medium3"][5000:5032], "state*/packs"), (objects["/box/large0"][:32], "vault"), (b"Qz7-named-Xw", "ledger")]:
         found = [path for place in data.glob(directory) for path in holders(place, needle)]
         assert found, directory
         for path in found:

@@ -1,4 +1,4 @@
-//! A lost version that Object Lock keeps from being deleted.
+//! A lost version that Object Lock or a snapshot keeps from being deleted.
 
 use client::Request;
 use http::{HeaderName, HeaderValue, Method};
@@ -62,15 +62,11 @@ async fn the_loss_of_a_small_object_can_be_accepted_too() {
     client.send_ok(put("/locked/record", &[("x-amz-object-lock-legal-hold", "ON")]).body(body.clone())).await.unwrap();
     std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
     succeeds(&place, &node, "backup --to early --key-file key");
-    // These fill the write buffer, so that the state writes the record to a file.
-    for number in 0..160_u8 {
-        client.put_object("locked", &number.to_string(), vec![number; 120_000]).await.unwrap();
-    }
+    client.put_object("locked", "neighbour", vec![1; 120_000]).await.unwrap();
     let (path, offset) = blocking(|| {
-        let mut blobs =
-            files(&place.path("data/state")).into_iter().filter(|path| path.parent().unwrap().ends_with("blobs"));
+        let mut packs = files(&place.path("data/state/packs")).into_iter();
         let offset_in = |bytes: Vec<u8>| bytes.windows(TEXT.len()).position(|window| window == TEXT);
-        blobs
+        packs
             .find_map(|path| offset_in(std::fs::read(&path).ok()?).map(|offset| (path, offset)))
             .ok_or("no file has the record")
     });
@@ -87,4 +83,26 @@ async fn the_loss_of_a_small_object_can_be_accepted_too() {
 
     succeeds(&place, &node, "scrub --from early --key-file key");
     assert!(client.read_object("locked", "record", 1 << 20).await.unwrap() == body);
+}
+
+#[tokio::test]
+async fn the_loss_of_a_version_in_a_retained_snapshot_can_be_accepted() {
+    let place = Place::new();
+    let node = place.serve(&["--disk-cache", "0"]);
+    let client = node.client();
+    client.create_bucket("books").await.unwrap();
+    client.put_object("books", "lost", vec![7_u8; 200_000]).await.unwrap();
+    client.put_object("books", "intact", "small").await.unwrap();
+    succeeds(&place, &node, "snapshot create s3://books year-end --retain 365d");
+    chunk_files(&place, "data").iter().for_each(|path| flip(path, 100));
+    assert_eq!(run(&place, &node, "scrub --accept-loss").code, 3, "the current version can be deleted");
+
+    client.send_ok(Request::new(Method::DELETE, "/books/lost")).await.unwrap();
+    assert_ne!(run(&place, &node, "snapshot delete s3://books year-end").code, 0);
+    assert_eq!(run(&place, &node, "scrub").code, 3);
+    assert!(succeeds(&place, &node, "scrub --accept-loss").out.contains("s3://books/lost"));
+    blocking(|| run(&place, &node, "status --check").succeeded());
+    std::fs::write(place.path("key"), "5a".repeat(32)).unwrap();
+    succeeds(&place, &node, "backup --to late --key-file key --verify");
+    assert_eq!(client.read_object("books--year-end-s3alias", "intact", 10).await.unwrap(), "small");
 }

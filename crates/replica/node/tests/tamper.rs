@@ -28,7 +28,7 @@ fn class(data: &Path, file: &Path) -> String {
     let names: Vec<_> = path.iter().map(|name| name.to_str().unwrap()).collect();
     match names.as_slice() {
         ["journal", _] => "journal".to_owned(),
-        ["state", .., folder @ ("tables" | "blobs"), _] => format!("state/{folder}"),
+        ["state", .., folder @ ("tables" | "packs"), _] => format!("state/{folder}"),
         ["state", name] if name.ends_with(".jnl") => "state/journal".to_owned(),
         ["state", ..] => "state/other".to_owned(),
         ["vault", "version"] => "vault/version".to_owned(),
@@ -103,7 +103,7 @@ async fn every_flip_is_found_or_changes_nothing() {
         }
     }
     for wanted in
-        ["journal", "state/journal", "state/tables", "state/blobs", "vault/chunks", "ledger/side", "format", "cluster"]
+        ["journal", "state/journal", "state/tables", "state/packs", "vault/chunks", "ledger/side", "format", "cluster"]
     {
         assert!(classes.contains_key(wanted), "{wanted} is missing in {:?}", classes.keys());
     }

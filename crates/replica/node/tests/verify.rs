@@ -193,15 +193,15 @@ async fn a_scrub_does_not_take_unreadable_inline_bodies_for_lost() {
     fill(&data).await;
     spread(&data).await;
     let node = Node::start(config(&data)).unwrap();
-    let blobs = files(&data.join("state")).into_iter().find(|path| path.parent().unwrap().ends_with("blobs")).unwrap();
+    let pack = files(&data.join("state/packs")).remove(0);
     // Permissions do not stop root, but nobody can open a link to itself.
     let aside = folder.path().join("aside");
-    fs::rename(&blobs, &aside).unwrap();
-    std::os::unix::fs::symlink(&blobs, &blobs).unwrap();
+    fs::rename(&pack, &aside).unwrap();
+    std::os::unix::fs::symlink(&pack, &pack).unwrap();
     let found = crate::storage::scrub(&node).await.findings;
     assert_eq!((found.report.lost, found.metadata.unwrap().damaged), (0, 0), "{found:?}");
     assert!(found.report.unavailable > 0, "{found:?}");
-    fs::rename(&aside, &blobs).unwrap();
+    fs::rename(&aside, &pack).unwrap();
     assert_eq!(crate::storage::scrub(&node).await.findings.objects, []);
     node.shutdown().await;
 }

@@ -79,8 +79,14 @@ pub fn settles_for(state: &dyn StateRead, op: &Op, logic: u32) -> Result<Vec<Op>
     Ok(settles)
 }
 
-/// About how many bytes settling each of these unsettled keys adds to the state. An inline body is copied.
-pub fn settle_lens(state: &dyn StateRead, bucket: &str, keys: &[String]) -> Result<Vec<u64>, ReadError> {
+/// About how many bytes settling each of these unsettled keys adds to the state. An inline body is copied, unless it has at
+/// least `shared_len_min` bytes.
+pub fn settle_lens(
+    state: &dyn StateRead,
+    bucket: &str,
+    keys: &[String],
+    shared_len_min: u64,
+) -> Result<Vec<u64>, ReadError> {
     let row = query::bucket(state, bucket)?;
     let Some((row, base)) = row.as_ref().and_then(|row| Some((row, row.base()?))) else {
         return Ok(vec![0; keys.len()]);
@@ -92,6 +98,7 @@ pub fn settle_lens(state: &dyn StateRead, bucket: &str, keys: &[String]) -> Resu
         let old = query::row_at(state, &base.source, name, base.position)?.map(|old| rewrite.target(present, old));
         let inline = old.as_ref().filter(|old| !matches!(old.body, BodyAt::Placed(_)));
         let copied_len = inline.map_or(0, |old| old.len.min(INLINE_BODY_LEN_MAX as u64));
+        let copied_len = if copied_len < shared_len_min { copied_len } else { 0 };
         let is_free = query::is_same(present, old.as_ref()) || (old.is_none() && removals_free_space(row));
         lens.push(if is_free { 0 } else { SETTLED_ROWS_LEN + copied_len });
     }

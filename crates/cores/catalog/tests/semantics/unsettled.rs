@@ -198,7 +198,7 @@ fn the_removals_of_a_rollback_need_no_space_once_nothing_keeps_their_objects() {
     taken(&mut world, create("v1"));
     world.written(put("key", "added"));
     let undo = taken(&mut world, Change::Rollback(named("v1")).of(BUCKET));
-    let len = |world: &World| history::settle_lens(&world.state, BUCKET, &["key".to_owned()]).unwrap()[0];
+    let len = |world: &World| history::settle_lens(&world.state, BUCKET, &["key".to_owned()], u64::MAX).unwrap()[0];
     assert!(len(&world) > 0);
     assert_eq!(world.run(Change::Delete { name: undo.name }.of(BUCKET)), Outcome::Done);
     assert_eq!(len(&world), 0);

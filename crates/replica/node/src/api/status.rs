@@ -111,6 +111,12 @@ pub struct SpaceStatus {
 }
 
 impl Node {
+    /// The size of the pack files that hold this member's long inline bodies.
+    #[must_use]
+    pub fn pack_stats(&self) -> store::state::PackStats {
+        self.group().state.stored().pack_stats()
+    }
+
     /// How long a member, which may be this node, takes to respond durably.
     #[must_use]
     pub fn measure_of(&self, member: types::ReplicaId) -> driver::Measure {

@@ -92,6 +92,11 @@ impl StateStore {
         self.stored.load_full()
     }
 
+    /// The length from which the copy of an inline body takes no space, because packs hold equal bodies once.
+    pub(crate) fn shared_len_min(&self) -> u64 {
+        if self.stored().is_migrated() { store::state::PACKED_LEN_MIN as u64 } else { u64::MAX }
+    }
+
     /// The directory of the stored state.
     pub(crate) fn folder(&self) -> StateFolder {
         self.folder.lock().clone()

@@ -30,6 +30,7 @@ mod markers;
 pub(crate) mod moves;
 pub(crate) mod needed_keys;
 mod old_states;
+mod packs;
 mod reclaim;
 mod repair;
 pub(crate) mod restored;
@@ -85,6 +86,7 @@ pub(crate) fn spawn(group: &Arc<Group>) -> Arc<Mutex<Progress>> {
     history::spawn(group);
     lifecycle::spawn(group);
     reclaim::spawn(group);
+    packs::spawn(group);
     if group.host.config.engine == Engine::Dace {
         erase::spawn(group, &erasure);
         archive::spawn(group);

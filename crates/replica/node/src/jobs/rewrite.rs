@@ -1,5 +1,5 @@
 //! Rewrites the stored state, for an erasure or a repair. The database keeps deleted rows and damage in its files until it
-//! compacts them, and large values for longer; a copy has only the live rows.
+//! compacts them; a copy has only the live rows. It shares the pack files, whose deleted bodies [`wipe_packs`] destroys.
 //!
 //! The copy is made in the background and updated until few changes remain. The sealer then adds the rest, and the
 //! loop switches to the copy (`group/runtime/install.rs`).
@@ -36,7 +36,8 @@ const CHANGES_FEW: usize = 2_000;
 const ROUNDS_MAX: usize = 20;
 /// How long the old files may be in use by those who read them.
 const READERS: Duration = Duration::from_secs(120);
-
+/// How long a wipe waits for the readers of the present state. It holds up state transfers meanwhile.
+const SHORT_READERS: Duration = Duration::from_secs(3);
 /// How long the state may take to reach the cut of rows that came from another member.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -102,7 +103,7 @@ pub(super) async fn rewrite(group: &Arc<Group>, first: impl Fill) -> Result<u32,
 
 fn copy(group: &Group, folder: &StateFolder, first: &impl Fill) -> Result<FjallState, RewriteError> {
     folder.clear()?;
-    let len = group.state.stored().disk_len()?;
+    let len = group.state.stored().rows_len()?;
     group.host.space.measure();
     let admitted = group.host.space.account().admit(Class::Client, len);
     admitted.map_err(|error| RewriteError::NoSpace(format!("{len} bytes are needed, {error}")))?;
@@ -183,6 +184,12 @@ impl<'a> Batch<'a> {
 
 /// Copies the live rows of a table. If it cannot be read to its end, the copy has the rows before the damage.
 pub(super) fn copy_table(group: &Group, from: &CopyView, table: Table, copy: &FjallState) -> Result<(), RewriteError> {
+    if table == Table::Bodies {
+        // These are the bodies of a later moment. The keys that have changed since `from` are copied again in any case.
+        let copied = copy.copy_bodies_from(&group.state.stored_owned(), &|| group.host.advance().is_ok());
+        group.host.running().map_err(|_| RewriteError::Stopping)?;
+        return Ok(copied??);
+    }
     let (mut batch, mut pushed) = (Batch::new(group, copy), Ok(()));
     let scanned = from.view.scan(table, b"", b"", &mut |key, value| {
         let is_expired = table == Table::Retry && catalog::retry_is_expired(value, from.marker.cut);
@@ -230,6 +237,20 @@ pub(super) async fn remove_others(group: &Arc<Group>) -> Result<(), RewriteError
             Err(error) => return Err(RewriteError::Remove(error)),
         }
     }
+}
+
+/// Destroys the deleted bodies in the pack files, once no older state shares those files and no reader needs the bodies.
+pub(super) async fn wipe_packs(group: &Arc<Group>) -> Result<(), RewriteError> {
+    let _turn = progress::waiting("another job is rewriting the state", group.state.rewriting.lock()).await;
+    let group = group.clone();
+    let wipe = move || {
+        let _directories = group.state.directories.lock();
+        let (folder, state) = (group.state.folder(), group.state.stored_owned());
+        let is_alone = folder.remove_unused(FjallState::is_open).map_err(RewriteError::Remove)?;
+        let is_wiped = is_alone && state.wipe_packs(SHORT_READERS, &|| group.host.advance().is_ok())?;
+        if is_wiped { Ok(()) } else { Err(RewriteError::OldStateInUse) }
+    };
+    blocking(wipe).await.map_err(|_| RewriteError::Stopping)?
 }
 
 #[cfg(test)]

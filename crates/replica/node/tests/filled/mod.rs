@@ -178,7 +178,7 @@ pub async fn spread(data: &Path) {
     fs::remove_dir_all(&state).unwrap();
     fs::create_dir(&state).unwrap();
     let options = FjallOptions { write_buffer_len: 16 << 10, ..FjallOptions::default() };
-    drop(FjallState::open(&state, options).unwrap());
+    FjallState::open(&state, options).unwrap().enable_packs().unwrap();
     let node = Node::start(config(data)).unwrap();
     node.shutdown().await;
 }

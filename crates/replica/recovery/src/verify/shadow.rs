@@ -210,8 +210,8 @@ pub(crate) struct ShadowState {
 }
 
 impl ShadowState {
-    /// Copies the state of a data folder to a folder inside it, beside the real one. Tables never change once
-    /// they are written, so they are linked and cost no space.
+    /// Copies the state of a data folder to a folder inside it, beside the real one. Tables and packs never change
+    /// once they are written, so they are linked and cost no space.
     pub(crate) fn make(folder: &DataFolder) -> io::Result<Self> {
         let shadow = Self { path: folder.shadow() };
         shadow.remove()?;
@@ -246,7 +246,7 @@ impl Drop for ShadowState {
 
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
-    let immutable = from.file_name().is_some_and(|name| name == "tables");
+    let immutable = from.file_name().is_some_and(|name| name == "tables" || name == store::state::PACKS_DIRECTORY);
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());

@@ -59,12 +59,24 @@ pub trait DiskFile: Send + Sync {
     /// Extends the file with zeros to `len` bytes and takes the space for all of them now, so that a later
     /// write inside never meets a full disk. Never cuts.
     fn reserve(&self, len: u64) -> io::Result<()>;
+    /// Replaces `len` bytes from `offset` with zeros, which are durable after [`DiskFile::sync`].
+    fn zero(&self, offset: u64, len: u64) -> io::Result<()> {
+        write_zeros(self, offset, len)
+    }
     /// Asks the operating system to drop its cached pages, so that the next read comes from the device.
     fn evict(&self) {}
     /// The device and inode, where the disk has them.
     fn identity(&self) -> Option<(u64, u64)> {
         None
     }
+}
+
+fn write_zeros(file: &(impl DiskFile + ?Sized), offset: u64, len: u64) -> io::Result<()> {
+    const PIECE_LEN: u64 = 256 << 10;
+    let zeros = vec![0; len.min(PIECE_LEN) as usize];
+    (0..len.div_ceil(PIECE_LEN))
+        .map(|piece| piece * PIECE_LEN)
+        .try_for_each(|at| file.write_at(&zeros[..(len - at).min(PIECE_LEN) as usize], offset + at))
 }
 
 /// Whether an error says that the disk (or the quota) is full.

@@ -173,6 +173,15 @@ impl DiskFile for RealFile {
         self.0.set_len(len)
     }
 
+    fn zero(&self, offset: u64, len: u64) -> io::Result<()> {
+        // A hole costs no write, and returns the space.
+        #[cfg(target_os = "linux")]
+        if rustix::fs::fallocate(&self.0, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len).is_ok() {
+            return Ok(());
+        }
+        super::write_zeros(self, offset, len)
+    }
+
     fn evict(&self) {
         evict(&self.0);
     }

@@ -1,493 +1,313 @@
-//! The state on disk, in fjall.
+//! The state on disk: rows in a fjall database, and long inline bodies in pack files beside it.
 
-use std::ops::{Bound, ControlFlow};
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ::fjall::{
-    self as fjall, AbstractTree as _, CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions,
-    PersistMode, Readable,
-};
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
-use placement::space::{Account, Class};
-use types::arena::Arena;
-use types::state::{ReadError, StateRead, Table, Visit};
+use parking_lot::Mutex;
+use types::state::{ReadError, StateRead, Table, Visit, VisitDigest, Write};
 
-use super::garbage::{Deleted, Garbage, compaction_len};
-use super::{Snapshot, State, StateBatch, StateError, checksums, link, wal};
+use super::garbage::Garbage;
+use super::lsm::{FjallOptions, Lsm};
+use super::packs::{PackStats, Packs, Progress};
+use super::rows::{Change, RowStore as _, Rows, Space};
+use super::{Snapshot, State, StateBatch, StateError};
+use crate::disk::RealDisk;
 
-const FORMAT: &[u8] = b"1";
-const FORMAT_KEY: &[u8] = b"format";
-const APPLIED_KEY: &[u8] = b"applied";
-/// Inline bodies from this length on lie apart from their keys, so that compaction does not copy them.
-const SEPARATE_LEN: u32 = 4096;
-/// Target size of the files of those bodies. fjall leaves up to three partly deleted files uncompacted.
-const VALUE_FILE_LEN: u64 = 16 * 1024 * 1024;
-/// Live bytes of a table up to which [`FjallState::reclaim`] writes its values again to free those files too.
-const MOVED_LEN_MAX: u64 = 64 * 1024 * 1024;
-/// The tables whose deleted rows [`FjallState::reclaim`] removes. The others are small and rewritten all the time.
-const RECLAIMED: [Table; 2] = [Table::Bodies, Table::Catalog];
-/// Table and value files that are kept open.
-const OPEN_FILES_MAX: usize = 900;
-/// With less free space than this, an unexplained write failure is attributed to the full disk.
-const FULL_LEN: u64 = 1024 * 1024;
-
-/// How much memory and how many threads the state may take.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FjallOptions {
-    /// Bytes of the block cache.
-    pub cache_len: u64,
-    /// Bytes that a table may hold in memory before they are written out: catalog and bodies this many each,
-    /// the others a quarter.
-    pub write_buffer_len: u64,
-    /// Bytes of fjall's own journals before tables are written out; at least 64 MiB.
-    pub journal_len_max: u64,
-    /// Threads that write out and compact.
-    pub workers: usize,
-}
-
-impl Default for FjallOptions {
-    fn default() -> Self {
-        Self {
-            cache_len: 64 * 1024 * 1024,
-            write_buffer_len: 16 * 1024 * 1024,
-            journal_len_max: 128 * 1024 * 1024,
-            // The first one does not compact, and spins while a compaction waits for one of the others: a whole core.
-            workers: 1 + Table::ALL.len(),
-        }
-    }
-}
+/// The directory of the pack files, inside that of the state.
+pub const PACKS_DIRECTORY: &str = "packs";
+/// The length at which a pack is full. A compaction needs at most this much free space.
+const PACK_LEN: u64 = 32 << 20;
+/// The migration frees the old rows whenever it has moved this many bytes.
+const MIGRATED_LEN_MAX: u64 = 64 << 20;
+/// Bytes of rows that a copy writes in one batch.
+const COPIED_LEN: usize = 4 << 20;
 
 /// The state of a node on disk. Cheap to clone.
 #[derive(Clone)]
-pub struct FjallState {
-    database: Database,
-    tables: [Keyspace; 4],
-    meta: Keyspace,
-    folder: Arc<str>,
-    shared: Arc<Shared>,
-}
+pub struct FjallState(Arc<Inner>);
 
-struct Shared {
-    /// Held while a batch is committed and published.
-    writing: Mutex<()>,
-    /// The state after the last complete batch. A snapshot taken at any other time can see half of a batch, because a
-    /// flush or compaction that ends during a commit advances fjall's visible sequence number past that commit.
-    published: Mutex<fjall::Snapshot>,
-    /// For each of [`RECLAIMED`].
-    deleted: [Deleted; 2],
-    /// For the rows of each table. A memtable keeps the buffers that it is given but counts only their lengths, and a row
-    /// may be a slice of a far larger buffer. So rows are copied, into chunks that are freed with their memtable.
-    arenas: Mutex<[Arena; 4]>,
-    /// A read has failed, or returned wrong bytes.
-    is_suspect: AtomicBool,
+struct Inner {
+    packs: Packs<Lsm>,
+    directory: PathBuf,
+    /// The bytes that the migration has moved since it last freed rows. Held while rows are freed.
+    reclaiming: Mutex<u64>,
 }
 
 impl FjallState {
-    /// Opens the state in a folder, or makes it.
+    /// Opens the state in a directory, or creates it.
     pub fn open(path: impl AsRef<Path>, options: FjallOptions) -> Result<Self, StateError> {
-        let path = path.as_ref();
-        let folder: Arc<str> = path.display().to_string().into();
-        wal::repair(path).map_err(|error| StateError::of_io(folder.to_string(), error))?;
-        // Damaged files make fjall's parsers panic in places; here that is one more way to be damaged.
-        let opened = catch_unwind(AssertUnwindSafe(|| Self::open_database(path, &folder, options)));
-        let state = opened.unwrap_or_else(|_| {
-            Err(StateError::Damaged { folder: folder.to_string(), reason: "its files cannot be parsed".to_owned() })
-        })?;
-        state.check_format()?;
-        state.check_complete()?;
-        Ok(state)
-    }
-
-    fn open_database(path: &Path, folder: &Arc<str>, options: FjallOptions) -> Result<Self, StateError> {
-        let fail = |error| failed(folder, error);
-        let database = Database::builder(path)
-            .cache_size(options.cache_len)
-            .max_journaling_size(options.journal_len_max)
-            .worker_threads(options.workers)
-            .max_cached_files(Some(OPEN_FILES_MAX.min(files::Descriptors::of_process().state)))
-            .manual_journal_persist(true)
-            .open()
-            .map_err(fail)?;
-        let open = |table: Table| database.keyspace(table.name(), || table_options(table, options)).map_err(fail);
-        let tables = [open(Table::Catalog)?, open(Table::Bodies)?, open(Table::Retry)?, open(Table::Ledger)?];
-        let meta_options = || KeyspaceCreateOptions::default().max_memtable_size(1024 * 1024);
-        let meta = database.keyspace("meta", meta_options).map_err(fail)?;
-        let deleted = [Deleted::of(&tables[1]), Deleted::of(&tables[0])];
-        let published = Mutex::new(database.snapshot());
-        let shared = Arc::new(Shared {
-            writing: Mutex::new(()),
-            published,
-            deleted,
-            arenas: Mutex::default(),
-            is_suspect: AtomicBool::new(false),
-        });
-        Ok(Self { database, tables, meta, folder: Arc::clone(folder), shared })
-    }
-
-    /// Every batch writes to `meta`, so a batch that another keyspace or the record of the last sync knows of and `meta`
-    /// does not was lost after it had been synced.
-    fn check_complete(&self) -> Result<(), StateError> {
-        let known = self.tables.iter().filter_map(|table| table.tree.get_highest_seqno()).max();
-        if known.max(wal::read_synced(Path::new(&*self.folder))) > self.meta.tree.get_highest_seqno() {
-            let reason = "its write-ahead log lacks batches that were synced".to_owned();
-            return Err(StateError::Damaged { folder: self.folder.to_string(), reason });
-        }
-        Ok(())
+        let rows = Lsm::open(path.as_ref(), options)?;
+        let directory = path.as_ref().join(PACKS_DIRECTORY);
+        let disk = RealDisk::open(&directory).map_err(failed_at(&directory))?;
+        let has_packs = rows.has_packs();
+        let packs = Packs::open(rows, Arc::new(disk), PACK_LEN, has_packs)?;
+        Ok(Self(Arc::new(Inner { packs, directory, reclaiming: Mutex::new(0) })))
     }
 
     /// Whether the state in a directory is open, in this process or another.
     #[must_use]
     pub fn is_open(path: &Path) -> bool {
-        let lock = std::fs::File::open(path.join("lock"));
-        lock.is_ok_and(|lock| {
-            matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) || lock.unlock().is_err()
-        })
+        Lsm::is_open(path)
     }
 
-    /// Makes a state with the same rows in an empty directory of the same file system. Only the write-ahead log is copied,
-    /// and batches wait for that. Later changes to either state do not affect the other.
-    pub fn link_into(&self, path: &Path) -> Result<(), StateError> {
-        let _writing = self.shared.writing.lock();
-        self.database.persist(PersistMode::Buffer).map_err(|error| self.failed(error))?;
-        let linked = link::link(Path::new(&*self.folder), path);
-        linked.map_err(|error| StateError::of_io(path.display().to_string(), error))
+    fn rows(&self) -> &Lsm {
+        self.0.packs.rows()
+    }
+
+    /// A view that later batches do not change, and the `applied` of the last batch that it has.
+    pub fn frozen(&self) -> Result<(Snapshot, Option<Vec<u8>>), StateError> {
+        let view = self.0.packs.view();
+        let applied = view.rows.applied()?;
+        Ok((Arc::new(view), applied))
     }
 
     /// The rows of a table, deleted and replaced ones included, and its bytes on disk and in memory.
     #[must_use]
     pub fn size_of(&self, table: Table) -> (u64, u64) {
-        let keyspace = self.table(table);
-        (keyspace.approximate_len() as u64, keyspace.disk_space() + keyspace.tree.active_memtable().size())
+        let (rows, len) = self.rows().size_of(Space::Table(table));
+        if table != Table::Bodies {
+            return (rows, len);
+        }
+        let ((index_rows, index_len), packs) = (self.rows().size_of(Space::PackIndex), self.pack_stats());
+        // A packed body has three rows in the index.
+        (rows + index_rows / 3, len + index_len + packs.len - packs.dead_len)
+    }
+
+    /// The bytes on disk without the pack files, which a copy shares.
+    pub fn rows_len(&self) -> Result<u64, StateError> {
+        self.rows().disk_len()
     }
 
     /// Records that something read from the state was wrong.
     pub fn suspect(&self) {
-        self.shared.is_suspect.store(true, Ordering::Relaxed);
+        self.rows().suspect();
     }
 
     /// Whether a read has failed since the last call.
-    pub fn take_suspicion(&self) -> bool {
-        self.shared.is_suspect.swap(false, Ordering::Relaxed)
-    }
-
-    /// Reads all files from the disk and compares them with their checksums. Reads of rows would miss damage to deleted rows
-    /// and to blocks that are cached, which fails a later compaction or start. `progress` gets the bytes read since its last
-    /// call, and ends the check by returning false.
-    pub fn check_files(&self, progress: &mut dyn FnMut(u64) -> bool) -> Result<(), StateError> {
-        let folder = Path::new(&*self.folder);
-        self.tables.iter().chain([&self.meta]).try_for_each(|keyspace| checksums::check(keyspace, progress))?;
-        wal::check(folder).map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
-        // A flush or a compaction may replace a manifest while it is read.
-        let check = || super::check_manifests(folder);
-        check().or_else(|_| check()).or_else(|_| check())
-    }
-
-    /// The space that deleted objects still occupy.
     #[must_use]
-    pub fn garbage(&self) -> Garbage {
-        let tables = RECLAIMED.into_iter().zip(&self.shared.deleted);
-        tables.map(|(table, deleted)| deleted.garbage(self.table(table))).fold(Garbage::default(), |all, one| Garbage {
-            len: all.len + one.len,
-            is_worthwhile: all.is_worthwhile || one.is_worthwhile,
-        })
+    pub fn take_suspicion(&self) -> bool {
+        self.rows().take_suspicion()
     }
 
-    /// Compacts deleted rows away, which fjall does by itself only when more rows are written. Blocks, and stops early
-    /// once `goes_on` returns false. Unless `is_urgent`, skips tables where little would be gained.
-    ///
-    /// Returns [`StateError::Full`], with the state intact, if the disk has no room for the rows to be rewritten.
-    pub fn reclaim(&self, is_urgent: bool, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        let mut outcome = Ok(());
-        for (table, deleted) in RECLAIMED.into_iter().zip(&self.shared.deleted) {
-            let keyspace = self.table(table);
-            let garbage = deleted.garbage(keyspace);
-            if garbage.is_worthwhile || (is_urgent && garbage.len > 0) {
-                outcome = outcome.and(self.compact(keyspace, goes_on).map(|()| deleted.reclaimed(garbage.len)));
-            }
-        }
-        outcome
-    }
-
-    fn compact(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        self.compact_files(keyspace, goes_on)?;
-        // fjall never rewrites the last three stale value files. Where little else is left, moving the live values out
-        // makes those files wholly stale.
-        let stale = keyspace.fragmented_blob_bytes();
-        let live = keyspace.disk_space().saturating_sub(stale);
-        if stale > live.max(FULL_LEN) && live <= MOVED_LEN_MAX && goes_on() {
-            self.admit_compaction(2 * live)?;
-            self.move_values(keyspace)?;
-            self.compact_files(keyspace, goes_on)?;
-        }
-        Ok(())
-    }
-
-    /// Writes every separated value again, unchanged.
-    fn move_values(&self, keyspace: &Keyspace) -> Result<(), StateError> {
-        for row in keyspace.iter() {
-            let key = row.key().map_err(|error| self.failed(error))?;
-            // The lock is taken before the read, so that a concurrent deletion is not undone.
-            let writing = self.shared.writing.lock();
-            let value = keyspace.get(&key).map_err(|error| self.failed(error))?;
-            if let Some(value) = value.filter(|value| value.len() >= SEPARATE_LEN as usize) {
-                let mut batch = self.maintenance_batch();
-                batch.insert(keyspace, key, value);
-                self.commit(batch, &writing)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// A batch that changes nothing. Like every batch, it writes to `meta`.
-    fn maintenance_batch(&self) -> fjall::OwnedWriteBatch {
-        let mut batch = self.database.batch().durability(Some(PersistMode::Buffer));
-        batch.insert(&self.meta, FORMAT_KEY, FORMAT);
-        batch
-    }
-
-    fn compact_files(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        // All keyspaces are flushed, because a write-ahead log is deleted only when none of them needs it.
-        self.admit_compaction(self.database.write_buffer_size())?;
-        self.release_replaced(goes_on)?;
-        self.tables.iter().try_for_each(|table| self.flush(table, goes_on))?;
-        self.release_replaced(goes_on)?;
-        // The first pass only marks separated values as stale. Each later one deletes or rewrites some of their files.
-        for pass in 0.. {
-            if !goes_on() {
-                break;
-            }
-            let before = keyspace.disk_space();
-            self.admit_compaction(compaction_len(keyspace))?;
-            keyspace.major_compact().map_err(|error| self.failed(error))?;
-            self.release_replaced(goes_on)?;
-            if keyspace.fragmented_blob_bytes() == 0 || (pass > 0 && keyspace.disk_space() + FULL_LEN > before) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Makes fjall delete the files that compactions replaced. It does so when it rotates a memtable after a later write.
-    fn release_replaced(&self, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        self.commit(self.maintenance_batch(), &self.shared.writing.lock())?;
-        self.flush(&self.meta, goes_on)
-    }
-
-    fn flush(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        keyspace.rotate_memtable().map_err(|error| self.failed(error))?;
-        while keyspace.sealed_memtable_count() > 0 && goes_on() {
-            // Fails if the flush has failed.
-            self.database.persist(PersistMode::Buffer).map_err(|error| self.failed(error))?;
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Ok(())
-    }
-
-    fn admit_compaction(&self, len: u64) -> Result<(), StateError> {
-        let free = crate::disk::free_len(Path::new(&*self.folder));
-        let free_len = free.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
-        let admitted = Account { free_len, ..Account::default() }.admit(Class::Freeing, len.saturating_add(FULL_LEN));
-        admitted.map_err(|_| StateError::Full(self.folder.to_string()))
-    }
-
-    fn commit(&self, batch: fjall::OwnedWriteBatch, _writing: &MutexGuard<'_, ()>) -> Result<(), StateError> {
-        batch.commit().map_err(|error| self.failed(error))?;
-        *self.shared.published.lock() = self.database.snapshot();
-        Ok(())
-    }
-
-    /// Refuses a folder of another version; marks a new one.
-    fn check_format(&self) -> Result<(), StateError> {
-        match self.meta.get(FORMAT_KEY).map_err(|error| self.failed(error))? {
-            Some(found) if *found == *FORMAT => Ok(()),
-            Some(found) => Err(StateError::Version {
-                folder: self.folder.to_string(),
-                found: String::from_utf8_lossy(&found).into_owned(),
-            }),
-            None => {
-                self.meta.insert(FORMAT_KEY, FORMAT).map_err(|error| self.failed(error))?;
-                self.database.persist(PersistMode::SyncAll).map_err(|error| self.failed(error))
-            }
-        }
-    }
-
-    /// A view that later batches do not change, and the `applied` of the last batch that it has.
-    pub fn frozen(&self) -> Result<(Snapshot, Option<Vec<u8>>), StateError> {
-        let snapshot = self.shared.published.lock().clone();
-        let applied = snapshot.get(&self.meta, APPLIED_KEY).map_err(|error| self.failed(error))?;
-        let applied = applied.map(|applied| applied.to_vec());
-        Ok((Arc::new(FjallSnapshot { state: self.clone(), snapshot }), applied))
-    }
-
-    fn table(&self, table: Table) -> &Keyspace {
-        &self.tables[index(table)]
-    }
-
-    fn failed(&self, error: fjall::Error) -> StateError {
-        failed(&self.folder, error)
+    /// Compares the files of the database with their checksums, and drops the packs from the page cache, so that the next
+    /// read of each body checks the disk. `progress` gets the bytes read since its last call, and ends the check by
+    /// returning false.
+    pub fn check_files(&self, progress: &mut dyn FnMut(u64) -> bool) -> Result<(), StateError> {
+        self.0.packs.evict();
+        self.rows().check_files(progress)
     }
 
     /// The error with which the operating system refuses to read a row, if it does. The row may then be intact.
+    #[must_use]
     pub fn read_failure(&self, table: Table, key: &[u8]) -> Option<std::io::Error> {
-        match self.failed(self.table(table).get(key).err()?) {
-            StateError::Io { source, .. } => Some(source),
-            _ => None,
+        match (table == Table::Bodies).then(|| self.0.packs.view().pack_error(key)).flatten() {
+            Some(StateError::Io { source, .. }) => Some(source),
+            _ => self.rows().read_failure(Space::Table(table), key),
         }
     }
 
-    fn unreadable(&self, error: &fjall::Error) -> ReadError {
-        self.suspect();
-        ReadError(error.to_string())
+    /// The space that deleted rows still occupy.
+    #[must_use]
+    pub fn garbage(&self) -> Garbage {
+        self.rows().garbage()
     }
 
-    /// Calls `visit` for the rows that `iter` gives.
-    fn visit_all(&self, iter: fjall::Iter, visit: &mut Visit<'_>) -> Result<(), ReadError> {
-        for row in iter {
-            let (key, value) = row.into_inner().map_err(|error| self.unreadable(&error))?;
-            if visit(&key, &value) == ControlFlow::Break(()) {
-                break;
-            }
+    /// Frees the space of deleted rows. Blocks, and stops early once `goes_on` returns false. Unless `is_urgent`, it skips
+    /// work that gains little. Returns [`StateError::Full`], with the state intact, if the disk has no space for that work.
+    pub fn reclaim(&self, is_urgent: bool, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        let _reclaiming = self.0.reclaiming.lock();
+        self.rows().reclaim(is_urgent, goes_on)
+    }
+
+    /// Whether new long bodies go into packs.
+    #[must_use]
+    pub fn has_packs(&self) -> bool {
+        self.rows().has_packs()
+    }
+
+    /// Whether all long bodies are in packs, so that a copy of one takes no space.
+    #[must_use]
+    pub fn is_migrated(&self) -> bool {
+        self.0.packs.is_migrated()
+    }
+
+    /// From now on, long bodies go into packs, and releases up to 0.5.0 refuse the state.
+    pub fn enable_packs(&self) -> Result<(), StateError> {
+        if !self.has_packs() {
+            self.rows().allow_packs()?;
+            self.0.packs.enable();
         }
         Ok(())
     }
-}
 
-fn index(table: Table) -> usize {
-    match table {
-        Table::Catalog => 0,
-        Table::Bodies => 1,
-        Table::Retry => 2,
-        Table::Ledger => 3,
+    /// The size of the pack files.
+    #[must_use]
+    pub fn pack_stats(&self) -> PackStats {
+        self.0.packs.stats()
     }
-}
 
-fn table_options(table: Table, options: FjallOptions) -> KeyspaceCreateOptions {
-    let common = KeyspaceCreateOptions::default();
-    match table {
-        Table::Catalog => common.max_memtable_size(options.write_buffer_len),
-        Table::Bodies => common.max_memtable_size(options.write_buffer_len).with_kv_separation(Some(
-            KvSeparationOptions::default()
-                .separation_threshold(SEPARATE_LEN)
-                .file_target_size(VALUE_FILE_LEN)
-                .compression(CompressionType::None),
-        )),
-        Table::Retry | Table::Ledger => common.max_memtable_size(options.write_buffer_len / 4),
+    /// Compacts at most one pack, and removes the empty ones. If `is_urgent`, it also compacts packs that gain little.
+    pub fn collect_packs(&self, is_urgent: bool) -> Result<Progress, StateError> {
+        self.0.packs.collect(is_urgent)
     }
-}
 
-fn failed(folder: &str, error: fjall::Error) -> StateError {
-    let folder = folder.to_owned();
-    match error {
-        fjall::Error::Locked => StateError::Locked(folder),
-        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => StateError::of_io(folder, error),
-        fjall::Error::InvalidVersion(found) => {
-            let found = found.map_or_else(|| "unknown to fjall".to_owned(), |found| format!("fjall {found:?}"));
-            StateError::Version { folder, found }
+    /// Moves a few MiB of the long bodies that are still rows into packs, and frees those rows from time to time.
+    pub fn migrate(&self, goes_on: &dyn Fn() -> bool) -> Result<Progress, StateError> {
+        if self.is_migrated() {
+            return Ok(Progress::Idle);
         }
-        // fjall does not keep the error of a background flush or compaction.
-        fjall::Error::Poisoned if crate::disk::free_len(Path::new(&folder)).is_ok_and(|free| free < FULL_LEN) => {
-            StateError::Full(folder)
+        let mut moved_len = self.0.reclaiming.lock();
+        // This comes first, so that no more is moved while the old rows cannot be freed.
+        if *moved_len >= MIGRATED_LEN_MAX {
+            self.rows().reclaim(false, goes_on)?;
+            *moved_len = 0;
         }
-        fjall::Error::Poisoned => StateError::Io {
-            folder,
-            source: std::io::Error::other("an earlier write failed: the node must be restarted"),
-        },
-        other => StateError::Damaged { folder, reason: other.to_string() },
+        let (progress, len) = self.0.packs.migrate()?;
+        *moved_len += len;
+        Ok(progress)
+    }
+
+    /// Replaces the damaged copy of a packed body with these bytes, for all keys that have it. Returns false if no key has.
+    pub fn repair_packed(&self, bytes: &[u8]) -> Result<bool, StateError> {
+        self.0.packs.repair(bytes)
+    }
+
+    /// Durably destroys the bytes of all deleted bodies in the packs. No other state may share the files. Returns false if an
+    /// older view outlasts `timeout`, or `goes_on` has ended the work.
+    pub fn wipe_packs(&self, timeout: Duration, goes_on: &dyn Fn() -> bool) -> Result<bool, StateError> {
+        self.0.packs.wipe(timeout, goes_on)
+    }
+
+    /// Makes a state with the same rows in an empty directory of the same file system. Only the write-ahead log is copied,
+    /// and batches wait for that. Later batches of either state do not affect the other.
+    pub fn link_into(&self, path: &Path) -> Result<(), StateError> {
+        let directory = path.join(PACKS_DIRECTORY);
+        fs::create_dir_all(&directory).map_err(failed_at(&directory))?;
+        self.link_packs(&directory, |rows| rows.link_into(path))
+    }
+
+    /// Gives a state that has no bodies yet the present bodies of `source`. It shares the packs, and copies only live rows.
+    ///
+    /// The inner error means that `source` is damaged. The bodies that were copied until then are complete.
+    pub fn copy_bodies_from(
+        &self,
+        source: &Self,
+        goes_on: &dyn Fn() -> bool,
+    ) -> Result<Result<(), ReadError>, StateError> {
+        if source.has_packs() {
+            self.enable_packs()?;
+        }
+        // Half of an index is of no use.
+        if let Some(error) = source.rows().range(Space::PackIndex, b"", b"").find_map(Result::err) {
+            return Ok(Err(error));
+        }
+        let view = source.link_packs(&self.0.directory, |rows| Ok(rows.view()))?;
+        let index = self.copy_rows(&view, Space::PackIndex, goes_on, |rows| {
+            let change = |(key, value)| Change { space: Space::PackIndex, key, value: Some(value) };
+            self.rows().commit(rows.into_iter().map(change).collect(), None)
+        })?;
+        index.map_err(|error| StateError::Damaged {
+            folder: source.0.directory.display().to_string(),
+            reason: error.0,
+        })?;
+        self.0.packs.reload()?;
+        self.copy_rows(&view, Space::BODIES, goes_on, |rows| {
+            let write = |(key, value)| Write { table: Table::Bodies, key, value: Some(value) };
+            self.0.packs.apply(rows.into_iter().map(write).collect(), Vec::new())
+        })
+    }
+
+    fn copy_rows(
+        &self,
+        from: &dyn Rows,
+        space: Space,
+        goes_on: &dyn Fn() -> bool,
+        write: impl Fn(Vec<(Bytes, Bytes)>) -> Result<(), StateError>,
+    ) -> Result<Result<(), ReadError>, StateError> {
+        let (mut rows, mut len) = (Vec::new(), 0);
+        for row in from.range(space, b"", b"") {
+            let (key, value) = match row {
+                Ok(row) => row,
+                Err(error) => return write(rows).map(|()| Err(error)),
+            };
+            len += key.len() + value.len();
+            rows.push((key, value));
+            if len >= COPIED_LEN {
+                if !goes_on() {
+                    let folder = self.0.directory.display().to_string();
+                    return Err(StateError::Io { folder, source: ErrorKind::Interrupted.into() });
+                }
+                write(std::mem::take(&mut rows))?;
+                len = 0;
+            }
+        }
+        write(rows).map(Ok)
+    }
+
+    /// Durably links the packs that the rows refer to when `capture` runs. A missing pack stays missing.
+    fn link_packs<T>(&self, to: &Path, capture: impl FnOnce(&Lsm) -> Result<T, StateError>) -> Result<T, StateError> {
+        let link = |name: &str| {
+            let (from, to) = (self.0.directory.join(name), to.join(name));
+            match fs::hard_link(&from, &to) {
+                Ok(()) => Ok(()),
+                Err(_) if from.try_exists().is_ok_and(|exists| !exists) => Ok(()),
+                // Some file systems have no hard links.
+                Err(_) => fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all()).map_err(failed_at(&to)),
+            }
+        };
+        let captured = self.0.packs.share(capture, link)?;
+        File::open(to).and_then(|directory| directory.sync_all()).map_err(failed_at(to))?;
+        Ok(captured)
     }
 }
 
-type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
-
-/// The range of a scan; `None` when it is empty.
-fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> Option<Bounds<'a>> {
-    match end {
-        [] => Some((Bound::Included(start), Bound::Unbounded)),
-        _ if start < end => Some((Bound::Included(start), Bound::Excluded(end))),
-        _ => None,
-    }
+fn failed_at(path: &Path) -> impl Fn(std::io::Error) -> StateError {
+    |error| StateError::of_io(path.display().to_string(), error)
 }
 
 impl StateRead for FjallState {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        Ok(self.table(table).get(key).map_err(|error| self.unreadable(&error))?.map(Bytes::from))
+        match self.rows().get(Space::Table(table), key)? {
+            // A packed body takes several reads, which need one view.
+            None if table == Table::Bodies => self.0.packs.view().get(table, key),
+            found => Ok(found),
+        }
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {
-        let Some(bounds) = bounds(start, end) else { return Ok(()) };
-        self.visit_all(self.table(table).range::<&[u8], _>(bounds), visit)
+        match table {
+            Table::Bodies => self.0.packs.view().scan(table, start, end, visit),
+            _ => self.rows().scan(Space::Table(table), start, end, visit),
+        }
+    }
+
+    fn scan_digests(&self, start: &[u8], end: &[u8], visit: &mut VisitDigest<'_>) -> Result<(), ReadError> {
+        self.0.packs.view().scan_digests(start, end, visit)
     }
 }
 
 impl State for FjallState {
     fn apply(&self, batch: StateBatch) -> Result<(), StateError> {
-        // `Buffer`: handed to the operating system, not flushed.
-        let mut changes = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), batch.writes.len() + 1)
-            .durability(Some(PersistMode::Buffer));
-        let mut arenas = self.shared.arenas.lock();
-        for write in batch.writes {
-            let (table, arena) = (self.table(write.table), &mut arenas[index(write.table)]);
-            let key = arena.copy(&write.key);
-            match write.value {
-                Some(value) => changes.insert(table, key, arena.copy(&value)),
-                None => {
-                    if let Some(at) = RECLAIMED.iter().position(|reclaimed| *reclaimed == write.table) {
-                        self.shared.deleted[at].count(table, &write.key);
-                    }
-                    changes.remove(table, key);
-                }
-            }
-        }
-        drop(arenas);
-        changes.insert(&self.meta, APPLIED_KEY, batch.applied);
-        self.commit(changes, &self.shared.writing.lock())
+        self.0.packs.apply(batch.writes, batch.applied)
     }
 
     fn applied(&self) -> Result<Option<Vec<u8>>, StateError> {
-        let applied = self.meta.get(APPLIED_KEY).map_err(|error| self.failed(error))?;
-        Ok(applied.map(|applied| applied.to_vec()))
+        self.rows().applied()
     }
 
     fn snapshot(&self) -> Snapshot {
-        Arc::new(FjallSnapshot { state: self.clone(), snapshot: self.shared.published.lock().clone() })
+        Arc::new(self.0.packs.view())
     }
 
     fn sync(&self) -> Result<(), StateError> {
-        let last = self.meta.tree.get_highest_seqno();
-        self.database.persist(PersistMode::SyncData).map_err(|error| self.failed(error))?;
-        if let Some(last) = last {
-            // Without the record, damage to synced batches is only found later, against the journal.
-            let _ = wal::write_synced(Path::new(&*self.folder), last);
-        }
-        Ok(())
+        self.rows().sync()
     }
 
     fn disk_len(&self) -> Result<u64, StateError> {
-        // `Database::disk_space` waits for a running flush, so the status of a node would hang with its disk.
-        let logs = wal::disk_len(Path::new(&*self.folder));
-        let logs = logs.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
-        Ok(logs + self.tables.iter().chain([&self.meta]).map(Keyspace::disk_space).sum::<u64>())
-    }
-}
-
-/// A view of a [`FjallState`].
-struct FjallSnapshot {
-    state: FjallState,
-    snapshot: fjall::Snapshot,
-}
-
-impl StateRead for FjallSnapshot {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        let found = self.snapshot.get(self.state.table(table), key).map_err(|error| self.state.unreadable(&error))?;
-        Ok(found.map(Bytes::from))
-    }
-
-    fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {
-        let Some(bounds) = bounds(start, end) else { return Ok(()) };
-        self.state.visit_all(self.snapshot.range::<&[u8], _>(self.state.table(table), bounds), visit)
+        Ok(self.rows_len()? + self.pack_stats().len)
     }
 }

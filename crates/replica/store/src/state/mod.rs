@@ -11,14 +11,19 @@ mod checksums;
 mod fjall;
 mod garbage;
 mod link;
+mod lsm;
 mod manifest;
 mod mem;
+mod packs;
+mod rows;
 mod wal;
 
-pub use fjall::{FjallOptions, FjallState};
+pub use fjall::{FjallState, PACKS_DIRECTORY};
 pub use garbage::Garbage;
+pub use lsm::FjallOptions;
 pub use manifest::check_manifests;
 pub use mem::MemState;
+pub use packs::{PACKED_LEN_MIN, PackStats, Progress};
 
 /// Changes that are made together.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -58,7 +63,7 @@ pub enum StateError {
     #[error("{0} is in use by another process: stop that one first")]
     Locked(String),
     /// Written in another version of the format.
-    #[error("{folder} has format {found} and this build reads format 1: start the version that wrote it")]
+    #[error("{folder} has format {found} and this build reads formats 1 and 2: start the version that wrote it")]
     Version {
         /// The folder.
         folder: String,

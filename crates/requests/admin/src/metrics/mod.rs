@@ -169,6 +169,9 @@ impl Collector for NodeCollector {
         gauge("disk_free", "Free bytes on the disk of the data directory", Some(&Unit::Bytes), space.disk_free)?;
         gauge("disk_reserve", "Free bytes below which writes are refused", Some(&Unit::Bytes), space.disk_reserve)?;
         gauge("state", "Bytes of the stored state", Some(&Unit::Bytes), space.state_len)?;
+        let packs = self.0.pack_stats();
+        gauge("state_packs", "Bytes of the pack files of the stored state", Some(&Unit::Bytes), packs.len)?;
+        gauge("state_packs_dead", "Bytes of deleted bodies in the pack files", Some(&Unit::Bytes), packs.dead_len)?;
         gauge("memory_budget", "The memory budget", Some(&Unit::Bytes), self.0.config().memory_len)?;
         gauge("memory_pool", "Memory budget for transfers", Some(&Unit::Bytes), memory.plan().pool_len as u64)?;
         gauge("memory_reserved", "Memory in use for transfers", Some(&Unit::Bytes), memory.reserved_len())?;

@@ -241,6 +241,9 @@ impl Sealing {
         self.sealer.set_stores_usage(is_alone || membership.logic >= catalog::LOGIC_WITH_STORED_USAGE);
         self.sealer.set_stores_needed_keys(is_alone || membership.logic >= types::versions::LOGIC_WITH_NEEDED_KEYS);
         let _running = self.group.host.stall.sealing.begin();
+        if membership.logic >= types::versions::LOGIC_WITH_PACKS {
+            self.group.state.stored().enable_packs().map_err(|error| StopReason::State(error.to_string()))?;
+        }
         let head = self.sealer.seal_all(blocks).map_err(StopReason::ledger)?;
         if blocks.len() > 1 {
             tracing::debug!(blocks = blocks.len(), size = head.size, "sealed several blocks at once");

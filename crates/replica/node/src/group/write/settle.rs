@@ -67,7 +67,8 @@ impl Writes {
     fn claim_space(&self, settle: &Op) -> Result<Option<Claim<'_>>, WriteError> {
         let Op::History(history) = settle else { return Ok(None) };
         let Change::Settle { keys, .. } = &history.change else { return Ok(None) };
-        let lens = catalog::history::settle_lens(&self.state.view(), &history.bucket, keys);
+        let lens =
+            catalog::history::settle_lens(&self.state.view(), &history.bucket, keys, self.state.shared_len_min());
         let len: u64 = lens.map_err(|error| WriteError::Failed(error.to_string()))?.iter().sum();
         if len == 0 {
             return Ok(None);

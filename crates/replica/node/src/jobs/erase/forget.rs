@@ -89,6 +89,8 @@ struct Work {
     journals: JournalPurge,
     /// The number of the state's folder that was written anew.
     rewritten: Option<u32>,
+    /// Whether the pack files of that state are wiped.
+    is_wiped: bool,
 }
 
 /// Forgets what is to be forgotten next; else says what that waits for.
@@ -125,8 +127,13 @@ async fn step(
     let current = group.state.folder().number();
     if begun.rewritten != Some(current) {
         begun.rewritten = Some(rewrite::rewrite(group, rewrite::all_rows).await?);
+        begun.is_wiped = false;
     }
     rewrite::remove_others(group).await?;
+    if !begun.is_wiped {
+        rewrite::wipe_packs(group).await?;
+        begun.is_wiped = true;
+    }
     if begun.rewritten != Some(group.state.folder().number()) {
         return Err(EraseError::SnapshotInstalled);
     }
@@ -215,6 +222,7 @@ async fn begin(
             has_waited: false,
             journals: JournalPurge::default(),
             rewritten: None,
+            is_wiped: false,
         };
         visit(&state, done, |row| {
             if row.order > upto {

@@ -1,11 +1,11 @@
-//! Repairs the state by rewriting it. Damaged inline bodies are fetched one by one. Other rows change, and must all be of one
-//! cut, so damage to them is repaired from a snapshot of another member.
+//! Repairs the state. Damaged inline bodies are fetched one by one, and those in pack files are replaced in place. Any other
+//! damage needs a rewrite of the rows. Rows change, and must all be of one cut, so they come from a snapshot of another member.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use catalog::query::{self, InlineBody};
-use store::state::FjallState;
+use store::state::{FjallState, State as _};
 use tokio::runtime::Handle;
 use types::Timestamp;
 use types::state::{Table, Write};
@@ -27,6 +27,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         return Ok(());
     }
     pass.report.damaged += found;
+    damage = repair_packed(pass, damage).await?;
     let (group, supplied) = (pass.group.clone(), pass.supplied.clone());
     let is_single = is_single_node(&group);
     // If the list cannot be read, every loss is reported and nothing more is dropped.
@@ -57,11 +58,12 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         Some(Ok(_)) => {
             rewrite::start_removal(&group);
             damage = check(pass).await?;
-            pass.report.repaired += found.saturating_sub(places(&damage));
+            damage = repair_packed(pass, damage).await?;
         }
         Some(Err(error)) => pass.report.problems.push(format!("the state was not repaired: {error}")),
         None => {}
     }
+    pass.report.repaired += found.saturating_sub(places(&damage));
     let lost = damage.bodies.iter().filter(|damaged| damaged.read_failure.is_none());
     pass.report.lost_bodies =
         damage.catalog.is_none().then(|| lost.map(|damaged| inline_loss(&damaged.body.key)).collect());
@@ -85,6 +87,31 @@ async fn check(pass: &mut Pass) -> Result<StateDamage, Stopping> {
     };
     let (damage, bytes) = blocking(check).await?;
     pass.report.bytes += bytes;
+    Ok(damage)
+}
+
+/// Replaces the packed bodies of which there is a good copy. Returns the damage that remains.
+async fn repair_packed(pass: &mut Pass, mut damage: StateDamage) -> Result<StateDamage, Stopping> {
+    let (group, supplied) = (pass.group.clone(), pass.supplied.clone());
+    let repair = move || {
+        let (state, mut failure) = (group.state.stored_owned(), None);
+        let is_intact = |body| matches!(inline_body(state.as_ref(), body), Ok(Some(_)));
+        damage.bodies.retain(|DamagedBody { body, is_missing, .. }| {
+            if *is_missing || !state.has_packs() || failure.is_some() || group.host.advance().is_err() {
+                return true;
+            }
+            // The repair of another key with the same bytes may have repaired this one.
+            if !is_intact(*body)
+                && let Some(bytes) = spare(&group, &supplied, *body)
+            {
+                failure = state.repair_packed(&bytes).and_then(|_| state.sync()).err();
+            }
+            !is_intact(*body)
+        });
+        (damage, failure)
+    };
+    let (damage, failure) = blocking(repair).await?;
+    pass.report.problems.extend(failure.map(|error| format!("a pack file was not repaired: {error}")));
     Ok(damage)
 }
 
@@ -147,7 +174,8 @@ fn is_copy_useful(group: &Group, supplied: &Supplied, damage: &StateDamage, drop
     gains && damage.catalog.is_none()
 }
 
-/// Copies the inline bodies that the catalog names, because a scan of their table ends at the first damaged block.
+/// Adds the inline bodies that the catalog names and that the copy lacks, because a scan of their table ends at the first
+/// damaged block.
 fn with_spares(
     group: &Group,
     from: &CopyView,
@@ -162,19 +190,27 @@ fn with_spares(
         copied => copied?,
     }
     copy_usage(group, from, copy)?;
+    match copy_table(group, from, Table::Bodies, copy) {
+        Err(RewriteError::Read(_)) => {}
+        copied => copied?,
+    }
     let (view, mut batch, mut pushed) = (from.view.as_ref(), Batch::new(group, copy), Ok(()));
     query::each_inline_body(view, |_, body| {
-        let own = inline_body(view, body);
-        pushed = match (own.as_ref().ok().cloned().flatten().or_else(|| spare(group, supplied, body)), own) {
-            (Some(bytes), _) => {
-                batch.push(Write { table: Table::Bodies, key: body.key.to_vec().into(), value: Some(bytes) })
-            }
-            (None, Err(error)) if !droppable.contains(&body.key[..]) => Err(error.into()),
-            (None, _) => Ok(()),
-        };
+        if matches!(inline_body(copy, body), Ok(Some(_))) {
+            pushed = group.host.advance().map_err(|_| RewriteError::Stopping);
+        } else {
+            let own = inline_body(view, body);
+            pushed = match (own.as_ref().ok().cloned().flatten().or_else(|| spare(group, supplied, body)), own) {
+                (None, Err(error)) if !droppable.contains(&body.key[..]) => Err(error.into()),
+                (value, _) => batch.push(Write { table: Table::Bodies, key: body.key.to_vec().into(), value }),
+            };
+        }
         if pushed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    pushed.and_then(|()| batch.flush()).map(|()| from.marker.cut)
+    pushed.and_then(|()| batch.flush())?;
+    // Reading the damaged bodies of the copy is no reason for another check.
+    let _ = copy.take_suspicion();
+    Ok(from.marker.cut)
 }
 
 /// Begins with the rows that can be read here, so that only the others cross the network.

@@ -169,6 +169,6 @@ fn read_page(
         return Ok(None);
     }
     let page = settle_candidates(&view, bucket, base, after)?;
-    let lens = settle_lens(&view, bucket, &page.keys)?;
+    let lens = settle_lens(&view, bucket, &page.keys, group.state.shared_len_min())?;
     Ok(Some((page, lens)))
 }

@@ -1,0 +1,105 @@
+//! Small objects in pack files: a copy, a deletion, an erasure and a repair touch only the packs that they concern.
+
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use node::Node;
+use testkit::cluster::Group;
+use testkit::disk::{files, find};
+use testkit::requests::{bytes, config, create_bucket, delete, put, read, write};
+use testkit::wait::{until, within};
+use types::command::{Condition, CopyObject, Erase, Source};
+use types::{Op, Outcome};
+
+const BUCKET: &str = "photos";
+const BODY_LEN: usize = 100_000;
+const COUNT: u64 = 40;
+const STORED_LEN: u64 = COUNT * BODY_LEN as u64;
+
+async fn fill(node: &Node) {
+    create_bucket(node, BUCKET).await;
+    for number in 0..COUNT {
+        put(node, BUCKET, &number.to_string(), &bytes(number, BODY_LEN)).await;
+    }
+    until(async || node.pack_stats().len == STORED_LEN).await;
+}
+
+fn packs(data: &Path) -> Vec<PathBuf> {
+    files(data).into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "pack")).collect()
+}
+
+fn inodes(data: &Path) -> Vec<u64> {
+    packs(data).iter().map(|path| path.metadata().unwrap().ino()).collect()
+}
+
+async fn assert_reads(node: &Node, numbers: impl Iterator<Item = u64>) {
+    for number in numbers {
+        assert!(read(node, BUCKET, &number.to_string()).await == Some(bytes(number, BODY_LEN)), "object {number}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_take_no_space_and_deletions_return_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(config(&folder)).unwrap();
+    fill(&node).await;
+    for number in 0..COUNT {
+        let (bucket, condition) = (BUCKET.to_owned(), Condition::default());
+        let source = Source { bucket: bucket.clone(), key: number.to_string(), version: None, condition };
+        let copy = CopyObject { source, bucket, key: format!("copy {number}"), ..CopyObject::default() };
+        let written = write(&node, Op::CopyObject(copy)).await;
+        assert!(matches!(written.outcome, Outcome::Written(_)), "{:?}", written.outcome);
+        node.included(written.order).await;
+    }
+    assert_eq!(node.pack_stats().len, STORED_LEN);
+    for number in 0..COUNT {
+        delete(&node, BUCKET, &format!("copy {number}")).await;
+        if number % 2 == 1 {
+            delete(&node, BUCKET, &number.to_string()).await;
+        }
+    }
+    until(async || node.pack_stats().len < STORED_LEN * 4 / 5).await;
+    assert_reads(&node, (0..COUNT).step_by(2)).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_destroys_present_and_earlier_bodies_and_copies_no_pack() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let node = Node::start(config(&folder)).unwrap();
+    fill(&node).await;
+    let bodies = [bytes(7, BODY_LEN), bytes(100, BODY_LEN)];
+    node.included(put(&node, BUCKET, "7", &bodies[1]).await.order).await;
+    let traces: Vec<&[u8]> = bodies.iter().flat_map(|body| [&body[..24], &body[BODY_LEN - 24..]]).collect();
+    until(async || find(&data.join("state/packs"), &traces).len() == traces.len()).await;
+    let before = inodes(&data);
+
+    let erase = Erase { bucket: BUCKET.to_owned(), key: "7".to_owned(), told: None, spans_forks: false };
+    let erasure = write(&node, Op::Erase(erase)).await.order;
+    let is_final = async || node.erasure(erasure).await.unwrap().filter(|erasure| erasure.is_final());
+    within(Duration::from_secs(60), is_final).await;
+    assert_eq!((find(&data, &traces), inodes(&data)), (Vec::new(), before));
+    assert_reads(&node, (0..7).chain(8..COUNT)).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_repairs_rot_in_a_pack_without_rewriting_the_state() {
+    let group = Group::start(3, 1, Duration::from_millis(1)).await;
+    fill(group.node(1)).await;
+    group.have_one_ledger().await;
+    let data = group.folder().join("1");
+    let pack = std::fs::OpenOptions::new().write(true).open(&packs(&data)[0]).unwrap();
+    pack.write_all_at(b"rot in the second body", BODY_LEN as u64 + 10).unwrap();
+
+    let found = crate::storage::scrub(group.node(1)).await.findings;
+    let metadata = found.metadata.unwrap();
+    assert_eq!((metadata.damaged, metadata.repaired), (1, 1));
+    assert_eq!(group.node(1).pack_stats().len, STORED_LEN + BODY_LEN as u64);
+    assert!(packs(&data).iter().all(|path| path.starts_with(data.join("state"))));
+    assert_eq!(crate::storage::scrub(group.node(1)).await.findings.metadata.unwrap().damaged, 0);
+    assert_reads(group.node(1), 0..COUNT).await;
+    group.stop().await;
+}

@@ -1,0 +1,522 @@
+//! The rows of the state, in a fjall database.
+
+use std::ops::Bound;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ::fjall::{
+    self as fjall, AbstractTree as _, CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions,
+    PersistMode, Readable,
+};
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use placement::space::{Account, Class};
+use types::arena::Arena;
+use types::state::{ReadError, Table};
+
+use super::garbage::{Deleted, Garbage, compaction_len};
+use super::rows::{Change, Range, RowStore, Rows, Space};
+use super::{StateError, checksums, link, wal};
+
+const FORMAT: &[u8] = b"1";
+/// The format of a state that may have pack files.
+const FORMAT_WITH_PACKS: &[u8] = b"2";
+const FORMAT_KEY: &[u8] = b"format";
+/// Written by batches that would not write to `meta` otherwise.
+const TOUCHED_KEY: &[u8] = b"touched";
+const APPLIED_KEY: &[u8] = b"applied";
+/// Inline bodies from this length on lie apart from their keys, so that compaction does not copy them.
+const SEPARATE_LEN: u32 = 4096;
+/// Target size of the files of those bodies. fjall leaves up to three partly deleted files uncompacted.
+const VALUE_FILE_LEN: u64 = 16 * 1024 * 1024;
+/// Live bytes of a table up to which [`Lsm::reclaim`] writes its values again to free those files too.
+const MOVED_LEN_MAX: u64 = 64 * 1024 * 1024;
+/// The tables whose deleted rows [`Lsm::reclaim`] removes. The others are small and rewritten all the time.
+const RECLAIMED: [Space; 3] = [Space::BODIES, Space::Table(Table::Catalog), Space::PackIndex];
+/// Table and value files that are kept open.
+const OPEN_FILES_MAX: usize = 900;
+/// With less free space than this, an unexplained write failure is attributed to the full disk.
+const FULL_LEN: u64 = 1024 * 1024;
+
+/// How much memory and how many threads the state may take.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FjallOptions {
+    /// Bytes of the block cache.
+    pub cache_len: u64,
+    /// Bytes that a table may hold in memory before they are written out: catalog and bodies this many each,
+    /// the others a quarter.
+    pub write_buffer_len: u64,
+    /// Bytes of fjall's own journals before tables are written out; at least 64 MiB.
+    pub journal_len_max: u64,
+    /// Threads that write out and compact.
+    pub workers: usize,
+}
+
+impl Default for FjallOptions {
+    fn default() -> Self {
+        Self {
+            cache_len: 64 * 1024 * 1024,
+            write_buffer_len: 16 * 1024 * 1024,
+            journal_len_max: 128 * 1024 * 1024,
+            // The first one does not compact, and spins while a compaction waits for one of the others: a whole core.
+            workers: 1 + Table::ALL.len(),
+        }
+    }
+}
+
+/// The database. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Lsm {
+    database: Database,
+    tables: [Keyspace; 5],
+    meta: Keyspace,
+    folder: Arc<str>,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    /// Held while a batch is committed and published.
+    writing: Mutex<()>,
+    /// The state after the last complete batch. A snapshot taken at any other time can see half of a batch, because a
+    /// flush or compaction that ends during a commit advances fjall's visible sequence number past that commit.
+    published: Mutex<fjall::Snapshot>,
+    /// For each of [`RECLAIMED`].
+    deleted: [Deleted; 3],
+    /// For the rows of each table. A memtable keeps the buffers that it is given but counts only their lengths, and a row
+    /// may be a slice of a far larger buffer. So rows are copied, into chunks that are freed with their memtable.
+    arenas: Mutex<[Arena; 5]>,
+    /// A read has failed, or returned wrong bytes.
+    is_suspect: AtomicBool,
+    /// The format is [`FORMAT_WITH_PACKS`].
+    has_packs: AtomicBool,
+}
+
+impl Lsm {
+    /// Opens the state in a folder, or makes it.
+    pub(super) fn open(path: &Path, options: FjallOptions) -> Result<Self, StateError> {
+        let folder: Arc<str> = path.display().to_string().into();
+        wal::repair(path).map_err(|error| StateError::of_io(folder.to_string(), error))?;
+        // Damaged files make fjall's parsers panic in places; here that is one more way to be damaged.
+        let opened = catch_unwind(AssertUnwindSafe(|| Self::open_database(path, &folder, options)));
+        let state = opened.unwrap_or_else(|_| {
+            Err(StateError::Damaged { folder: folder.to_string(), reason: "its files cannot be parsed".to_owned() })
+        })?;
+        state.check_format()?;
+        state.check_complete()?;
+        Ok(state)
+    }
+
+    fn open_database(path: &Path, folder: &Arc<str>, options: FjallOptions) -> Result<Self, StateError> {
+        let fail = |error| failed(folder, error);
+        let database = Database::builder(path)
+            .cache_size(options.cache_len)
+            .max_journaling_size(options.journal_len_max)
+            .worker_threads(options.workers)
+            .max_cached_files(Some(OPEN_FILES_MAX.min(files::Descriptors::of_process().state * 3 / 4)))
+            .manual_journal_persist(true)
+            .open()
+            .map_err(fail)?;
+        let open = |table: Table| database.keyspace(table.name(), || table_options(table, options)).map_err(fail);
+        let (catalog, bodies) = (open(Table::Catalog)?, open(Table::Bodies)?);
+        let (retry, ledger) = (open(Table::Retry)?, open(Table::Ledger)?);
+        let meta_options = || KeyspaceCreateOptions::default().max_memtable_size(1024 * 1024);
+        let meta = database.keyspace("meta", meta_options).map_err(fail)?;
+        let index_options = || KeyspaceCreateOptions::default().max_memtable_size(options.write_buffer_len / 4);
+        let tables = [catalog, bodies, retry, ledger, database.keyspace("packs", index_options).map_err(fail)?];
+        let deleted = RECLAIMED.map(|space| Deleted::of(&tables[index(space)]));
+        let published = Mutex::new(database.snapshot());
+        let shared = Arc::new(Shared {
+            writing: Mutex::new(()),
+            published,
+            deleted,
+            arenas: Mutex::default(),
+            is_suspect: AtomicBool::new(false),
+            has_packs: AtomicBool::new(false),
+        });
+        Ok(Self { database, tables, meta, folder: Arc::clone(folder), shared })
+    }
+
+    /// Every batch writes to `meta`, so a batch that another keyspace or the record of the last sync knows of and `meta`
+    /// does not was lost after it had been synced.
+    fn check_complete(&self) -> Result<(), StateError> {
+        let known = self.tables.iter().filter_map(|table| table.tree.get_highest_seqno()).max();
+        if known.max(wal::read_synced(Path::new(&*self.folder))) > self.meta.tree.get_highest_seqno() {
+            let reason = "its write-ahead log lacks batches that were synced".to_owned();
+            return Err(StateError::Damaged { folder: self.folder.to_string(), reason });
+        }
+        Ok(())
+    }
+
+    /// Whether the state in a directory is open, in this process or another.
+    pub(super) fn is_open(path: &Path) -> bool {
+        let lock = std::fs::File::open(path.join("lock"));
+        lock.is_ok_and(|lock| {
+            matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) || lock.unlock().is_err()
+        })
+    }
+
+    /// Makes a state with the same rows in an empty directory of the same file system. Only the write-ahead log is copied,
+    /// and batches wait for that. Later changes to either state do not affect the other.
+    pub(super) fn link_into(&self, path: &Path) -> Result<(), StateError> {
+        let _writing = self.shared.writing.lock();
+        self.database.persist(PersistMode::Buffer).map_err(|error| self.failed(error))?;
+        let linked = link::link(Path::new(&*self.folder), path);
+        linked.map_err(|error| StateError::of_io(path.display().to_string(), error))
+    }
+
+    /// The rows of a table, deleted and replaced ones included, and its bytes on disk and in memory.
+    pub(super) fn size_of(&self, table: Space) -> (u64, u64) {
+        let keyspace = self.table(table);
+        (keyspace.approximate_len() as u64, keyspace.disk_space() + keyspace.tree.active_memtable().size())
+    }
+
+    /// Whether a read has failed since the last call.
+    pub(super) fn take_suspicion(&self) -> bool {
+        self.shared.is_suspect.swap(false, Ordering::Relaxed)
+    }
+
+    /// Reads all files from the disk and compares them with their checksums. Reads of rows would miss damage to deleted rows
+    /// and to blocks that are cached, which fails a later compaction or start. `progress` gets the bytes read since its last
+    /// call, and ends the check by returning false.
+    pub(super) fn check_files(&self, progress: &mut dyn FnMut(u64) -> bool) -> Result<(), StateError> {
+        let folder = Path::new(&*self.folder);
+        self.tables.iter().chain([&self.meta]).try_for_each(|keyspace| checksums::check(keyspace, progress))?;
+        wal::check(folder).map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
+        // A flush or a compaction may replace a manifest while it is read.
+        let check = || super::check_manifests(folder);
+        check().or_else(|_| check()).or_else(|_| check())
+    }
+
+    /// The space that deleted objects still occupy.
+    pub(super) fn garbage(&self) -> Garbage {
+        let tables = RECLAIMED.into_iter().zip(&self.shared.deleted);
+        tables.map(|(table, deleted)| deleted.garbage(self.table(table))).fold(Garbage::default(), |all, one| Garbage {
+            len: all.len + one.len,
+            is_worthwhile: all.is_worthwhile || one.is_worthwhile,
+        })
+    }
+
+    /// Compacts deleted rows away, which fjall does by itself only when more rows are written. Blocks, and stops early
+    /// once `goes_on` returns false. Unless `is_urgent`, skips tables where little would be gained.
+    ///
+    /// Returns [`StateError::Full`], with the state intact, if the disk has no room for the rows to be rewritten.
+    pub(super) fn reclaim(&self, is_urgent: bool, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        let mut outcome = Ok(());
+        for (table, deleted) in RECLAIMED.into_iter().zip(&self.shared.deleted) {
+            let keyspace = self.table(table);
+            let garbage = deleted.garbage(keyspace);
+            if garbage.is_worthwhile || (is_urgent && garbage.len > 0) {
+                outcome = outcome.and(self.compact(keyspace, goes_on).map(|()| deleted.reclaimed(garbage.len)));
+            }
+        }
+        outcome
+    }
+
+    fn compact(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        self.compact_files(keyspace, goes_on)?;
+        // fjall never rewrites the last three stale value files. Where little else is left, moving the live values out
+        // makes those files wholly stale.
+        let stale = keyspace.fragmented_blob_bytes();
+        let live = keyspace.disk_space().saturating_sub(stale);
+        if stale > live.max(FULL_LEN) && live <= MOVED_LEN_MAX && goes_on() {
+            self.admit_compaction(2 * live)?;
+            self.move_values(keyspace)?;
+            self.compact_files(keyspace, goes_on)?;
+        }
+        Ok(())
+    }
+
+    /// Writes every separated value again, unchanged.
+    fn move_values(&self, keyspace: &Keyspace) -> Result<(), StateError> {
+        for row in keyspace.iter() {
+            let key = row.key().map_err(|error| self.failed(error))?;
+            // The lock is taken before the read, so that a concurrent deletion is not undone.
+            let writing = self.shared.writing.lock();
+            let value = keyspace.get(&key).map_err(|error| self.failed(error))?;
+            if let Some(value) = value.filter(|value| value.len() >= SEPARATE_LEN as usize) {
+                let mut batch = self.maintenance_batch();
+                batch.insert(keyspace, key, value);
+                self.publish(batch, &writing)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A batch that changes nothing. Like every batch, it writes to `meta`.
+    fn maintenance_batch(&self) -> fjall::OwnedWriteBatch {
+        let mut batch = self.database.batch().durability(Some(PersistMode::Buffer));
+        batch.insert(&self.meta, TOUCHED_KEY, []);
+        batch
+    }
+
+    fn compact_files(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        // All keyspaces are flushed, because a write-ahead log is deleted only when none of them needs it.
+        self.admit_compaction(self.database.write_buffer_size())?;
+        self.release_replaced(goes_on)?;
+        self.tables.iter().try_for_each(|table| self.flush(table, goes_on))?;
+        self.release_replaced(goes_on)?;
+        // The first pass only marks separated values as stale. Each later one deletes or rewrites some of their files.
+        for pass in 0.. {
+            if !goes_on() {
+                break;
+            }
+            let before = keyspace.disk_space();
+            self.admit_compaction(compaction_len(keyspace))?;
+            keyspace.major_compact().map_err(|error| self.failed(error))?;
+            self.release_replaced(goes_on)?;
+            if keyspace.fragmented_blob_bytes() == 0 || (pass > 0 && keyspace.disk_space() + FULL_LEN > before) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes fjall delete the files that compactions replaced. It does so when it rotates a memtable after a later write.
+    fn release_replaced(&self, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        self.publish(self.maintenance_batch(), &self.shared.writing.lock())?;
+        self.flush(&self.meta, goes_on)
+    }
+
+    fn flush(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
+        keyspace.rotate_memtable().map_err(|error| self.failed(error))?;
+        while keyspace.sealed_memtable_count() > 0 && goes_on() {
+            // Fails if the flush has failed.
+            self.database.persist(PersistMode::Buffer).map_err(|error| self.failed(error))?;
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Ok(())
+    }
+
+    fn admit_compaction(&self, len: u64) -> Result<(), StateError> {
+        let free = crate::disk::free_len(Path::new(&*self.folder));
+        let free_len = free.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
+        let admitted = Account { free_len, ..Account::default() }.admit(Class::Freeing, len.saturating_add(FULL_LEN));
+        admitted.map_err(|_| StateError::Full(self.folder.to_string()))
+    }
+
+    fn publish(&self, batch: fjall::OwnedWriteBatch, _writing: &MutexGuard<'_, ()>) -> Result<(), StateError> {
+        batch.commit().map_err(|error| self.failed(error))?;
+        *self.shared.published.lock() = self.database.snapshot();
+        Ok(())
+    }
+
+    /// Refuses a folder of another version; marks a new one.
+    fn check_format(&self) -> Result<(), StateError> {
+        match self.meta.get(FORMAT_KEY).map_err(|error| self.failed(error))? {
+            Some(found) if *found == *FORMAT || *found == *FORMAT_WITH_PACKS => {
+                self.shared.has_packs.store(*found == *FORMAT_WITH_PACKS, Ordering::Release);
+                Ok(())
+            }
+            Some(found) => Err(StateError::Version {
+                folder: self.folder.to_string(),
+                found: String::from_utf8_lossy(&found).into_owned(),
+            }),
+            None => {
+                self.meta.insert(FORMAT_KEY, FORMAT).map_err(|error| self.failed(error))?;
+                self.database.persist(PersistMode::SyncAll).map_err(|error| self.failed(error))
+            }
+        }
+    }
+
+    /// Whether the format allows pack files.
+    pub(super) fn has_packs(&self) -> bool {
+        self.shared.has_packs.load(Ordering::Acquire)
+    }
+
+    /// Durably switches to the format that allows pack files, which releases up to 0.5.0 refuse.
+    pub(super) fn allow_packs(&self) -> Result<(), StateError> {
+        let mut batch = self.maintenance_batch();
+        batch.insert(&self.meta, FORMAT_KEY, FORMAT_WITH_PACKS);
+        self.publish(batch, &self.shared.writing.lock())?;
+        self.sync()?;
+        self.shared.has_packs.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    pub(super) fn applied(&self) -> Result<Option<Vec<u8>>, StateError> {
+        let applied = self.meta.get(APPLIED_KEY).map_err(|error| self.failed(error))?;
+        Ok(applied.map(|applied| applied.to_vec()))
+    }
+
+    pub(super) fn disk_len(&self) -> Result<u64, StateError> {
+        // `Database::disk_space` waits for a running flush, so the status of a node would hang with its disk.
+        let logs = wal::disk_len(Path::new(&*self.folder));
+        let logs = logs.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
+        Ok(logs + self.tables.iter().chain([&self.meta]).map(Keyspace::disk_space).sum::<u64>())
+    }
+
+    fn table(&self, table: Space) -> &Keyspace {
+        &self.tables[index(table)]
+    }
+
+    fn failed(&self, error: fjall::Error) -> StateError {
+        failed(&self.folder, error)
+    }
+
+    /// The error with which the operating system refuses to read a row, if it does. The row may then be intact.
+    pub(super) fn read_failure(&self, table: Space, key: &[u8]) -> Option<std::io::Error> {
+        match self.failed(self.table(table).get(key).err()?) {
+            StateError::Io { source, .. } => Some(source),
+            _ => None,
+        }
+    }
+
+    fn unreadable(&self, error: &fjall::Error) -> ReadError {
+        self.suspect();
+        ReadError(error.to_string())
+    }
+
+    fn rows(&self, rows: Option<fjall::Iter>) -> Range<'_> {
+        Box::new(rows.into_iter().flatten().map(|row| {
+            let (key, value) = row.into_inner().map_err(|error| self.unreadable(&error))?;
+            Ok((key.into(), value.into()))
+        }))
+    }
+}
+
+fn index(space: Space) -> usize {
+    match space {
+        Space::Table(Table::Catalog) => 0,
+        Space::Table(Table::Bodies) => 1,
+        Space::Table(Table::Retry) => 2,
+        Space::Table(Table::Ledger) => 3,
+        Space::PackIndex => 4,
+    }
+}
+
+fn table_options(table: Table, options: FjallOptions) -> KeyspaceCreateOptions {
+    let common = KeyspaceCreateOptions::default();
+    match table {
+        Table::Catalog => common.max_memtable_size(options.write_buffer_len),
+        Table::Bodies => common.max_memtable_size(options.write_buffer_len).with_kv_separation(Some(
+            KvSeparationOptions::default()
+                .separation_threshold(SEPARATE_LEN)
+                .file_target_size(VALUE_FILE_LEN)
+                .compression(CompressionType::None),
+        )),
+        Table::Retry | Table::Ledger => common.max_memtable_size(options.write_buffer_len / 4),
+    }
+}
+
+fn failed(folder: &str, error: fjall::Error) -> StateError {
+    let folder = folder.to_owned();
+    match error {
+        fjall::Error::Locked => StateError::Locked(folder),
+        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => StateError::of_io(folder, error),
+        fjall::Error::InvalidVersion(found) => {
+            let found = found.map_or_else(|| "unknown to fjall".to_owned(), |found| format!("fjall {found:?}"));
+            StateError::Version { folder, found }
+        }
+        // fjall does not keep the error of a background flush or compaction.
+        fjall::Error::Poisoned if crate::disk::free_len(Path::new(&folder)).is_ok_and(|free| free < FULL_LEN) => {
+            StateError::Full(folder)
+        }
+        fjall::Error::Poisoned => StateError::Io {
+            folder,
+            source: std::io::Error::other("an earlier write failed: the node must be restarted"),
+        },
+        other => StateError::Damaged { folder, reason: other.to_string() },
+    }
+}
+
+type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// The range of a scan; `None` when it is empty.
+fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> Option<Bounds<'a>> {
+    match end {
+        [] => Some((Bound::Included(start), Bound::Unbounded)),
+        _ if start < end => Some((Bound::Included(start), Bound::Excluded(end))),
+        _ => None,
+    }
+}
+
+impl Rows for Lsm {
+    fn suspect(&self) {
+        self.shared.is_suspect.store(true, Ordering::Relaxed);
+    }
+
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        Ok(self.table(space).get(key).map_err(|error| self.unreadable(&error))?.map(Bytes::from))
+    }
+
+    fn range(&self, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
+        self.rows(bounds(start, end).map(|bounds| self.table(space).range::<&[u8], _>(bounds)))
+    }
+}
+
+impl RowStore for Lsm {
+    type View = LsmView;
+
+    fn view(&self) -> LsmView {
+        LsmView { state: self.clone(), snapshot: self.shared.published.lock().clone() }
+    }
+
+    fn commit(&self, changes: Vec<Change>, applied: Option<Vec<u8>>) -> Result<(), StateError> {
+        // `Buffer`: handed to the operating system, not flushed.
+        let mut batch = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), changes.len() + 1)
+            .durability(Some(PersistMode::Buffer));
+        let mut arenas = self.shared.arenas.lock();
+        for change in changes {
+            let (table, arena) = (self.table(change.space), &mut arenas[index(change.space)]);
+            let key = arena.copy(&change.key);
+            match change.value {
+                Some(value) => batch.insert(table, key, arena.copy(&value)),
+                None => {
+                    if let Some(at) = RECLAIMED.iter().position(|reclaimed| *reclaimed == change.space) {
+                        self.shared.deleted[at].count(table, &change.key);
+                    }
+                    batch.remove(table, key);
+                }
+            }
+        }
+        drop(arenas);
+        match applied {
+            Some(applied) => batch.insert(&self.meta, APPLIED_KEY, applied),
+            None => batch.insert(&self.meta, TOUCHED_KEY, []),
+        }
+        self.publish(batch, &self.shared.writing.lock())
+    }
+
+    fn sync(&self) -> Result<(), StateError> {
+        let last = self.meta.tree.get_highest_seqno();
+        self.database.persist(PersistMode::SyncData).map_err(|error| self.failed(error))?;
+        if let Some(last) = last {
+            // Without the record, damage to synced batches is only found later, against the journal.
+            let _ = wal::write_synced(Path::new(&*self.folder), last);
+        }
+        Ok(())
+    }
+}
+
+/// A view of an [`Lsm`].
+pub(super) struct LsmView {
+    state: Lsm,
+    snapshot: fjall::Snapshot,
+}
+
+impl LsmView {
+    /// The `applied` of the last batch that this view has.
+    pub(super) fn applied(&self) -> Result<Option<Vec<u8>>, StateError> {
+        let applied = self.snapshot.get(&self.state.meta, APPLIED_KEY).map_err(|error| self.state.failed(error))?;
+        Ok(applied.map(|applied| applied.to_vec()))
+    }
+}
+
+impl Rows for LsmView {
+    fn suspect(&self) {
+        self.state.suspect();
+    }
+
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        let found = self.snapshot.get(self.state.table(space), key).map_err(|error| self.state.unreadable(&error))?;
+        Ok(found.map(Bytes::from))
+    }
+
+    fn range(&self, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
+        let table = self.state.table(space);
+        self.state.rows(bounds(start, end).map(|bounds| self.snapshot.range::<&[u8], _>(table, bounds)))
+    }
+}

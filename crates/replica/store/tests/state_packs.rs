@@ -1,0 +1,117 @@
+//! Pack files beside a real database: the migration of an older state, and states that share their packs.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use store::state::{FjallOptions, FjallState, Progress, State as _, StateBatch};
+use types::state::{StateRead as _, Table, Write};
+use walkdir::WalkDir;
+
+const BODY_LEN: usize = 100_000;
+
+fn open(path: &Path) -> FjallState {
+    FjallState::open(path, FjallOptions { write_buffer_len: 4 << 20, workers: 2, ..FjallOptions::default() }).unwrap()
+}
+
+/// Every tenth is too short for a pack.
+fn body(number: u32) -> Bytes {
+    let mut bytes = vec![0; if number.is_multiple_of(10) { 500 } else { BODY_LEN }];
+    blake3::Hasher::new().update(&number.to_be_bytes()).finalize_xof().fill(&mut bytes);
+    bytes.into()
+}
+
+fn apply(state: &FjallState, numbers: impl Iterator<Item = u32>, is_put: bool) {
+    let write = |number: u32| Write {
+        table: Table::Bodies,
+        key: number.to_be_bytes().to_vec().into(),
+        value: is_put.then(|| body(number)),
+    };
+    for writes in numbers.map(write).collect::<Vec<_>>().chunks(40) {
+        state.apply(StateBatch { writes: writes.to_vec(), applied: b"cut".to_vec() }).unwrap();
+    }
+}
+
+fn assert_has(state: &FjallState, numbers: impl Iterator<Item = u32>) {
+    for number in numbers {
+        assert!(state.get(Table::Bodies, &number.to_be_bytes()).unwrap() == Some(body(number)), "body {number}");
+    }
+}
+
+/// The inode and the length of each file in the directories with this name.
+fn files(path: &Path, directory: &str) -> Vec<(u64, u64)> {
+    let found = WalkDir::new(path).sort_by_file_name().into_iter().flatten();
+    let found = found.filter(|entry| entry.path().parent().unwrap().ends_with(directory));
+    found.filter_map(|entry| entry.metadata().ok()).map(|file| (file.ino(), file.len())).collect()
+}
+
+fn len(path: &Path, directory: &str) -> u64 {
+    files(path, directory).iter().map(|(_, len)| len).sum()
+}
+
+#[test]
+fn an_old_state_migrates_across_restarts_and_frees_its_rows_on_the_way() {
+    const COUNT: u32 = 2_500;
+    let folder = tempfile::tempdir().unwrap();
+    let mut state = open(folder.path());
+    apply(&state, 0..COUNT, true);
+    assert_eq!((state.migrate(&|| true).unwrap(), len(folder.path(), "packs")), (Progress::Idle, 0));
+    state.enable_packs().unwrap();
+    let (stored_len, mut steps, mut peak_len) = (u64::from(COUNT / 10 * 9) * BODY_LEN as u64, 0, 0);
+    while state.migrate(&|| true).unwrap() == Progress::Worked {
+        steps += 1;
+        peak_len = peak_len.max(len(folder.path(), "packs") + len(folder.path(), "blobs"));
+        if steps == 3 {
+            drop(state);
+            state = open(folder.path());
+        }
+    }
+    assert!(state.is_migrated() && peak_len < stored_len + (128 << 20), "{peak_len} bytes at the peak");
+    assert_eq!((len(folder.path(), "packs"), state.applied().unwrap()), (stored_len, Some(b"cut".to_vec())));
+    state.reclaim(true, &|| true).unwrap();
+    assert!(len(folder.path(), "blobs") < 20 << 20);
+    assert_has(&state, 0..COUNT);
+}
+
+#[test]
+fn a_copy_and_a_link_share_the_packs_and_change_independently() {
+    let folder = tempfile::tempdir().unwrap();
+    let paths = ["source", "copy", "link"].map(|name| folder.path().join(name));
+    let source = open(&paths[0]);
+    source.enable_packs().unwrap();
+    apply(&source, 0..100, true);
+    let copy = open(&paths[1]);
+    copy.copy_bodies_from(&source, &|| true).unwrap().unwrap();
+    source.link_into(&paths[2]).unwrap();
+    let (link, shared) = (open(&paths[2]), files(&paths[0], "packs"));
+
+    apply(&source, 100..110, true);
+    apply(&source, 0..100, false);
+    while source.collect_packs(false).unwrap() == Progress::Worked {}
+    assert_eq!(len(&paths[0], "packs"), 9 * BODY_LEN as u64);
+    for (state, path) in [(&copy, &paths[1]), (&link, &paths[2])] {
+        assert_eq!(files(path, "packs"), shared);
+        apply(state, 200..210, true);
+        assert_has(state, (0..100).chain(200..210));
+    }
+    assert_has(&source, 100..110);
+}
+
+#[test]
+fn a_wipe_destroys_a_deleted_body_in_its_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = open(folder.path());
+    state.enable_packs().unwrap();
+    apply(&state, 0..20, true);
+    let holds = |piece: &[u8]| {
+        let pack = std::fs::read(folder.path().join("packs/0000000000000001.pack")).unwrap();
+        pack.windows(piece.len()).any(|window| window == piece)
+    };
+    let ends = || [holds(&body(7)[..16]), holds(&body(7)[BODY_LEN - 16..])];
+    apply(&state, 7..8, false);
+    assert_eq!(ends(), [true, true]);
+    assert!(state.wipe_packs(Duration::ZERO, &|| true).unwrap());
+    assert_eq!(ends(), [false, false]);
+    assert_has(&state, (0..7).chain(8..20));
+}
