@@ -318,9 +318,9 @@ fn a_folder_of_something_else_is_refused_with_its_name() {
     assert!(matches!(open_as(&disk, options(1000)), OpenError::SegmentLen(1000)));
 
     let flipped = disk.fork();
-    flipped.flip(name, 11, 3);
+    flipped.flip(name, 11, 2);
     let error = open_as(&flipped, options(SEGMENT));
-    assert!(matches!(error, OpenError::Version { found: 2, known: 1, .. }), "{error}");
+    assert!(matches!(error, OpenError::Version { found: 3, known: 2, .. }), "{error}");
     assert!(error.to_string().contains(name));
     let flipped = disk.fork();
     flipped.flip(name, 0, 3);

@@ -127,6 +127,9 @@ fn live(seed: u64, lie: Lie) -> Result<(), String> {
     let mut attempt = Attempt::Nothing;
     for life in 0..4 {
         let (mut journal, _) = open(&disk, SEGMENT).map_err(|error| format!("life {life}: {error}"))?;
+        if seed % 2 == 1 {
+            journal.reuse_segments();
+        }
         let mut done = model.clone();
         done.apply(attempt.clone());
         if !model.matches(&journal) {
@@ -144,7 +147,12 @@ fn live(seed: u64, lie: Lie) -> Result<(), String> {
             if dice.roll(5) == 0 {
                 journal.prepare();
             }
-            let next = choose(&mut dice, &model);
+            let mut next = choose(&mut dice, &model);
+            // A file is reused only after both groups have trimmed its segment.
+            if seed % 4 == 3 && dice.roll(3) == 0 {
+                let group = GROUPS[dice.roll(2) as usize];
+                next = Attempt::Trim { group, base: base(model.next(group)) };
+            }
             if !perform(&mut journal, &next, seed) {
                 attempt = next;
                 break;

@@ -93,17 +93,17 @@ fn zeros_written_ahead_overwrite_no_record_and_do_not_lengthen_a_segment() {
 }
 
 #[test]
-fn only_a_journal_that_has_used_up_a_segment_fills_its_spare() {
+fn only_a_journal_that_has_used_up_a_segment_with_small_records_fills_its_spare() {
     const SEGMENT: u64 = 64 * 1024;
     let disk = MemDisk::new();
     let options = JournalOptions { fill_spare: true, ..support::options(SEGMENT) };
     let (mut journal, _) = Journal::open(Arc::new(disk.clone()), options, Arc::new(support::FastSigner)).unwrap();
-    for zeros in [0, SEGMENT] {
+    for (zeros, count) in [(0, 10), (SEGMENT, 1), (0, 1)] {
         let before = disk.counts().written_len;
         assert!(journal.prepare());
         assert_eq!(disk.counts().written_len - before, zeros);
-        support::append(&mut journal, 1, 40_000);
-        support::append(&mut journal, 1, 40_000);
+        support::append(&mut journal, count, 40_000 / count as usize);
+        support::append(&mut journal, count, 40_000 / count as usize);
     }
 }
 
@@ -121,11 +121,15 @@ fn zeros_are_written_once_from_the_end_of_a_small_frame_even_on_a_full_disk() {
     let (send, events) = mpsc::channel();
     let writer = Writer::start(journal, WriterOptions::default(), move |event| _ = send.send(event)).unwrap();
     let mut end = HEADER_LEN;
-    let frames = [(100, true), (100, false), (600_000, false), (100, true), (530_000, false), (100, true)];
-    for (position, (len, fills)) in (1..).zip(frames) {
+    // Small records earn further zeros, and a large one does not.
+    let frames =
+        [(1, 100, true), (1, 100, false), (60, 10_000, false), (1, 100, true), (1, 530_000, false), (1, 100, false)];
+    let mut position = 1;
+    for (count, len, fills) in frames {
         // Reserved space reads as zeros too, so a marker shows which bytes the writer overwrites.
         file.write_at(&vec![0xff; SEGMENT - end], end as u64).unwrap();
-        writer.append(Append { said: vec![record(position, len, 0)], ..one(position) }).unwrap();
+        writer.append(Append { said: support::records(position, count, len), ..one(position) }).unwrap();
+        position += count;
         end += flushed(&events).len;
         let filled = if fills { SEGMENT.min(end + FILL_LEN) } else { end };
         let bytes = disk.bytes(NAME).unwrap();
@@ -134,9 +138,11 @@ fn zeros_are_written_once_from_the_end_of_a_small_frame_even_on_a_full_disk() {
         assert!(bytes[filled..].iter().all(|byte| *byte == 0xff), "frame {position}: too many zeros");
     }
     drop(writer);
+    file.write_at(&vec![0; SEGMENT - end], end as u64).unwrap();
+    file.sync().unwrap();
     disk.crash(0);
     let (_, report) = open(&disk, SEGMENT as u64).unwrap();
-    assert_eq!((report.records, report.torn), (6, None));
+    assert_eq!((report.records, report.torn), (65, None));
 }
 
 #[test]

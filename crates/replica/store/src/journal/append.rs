@@ -18,14 +18,15 @@ use super::layout::{
 };
 use super::read::Reader;
 use super::retain::Retain;
+use super::reuse::UsedFile;
 use super::segment::{Carried, SegmentHeader, Stand, nonce, segment_name};
 use super::shelf::{Segment, Shelf, mark};
-use super::spare::{Spare, SpareFile};
+use super::spare::{Spare, SpareFile, large_len};
 use super::{Base, Batch, Flushed, JournalOptions, Kept, KeptKind, Record, SealedBatch};
 use crate::disk::{Disk, DiskFile};
 
 /// The largest frame: a batch of the largest size, and its headers.
-const FRAME_LEN_MAX: usize = BATCH_LEN_MAX + BATCH_RECORDS_MAX * (RecordHeader::LEN + 48) + 64 * 1024;
+pub(super) const FRAME_LEN_MAX: usize = BATCH_LEN_MAX + BATCH_RECORDS_MAX * (RecordHeader::LEN + 48) + 64 * 1024;
 
 /// The journal of a node. See the [module](super).
 pub struct Journal {
@@ -38,6 +39,13 @@ pub struct Journal {
     pub(super) current: Current,
     pub(super) number_next: u64,
     pub(super) spare: Spare,
+    /// See [`Journal::reuse_segments`].
+    pub(super) reuses: bool,
+    pub(super) used: Vec<UsedFile>,
+    /// The bytes of small records since zeros were last written ahead.
+    pub(super) fill_credit: u64,
+    /// Whether the next spare gets zeros, because small records made up most of the previous segment.
+    pub(super) fills_spare: bool,
     pub(super) buffer: Vec<u8>,
     pub(super) poisoned: bool,
     pub(super) retain: Option<Retain>,
@@ -57,6 +65,8 @@ pub(super) struct Current {
     pub(super) offset: u64,
     /// Up to here the file is known to be written, and not only reserved.
     pub(super) filled: u64,
+    /// The bytes of large records in it.
+    pub(super) large_len: u64,
     pub(super) len: u64,
 }
 
@@ -65,6 +75,7 @@ pub(super) struct Staged {
     pub(super) flushed: Flushed,
     stands: BTreeMap<GroupId, Stand>,
     carried: Vec<Kept>,
+    large_len: u64,
 }
 
 impl Journal {
@@ -129,7 +140,7 @@ impl Journal {
         }
         let len = self.measure(batches, kept)?;
         if self.current.offset + len as u64 > self.current.len {
-            self.roll(len)?;
+            self.roll(len, true)?;
         }
         let mut staged = Staged {
             flushed: Flushed {
@@ -139,6 +150,7 @@ impl Journal {
                 latest: kept.iter().filter(|kept| kept.kind.is_latest_only()).count(),
                 len,
             },
+            large_len: large_len(batches, kept),
             stands: self.stands.clone(),
             carried: kept.iter().filter(|kept| kept.kind.is_latest_only()).cloned().collect(),
         };
@@ -254,6 +266,8 @@ impl Journal {
         segment.extend(self.number_next, end, &self.stands);
         drop(segments);
         self.current.offset = end;
+        self.current.large_len += staged.large_len;
+        self.fill_credit += staged.flushed.len as u64 - staged.large_len;
         self.number_next += 1;
         self.stands = staged.stands;
         self.carried.extend(staged.carried.into_iter().map(|kept| ((kept.group, kept.kind), kept.bytes)));
@@ -273,28 +287,37 @@ impl Journal {
             return Err(AppendError::Poisoned);
         }
         let is_empty = |segment: &Segment| segment.marks.first().is_some_and(|first| first.offset == segment.end);
-        let is_fresh = self.shelf.segments.read().back().is_some_and(is_empty);
+        let is_fresh = self.shelf.segments.read().back().is_some_and(|last| is_empty(last) && !last.is_reused);
         if !is_fresh {
-            self.roll(0)?;
+            self.roll(0, false)?;
         }
         self.discard_below(self.current.sequence)?;
         Ok(self.current.sequence)
     }
 
-    /// Goes on in a new segment, which must have room for a frame of `frame_len` bytes.
-    fn roll(&mut self, frame_len: usize) -> Result<(), AppendError> {
+    /// Goes on in a new segment, which must have room for a frame of `frame_len` bytes. Without `may_reuse`, its file holds
+    /// no old bytes.
+    fn roll(&mut self, frame_len: usize, may_reuse: bool) -> Result<(), AppendError> {
         let sequence = self.current.sequence + 1;
-        let header = self.segment_header(sequence);
-        let bytes = header.encode();
-        let limit = usize::try_from(header.len).unwrap_or(usize::MAX).saturating_sub(bytes.len());
+        let mut header = self.segment_header(sequence);
+        let limit = usize::try_from(header.len).unwrap_or(usize::MAX).saturating_sub(header.encode().len());
         if frame_len > limit {
             return Err(AppendError::TooLarge { len: frame_len, limit });
         }
-        let SpareFile { name, file, is_filled } = self.take_spare()?;
-        let made = place_segment(self.disk.as_ref(), name, &file, sequence, &bytes);
+        let used = if may_reuse { self.take_used()? } else { None };
+        header.is_reused = used.is_some();
+        let (name, file, is_filled) = if let Some((name, file)) = used {
+            (name, file, true)
+        } else {
+            let SpareFile { name, file, is_filled } = self.take_spare()?;
+            (name.to_owned(), file, is_filled)
+        };
+        let bytes = header.encode();
+        let made = place_segment(self.disk.as_ref(), &name, &file, sequence, &bytes);
         made.map_err(|source| self.poison(source))?;
         let (segment, current) = open_segment(self.disk.as_ref(), file, &header, bytes.len() as u64);
         self.shelf.segments.write().push_back(segment);
+        self.fills_spare = self.options.fill_spare && self.current.large_len <= self.current.offset / 8;
         self.current = current;
         if is_filled {
             self.current.filled = self.current.len;
@@ -312,6 +335,7 @@ impl Journal {
             number: self.number_next,
             len: segment_len,
             nonce: nonce(self.signer.as_ref(), cluster, replica, sequence),
+            is_reused: false,
             groups: self.stands.clone(),
             carried: self.carried.clone(),
         }
@@ -345,11 +369,15 @@ pub(super) fn open_segment(
         place: place.clone(),
         file: Arc::clone(&file),
         nonce: header.nonce,
+        is_reused: header.is_reused,
         stands: header.groups.clone(),
         len: header.len,
         end: offset,
         marks: vec![mark(offset, header.number, &header.groups)],
     };
-    let crc = Crc::new(&header.nonce);
-    (segment, Current { file, sequence: header.sequence, place, crc, offset, filled: offset, len: header.len })
+    let crc = segment.crc();
+    (
+        segment,
+        Current { file, sequence: header.sequence, place, crc, offset, filled: offset, large_len: 0, len: header.len },
+    )
 }

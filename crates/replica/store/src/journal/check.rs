@@ -1,7 +1,7 @@
 //! Checks that the next start could read a journal that is being written.
 
 use super::error::OpenError;
-use super::layout::{Crc, FRAME_HEADER_LEN, Frame, FrameHeader};
+use super::layout::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use super::read::Reader;
 use super::scan::{damage, read_header};
 use super::segment::segment_name;
@@ -49,7 +49,7 @@ fn check_segment(
     if !is_same || header.nonce != segment.nonce || header.len != len {
         return Err(damage(place, 0, "the file was replaced or truncated"));
     }
-    let (crc, mut offset, mut number) = (Crc::new(&segment.nonce), segment.marks[0].offset, header.number);
+    let (crc, mut offset, mut number) = (segment.crc(), segment.marks[0].offset, header.number);
     while offset < segment.end {
         let damaged = || damage(place, offset, "a frame fails its checksum");
         let frame = FrameHeader::decode(window.bytes(offset, FRAME_HEADER_LEN).map_err(io)?, &crc);
@@ -61,7 +61,10 @@ fn check_segment(
         }
     }
     // A start takes bytes after the end of the current segment for a torn write, and removes them.
-    if !is_current && let Some(at) = window.first_nonzero(offset, len).map_err(io)? {
+    if !is_current
+        && !segment.is_reused
+        && let Some(at) = window.first_nonzero(offset, len).map_err(io)?
+    {
         return Err(damage(place, at, "the unused end of the segment is not zero"));
     }
     Ok(())

@@ -37,8 +37,9 @@ fn wrap(bytes: &[u8], cluster: ClusterId, replica: ReplicaId) -> Vec<u8> {
     frame.extend_from_slice(bodies);
     pad(&mut frame, 8);
     let nonce = Nonce::default();
-    seal_frame(&mut frame, &Crc::new(&nonce), 1, core_end);
+    seal_frame(&mut frame, &Crc::new(&nonce, false), 1, core_end);
     let mut header = SegmentHeader {
+        is_reused: false,
         cluster,
         replica,
         sequence: 1,

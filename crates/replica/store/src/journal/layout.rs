@@ -12,8 +12,8 @@ pub(super) const ALIGN: usize = crate::disk::SECTOR_LEN;
 pub(super) const FRAME_HEADER_LEN: usize = 32;
 /// Length of a body slot before its body: CRC, state, salt.
 pub(super) const SLOT_HEADER_LEN: usize = 40;
-/// The state word of an erased body.
-pub(super) const ERASED: [u8; 4] = *b"ERAS";
+/// The state word of an erased body, unless its segment is in a reused file.
+const ERASED: [u8; 4] = *b"ERAS";
 /// What stands before a batch's record headers: item word, head, signature.
 pub(super) const BATCH_FIXED_LEN: usize = 8 + BatchHead::LEN + SIGNATURE_LEN;
 
@@ -28,17 +28,23 @@ pub(super) type Nonce = [u8; 16];
 
 /// CRC-32C that starts from a nonce.
 #[derive(Clone, Copy)]
-pub(super) struct Crc(crc_fast::Digest);
+pub(super) struct Crc {
+    digest: crc_fast::Digest,
+    /// The state word of an erased body.
+    pub(super) erased: [u8; 4],
+}
 
 impl Crc {
-    pub(super) fn new(nonce: &Nonce) -> Self {
+    pub(super) fn new(nonce: &Nonce, is_reused: bool) -> Self {
         let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
         digest.update(nonce);
-        Self(digest)
+        let crc = Self { digest, erased: ERASED };
+        // A torn write shows the old bodies of a reused file, and a client must not be able to put the word there.
+        if is_reused { Self { digest, erased: (crc.of(&ERASED) | 1).to_be_bytes() } } else { crc }
     }
 
     pub(super) fn of(&self, bytes: &[u8]) -> u32 {
-        let mut digest = self.0;
+        let mut digest = self.digest;
         digest.update(bytes);
         #[expect(clippy::cast_possible_truncation, reason = "a 32-bit CRC")]
         return digest.finalize() as u32;
@@ -251,7 +257,7 @@ impl Frame {
             let end = record.slot + SLOT_HEADER_LEN + record.header.body_len as usize;
             let slot = bytes.get(record.slot..end).ok_or(FrameError::Damaged("a body is truncated"))?;
             let padding = bytes.get(end..round_up(end, 8)).ok_or(FrameError::Damaged("a body is truncated"))?;
-            record.erased = slot[4..8] == ERASED;
+            record.erased = slot[4..8] == crc.erased;
             // Any other state word is what a crash left of an erasure that was never reported.
             let whole = record.erased || crc.of(&slot[8..]) == u32_at(slot, 0);
             if !whole || padding.iter().any(|byte| *byte != 0) {

@@ -24,6 +24,7 @@ mod open;
 mod queue;
 mod read;
 mod retain;
+mod reuse;
 mod scan;
 mod segment;
 mod shelf;
@@ -59,7 +60,7 @@ pub struct JournalOptions {
     pub segment_len: u64,
     /// Whether a spare segment is written with zeros before it is used. Reserved space that was never written
     /// costs a file system a change of metadata at each flush; the zeros are written off the hot path instead. A
-    /// [`Writer`] fills other segments in pieces, ahead of its frames.
+    /// [`Writer`] fills other segments in pieces, ahead of its frames. Only small records get zeros.
     pub fill_spare: bool,
 }
 

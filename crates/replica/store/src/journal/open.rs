@@ -6,15 +6,15 @@ use std::sync::Arc;
 use types::sign::Signer;
 
 use super::JournalOptions;
-use super::append::{Current, Journal, open_segment, place_segment};
+use super::append::{Current, FRAME_LEN_MAX, Journal, open_segment, place_segment};
 use super::begin::Beginning;
 use super::error::OpenError;
-use super::layout::{Crc, ERASED};
 use super::retain::{first_needed, remove_below};
+use super::reuse::remove_all_used;
 use super::scan::{Scan, scan};
 use super::segment::{SPARE, SegmentHeader, nonce};
 use super::shelf::{Segment, Shelf};
-use super::spare::{SPARE_URGENT, Spare, SpareFile, make};
+use super::spare::{FILL_LEN, SPARE_URGENT, Spare, SpareFile, make};
 use super::window::Window;
 use crate::disk::{Disk, DiskFile, is_full};
 
@@ -75,6 +75,7 @@ impl Journal {
             retained_damage,
         };
         let folder_error = |source| OpenError::Io { file: disk.locate(""), source };
+        remove_all_used(disk.as_ref()).map_err(folder_error)?;
         let spare = reuse_spare(disk.as_ref(), &options).map_err(folder_error)?;
         let (current, spare) = match scan.segments.last() {
             Some(last) => {
@@ -99,6 +100,10 @@ impl Journal {
             current,
             number_next: scan.number_next,
             spare,
+            reuses: false,
+            used: Vec::new(),
+            fill_credit: FILL_LEN as u64,
+            fills_spare: options.fill_spare,
             buffer: Vec::new(),
             poisoned: false,
             retain: None,
@@ -129,10 +134,13 @@ fn mend(scan: &Scan, last: &Segment, torn: Option<&Torn>) -> Result<(), OpenErro
     for (segment, offset, len) in &scan.half_erased {
         let segment = &scan.segments[*segment];
         let fail = |source| OpenError::Io { file: segment.place.clone(), source };
-        overwrite_erased(segment.file.as_ref(), *offset, *len).map_err(fail)?;
+        overwrite_erased(segment.file.as_ref(), *offset, *len, segment.crc().erased).map_err(fail)?;
     }
     let fail = |source| OpenError::Io { file: last.place.clone(), source };
-    if let Some(torn) = torn {
+    if last.is_reused {
+        // A torn frame without its header looks like old bytes. Its bodies must not complete a later torn frame.
+        zero(&last.file, last.end, last.len.min(last.end + FRAME_LEN_MAX as u64)).map_err(fail)?;
+    } else if let Some(torn) = torn {
         zero(&last.file, torn.offset, torn.offset + torn.len).map_err(fail)?;
     }
     if let Some((offset, len)) = scan.last_frame {
@@ -151,9 +159,10 @@ fn resume(last: &Segment) -> Result<Current, OpenError> {
         file: Arc::clone(&last.file),
         sequence: last.sequence,
         place: last.place.clone(),
-        crc: Crc::new(&last.nonce),
+        crc: last.crc(),
         offset: last.end,
-        filled: last.end,
+        filled: if last.is_reused { len } else { last.end },
+        large_len: 0,
         len,
     })
 }
@@ -185,6 +194,7 @@ fn first_segment(
         number: 1,
         len: options.segment_len,
         nonce: nonce(signer, options.cluster, options.replica, 1),
+        is_reused: false,
         groups: scan.stands.clone(),
         carried: scan.carried.clone(),
     };
@@ -236,9 +246,9 @@ fn zero(file: &Arc<dyn DiskFile>, from: u64, to: u64) -> io::Result<()> {
 }
 
 /// Overwrites an erased body's slot but for its state, durably.
-pub(super) fn overwrite_erased(file: &dyn DiskFile, offset: u64, len: usize) -> io::Result<()> {
+pub(super) fn overwrite_erased(file: &dyn DiskFile, offset: u64, len: usize, state: [u8; 4]) -> io::Result<()> {
     let mut slot = vec![0; len];
-    slot[4..8].copy_from_slice(&ERASED);
+    slot[4..8].copy_from_slice(&state);
     file.write_at(&slot, offset)?;
     file.sync()
 }

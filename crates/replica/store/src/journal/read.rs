@@ -70,6 +70,8 @@ pub(super) struct FoundSlot {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) offset: u64,
     pub(super) body_len: usize,
+    /// The state word that marks it as erased.
+    pub(super) erased: [u8; 4],
 }
 
 impl Reader {
@@ -157,6 +159,7 @@ impl Reader {
                 file: Arc::clone(&read.file),
                 offset: read.offset + record.slot as u64,
                 body_len: record.header.body_len as usize,
+                erased: cursor.crc.erased,
             }));
         }
         Ok(None)
@@ -277,7 +280,7 @@ impl Cursor {
             place: segment.place.clone(),
             file: Arc::clone(&segment.file),
             window: Window::new(Arc::clone(&segment.file)),
-            crc: Crc::new(&segment.nonce),
+            crc: segment.crc(),
             offset: mark.offset,
             number: mark.number,
         }

@@ -57,10 +57,13 @@ impl Journal {
         if self.poisoned {
             return Err(AppendError::Poisoned);
         }
+        self.remove_used_below(self.discarded_below)?;
         let mut replaced = self.mark_replaced();
         while replaced > 0 && !self.keeps_oldest(replaced) {
-            let sequence = self.reader().oldest();
-            remove(self.disk.as_ref(), sequence).map_err(|source| self.poison(source))?;
+            let oldest = self.shelf.segments.read()[0].clone();
+            if !self.keep_for_reuse(&oldest).map_err(|source| self.poison(source))? {
+                remove(self.disk.as_ref(), oldest.sequence).map_err(|source| self.poison(source))?;
+            }
             self.shelf.segments.write().pop_front();
             replaced -= 1;
         }

@@ -11,7 +11,7 @@ use super::KeptKind;
 use super::error::OpenError;
 use super::layout::{ALIGN, Crc, FRAME_HEADER_LEN, Frame, FrameError, FrameHeader, SLOT_HEADER_LEN, round_up};
 use super::open::Torn;
-use super::segment::{Carried, HeaderError, SegmentHeader, Stand, VERSION, segment_name, segment_sequence};
+use super::segment::{Carried, HeaderError, SegmentHeader, Stand, VERSION_REUSED, segment_name, segment_sequence};
 use super::shelf::{Segment, mark};
 use super::window::Window;
 use crate::disk::Disk;
@@ -89,6 +89,7 @@ struct Walk {
     place: String,
     window: Window,
     crc: Crc,
+    is_reused: bool,
     offset: u64,
     end: u64,
 }
@@ -133,12 +134,14 @@ impl Walk {
             place: place.clone(),
             file,
             nonce: header.nonce,
+            is_reused: header.is_reused,
             marks: vec![mark(offset, header.number, &header.groups)],
             stands: header.groups,
             len,
             end: offset,
         });
-        Ok(Self { place, window, crc: Crc::new(&header.nonce), offset, end: len })
+        let crc = Crc::new(&header.nonce, header.is_reused);
+        Ok(Self { place, window, crc, is_reused: header.is_reused, offset, end: len })
     }
 
     fn run(mut self, scan: &mut Scan, is_last: bool, visit: &mut Visit<'_>) -> Result<(), OpenError> {
@@ -148,7 +151,7 @@ impl Walk {
                 Ok(false) => return Ok(()),
                 Err(Stop::Refused(error)) => return Err(error),
                 Err(Stop::Damaged(reason)) => {
-                    let later = self.later_frame()?;
+                    let later = self.later_frame(scan.number_next)?;
                     if !is_last || later.is_some() {
                         let reason = match later {
                             Some(later) => format!("{reason}, and a valid record follows at byte {later}"),
@@ -174,13 +177,21 @@ impl Walk {
             return Ok(false);
         }
         let bytes = self.window.bytes(offset, FRAME_HEADER_LEN).map_err(io)?;
+        let header = FrameHeader::decode(bytes, &self.crc);
+        if self.is_reused && header.is_none_or(|header| header.number < scan.number_next) {
+            // These are old bytes of the file, unless a frame follows. The next segment's header shows a missing last frame.
+            return match self.later_frame(scan.number_next)? {
+                None => Ok(false),
+                Some(_) => Err(Stop::Damaged("a frame header fails its checksum".to_owned())),
+            };
+        }
         if bytes.iter().all(|byte| *byte == 0) {
             return match self.window.first_nonzero(offset, self.end).map_err(io)? {
                 None => Ok(false),
                 Some(at) => Err(Stop::Damaged(format!("byte {at} should be zero"))),
             };
         }
-        let Some(header) = FrameHeader::decode(bytes, &self.crc) else {
+        let Some(header) = header else {
             return Err(Stop::Damaged("a frame header fails its checksum".to_owned()));
         };
         let len = header.frame_len();
@@ -206,15 +217,17 @@ impl Walk {
     }
 
     /// The offset of a frame header that checks, behind what does not. A torn write leaves none: a frame is
-    /// only started once the one before it is whole.
-    fn later_frame(&mut self) -> Result<Option<u64>, OpenError> {
+    /// only started once the one before it is whole. Old frames of a reused file have numbers below `number_min`.
+    fn later_frame(&mut self, number_min: u64) -> Result<Option<u64>, OpenError> {
         let mut offset = self.offset + ALIGN as u64;
         while offset + FRAME_HEADER_LEN as u64 <= self.end {
             let bytes = self
                 .window
                 .bytes(offset, FRAME_HEADER_LEN)
                 .map_err(|source| OpenError::Io { file: self.place.clone(), source })?;
-            if FrameHeader::decode(bytes, &self.crc).is_some() {
+            if FrameHeader::decode(bytes, &self.crc)
+                .is_some_and(|header| !self.is_reused || header.number >= number_min)
+            {
                 return Ok(Some(offset));
             }
             offset += ALIGN as u64;
@@ -280,7 +293,7 @@ pub(super) fn read_header(window: &mut Window, len: u64, place: &str) -> Result<
     let io = |source: io::Error| OpenError::Io { file: place.to_owned(), source };
     let fail = |error| match error {
         HeaderError::Foreign => OpenError::NotASegment { file: place.to_owned() },
-        HeaderError::Version(found) => OpenError::Version { file: place.to_owned(), found, known: VERSION },
+        HeaderError::Version(found) => OpenError::Version { file: place.to_owned(), found, known: VERSION_REUSED },
         HeaderError::Damaged => damage(place, 0, "the segment header fails its checksum"),
     };
     let fixed = window.bytes(0, SegmentHeader::FIXED_LEN).map_err(io)?;

@@ -12,8 +12,10 @@ use super::{Kept, KeptKind};
 
 /// The name of the segment in waiting.
 pub(super) const SPARE: &str = "spare";
-/// The version of the journal's format that this build writes and reads.
-pub(super) const VERSION: u32 = 1;
+/// The version of a segment in a new file.
+const VERSION: u32 = 1;
+/// The version of a segment in a reused file, and the newest one that this build reads.
+pub(super) const VERSION_REUSED: u32 = 2;
 
 const MAGIC: [u8; 8] = *b"ENTJSEG\0";
 const FIXED_LEN: usize = 96;
@@ -70,6 +72,8 @@ pub(super) struct SegmentHeader {
     pub(super) number: u64,
     pub(super) len: u64,
     pub(super) nonce: Nonce,
+    /// The file was another segment before, so any bytes may follow the last frame.
+    pub(super) is_reused: bool,
     pub(super) groups: BTreeMap<GroupId, Stand>,
     pub(super) carried: Carried,
 }
@@ -103,7 +107,8 @@ impl SegmentHeader {
         }
         let len = out.len() + 8;
         out[..8].copy_from_slice(&MAGIC);
-        out[8..12].copy_from_slice(&VERSION.to_be_bytes());
+        let version = if self.is_reused { VERSION_REUSED } else { VERSION };
+        out[8..12].copy_from_slice(&version.to_be_bytes());
         out[12..16].copy_from_slice(&count(len));
         out[16..32].copy_from_slice(&self.cluster.0);
         out[32..36].copy_from_slice(&self.replica.0.to_be_bytes());
@@ -129,7 +134,7 @@ impl SegmentHeader {
             return Err(HeaderError::Foreign);
         }
         match u32_at(fixed, 8) {
-            VERSION => Ok(u32_at(fixed, 12) as usize),
+            VERSION | VERSION_REUSED => Ok(u32_at(fixed, 12) as usize),
             other => Err(HeaderError::Version(other)),
         }
     }
@@ -169,6 +174,7 @@ impl SegmentHeader {
             number: u64_at(content, 48),
             len: u64_at(content, 56),
             nonce,
+            is_reused: u32_at(content, 8) == VERSION_REUSED,
             groups,
             carried,
         };

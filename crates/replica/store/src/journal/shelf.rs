@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 use types::GroupId;
 
-use super::layout::Nonce;
+use super::layout::{Crc, Nonce};
 use super::segment::Stand;
 use crate::disk::{Disk, DiskFile};
 
@@ -31,6 +31,8 @@ pub(super) struct Segment {
     pub(super) place: String,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) nonce: Nonce,
+    /// Old bytes of its file follow the last frame, instead of zeros.
+    pub(super) is_reused: bool,
     /// Where every group stands at its start.
     pub(super) stands: BTreeMap<GroupId, Stand>,
     /// The length of the file.
@@ -42,6 +44,10 @@ pub(super) struct Segment {
 }
 
 impl Segment {
+    pub(super) fn crc(&self) -> Crc {
+        Crc::new(&self.nonce, self.is_reused)
+    }
+
     /// Notes that a frame with this number now ends at `end`; `stands` are those before it.
     pub(super) fn extend(&mut self, number: u64, end: u64, stands: &BTreeMap<GroupId, Stand>) {
         let due = self.marks.last().is_none_or(|mark| self.end >= mark.offset + MARK_SPACING);

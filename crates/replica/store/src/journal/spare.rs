@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use super::append::Journal;
 use super::error::AppendError;
+use super::reuse::remove_all_used;
 use super::segment::SPARE;
+use super::{Batch, Kept};
 use crate::disk::{Disk, DiskFile, is_full};
 
 /// The name of a segment made in the middle of an append, because no spare was ready.
@@ -14,7 +16,9 @@ pub(super) const SPARE_URGENT: &str = "spare-urgent";
 
 /// Zeros are written, and flushed, in pieces of this length, so that they never stand long before a flush of
 /// the journal.
-const FILL_LEN: usize = 512 * 1024;
+pub(super) const FILL_LEN: usize = 512 * 1024;
+/// From this length on, writing a record's space twice costs more than the change of metadata that zeros save.
+const LARGE_RECORD_LEN: usize = 32 * 1024;
 
 /// Whether a spare is there.
 pub(super) enum Spare {
@@ -69,6 +73,7 @@ impl SpareTask {
 impl Journal {
     /// Deletes the spare segment of a journal that is not open, to free its space. A spare holds no record.
     pub fn remove_spare(disk: &dyn Disk) -> io::Result<()> {
+        remove_all_used(disk)?;
         disk.remove(SPARE)?;
         disk.sync_dir()
     }
@@ -80,7 +85,7 @@ impl Journal {
         }
         self.spare = Spare::Making;
         // A new journal may never need its second segment, and filling that would slow down the node's first requests.
-        let (len, fill) = (self.options.segment_len, self.options.fill_spare && self.current.sequence > 1);
+        let (len, fill) = (self.options.segment_len, self.fills_spare && self.current.sequence > 1);
         Some(SpareTask { disk: Arc::clone(&self.disk), len, fill })
     }
 
@@ -111,13 +116,14 @@ impl Journal {
     }
 
     /// Writes zeros ahead of the staged frame in a segment that was only reserved, such as the first one. The flushes that
-    /// follow then change no metadata.
+    /// follow then change no metadata. Each piece of zeros waits for half its length in small records.
     pub(super) fn fill_ahead(&mut self) {
         let current = &mut self.current;
         let end = current.offset + self.buffer.len() as u64;
         // Few large frames would fit the zeros, so they would only be written twice.
         let is_small = self.buffer.len() <= FILL_LEN / 4;
-        if self.options.fill_spare && is_small && end > current.filled {
+        if self.options.fill_spare && is_small && end > current.filled && self.fill_credit >= FILL_LEN as u64 / 2 {
+            self.fill_credit = 0;
             current.filled = current.len.min(end + FILL_LEN as u64);
             let zeros = vec![0; usize::try_from(current.filled - end).unwrap_or(0)];
             // The space reads as zeros already, so a failure only costs speed.
@@ -141,6 +147,13 @@ impl Journal {
             Err(source) => Err(self.poison(source)),
         }
     }
+}
+
+/// The bytes of the large records of a frame.
+pub(super) fn large_len(batches: &[Batch<'_>], kept: &[Kept]) -> u64 {
+    let said = batches.iter().flat_map(|batch| batch.records).map(|record| record.body.len());
+    let lens = said.chain(kept.iter().map(|kept| kept.bytes.len()));
+    lens.filter(|len| *len >= LARGE_RECORD_LEN).sum::<usize>() as u64
 }
 
 /// Makes a file of `len` zeros, durably; leaves nothing behind when it fails. The zeros are written, and not only

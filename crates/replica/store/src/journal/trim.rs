@@ -6,7 +6,7 @@ use types::GroupId;
 
 use super::append::Journal;
 use super::error::{AppendError, EraseError};
-use super::layout::{ERASED, SLOT_HEADER_LEN};
+use super::layout::SLOT_HEADER_LEN;
 use super::open::overwrite_erased;
 use super::{Base, Flushed};
 
@@ -37,9 +37,9 @@ impl Journal {
         let len = SLOT_HEADER_LEN + found.body_len;
         // The state word lies within a sector, and is durable before anything under the checksum changes.
         let erased = (|| -> io::Result<()> {
-            found.file.write_at(&ERASED, found.offset + 4)?;
+            found.file.write_at(&found.erased, found.offset + 4)?;
             found.file.sync()?;
-            overwrite_erased(found.file.as_ref(), found.offset, len)
+            overwrite_erased(found.file.as_ref(), found.offset, len, found.erased)
         })();
         erased.map_err(|source| self.poison(source))?;
         Ok(true)

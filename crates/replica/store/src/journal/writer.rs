@@ -23,6 +23,9 @@ use crate::faults;
 /// How long a writer waits before it tries again to make room on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(250);
 
+/// A journal that takes longer than this to fill a segment gives the space of its used files back.
+const USED_KEPT_FOR: Duration = Duration::from_secs(30);
+
 /// What goes into the journal together: it is durable in one flush or not at all.
 #[derive(Clone, Debug)]
 pub struct Append {
@@ -137,6 +140,7 @@ impl Writer {
         let reader = journal.reader();
         let append_len_max = journal.frame_limit().min(BATCH_LEN_MAX);
         let worker = Worker {
+            rolled: (journal.current.sequence, Instant::now()),
             journal,
             options,
             queue: Arc::clone(&queue),
@@ -269,6 +273,8 @@ struct Worker {
     /// When a failed attempt to make a spare segment may be repeated.
     spare_retry: Option<Instant>,
     spare_thread: Option<JoinHandle<SpareMade>>,
+    /// The current segment, and when it was begun.
+    rolled: (u64, Instant),
     /// The frame was called durable already: never, but in tests that look for what comes of it.
     has_answered: bool,
 }
@@ -277,7 +283,8 @@ impl Worker {
     fn run(mut self) -> Journal {
         loop {
             self.see_to_spare();
-            let work = self.queue.next(self.append_len_max, self.spare_retry);
+            let deadline = self.expire_used().into_iter().chain(self.spare_retry).min();
+            let work = self.queue.next(self.append_len_max, deadline);
             let _running = self.running.begin();
             match work {
                 Work::Batch { appends, oldest } => {
@@ -292,6 +299,8 @@ impl Worker {
         }
         // Nothing here may write to the folder once the thread has ended.
         self.end_spare();
+        // The next start removes what this leaves.
+        let _ = self.journal.remove_used();
         self.journal
     }
 
@@ -402,6 +411,20 @@ impl Worker {
                 self.spare_retry = self.journal.is_low().then(|| Instant::now() + FULL_RETRY);
             }
         }
+    }
+
+    /// Removes the used files once the journal has become slow. Returns when that is due.
+    fn expire_used(&mut self) -> Option<Instant> {
+        if self.rolled.0 != self.journal.current.sequence {
+            self.rolled = (self.journal.current.sequence, Instant::now());
+        }
+        let due = (!self.journal.used.is_empty()).then(|| self.rolled.1 + USED_KEPT_FOR)?;
+        if Instant::now() < due {
+            return Some(due);
+        }
+        // A failure poisons the journal, and the next flush reports that.
+        let _ = self.journal.remove_used();
+        None
     }
 
     /// Has a spare segment made on a thread of its own, so that no append waits for it.

@@ -7,6 +7,7 @@ use dace::Membership;
 use store::disk::RealDisk;
 use store::journal::{Append, Flushed, Journal, JournalOptions, Refused, Retain, Writer, WriterOptions};
 use types::Epoch;
+use types::versions::LOGIC_WITH_PACKS;
 
 use crate::error::{StartError, StopReason};
 use crate::group::inbox::{Event, Inbox};
@@ -66,7 +67,10 @@ impl Opener {
     }
 
     /// Starts a journal's writer.
-    pub(crate) fn start(&self, membership: Membership, journal: Journal) -> Result<EpochJournal, StartError> {
+    pub(crate) fn start(&self, membership: Membership, mut journal: Journal) -> Result<EpochJournal, StartError> {
+        if membership.logic >= LOGIC_WITH_PACKS {
+            journal.reuse_segments();
+        }
         let epoch = membership.epoch;
         let (told, flushes) = (self.inbox.clone(), self.host.metrics.durations.flushes.clone());
         let options =
