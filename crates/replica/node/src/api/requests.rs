@@ -81,7 +81,7 @@ pub(super) async fn serve(
             respond(reply, true)
         }
         Request::Hold(reply) => respond(reply, hold_all(group).await?),
-        Request::Snapshot(reply) => respond(reply, snapshots.offer().await?),
+        Request::Snapshot(reply) => respond(reply, snapshots.offer(group.cluster.logic()).await?),
         Request::Rows(number, table, after, until, reply) => {
             snapshots.rows(number, table, (after.map(Vec::from), until.map(Vec::from)), None, reply).await?
         }

@@ -21,6 +21,9 @@ pub(crate) struct Offer {
     /// apart, or send several ranges at once.
     #[n(3)]
     pub(crate) tables: Option<Vec<(u64, u64)>>,
+    /// Whether spans of inline bodies can be compared by their digests. Absent from older builds.
+    #[n(4)]
+    pub(crate) has_digests: Option<bool>,
 }
 
 /// A piece of a table, in key order.

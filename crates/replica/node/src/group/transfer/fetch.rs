@@ -176,6 +176,7 @@ impl Fetcher {
         *self.progress.lock() = Arc::downgrade(&progress);
         Source {
             has_row_ranges: offer.tables.is_some(),
+            compares_digests: offer.has_digests == Some(true),
             progress,
             peer: peer.clone(),
             number: offer.number,

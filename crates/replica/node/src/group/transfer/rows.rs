@@ -14,7 +14,7 @@ use types::state::{ReadError, StateRead as _, Table, Write};
 
 use super::serve::{TABLES, behind, row_len};
 use super::source::{FetchError, Source, apply, not_stored, unsound};
-use super::spans::{self, Range, Span};
+use super::spans::{self, Compared, Range, Span};
 use crate::host::lifetime::blocking;
 use crate::net::requests::Request;
 use crate::net::responses::{Rows, Same};
@@ -30,8 +30,15 @@ const REQUEST_LEN_MAX: usize = 40 << 10;
 
 impl Source {
     pub(super) async fn take_tables(&self) -> Result<(), FetchError> {
+        if self.compares_digests {
+            // The group has the cluster version with packs, which a new member cannot know from its own state.
+            let state = self.state.clone();
+            blocking(move || state.enable_packs()).await.map_err(not_stored)?.map_err(not_stored)?;
+        }
         for (index, table) in (0..).zip(TABLES) {
-            TableCopy { source: self, index, table }.take().await?;
+            let by_digests = table == Table::Bodies && self.compares_digests;
+            let compared = if by_digests { Compared::Digests } else { Compared::Rows(index, table) };
+            TableCopy { source: self, index, table, compared }.take().await?;
         }
         Ok(())
     }
@@ -42,6 +49,7 @@ struct TableCopy<'a> {
     source: &'a Source,
     index: u8,
     table: Table,
+    compared: Compared,
 }
 
 impl TableCopy<'_> {
@@ -56,17 +64,17 @@ impl TableCopy<'_> {
     }
 
     async fn spans_after(&self, after: Option<Vec<u8>>) -> Result<Vec<Span>, FetchError> {
-        let table = self.table;
-        self.read(move |state| spans::split(state, table, (after, None), (SNAPSHOT_SPAN_LEN, SPANS_AT_ONCE))).await
+        let compared = self.compared;
+        self.read(move |state| spans::split(state, compared, (after, None), (SNAPSHOT_SPAN_LEN, SPANS_AT_ONCE))).await
     }
 
     async fn take_spans(&self, spans: Vec<Span>) -> Result<(), FetchError> {
-        let (mut differing, table) = (self.differing(spans).await?, self.table);
+        let (mut differing, compared) = (self.differing(spans).await?, self.compared);
         let mut smallest = Vec::new();
         for span_len in FINER_SPAN_LENS.into_iter().filter(|_| self.source.has_row_ranges) {
             smallest.extend(differing.extract_if(.., |span| span.rows == 1));
             let divide = move |state: &FjallState| {
-                let parts = |span: Span| spans::split(state, table, span.into_range(), (span_len, usize::MAX));
+                let parts = |span: Span| spans::split(state, compared, span.into_range(), (span_len, usize::MAX));
                 Ok(differing.into_iter().map(parts).collect::<Result<Vec<_>, _>>()?.concat())
             };
             differing = self.differing(self.read(divide).await?).await?;
@@ -84,7 +92,8 @@ impl TableCopy<'_> {
             while !pipeline.is_full() && !spans.is_empty() {
                 let asked = take_front(&mut spans, |span| (span.request_len(), 1), SPANS_PER_REQUEST_MAX);
                 let after = asked[0].after.clone().map(Into::into);
-                let same = peer.clone().ask(Request::compare(*number, self.index, after, spans::encode(&asked)));
+                let same =
+                    peer.clone().ask(Request::compare(*number, self.compared.code(), after, spans::encode(&asked)));
                 pipeline.push(async move { (asked, same.await) });
             }
             let Some((asked, same)) = pipeline.next().await.map_err(not_stored)? else { return Ok(differing) };
@@ -226,13 +235,19 @@ fn merged(spans: Vec<Span>) -> VecDeque<(Range, usize)> {
 fn replace(state: &FjallState, table: Table, (after, until): Range, piece: Rows) -> Result<(), FetchError> {
     let mut writes = Vec::with_capacity(piece.rows.len());
     let mut rows = piece.rows.iter().map(|(key, _)| key.as_slice()).peekable();
-    let scanned = state.scan(table, &behind(after), &behind(until), &mut |key, _| {
+    let mut visit = |key: &[u8]| {
         while rows.next_if(|row| *row < key).is_some() {}
         if rows.peek().is_none_or(|row| *row != key) {
             writes.push(Write { table, key: key.to_vec().into(), value: None });
         }
         ControlFlow::Continue(())
-    });
+    };
+    let (start, end) = (behind(after), behind(until));
+    let scanned = if table == Table::Bodies {
+        state.scan_digests(&start, &end, &mut |key, _| visit(key))
+    } else {
+        state.scan(table, &start, &end, &mut |key, _| visit(key))
+    };
     scanned.map_err(not_stored)?;
     for (key, value) in piece.rows {
         writes.push(Write { table, key: Vec::from(key).into(), value: Some(Vec::from(value).into()) });

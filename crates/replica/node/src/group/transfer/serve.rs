@@ -14,8 +14,10 @@ use store::log::{LogError, LogFiles, LogRow};
 use store::state::{Snapshot, StateError};
 use types::limits::SNAPSHOT_PIECE_LEN_MAX;
 use types::state::{ReadError, StateRead as _, Table};
+use types::versions::LOGIC_WITH_PACKS;
 
 use super::pieces::{Pieces, RowRange};
+use super::spans::{self, Compared};
 use crate::group::state::StateStore;
 use crate::host::keys::random;
 use crate::host::lifetime::{Stopping, blocking};
@@ -88,7 +90,7 @@ impl Snapshots {
     }
 
     /// Holds a snapshot for another member.
-    pub(crate) async fn offer(&self) -> Result<Offer, ServeError> {
+    pub(crate) async fn offer(&self, logic: u32) -> Result<Offer, ServeError> {
         let stored = self.state.stored_owned();
         let (state, applied) = stored.frozen()?;
         let marker = applied.ok_or(ServeError::Empty)?;
@@ -96,7 +98,8 @@ impl Snapshots {
         let size = Frontier::from_bytes(&frontier).map_err(|error| ServeError::Frontier(error.to_string()))?.size();
         let number = self.hold(state, size)?;
         let tables = blocking(move || TABLES.map(|table| stored.size_of(table)).to_vec()).await?;
-        Ok(Offer { number, marker: marker.into(), has_piece_indices: Some(true), tables: Some(tables) })
+        let has_digests = Some(logic >= LOGIC_WITH_PACKS);
+        Ok(Offer { number, marker: marker.into(), has_piece_indices: Some(true), tables: Some(tables), has_digests })
     }
 
     /// Gives rows of a snapshot that is held: those behind a key, up to another and with it. Without an `index`,
@@ -157,11 +160,11 @@ impl Snapshots {
         spans: Vec<SpanHash>,
     ) -> Result<Same, ServeError> {
         let Held { state, .. } = self.find(number)?;
-        let table = *TABLES.get(usize::from(table)).ok_or(ServeError::NoSuchTable)?;
+        let compared = Compared::from_code(table).ok_or(ServeError::NoSuchTable)?;
         if !spans.is_sorted_by(|a, b| a.end < b.end) {
             return Err(ServeError::Unsorted);
         }
-        let same = blocking(move || super::spans::compare(state.as_ref(), table, after, spans)).await??;
+        let same = blocking(move || spans::compare(state.as_ref(), compared, after, spans)).await??;
         Ok(Same { same })
     }
 

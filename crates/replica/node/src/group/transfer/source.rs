@@ -120,6 +120,8 @@ pub(super) struct Source {
     pub(super) has_piece_indices: bool,
     /// Whether the peer compares spans that are apart, and sends several ranges at once.
     pub(super) has_row_ranges: bool,
+    /// Whether inline bodies are compared by their stored digests, which does not notice damaged bytes.
+    pub(super) compares_digests: bool,
     pub(super) state: FjallState,
     pub(super) effort: Arc<Effort>,
     pub(super) progress: Arc<Progress>,
