@@ -6,6 +6,8 @@ use std::path::Path;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use node::export::protocol::{Begun, Request, Step, decode, encode};
+use node::export::snapshot::Kind;
 use node::{GroupConfig, Node, NodeConfig, StartError, StorageConfig};
 use recovery::backup::BackupError;
 use recovery::repository::TakeOptions;
@@ -74,9 +76,10 @@ pub(crate) async fn take(repository: &Repository, node: &Node, verify: bool) -> 
 }
 
 pub(crate) async fn supply_spares(repository: &Repository, node: &Node) -> u64 {
-    repository::supply_spares(repository, &Balancer::of(&[node], async {}), tempfile::tempfile().unwrap())
-        .await
-        .unwrap()
+    let source = Balancer::of(&[node], async {});
+    let mut supplier = repository::Supplier::begin(&source).await.unwrap();
+    supplier.search_backups(repository, node.group_id().0, tempfile::tempfile().unwrap()).await.unwrap();
+    supplier.sent()
 }
 
 pub(crate) fn wanted(root: &Path, name: &str) -> Restore {
@@ -211,6 +214,82 @@ async fn a_second_backup_writes_what_changed_and_old_ones_can_be_deleted() {
     let late = restore(&repository, Restore { members: Some(3), ..wanted(root, "late") }).await;
     assert!(matches!(late, Err(RepositoryError::Locked)), "{late:?}");
     assert!(matches!(take(&repository, &node, false).await, Err(RepositoryError::Locked)));
+    node.shutdown().await;
+}
+
+/// Counts the requests that make a node read inline bodies, and can play a node that is older or lacks a body.
+struct BodyReads<'a> {
+    node: Balancer<'a>,
+    is_older: bool,
+    loses_segment: Cell<bool>,
+    scans: Cell<usize>,
+    segments: Cell<usize>,
+}
+
+impl<'a> BodyReads<'a> {
+    fn of(node: &'a Node) -> Self {
+        let node = Balancer::of(&[node], async {});
+        Self { node, is_older: false, loses_segment: Cell::new(false), scans: Cell::new(0), segments: Cell::new(0) }
+    }
+
+    /// Takes a backup. Returns the pages of segments that were described by reading, and the segments that were fetched.
+    async fn take(self, repository: &Repository) -> (usize, usize) {
+        let taken = repository::take(repository, &self, TakeOptions::default(), &mut |_| {}).await.unwrap();
+        assert!(taken.missing.is_empty(), "{taken:?}");
+        (self.scans.get(), self.segments.get())
+    }
+}
+
+impl Source for BodyReads<'_> {
+    fn call(&self, request: Bytes) -> Pending<'_, Result<Bytes, SourceError>> {
+        Box::pin(async move {
+            let response = self.node.call(request.clone()).await?;
+            match decode(&request).unwrap() {
+                Request::Begin(_) if self.is_older => {
+                    let mut begun: Begun = decode(&response).unwrap();
+                    begun.lists_bodies = None;
+                    return Ok(encode(&begun));
+                }
+                Request::Continue(_, Step::ListBodies(_) | Step::Rows(Kind::ListedBodies, ..)) if self.is_older => {
+                    panic!("an older node does not know this request");
+                }
+                Request::Continue(_, Step::Segments(kind, _)) if kind.has_inline_bodies() => {
+                    self.scans.update(|count| count + 1)
+                }
+                Request::Continue(_, Step::Rows(kind, ..)) if kind.has_inline_bodies() => {
+                    self.segments.update(|count| count + 1);
+                    if self.loses_segment.take() {
+                        return Ok(Bytes::new());
+                    }
+                }
+                _ => {}
+            }
+            Ok(response)
+        })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_reads_only_changed_inline_bodies_unless_the_node_is_older_or_lacks_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, node) = (folder.path(), Node::start(requests::config(&folder)).unwrap());
+    let repository = open(root, "k");
+    create_bucket(&node, "photos").await;
+    for seed in 0..40 {
+        put(&node, "photos", &format!("small {seed}"), &bytes(seed, 100_000)).await;
+    }
+    assert!(BodyReads { is_older: true, ..BodyReads::of(&node) }.take(&repository).await.0 > 0);
+    assert_eq!(restore(&repository, wanted(root, "older")).await.unwrap().objects, 40);
+    assert_eq!(BodyReads::of(&node).take(&repository).await.0, 0);
+    assert_eq!(BodyReads::of(&node).take(&repository).await, (0, 0));
+
+    put(&node, "photos", "new", b"x").await;
+    assert!(matches!(BodyReads::of(&node).take(&repository).await, (0, 1 | 2)));
+    // Reading the bodies gives the same references as their digests, so the repository's segments are still reused.
+    put(&node, "photos", "newer", b"y").await;
+    let lacking = BodyReads { loses_segment: Cell::new(true), ..BodyReads::of(&node) };
+    assert!(matches!(lacking.take(&repository).await, (1.., 2..=4)));
+    assert_eq!(restore(&repository, wanted(root, "newer")).await.unwrap().objects, 42);
     node.shutdown().await;
 }
 

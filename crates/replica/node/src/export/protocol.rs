@@ -30,7 +30,27 @@ pub enum Request {
     /// Copies from a backup for the next scrub. The response is empty.
     #[n(3)]
     Supply(#[n(0)] Vec<Spare>),
+    /// What this group has of a bucket that another group has lost. From release 0.6.0 on.
+    #[n(4)]
+    Lend(#[n(0)] Loan),
 }
+
+/// A request for the copies that a move has left in a group.
+#[derive(Debug, Encode, Decode)]
+pub enum Loan {
+    /// The chunks of these buckets that have one of these concatenated digests ([`Located`]). A move renames the chunks.
+    #[n(0)]
+    Locate(#[n(0)] Vec<String>, #[n(1)] ByteVec),
+    /// A located chunk of a bucket. The response is empty if the group has no good copy.
+    #[n(1)]
+    Chunk(#[n(0)] WireChunk, #[n(1)] String),
+    /// The inline body with this key, likewise.
+    #[n(2)]
+    Body(#[n(0)] ByteVec),
+}
+
+/// The response to [`Loan::Locate`]: each chunk with its bucket, or `None` if the group has no rows of those buckets.
+pub type Located = Option<Vec<(WireChunk, String)>>;
 
 /// What a node has no good copy of.
 #[derive(Debug, Default, Encode, Decode)]
@@ -95,6 +115,13 @@ pub enum Step {
     /// The group takes over no bucket for some seconds, also after the session's end. From release 0.5.0 on.
     #[n(6)]
     DelayHandovers,
+    /// Like [`Step::Segments`] of [`Kind::ListedBodies`], but from the stored digests. It reads no pack file, so it may describe
+    /// a damaged body that [`Step::Rows`] leaves out. Only if [`Begun::lists_bodies`] is set.
+    #[n(7)]
+    ListBodies(#[n(0)] Option<ByteVec>),
+    /// The hashes that prove that the ledger at the second size continues that at the first. From release 0.6.0 on.
+    #[n(8)]
+    Consistency(#[n(0)] u64, #[n(1)] u64),
 }
 
 /// Names a session at any member.
@@ -120,6 +147,9 @@ pub struct Begun {
     pub(super) ciphertext: ByteVec,
     #[n(3)]
     pub(super) keys: ByteVec,
+    /// Whether the member serves [`Kind::ListedBodies`]. Absent before release 0.6.0.
+    #[n(4)]
+    pub lists_bodies: Option<bool>,
 }
 
 /// Describes a run of rows, so that the client fetches only those that the repository lacks.

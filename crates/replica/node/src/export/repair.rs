@@ -1,16 +1,22 @@
-//! The node's side of `entangle scrub --from`: says what has no good copy, and takes copies from a backup.
+//! The node's side of `entangle scrub --from`: says what has no good copy, takes copies from a backup or another group, and
+//! finds those that another group needs.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bodies::chunk::WireChunk;
 use bytes::Bytes;
+use catalog::groups::moves;
+use catalog::query;
 use ledger::tree::leaf_hash;
 use parking_lot::Mutex;
 use placement::space::Class;
 use store::log::LogRow;
 use types::limits::CHUNK_LEN;
+use types::state::{ReadError, StateRead};
 
-use super::protocol::{Needs, Spare};
+use super::protocol::{Located, Needs, Spare};
 use super::sessions::ExportError;
 use crate::group::handle::Group;
 use crate::net::requests::Request;
@@ -20,6 +26,27 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) fn needs(group: &Group, chunks: Vec<WireChunk>) -> Needs {
     let needs = group.blobs.health.metadata.lock().needs.clone();
     Needs { bodies: needs.bodies.iter().map(|key| key.to_vec().into()).collect(), entries: needs.entries, chunks }
+}
+
+/// One chunk for each of the concatenated `digests`, from the rows of buckets that a move has touched in this group. Blocks.
+pub(super) fn locate(rows: &dyn StateRead, buckets: &[String], digests: &[u8]) -> Result<Located, ReadError> {
+    let mut held = BTreeSet::new();
+    for bucket in buckets {
+        let is_orphan = query::bucket(rows, bucket)?.is_some_and(|row| moves::is_orphaned(&row));
+        held.extend((is_orphan || moves::holding(rows, bucket)?.is_some()).then_some(bucket));
+    }
+    if held.is_empty() {
+        return Ok(None);
+    }
+    let (mut wanted, mut found): (BTreeSet<&[u8; 32]>, _) = (digests.as_chunks().0.iter().collect(), Vec::new());
+    query::each_body(rows, |owner, placement| {
+        if held.contains(&owner.bucket) {
+            let chunks = WireChunk::all_of(&placement).filter(|chunk| wanted.remove(&chunk.chunk.digest));
+            found.extend(chunks.map(|chunk| (chunk, owner.bucket.clone())));
+        }
+        if wanted.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(Some(found))
 }
 
 /// Holds the chunk that is arriving in pieces, because a request is smaller than a chunk.

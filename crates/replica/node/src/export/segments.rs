@@ -12,7 +12,7 @@ use types::state::{ReadError, Table};
 
 use super::protocol::{Losses, Segment};
 use super::sessions::ExportError;
-use super::snapshot::{Kind, Reference};
+use super::snapshot::{BodyList, Kind, ROW_HEADER_LEN, Reference};
 use crate::group::handle::Group;
 use crate::net::repair::inline_loss;
 use crate::net::spares::Spares;
@@ -24,8 +24,8 @@ const SEGMENT_LEN_MEAN: u64 = 256 << 10;
 const SEGMENT_LEN_MAX: usize = 2 << 20;
 /// One response describes at most this many segments, which bounds the work of a request.
 const PAGE_SEGMENTS: usize = 32;
-/// The lengths of key and value.
-const ROW_HEADER_LEN: usize = 8;
+/// A list of digests reads few bytes, so its response ends with the segment that reaches this many bodies.
+const PAGE_BODIES: usize = 2048;
 /// Inline bodies after a damaged one that are read by their keys, before the table is scanned again.
 const LOOKUPS_MAX: usize = 50_000;
 
@@ -86,7 +86,7 @@ impl Sections {
         self.scan(kind, after, &mut |key, row| {
             rows.extend_from_slice(row);
             key.clone_into(&mut last);
-            if kind == Kind::Bodies {
+            if kind.has_inline_bodies() {
                 let value = &row[ROW_HEADER_LEN + key.len()..];
                 inline = inline.wrapping_add(fingerprint(key, blake3::hash(value).as_bytes()));
             }
@@ -97,6 +97,34 @@ impl Sections {
             if page.len() < PAGE_SEGMENTS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         page.extend((!rows.is_empty()).then(|| close(&last, &rows, inline)));
+        Ok(page)
+    }
+
+    /// Describes the next segments of inline bodies by their stored digests. Blocks.
+    pub(super) fn list_bodies(&self, after: Option<&[u8]>) -> Result<Vec<Segment>, ExportError> {
+        let (mut page, mut list, mut last) = (Vec::new(), BodyList::default(), Vec::new());
+        let (mut inline, mut bodies) = (0_u64, 0);
+        let close = |last: &[u8], list: &BodyList, inline: u64| Segment {
+            inline,
+            last: last.to_vec().into(),
+            reference: list.reference().to_bytes().into(),
+        };
+        let start = after.map_or(Vec::new(), |key| [key, &[0]].concat());
+        let scanned = self.state.scan_digests(&start, b"", &mut |key, body| {
+            let row_len = list.add(key, body);
+            key.clone_into(&mut last);
+            (inline, bodies) = (inline.wrapping_add(fingerprint(key, &body.hash)), bodies + 1);
+            if list.segment_len() < SEGMENT_LEN_MAX && !is_boundary(key, row_len) {
+                return ControlFlow::Continue(());
+            }
+            page.push(close(key, &std::mem::take(&mut list), std::mem::take(&mut inline)));
+            if bodies < PAGE_BODIES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        if scanned.is_err() {
+            // Only the reading of bodies can pass damage in their table.
+            return self.segments(Kind::ListedBodies, after);
+        }
+        page.extend((list.segment_len() > 0).then(|| close(&last, &list, inline)));
         Ok(page)
     }
 
@@ -117,7 +145,7 @@ impl Sections {
     fn scan(&self, kind: Kind, after: Option<&[u8]>, visit: &mut Visit<'_>) -> Result<(), ExportError> {
         let table = match kind {
             Kind::Catalog => Table::Catalog,
-            Kind::Bodies => Table::Bodies,
+            Kind::Bodies | Kind::ListedBodies => Table::Bodies,
             Kind::Retry => Table::Retry,
             Kind::Ledger => return self.scan_ledger(after, visit),
             Kind::Chunk | Kind::Index => return Err(ExportError::Malformed),

@@ -12,10 +12,12 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use types::Op;
 use types::groups::GroupOp;
-use types::state::ReadError;
-use types::versions::{LOGIC_WITH_BACKUP_RECORDS, LOGIC_WITH_BACKUPS, LOGIC_WITH_DELAYS, LOGIC_WITH_PINNED_SNAPSHOTS};
+use types::state::{ReadError, StateRead as _, Table};
+use types::versions::{
+    LOGIC_WITH_BACKUP_RECORDS, LOGIC_WITH_BACKUPS, LOGIC_WITH_DELAYS, LOGIC_WITH_PACKS, LOGIC_WITH_PINNED_SNAPSHOTS,
+};
 
-use super::protocol::{Begun, Recipient, Request, SessionId, Step, decode, encode};
+use super::protocol::{Begun, Loan, Recipient, Request, SessionId, Step, decode, encode};
 use super::segments::Sections;
 use super::snapshot::{ClusterKeys, Snapshot};
 use crate::blobs::fetch::Whereabouts;
@@ -27,7 +29,7 @@ use crate::group::repair::{tell, while_running};
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::host::clock;
 use crate::host::keys::{RotatedKeys, random, read_cluster_key};
-use crate::host::lifetime::{Stopping, blocking};
+use crate::host::lifetime::{Stopping, blocking, blocking_here};
 use crate::jobs::background::AtWork;
 use crate::jobs::job::{JobError, Next, Schedule};
 use crate::jobs::runner;
@@ -116,6 +118,10 @@ impl Exports {
             Request::Continue(id, step) if id.replica == group.identity.replica => self.step(group, id, step).await,
             Request::Continue(id, _) => forward(group, id, request).await,
             Request::Needs => Ok(encode(&super::repair::needs(group, lost_chunks()))),
+            Request::Lend(loan) => {
+                let _permit = self.reads.acquire().await;
+                Box::pin(lend(group, loan)).await
+            }
             Request::Supply(spares) => self.supplier.take(group, spares).await.map(|()| Bytes::new()),
         }
     }
@@ -190,7 +196,8 @@ impl Exports {
         let mut sessions = self.sessions.lock();
         sessions.iter_mut().find(|session| session.id == id).ok_or(ExportError::Expired)?.sections = Some(sections);
         tracing::info!(entries = snapshot.size, "a backup has begun");
-        Ok(encode(&Begun { session: id, snapshot, ciphertext, keys }))
+        let lists_bodies = Some(group.cluster.logic() >= LOGIC_WITH_PACKS);
+        Ok(encode(&Begun { session: id, snapshot, ciphertext, keys, lists_bodies }))
     }
 
     async fn step(&self, group: &Group, id: SessionId, step: Step) -> Result<Bytes, ExportError> {
@@ -205,6 +212,10 @@ impl Exports {
                 let page = blocking(move || sections.segments(kind, after.as_deref().map(Vec::as_slice)));
                 Ok(encode(&page.await??))
             }
+            Step::ListBodies(after) => {
+                let _permit = self.reads.acquire().await;
+                Ok(encode(&blocking(move || sections.list_bodies(after.as_deref().map(Vec::as_slice))).await??))
+            }
             Step::Rows(kind, after, last) => {
                 let _permit = self.reads.acquire().await;
                 Ok(blocking(move || sections.rows(kind, after.as_deref().map(Vec::as_slice), &last)).await??.into())
@@ -218,6 +229,10 @@ impl Exports {
                 delay_handovers(group).await;
                 Ok(Bytes::new())
             }
+            Step::Consistency(older, newer) if older <= newer && newer <= group.ledger.head().size => {
+                Ok(blocking_here(|| group.ledger.consistency(older, newer)).map_err(damaged)?.concat().into())
+            }
+            Step::Consistency(..) => Err(ExportError::Malformed),
             Step::Renew => Ok(Bytes::new()),
             Step::End => {
                 self.end(group, id).await;
@@ -306,6 +321,24 @@ async fn read_chunk(group: &Group, chunk: WireChunk, bucket: &str) -> Result<Byt
         BodyError::Damaged(reason) => ExportError::Damaged(reason),
         unavailable @ BodyError::Unavailable(_) => ExportError::Unavailable(unavailable.to_string()),
     })
+}
+
+async fn lend(group: &Arc<Group>, loan: Loan) -> Result<Bytes, ExportError> {
+    group.readiness.check()?;
+    let view = group.state.view();
+    match loan {
+        Loan::Locate(buckets, digests) => {
+            Ok(encode(&blocking(move || super::repair::locate(&view, &buckets, &digests)).await??))
+        }
+        Loan::Chunk(chunk, bucket) => match read_chunk(group, chunk, &bucket).await {
+            Err(ExportError::Damaged(_)) => Ok(Bytes::new()),
+            read => read,
+        },
+        // A damaged body does not read.
+        Loan::Body(key) => {
+            Ok(blocking(move || view.get(Table::Bodies, &key)).await?.ok().flatten().unwrap_or_default())
+        }
+    }
 }
 
 async fn forward(group: &Group, id: SessionId, request: &[u8]) -> Result<Bytes, ExportError> {

@@ -4,8 +4,12 @@ use ledger::policy::{CheckError, Policy};
 use ledger::tree::{hashes_from_bytes, verify_consistency};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
+use types::state::BodyDigest;
 use types::{ClusterId, Epoch, GroupId, Timestamp};
 use zeroize::Zeroize as _;
+
+/// The lengths of key and value, with which a row begins.
+pub(super) const ROW_HEADER_LEN: usize = 8;
 
 /// What a blob holds. The first four are the sections of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -29,12 +33,19 @@ pub enum Kind {
     /// References to other blobs.
     #[n(5)]
     Index,
+    /// The same bytes as [`Kind::Bodies`], identified by the keys and digests of the bodies ([`BodyList`]).
+    #[n(6)]
+    ListedBodies,
 }
 
 impl Kind {
-    /// The sections of a snapshot, in their order.
-    pub const SECTIONS: [Self; 4] = [Self::Catalog, Self::Bodies, Self::Retry, Self::Ledger];
-    const ALL: [Self; 6] = [Self::Catalog, Self::Bodies, Self::Retry, Self::Ledger, Self::Chunk, Self::Index];
+    const ALL: [Self; 7] =
+        [Self::Catalog, Self::Bodies, Self::Retry, Self::Ledger, Self::Chunk, Self::Index, Self::ListedBodies];
+
+    /// Whether the blob is a segment of inline bodies.
+    pub fn has_inline_bodies(self) -> bool {
+        matches!(self, Self::Bodies | Self::ListedBodies)
+    }
 }
 
 /// Identifies a blob by its plain bytes.
@@ -44,7 +55,7 @@ pub struct Reference {
     pub kind: Kind,
     /// Its length.
     pub len: u32,
-    /// Its BLAKE3 digest.
+    /// Its BLAKE3 digest, or that of its [`BodyList`].
     pub digest: [u8; 32],
 }
 
@@ -54,6 +65,10 @@ impl Reference {
 
     /// Hashes a blob.
     pub fn of(kind: Kind, bytes: &[u8]) -> Self {
+        // Malformed rows get the plain digest, which no list has.
+        if let Some(list) = (kind == Kind::ListedBodies).then(|| BodyList::of(bytes)).flatten() {
+            return list.reference();
+        }
         Self { kind, len: u32::try_from(bytes.len()).unwrap_or(u32::MAX), digest: *blake3::hash(bytes).as_bytes() }
     }
 
@@ -76,6 +91,53 @@ impl Reference {
     /// Parses concatenated references.
     pub fn parse_all(bytes: &[u8]) -> Result<Vec<Self>, SnapshotError> {
         bytes.chunks(Self::LEN).map(Self::parse).collect()
+    }
+}
+
+/// Computes the reference of a segment of [`Kind::ListedBodies`] from its keys and digests.
+pub struct BodyList {
+    hasher: blake3::Hasher,
+    len: usize,
+}
+
+impl Default for BodyList {
+    fn default() -> Self {
+        Self { hasher: blake3::Hasher::new_derive_key("entangle/repository/v1 bodies"), len: 0 }
+    }
+}
+
+impl BodyList {
+    /// Adds the next body. Returns the length of its row.
+    pub(super) fn add(&mut self, key: &[u8], body: BodyDigest) -> usize {
+        let key_len = u32::try_from(key.len()).unwrap_or(u32::MAX);
+        self.hasher.update(&key_len.to_be_bytes()).update(&body.len.to_be_bytes()).update(key).update(&body.hash);
+        let row_len = ROW_HEADER_LEN + key.len() + body.len as usize;
+        self.len += row_len;
+        row_len
+    }
+
+    /// The length of the segment so far.
+    pub(super) fn segment_len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn reference(&self) -> Reference {
+        let len = u32::try_from(self.len).unwrap_or(u32::MAX);
+        Reference { kind: Kind::ListedBodies, len, digest: *self.hasher.finalize().as_bytes() }
+    }
+
+    /// Hashes the bodies of a segment; `None` if it is malformed.
+    fn of(mut rows: &[u8]) -> Option<Self> {
+        let mut list = Self::default();
+        while !rows.is_empty() {
+            let (key_len, rest) = rows.split_first_chunk()?;
+            let (body_len, rest) = rest.split_first_chunk()?;
+            let (key, rest) = rest.split_at_checked(u32::from_be_bytes(*key_len) as usize)?;
+            let (body, rest) = rest.split_at_checked(u32::from_be_bytes(*body_len) as usize)?;
+            list.add(key, BodyDigest::of(body));
+            rows = rest;
+        }
+        Some(list)
     }
 }
 
@@ -180,4 +242,29 @@ pub enum SnapshotError {
 
 fn unverified(reason: impl std::fmt::Display) -> SnapshotError {
     SnapshotError::Unverified(reason.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_digests_identifies_the_bytes_of_its_segment() {
+        let (mut list, mut rows) = (BodyList::default(), Vec::new());
+        for (key, body) in [(&b"a"[..], &b"first"[..]), (b"bc", b""), (b"d", b"third")] {
+            list.add(key, BodyDigest::of(body));
+            let len = |part: &[u8]| u32::try_from(part.len()).expect("short").to_be_bytes();
+            rows.extend([&len(key)[..], &len(body), key, body].concat());
+        }
+        let reference = list.reference();
+        assert_eq!(Reference::of(Kind::ListedBodies, &rows), reference);
+        assert_eq!(Reference::parse(&reference.to_bytes()).ok(), Some(reference));
+        assert_ne!(Reference::of(Kind::Bodies, &rows).digest, reference.digest);
+        for at in 0..rows.len() {
+            let mut damaged = rows.clone();
+            damaged[at] ^= 1;
+            assert_ne!(Reference::of(Kind::ListedBodies, &damaged).digest, reference.digest, "byte {at}");
+            assert_ne!(Reference::of(Kind::ListedBodies, &rows[..at]).digest, reference.digest, "{at} bytes");
+        }
+    }
 }

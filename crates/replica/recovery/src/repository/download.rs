@@ -98,7 +98,7 @@ impl<'a> Download<'a> {
                             missing.extend(runtime.block_on(self.bodies(bodies, &mut phase))?);
                             target.rows(Table::Catalog, bytes)?;
                         }
-                        Kind::Bodies => target.rows(Table::Bodies, bytes)?,
+                        Kind::Bodies | Kind::ListedBodies => target.rows(Table::Bodies, bytes)?,
                         Kind::Retry => target.rows(Table::Retry, bytes)?,
                         Kind::Ledger => target.entries(bytes)?,
                         Kind::Chunk | Kind::Index => return Err(unverified("an index is malformed")),

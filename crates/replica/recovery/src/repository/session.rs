@@ -36,6 +36,8 @@ pub struct HeldSnapshot<'a> {
     pub(super) session: &'a Session<'a>,
     pub(super) snapshot: Snapshot,
     pub(super) keys: ClusterKeys,
+    /// Whether the member can describe inline bodies without reading them.
+    pub(super) lists_bodies: bool,
 }
 
 /// Keeps the sessions that `work` begins open while it runs, and ends them afterwards, because a member serves only a few.
@@ -67,7 +69,12 @@ impl<'a> Session<'a> {
         self.id.set(Some(begun.session));
         begun.snapshot.check(None)?;
         let keys = recipient.keys_of(&begun).ok_or_else(malformed)?;
-        Ok(HeldSnapshot { session: self, snapshot: begun.snapshot, keys })
+        Ok(HeldSnapshot {
+            session: self,
+            snapshot: begun.snapshot,
+            keys,
+            lists_bodies: begun.lists_bodies == Some(true),
+        })
     }
 
     /// Asks the group to take over no bucket for some seconds. A node of an earlier release refuses, so the caller must still

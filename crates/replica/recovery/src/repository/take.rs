@@ -17,6 +17,7 @@ use store::external::ExternalError;
 use types::object::PlacementId;
 use types::{ClusterId, GroupId};
 
+use super::ancestry::{self, Relation};
 use super::blobs::Repository;
 use super::bodies::{Body, BodyFinder, Rows};
 use super::lock::{Lock, Purpose};
@@ -60,6 +61,8 @@ pub struct Taken {
     pub missing: BTreeSet<String>,
     /// Whether it reuses blobs in an archive tier, which a restore cannot read.
     pub archived: bool,
+    /// The last backups of other histories: this backup's ledger is not proven to continue theirs.
+    pub not_continued: Vec<String>,
     #[serde(skip)]
     pub(super) checked: Checked,
 }
@@ -111,7 +114,7 @@ impl Destination {
 async fn take_locked(
     Destination { repository, owner, previous_ms }: &Destination,
     lock: &Lock<'_>,
-    HeldSnapshot { session, snapshot, keys }: HeldSnapshot<'_>,
+    HeldSnapshot { session, snapshot, keys, lists_bodies }: HeldSnapshot<'_>,
     (options, groups): (TakeOptions, Vec<GroupBackup>),
     report: Report<'_>,
 ) -> Result<Taken, RepositoryError> {
@@ -125,7 +128,7 @@ async fn take_locked(
     }
     let blobs = repository.blobs_with(|len, modified_ms| (len, modified_ms)).await?;
     let stored = Mutex::new(Stored { blobs, ..Stored::default() });
-    let copier = Copier { repository, session, options, stored };
+    let copier = Copier { repository, session, options, lists_bodies, stored };
     let Index { indexes, bytes, losses, followers, .. } = Box::pin(copier.copy(&snapshot, report)).await?;
     // The caller's list of groups may come from an outdated map, so the rows of this snapshot decide.
     let omitted = followers.into_iter().find(|(id, _)| groups.iter().all(|part| part.id != id.0));
@@ -137,6 +140,8 @@ async fn take_locked(
         archived |= repository.is_archived(name, len).await?;
     }
     let sequence_ms = snapshot.created_ms.max(previous_ms + 1);
+    let before = format!("{sequence_ms:013}");
+    let Relation { continues, diverges } = Box::pin(ancestry::relate(repository, session, &snapshot, &before)).await?;
     let groups = Some(groups).filter(|groups| !groups.is_empty());
     let Stored { written_bytes, repaired, missing, verified, needs, .. } = copier.stored.into_inner();
     let manifest = Manifest {
@@ -150,13 +155,22 @@ async fn take_locked(
         quarantined: Some(options.is_quarantined),
         losses,
         missing: Some(missing.len() as u64).filter(|count| *count > 0),
+        continues: Some(continues),
     };
     lock.check()?;
     repository.put_manifest(&manifest).await?;
     let complete =
         if options.verify && missing.is_empty() { Reference::parse_all(&manifest.indexes)? } else { Vec::new() };
     let checked = Checked { blobs: verified, complete, needs };
-    Ok(Taken { backup: manifest.summary(), written_bytes, repaired, missing, archived, checked })
+    Ok(Taken {
+        backup: manifest.summary(),
+        written_bytes,
+        repaired,
+        missing,
+        archived,
+        not_continued: diverges,
+        checked,
+    })
 }
 
 /// The cluster and group of the newest backup that opens, and the latest time in an ID. Fails if the key opens nothing, so that one
@@ -196,7 +210,7 @@ struct Stored {
 }
 
 /// The references of a backup.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Index {
     /// The references that are in no index yet.
     open: Vec<u8>,
@@ -215,6 +229,8 @@ struct Copier<'a> {
     repository: &'a Repository,
     session: &'a Session<'a>,
     options: TakeOptions,
+    /// See [`HeldSnapshot::lists_bodies`].
+    lists_bodies: bool,
     stored: Mutex<Stored>,
 }
 
@@ -222,36 +238,11 @@ impl Copier<'_> {
     /// Copies all sections and bodies, and compares the catalog with the snapshot's state digest.
     async fn copy(&self, snapshot: &Snapshot, report: Report<'_>) -> Result<Index, RepositoryError> {
         let mut phase = Phase::new(report, "backing up", 0, Unit::Bytes);
-        let (mut index, mut digest, mut finder) = (Index::default(), StateDigest::new(), BodyFinder::default());
-        let mut inline = 0_u64;
-        for kind in Kind::SECTIONS {
-            let mut after: Option<ByteVec> = None;
-            loop {
-                let page = self.call(Step::Segments(kind, after.clone())).await.map_err(RepositoryError::Source)?;
-                let page: Vec<Segment> = decode(&page).ok_or_else(malformed)?;
-                if page.is_empty() {
-                    break;
-                }
-                inline = page.iter().fold(inline, |sum, segment| sum.wrapping_add(segment.inline));
-                for batch in page.chunks(BLOBS_AT_ONCE) {
-                    let copies: Vec<_> =
-                        batch.iter().map(|next| self.segment(kind, after.replace(next.last.clone()), next)).collect();
-                    for (blob, rows) in try_join_all(copies).await? {
-                        phase.add(blob.len.into());
-                        self.record(&mut index, blob).await?;
-                        let Some(rows) = rows else { continue };
-                        rows.0.iter().for_each(|(key, value)| digest.add(key, value));
-                        let followers = catalog::groups::groups(&rows)?.into_iter().filter(|row| row.is_following());
-                        index.followers.extend(followers.map(|row| (row.profile.group, row.profile.name)));
-                        index.accepted.extend(catalog::query::accepted_losses(&rows)?);
-                        let needs = self.options.verify.then(|| keys::count(&rows)).transpose()?;
-                        if let Some(needs) = needs.filter(|needs| !needs.0.is_empty()) {
-                            self.stored.lock().needs.insert(self.repository.name_of(blob), needs);
-                        }
-                        self.bodies(&finder.find(&rows)?, &mut index, &mut phase).await?;
-                    }
-                }
-            }
+        let mut index = Index::default();
+        let (digest, finder) = self.catalog(&mut index, &mut phase).await?;
+        let inline = self.inline_bodies(finder.inline, &mut index, &mut phase).await?;
+        for kind in [Kind::Retry, Kind::Ledger] {
+            self.section(kind, &|after| Step::Segments(kind, after), &mut index, &mut phase).await?;
         }
         let losses: Losses = match self.call(Step::Losses(inline != finder.inline)).await {
             Ok(losses) => decode(&losses).ok_or_else(malformed)?,
@@ -268,6 +259,98 @@ impl Copier<'_> {
         }
         self.close(&mut index).await?;
         Ok(index)
+    }
+
+    /// Copies the catalog, and the large bodies that it names.
+    async fn catalog(
+        &self,
+        index: &mut Index,
+        phase: &mut Phase<'_>,
+    ) -> Result<(StateDigest, BodyFinder), RepositoryError> {
+        let (mut digest, mut finder, mut after) = (StateDigest::new(), BodyFinder::default(), None);
+        while let Some(page) = self.page(Step::Segments(Kind::Catalog, after.clone())).await? {
+            for batch in page.chunks(BLOBS_AT_ONCE) {
+                for (blob, rows) in self.segments(Kind::Catalog, &mut after, batch).await? {
+                    phase.add(blob.len.into());
+                    self.record(index, blob).await?;
+                    let Some(rows) = rows else { continue };
+                    rows.0.iter().for_each(|(key, value)| digest.add(key, value));
+                    let followers = catalog::groups::groups(&rows)?.into_iter().filter(|row| row.is_following());
+                    index.followers.extend(followers.map(|row| (row.profile.group, row.profile.name)));
+                    index.accepted.extend(catalog::query::accepted_losses(&rows)?);
+                    let needs = self.options.verify.then(|| keys::count(&rows)).transpose()?;
+                    if let Some(needs) = needs.filter(|needs| !needs.0.is_empty()) {
+                        self.stored.lock().needs.insert(self.repository.name_of(blob), needs);
+                    }
+                    self.bodies(&finder.find(&rows)?, index, phase).await?;
+                }
+            }
+        }
+        Ok((digest, finder))
+    }
+
+    /// Copies the inline bodies, and returns the sum of their fingerprints. `expected` is that sum according to the catalog.
+    async fn inline_bodies(
+        &self,
+        expected: u64,
+        index: &mut Index,
+        phase: &mut Phase<'_>,
+    ) -> Result<u64, RepositoryError> {
+        let kind = if self.lists_bodies { Kind::ListedBodies } else { Kind::Bodies };
+        if self.lists_bodies && !self.options.verify {
+            let mut listed = index.clone();
+            match self.section(kind, &Step::ListBodies, &mut listed, phase).await {
+                Ok(sum) if sum == expected => {
+                    *index = listed;
+                    return Ok(sum);
+                }
+                // The member lacks a good copy of a body. It must read them all, to say which segments it can deliver.
+                Ok(_) | Err(RepositoryError::Unverified(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.section(kind, &|after| Step::Segments(kind, after), index, phase).await
+    }
+
+    /// Copies a section other than the catalog, and returns the sum of the fingerprints of its inline bodies. `describe` gives the
+    /// request for the segments after a key.
+    async fn section(
+        &self,
+        kind: Kind,
+        describe: &dyn Fn(Option<ByteVec>) -> Step,
+        index: &mut Index,
+        phase: &mut Phase<'_>,
+    ) -> Result<u64, RepositoryError> {
+        let (mut inline, mut after) = (0_u64, None);
+        while let Some(page) = self.page(describe(after.clone())).await? {
+            inline = page.iter().fold(inline, |sum, segment| sum.wrapping_add(segment.inline));
+            for batch in page.chunks(BLOBS_AT_ONCE) {
+                for (blob, _) in self.segments(kind, &mut after, batch).await? {
+                    phase.add(blob.len.into());
+                    self.record(index, blob).await?;
+                }
+            }
+        }
+        Ok(inline)
+    }
+
+    /// The next descriptions of segments; `None` at the end of a section.
+    async fn page(&self, step: Step) -> Result<Option<Vec<Segment>>, RepositoryError> {
+        let page = self.call(step).await.map_err(RepositoryError::Source)?;
+        let page: Vec<Segment> = decode(&page).ok_or_else(malformed)?;
+        Ok(Some(page).filter(|page| !page.is_empty()))
+    }
+
+    /// Copies consecutive segments at once, and moves `after` to their end.
+    async fn segments(
+        &self,
+        kind: Kind,
+        after: &mut Option<ByteVec>,
+        batch: &[Segment],
+    ) -> Result<Vec<(Reference, Option<Rows>)>, RepositoryError> {
+        let copies: Vec<_> =
+            batch.iter().map(|next| self.segment(kind, after.replace(next.last.clone()), next)).collect();
+        try_join_all(copies).await
     }
 
     /// Copies a segment if it is new. One of the catalog is always read and returned, because it names the bodies.
