@@ -35,12 +35,13 @@ saturation          etcd,garage     throughput of three local nodes, with CPU ti
 small-requests      -               rate and CPU time of 1 KiB requests, through a gateway or against another build
 idle                etcd            the CPU share of an idle member
 upkeep              -               CPU time and system calls of upkeep, with 20,000 and with 200,000 chunk files
+growth              -               backup, erasure, deletion, listing, a returning member, idling and memory, at two sizes
 rebuild             minio           the rate at which a lost member is rebuilt, and a lost disk against MinIO
 groups              -               one group against four that share a bucket
 moves               checker,sdk     a million objects moved and split under load, against rclone sync
 qkd                 -               write throughput with and without QKD keys
 sse-kms             -               SSE-KMS with a warm key cache, against SSE-S3
-minio               minio           small objects at one node, against MinIO
+minio               minio,seaweedfs objects of three sizes and short ranges at one node, against MinIO and SeaweedFS
 peers               garage          one and three nodes by object size, against Garage
 large               minio,hashes    large objects by layout, against MinIO; peak memory
 vaults              wan,minio       large objects across regions, and through a MinIO vault
@@ -66,7 +67,7 @@ wants_help() { [[ " ${options[*]} " =~ \ (--help|-h)\  ]]; }
 
 provide() {
     # A peer that --systems leaves out is not installed.
-    if [[ $1 =~ ^(etcd|minio|garage)$ && ${options[*]} == *--systems* && ${options[*],,} != *$1* ]]; then return; fi
+    if [[ $1 =~ ^(etcd|minio|seaweedfs|garage)$ && ${options[*]} == *--systems* && ${options[*],,} != *$1* ]]; then return; fi
     case $1 in
     entangle)
         if [[ -n ${NODE_BINARY:-} ]]; then return; fi
@@ -84,6 +85,7 @@ provide() {
         ;;
     etcd) find_etcd && export ENTANGLE_ETCD=$etcd ;;
     minio) find_minio && export ENTANGLE_MINIO=$minio ;;
+    seaweedfs) find_seaweedfs && export ENTANGLE_WEED=$weed ;;
     apps) bash "$bench/../tests/clients/install.sh" restic rclone tables ;;
     sdk) bash "$bench/../tests/clients/install.sh" boto3 rclone ;;
     garage) find_garage && export ENTANGLE_GARAGE=$garage ;;

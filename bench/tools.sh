@@ -51,3 +51,11 @@ find_minio() {
         micromamba create --yes --quiet --prefix "$tools/minio" --channel conda-forge minio-server </dev/null >&2
     fi
 }
+
+# Sets $weed to the program of SeaweedFS, in the same way.
+find_seaweedfs() {
+    weed=${ENTANGLE_WEED:-$tools/seaweedfs/bin/weed}
+    if [[ -z ${ENTANGLE_WEED:-} && ! -x $weed ]]; then
+        micromamba create --yes --quiet --prefix "$tools/seaweedfs" --channel conda-forge seaweedfs </dev/null >&2
+    fi
+}

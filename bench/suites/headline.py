@@ -1,7 +1,8 @@
 """Measures the README's performance table: Entangle through S3 with default settings, beside etcd.
 
 The systems alternate, and each round starts new clusters. Objects have 1 KiB unless a row names another size. This build
-generates all load. It needs an otherwise idle machine; use --rows and --rounds for a shorter run.
+generates all load. It needs an otherwise idle machine; use --rows and --rounds for a shorter run. If a row fails, the
+other rows of its round still count.
 
 A local write rate covers 200,000 new objects with random keys, for etcd too, so that it includes compaction and archiving.
 etcd has no request IDs, so its plain writes count for both rows of local writes. Entangle keeps the outcome of a request for
@@ -11,6 +12,7 @@ The row of the uplinks is the first case of `bench/run.sh uplinks`. It warms up 
 """
 
 import argparse
+import contextlib
 import functools
 import os
 import sys
@@ -59,7 +61,7 @@ def main() -> None:
     heading = suite.heading(options, default_binary(), peers.ETCD)
     old = f" The old build is {wan.version(options.old)}." if options.old else ""
     missing: list[str] = []
-    found = rounds.alternate(titles, options.rounds, functools.partial(measure, options=options), missing)
+    found = rounds.alternate(titles, options.rounds, functools.partial(measure, options=options, missing=missing), missing)
     if ENTANGLE in found:
         print(f"# The README's table\n\n{heading}")
         print(f"Medians and ranges of {options.rounds} rounds of {options.seconds:g} s. Ratios are per round.{old}")
@@ -70,31 +72,37 @@ def main() -> None:
     sys.exit("\n".join(missing) or None)
 
 
-def measure(name: str, options: argparse.Namespace) -> rounds.Figures:
-    """Returns one round of the chosen rows for one system."""
+def measure(name: str, options: argparse.Namespace, missing: list[str]) -> rounds.Figures:
+    """Returns one round of the chosen rows for one system. Rows that fail are added to `missing` instead."""
     if name != ETCD:
-        return measure_rows(name, options.rows, options)
+        return measure_rows(name, options.rows, options, missing)
     sources = {row: "put" if row == "put-ids" else row for row in options.rows}
-    figures = measure_rows(name, list(sources.values()), options)
-    return {row + part: figures[source + part] for row, source in sources.items() for part in ("", " failed")}
+    figures = measure_rows(name, list(sources.values()), options, missing)
+    return {row + part: figures[source + part] for row, source in sources.items() if source in figures for part in ("", " failed")}
 
 
-def measure_rows(name: str, chosen: Sequence[str], options: argparse.Namespace) -> rounds.Figures:
+def measure_rows(name: str, chosen: Sequence[str], options: argparse.Namespace, missing: list[str]) -> rounds.Figures:
+    def attempt(what: str) -> contextlib.AbstractContextManager[None]:
+        return wan.noting_failure(f"{what} of {name} in one round", missing)
+
     regional_kind, local_kind = kinds(name, options)
     figures: rounds.Figures = {}
     for network, rows in REGIONAL.items():
         if loads := list(plan(rows, chosen, options.seconds)):
-            with networks.running(regional_kind, network, options) as system:
+            with attempt(network), networks.running(regional_kind, network, options) as system:
                 for row, seconds in loads:
-                    figures |= pause(system) if row == "pause" else latency(system, row, seconds)
+                    with attempt(row):
+                        figures |= pause(system) if row == "pause" else latency(system, row, seconds)
     if "gcp3-1mib" in chosen:
-        figures |= large_latency(regional_kind, options)
+        with attempt("gcp3-1mib"):
+            figures |= large_latency(regional_kind, options)
     if "uplinks" in chosen:
-        found = UPLINKS.measure(regional_kind, options, options.seconds, 3 * options.seconds)
-        figures |= {"uplinks": found["per_second"], "uplinks failed": found["failed"]}
+        with attempt("uplinks"):
+            found = UPLINKS.measure(regional_kind, options, options.seconds, 3 * options.seconds)
+            figures |= {"uplinks": found["per_second"], "uplinks failed": found["failed"]}
     for row in LOCAL:
         if row in chosen:
-            with rounds.local_cluster(local_kind, saturation.NODES, options.folder) as store:
+            with attempt(row), rounds.local_cluster(local_kind, saturation.NODES, options.folder) as store:
                 figures |= throughput(store, row, options)
     return {figure: value for figure, value in figures.items() if figure.removesuffix(" failed") in chosen}
 
@@ -151,20 +159,22 @@ def throughput(store: Any, row: str, options: argparse.Namespace) -> rounds.Figu
 
 
 def show(found: dict[str, rounds.Runs], titles: dict[str, str], chosen: Sequence[str]) -> None:
-    """Prints the medians, as the README has them, then the ranges and the failed requests, and then the worst round under load."""
+    """Prints the medians, as the README has them, then the ranges, the rounds and the failed requests, and then the worst round under load."""
     ours, others = found[ENTANGLE], [name for name in found if name != ENTANGLE]
     head = ["", ENTANGLE, *(cell for name in others for cell in (titles[name], "Ratio" if name == ETCD else "Ratio to old"))]
     medians, details = [], []
     for row in chosen:
         title, style = ROWS[row]
-        columns = [(ours, style)]
+        measured = {name: rounds.having(runs, row) for name, runs in found.items()}
+        columns = [(measured[ENTANGLE], style)]
         for name in others:
-            columns += [(found[name], style), (rounds.ratios(ours, found[name], row), ".2f")]
+            columns += [(measured[name], style), (rounds.ratios(ours, found[name], row), ".2f")]
         medians.append([title, *(rounds.median(runs, row, form) if runs else "" for runs, form in columns)])
         spreads = [rounds.spread(runs, row, form) if runs else "" for runs, form in columns]
-        details.append([title, *spreads, *(rounds.total(runs, f"{row} failed") for runs in found.values())])
+        counts = " / ".join(str(len(runs)) for runs in measured.values())
+        details.append([title, *spreads, counts, *(rounds.total(runs, f"{row} failed") if runs else "" for runs in measured.values())])
     wan.table(sys.stdout, head, medians)
-    wan.table(sys.stdout, [*head, *(f"Failed: {titles[name]}" for name in found)], details)
+    wan.table(sys.stdout, [*head, "Rounds", *(f"Failed: {titles[name]}" for name in found)], details)
     if "aws5-high" in chosen and (ratios := rounds.ratios(ours, found.get(ETCD, {}), "aws5-high")):
         worst = max(run["aws5-high"] for run in ratios.values())
         print(f"In the worst of {len(ratios)} rounds at {HIGH_RATE} writes a second, Entangle had {worst:.2f} times the latency of {titles[ETCD]}.\n")

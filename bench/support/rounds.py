@@ -12,7 +12,7 @@ import wan
 from harness.processes import Process, cpu_seconds, workspace
 
 Figures = dict[str, float]
-# The figures of one system by round number. A failed round is absent.
+# The figures of one system by round number. A failed round is absent, and a round may lack the figures that failed.
 Runs = dict[int, Figures]
 
 
@@ -60,6 +60,11 @@ def regional(reports: dict[str, dict[str, Any]]) -> Figures:
     }
 
 
+def having(runs: Runs, figure: str) -> Runs:
+    """Returns the rounds in which a figure was measured."""
+    return {number: run for number, run in runs.items() if figure in run}
+
+
 def median(runs: Runs, figure: str, style: str = ",.0f") -> str:
     return format(statistics.median(run[figure] for run in runs.values()), style)
 
@@ -83,6 +88,6 @@ def ratio(runs: Runs, base: Runs | None, figure: str) -> str:
 
 
 def ratios(runs: Runs, base: Runs, figure: str) -> Runs:
-    """Returns the ratio of a figure in each round that both systems completed."""
-    shared = [number for number in runs if number in base and base[number][figure]]
+    """Returns the ratio of a figure in each round that has it for both systems."""
+    shared = [number for number in having(runs, figure) if base.get(number, {}).get(figure)]
     return {number: {figure: runs[number][figure] / base[number][figure]} for number in shared}

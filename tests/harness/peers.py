@@ -1,6 +1,6 @@
 """Other servers that tests and benchmarks run, without telemetry or update checks.
 
-Programs come from PATH, unless ENTANGLE_MINIO or ENTANGLE_GARAGE names one, or ENTANGLE_ETCD the directory of etcd and etcdctl.
+Programs come from PATH, unless ENTANGLE_MINIO, ENTANGLE_WEED or ENTANGLE_GARAGE names one, or ENTANGLE_ETCD the directory of etcd and etcdctl.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ def _locate(program: str) -> Path:
     return Path(shutil.which(program) or program).absolute()
 
 
-MINIO, GARAGE = (_locate(os.environ.get(f"ENTANGLE_{name.upper()}", name)) for name in ("minio", "garage"))
+MINIO, SEAWEEDFS, GARAGE = (_locate(os.environ.get(f"ENTANGLE_{name.upper()}", name)) for name in ("minio", "weed", "garage"))
 ETCD, ETCDCTL = (_locate(os.path.join(os.environ.get("ENTANGLE_ETCD", ""), name)) for name in ("etcd", "etcdctl"))
 
 
@@ -44,7 +44,7 @@ def seaweedfs(account: Account, data: Path, volume_mb: int) -> Peer:
     ports |= {"s3.port": account.port, "s3.port.iceberg": 0}
     flags = [f"-dir={data}", "-ip=127.0.0.1", "-s3", "-master.telemetry=false", f"-master.volumeSizeLimitMB={volume_mb}", "-volume.max=100"]
     flags += [f"-{name}={port}" for name, port in ports.items()]
-    return Peer(["weed", "server", *flags], {"AWS_ACCESS_KEY_ID": account.access_key, "AWS_SECRET_ACCESS_KEY": account.secret_key})
+    return Peer([SEAWEEDFS, "server", *flags], {"AWS_ACCESS_KEY_ID": account.access_key, "AWS_SECRET_ACCESS_KEY": account.secret_key})
 
 
 def etcd_command(name: str, data: Path, client_url: str, peer_urls: Mapping[str, str]) -> list[object]:

@@ -70,6 +70,9 @@ pub(crate) struct BenchArgs {
     /// Give the objects random keys instead of ascending ones
     #[arg(long)]
     pub(crate) random_keys: bool,
+    /// Read only this many bytes of an object, at a random offset
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, conflicts_with = "check")]
+    pub(crate) range: Option<usize>,
     /// Bucket; created if missing. The objects are left in it
     #[arg(long, value_name = "NAME", default_value = "entangle-bench", value_parser = bucket_path::parse_name)]
     pub(crate) bucket: String,

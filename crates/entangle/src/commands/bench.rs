@@ -73,6 +73,12 @@ async fn options(args: &BenchArgs, environment: &Environment) -> Result<Options,
     if args.request_ids && api == Api::Etcd {
         return Err(Failure::usage("etcd has no request IDs; leave out --request-ids"));
     }
+    if args.range.is_some() && api == Api::Etcd {
+        return Err(Failure::usage("etcd cannot read a part of a value; leave out --range"));
+    }
+    if args.range.is_some_and(|len| len == 0 || len > *args.size.start()) {
+        return Err(Failure::usage("--range must be at least one byte, and at most the smallest --size"));
+    }
     let mut places = Vec::new();
     if args.at.is_empty() {
         places.push(place(HERE, &args.remote, args, environment).await?);
@@ -108,6 +114,7 @@ async fn options(args: &BenchArgs, environment: &Environment) -> Result<Options,
         size: args.size.clone(),
         request_ids: args.request_ids,
         random_keys: args.random_keys,
+        range_len: args.range,
         clients,
         rate: args.rate,
         extent: match args.requests {

@@ -36,6 +36,12 @@ pub(super) fn draw_len(random: &mut Random, size: &RangeInclusive<usize>) -> usi
     size.start() + usize::try_from(more).expect("it is not above a length")
 }
 
+/// The first and the last offset of `len` bytes within an object. Each position is as likely.
+pub(super) fn draw_range(random: &mut Random, len: usize, object_len: usize) -> RangeInclusive<usize> {
+    let first = draw_len(random, &(0..=object_len.saturating_sub(len)));
+    first..=first + len.saturating_sub(1)
+}
+
 /// What marks a body that begins so; 0 if that is too short.
 pub(super) fn mark_of(start: &[u8]) -> u64 {
     start.first_chunk().map_or(0, |mark| u64::from_le_bytes(*mark))
@@ -51,6 +57,13 @@ mod tests {
     use std::collections::HashSet;
 
     use super::*;
+
+    #[test]
+    fn ranges_cover_the_object_and_stay_inside_it() {
+        let mut random = Random::new(1);
+        let ranges: HashSet<_> = (0..100).map(|_| draw_range(&mut random, 4, 6)).collect();
+        assert_eq!(ranges, HashSet::from([0..=3, 1..=4, 2..=5]));
+    }
 
     #[test]
     fn no_two_parts_are_equal() {

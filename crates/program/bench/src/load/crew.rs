@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::arrivals::Arrivals;
-use super::body::{Body, draw_len};
+use super::body::{Body, draw_len, draw_range};
 use super::mix::Op;
 use super::run::Run;
 use super::seen::Seen;
@@ -149,10 +149,14 @@ impl Client {
         let size = &run.options.size;
         let answer = within(run.options.timeout, async {
             match op {
-                Op::Get => match self.session.get(&self.name).await? {
-                    read if size.contains(&read.len) => Ok(read),
-                    _ => Err(Fault::wrong("an object of another length")),
-                },
+                Op::Get => {
+                    let range_len = run.options.range_len;
+                    let range = range_len.map(|len| draw_range(&mut self.random, len, *size.start()));
+                    match self.session.get(&self.name, range).await? {
+                        read if range_len.map_or(size.contains(&read.len), |len| len == read.len) => Ok(read),
+                        _ => Err(Fault::wrong("an object of another length")),
+                    }
+                }
                 Op::Update | Op::Put => {
                     let len = draw_len(&mut self.random, size);
                     self.mark += 1;

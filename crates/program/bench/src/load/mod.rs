@@ -97,6 +97,8 @@ pub struct Options {
     pub request_ids: bool,
     /// Keys end in a hash of the object's number, so that consecutive writes are scattered over the key space.
     pub random_keys: bool,
+    /// A read asks for only this many bytes, at a random offset. From 1 to the smallest size, and not with etcd.
+    pub range_len: Option<usize>,
     /// Clients at the same time; at least one for each place.
     pub clients: usize,
     /// Requests a second of all clients together, in an open loop; `None`: a closed loop.

@@ -66,7 +66,7 @@ async fn outlast(fault: Fault, since: Instant, patience: Duration) -> Result<(),
 async fn is_there(session: &mut Session, name: &str, patience: Duration) -> Result<bool, Fault> {
     let since = Instant::now();
     loop {
-        match within(patience, session.get(name)).await {
+        match within(patience, session.get(name, None)).await {
             Ok(_) => return Ok(true),
             Err(fault) if fault.is_missing() => return Ok(false),
             Err(fault) => outlast(fault, since, patience).await?,
@@ -88,7 +88,8 @@ async fn write(
     for number in (from..end).step_by(step) {
         let len = draw_len(&mut Random::new(number), size);
         // The mark of what was there first is zero.
-        let (name, body, since) = (name(run.objects(place), number), body.marked(0, number, len), Instant::now());
+        let body = body.marked(0, number ^ (place as u64) << 48, len);
+        let (name, since) = (name(run.objects(place), number), Instant::now());
         while let Err(fault) = within(patience, session.put(&name, body)).await {
             outlast(fault, since, patience).await?;
         }

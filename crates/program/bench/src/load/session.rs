@@ -1,6 +1,7 @@
 //! One client's conversation with a server, whatever that speaks.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::body::mark_of;
@@ -87,9 +88,10 @@ impl Session {
         }
     }
 
-    pub(super) async fn get(&mut self, name: &str) -> Result<Read, Fault> {
+    /// etcd ignores `range`.
+    pub(super) async fn get(&mut self, name: &str, range: Option<RangeInclusive<usize>>) -> Result<Read, Fault> {
         match self {
-            Self::Http(http) => http.get(name).await,
+            Self::Http(http) => http.get(name, range).await,
             Self::Etcd(etcd) => etcd.get(name).await,
         }
     }
@@ -143,24 +145,25 @@ impl Http {
         if found.is_success() { Ok(()) } else { self.client.create_bucket(&self.bucket).await }
     }
 
-    async fn get(&mut self, name: &str) -> Result<Read, Fault> {
-        let len = self.ask("GET", name, b"").await?;
+    async fn get(&mut self, name: &str, range: Option<RangeInclusive<usize>>) -> Result<Read, Fault> {
+        let range = range.map(|range| format!("bytes={}-{}", range.start(), range.end()));
+        let len = self.ask("GET", name, b"", range.as_deref()).await?;
         Ok(Read { len, mark: mark_of(&self.said) })
     }
 
     async fn put(&mut self, name: &str, body: &[u8]) -> Result<(), Fault> {
-        self.ask("PUT", name, body).await.map(drop)
+        self.ask("PUT", name, body, None).await.map(drop)
     }
 
     /// The length of the answer's body, whose beginning is in `said` then.
-    async fn ask(&mut self, method: &str, name: &str, body: &[u8]) -> Result<usize, Fault> {
+    async fn ask(&mut self, method: &str, name: &str, body: &[u8], range: Option<&str>) -> Result<usize, Fault> {
         self.path.clear();
         self.path.push_str(&self.root);
         self.path.push_str(name);
         self.said.clear();
         let (mut len, said) = (0, &mut self.said);
         let ids = self.request_ids.as_mut().filter(|_| method == "PUT");
-        let header = ids.map(|ids| (request_ids::HEADER, ids.draw()));
+        let header = ids.map(|ids| (request_ids::HEADER, ids.draw())).or(range.map(|range| ("range", range)));
         let request = Request { method, path: &self.path, query: "", headers: header.as_slice(), body };
         let mut take = |piece: &[u8]| {
             len += piece.len();

@@ -25,6 +25,7 @@ fn options(target: Target, mix: &str) -> Options {
         size: 100..=100,
         request_ids: false,
         random_keys: false,
+        range_len: None,
         clients: 4,
         rate: None,
         extent: Extent::Time(Duration::from_secs(2)),
