@@ -31,12 +31,12 @@ fn has_hashes(path: &Path) -> bool {
 
 /// The files on the disks of these nodes.
 fn files(nodes: &[&Node]) -> Vec<PathBuf> {
-    nodes.iter().flat_map(|node| node.disks()).flat_map(|disk| stored(&disk.path)).collect()
+    nodes.iter().flat_map(|node| node.disks()).flat_map(|disk| stored(Path::new(&disk.path))).collect()
 }
 
 /// Reads 4 KiB through `reader`, and returns the bytes that all disks have read for it.
 async fn cost(nodes: &[&Node], reader: &Node, start: usize) -> u64 {
-    let read_len = || nodes.iter().flat_map(|node| node.disks()).map(|disk| disk.read_len).sum::<u64>();
+    let read_len = || nodes.iter().flat_map(|node| node.disks()).map(|disk| disk.read_bytes).sum::<u64>();
     let (expected, before) = (bytes(0, LEN), read_len());
     let read = range(reader, "photos", "large", start as u64..start as u64 + 4096).await.unwrap();
     assert!(read == expected[start..start + 4096], "at {start}");
