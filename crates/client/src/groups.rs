@@ -59,6 +59,11 @@ impl Api<'_> {
         self.client.read(native(Method::POST, &format!("groups/{group}/resync"))).await.map(drop)
     }
 
+    /// Lets a restored root continue without the keys and buckets of a silent group. From release 0.6.0 on.
+    pub async fn skip_group(self, group: &str) -> Result<(), Error> {
+        self.client.read(native(Method::POST, &format!("groups/{group}/skip"))).await.map(drop)
+    }
+
     /// Deletes a part of an orphaned bucket. Repeat it until the response says that it is done.
     pub async fn purge_orphan(self, group: &str, request: &Purge) -> Result<Parsed<Purged>, Error> {
         self.client.for_group(group)?.api().send(Method::POST, &format!("groups/{group}/purge"), request).await

@@ -4,6 +4,7 @@ pub mod backups;
 pub mod exchange;
 mod lookup;
 pub mod moves;
+pub mod recovery;
 pub(crate) mod subject;
 
 pub(crate) use lookup::{directory, generation};
@@ -26,7 +27,7 @@ use lookup::{members, rows};
 /// Whether only the root executes an operation. Other groups refuse it with `WrongGroup`.
 #[must_use]
 pub fn is_root_only(op: &Op) -> bool {
-    use GroupOp::{Deliver, Move, Purge, Quarantine, Release, Restored, SpendToken, Suspend};
+    use GroupOp::{Deliver, Move, Pledge, Purge, Quarantine, Release, Restored, SpendToken, Suspend};
     match op {
         Op::Group(op) => match &**op {
             Move { step, .. } => {
@@ -38,12 +39,19 @@ pub fn is_root_only(op: &Op) -> bool {
                         | MoveStep::Introduce { .. }
                 )
             }
-            SpendToken { .. } | Restored { .. } | Deliver { .. } | Suspend | Purge(_) | Quarantine | Release => false,
+            SpendToken { .. } | Restored { .. } | Deliver { .. } | Pledge(_) | Suspend | Purge(_) => false,
+            Quarantine | Release => false,
             _ => true,
         },
         Op::Operate(types::command::Operate::SetStrict(_)) => true,
         _ => subject::changed_by(op).is_some(),
     }
+}
+
+/// Whether an operation changes rows that groups copy. A restored root refuses it until it has recovered those rows.
+#[must_use]
+pub fn changes_copied_rows(op: &Op) -> bool {
+    subject::changed_by(op).is_some()
 }
 
 /// Whether a restored root has given the number of the group that `added` began to another group.

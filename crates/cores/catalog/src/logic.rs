@@ -33,10 +33,7 @@ pub fn logic_needed(op: &Op) -> u32 {
     if op.deletions().any(|(_, item)| item.source.is_some()) {
         return LOGIC_WITH_UNSETTLED_DELETES;
     }
-    if uses_kms(op) {
-        return LOGIC_WITH_SSE_KMS;
-    }
-    if let Some(needed) = needed_by_import(op) {
+    if let Some(needed) = needed_by_import(op).max(uses_kms(op).then_some(LOGIC_WITH_SSE_KMS)) {
         return needed;
     }
     if matches!(op, Op::PutObject(put) if put.source.is_some()) {
@@ -76,6 +73,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_REVERSIBLE_HISTORY;
         }
         Op::History(_) => return LOGIC_WITH_HISTORY,
+        Op::Group(op) if recovers_root(op) => return LOGIC_WITH_ROOT_RECOVERY,
         Op::Group(op)
             if matches!(**op, GroupOp::Rejoin { .. } | GroupOp::Adopt(_) | GroupOp::Quarantine | GroupOp::Release) =>
         {
@@ -91,6 +89,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_BACKUP_RECORDS;
         }
         Op::ConfigureStorage(ConfigureStorage::SetMemberPolicy { .. }) => return LOGIC_WITH_MEMBER_POLICY,
+        Op::ConfigureStorage(ConfigureStorage::RecordTakeover(_)) => return LOGIC_WITH_TAKEOVER_RECORDS,
         Op::ConfigureStorage(ConfigureStorage::SetInlineLimit(_)) => return LOGIC_WITH_SITES,
         Op::ConfigureStorage(ConfigureStorage::SetRule { rule: Some(rule), .. }) if counts_copies(rule) => {
             return LOGIC_WITH_SITES;
@@ -176,6 +175,14 @@ fn uses_kms(op: &Op) -> bool {
     }
 }
 
+fn recovers_root(op: &GroupOp) -> bool {
+    match op {
+        GroupOp::Adopt(adoption) => adoption.offer.is_some(),
+        GroupOp::Deliver { delivery, .. } => delivery.stamp.is_some(),
+        op => matches!(op, GroupOp::Pledge(_) | GroupOp::Skip(_)),
+    }
+}
+
 fn uses_kept_copy(op: &GroupOp) -> bool {
     use MoveStep::{Adopt, Cede, Discard, Inherit, Introduce, Keep, Orphan, Purge, Yield};
     let GroupOp::Move { step, .. } = op else { return false };
@@ -247,6 +254,9 @@ fn needed_by_import(op: &Op) -> Option<u32> {
         },
         _ => return None,
     };
+    if imported.revives {
+        return Some(LOGIC_WITH_REVIVALS);
+    }
     Some(if imported.source.is_some() { LOGIC_WITH_SOURCES } else { LOGIC_WITH_IMPORTS })
 }
 

@@ -22,6 +22,7 @@ pub(crate) mod key;
 mod moves;
 pub(crate) mod notify;
 mod object;
+mod recovery;
 mod storage;
 
 pub use bucket::{BucketRow, DocumentRow, LifecycleRow, RetainedQuotaRow, SettingsRow};
@@ -37,7 +38,10 @@ pub use moves::{Gate, Holding, Incoming, KeptCopy, Outgoing};
 pub(crate) use moves::{LeavingRow, PinRow, QueuedRow};
 pub(crate) use object::marker;
 pub use object::{BodyAt, IndexedPart, ObjectRow, PartIndexRow, PartRow, UploadRow};
+pub use recovery::Freshness;
+pub(crate) use recovery::{Heard, RecoveryRow, StampRow};
 pub(crate) use storage::LostChunksRow;
+pub use storage::TakeoverRow;
 pub use storage::{AcceptedLoss, ArchiveRow, FormerRetention, InheritedRow, RuleRow, SegmentRow, StorageRow, VaultRow};
 
 use minicbor::{Decode, Encode};

@@ -11,7 +11,7 @@ use types::{OrderKey, Timestamp};
 
 use crate::digest::StateDigest;
 use crate::retry::{ChangeMarker, ChangeTimes};
-use crate::rows::{BucketRow, Holding, Row, StandingRow, key};
+use crate::rows::{BucketRow, GroupRow, Holding, Row, StandingRow, key};
 
 /// Rows in memory, and their digest.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -59,6 +59,23 @@ pub fn bucket_write(name: &str, row: &BucketRow) -> Write {
 #[must_use]
 pub fn standing_write(row: &StandingRow) -> Write {
     Write { table: Table::Catalog, key: Bytes::from_static(key::groups::STANDING), value: Some(row.to_value()) }
+}
+
+/// The write that stores what the root knows of a group.
+#[must_use]
+pub fn group_write(row: &GroupRow) -> Write {
+    Write { table: Table::Catalog, key: key::groups::group(row.profile.group).into(), value: Some(row.to_value()) }
+}
+
+/// The write with which a root forgets its recovery.
+#[must_use]
+pub fn recovery_deletion() -> Write {
+    Write { table: Table::Catalog, key: Bytes::from_static(key::groups::RECOVERY), value: None }
+}
+
+/// The rows of a subject in the state of a group.
+pub fn copied(state: &dyn StateRead, subject: Subject, group: types::GroupId) -> Result<Item, ReadError> {
+    crate::groups::subject::read(state, subject, group)
 }
 
 /// The write that stores what a group holds of a bucket.

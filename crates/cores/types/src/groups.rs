@@ -1,11 +1,13 @@
 //! Several groups in one cluster (`docs/formats/groups.md`). From cluster version 6 on.
 //!
 //! The root group orders identities and bucket settings, and the other groups copy them. This file has the commands and the limits,
-//! `map` what routers cache, `exchange` the messages between a group and the root, and `moves` those that move a bucket.
+//! `map` what routers cache, `exchange` the messages between a group and the root, `moves` those that move a bucket, and
+//! `recovery` those that bring a restored root up to date.
 
 mod exchange;
 mod map;
 mod moves;
+mod recovery;
 
 use core::fmt;
 
@@ -16,6 +18,7 @@ pub use exchange::{Delivery, Item, Page, Phase, Position, Profile, Reply, Report
 pub use map::{GroupInfo, GroupState, Inheritance, Location, Map, Route, Shard, Span, Tenure};
 pub use moves::{Bookmark, Claim, Destination, FrozenBucket, MoveStep, MovedRow, Plan, Pull, Pulled, RowPage, Terms};
 pub use moves::{CLAIMS_MAX, FREEZE_MS_MAX, REASON_LEN_MAX, Transfer, Value};
+pub use recovery::{Offer, Pledge, Stamp};
 
 use crate::command::PutNode;
 use crate::notify::Cursor;
@@ -74,7 +77,7 @@ impl OrderKey {
     }
 }
 
-/// See [`Op::Group`]. The root executes the numbers below 16, and the other groups 21 and 22. Any group executes the rest.
+/// See [`Op::Group`]. The root executes the numbers below 16 and 25, and the other groups 21, 22 and 24. Any group executes the rest.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum GroupOp {
     /// Adds a group, and returns [`Outcome::Group`](crate::Outcome::Group). Until the group has a node, a repetition returns the same.
@@ -156,7 +159,8 @@ pub enum GroupOp {
         #[n(1)]
         groups: Vec<GroupInfo>,
     },
-    /// Records a group that the root's backup predates, and some of its buckets. From cluster version 7 on.
+    /// Takes a page of a group's rows into a restored root, and records the group if the root's backup predates it. Returns
+    /// [`Outcome::Progress`](crate::Outcome::Progress) if the page must be repeated. From cluster version 7 on.
     #[n(10)]
     Adopt(#[n(0)] Box<Adoption>),
     /// Plans moves for the buckets of a group, which gets no new ones. Returns [`Outcome::Progress`](crate::Outcome::Progress)
@@ -262,6 +266,12 @@ pub enum GroupOp {
     /// which may be empty. From cluster version 8 on.
     #[n(15)]
     CompleteBackup(#[n(0)] u64, #[cbor(n(1), with = "crate::object::cbor_bytes")] bytes::Bytes),
+    /// Makes a group refuse all roots before a restored one. From cluster version 9 on.
+    #[n(24)]
+    Pledge(#[n(0)] Pledge),
+    /// Lets a restored root continue without the rows of a silent group. From cluster version 9 on.
+    #[n(25)]
+    Skip(#[n(0)] GroupId),
 }
 
 impl From<GroupOp> for Op {

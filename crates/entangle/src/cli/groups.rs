@@ -22,6 +22,9 @@ pub(crate) enum GroupCommand {
     Remove(GroupRemoveArgs),
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),
+    /// Let a restored root continue without the newer keys and buckets of a silent group
+    #[command(after_help = "Unless another group has reported, keys that were revoked since the backup work again.")]
+    Skip(NamedArgs),
     /// Serve a bucket's missing objects from the orphan or spare copy in a group
     Adopt(GroupAdoptArgs),
     /// Permanently delete a group's orphan or spare copy of a bucket, or give up missing objects
@@ -134,7 +137,7 @@ pub(crate) struct GroupPurgeArgs {
     pub(crate) remote: RemoteArgs,
 }
 
-/// `entangle group resync` and `entangle location remove`
+/// `entangle group resync`, `entangle group skip` and `entangle location remove`
 #[derive(Args, Debug)]
 pub(crate) struct NamedArgs {
     /// Its name

@@ -56,6 +56,15 @@ pub(super) async fn run(command: &GroupCommand, console: Console, environment: &
         GroupCommand::Drain(args) => Box::pin(super::moves::drain(args, console, environment)).await,
         GroupCommand::Remove(args) if args.lost => Box::pin(remove_lost(args, console, environment)).await,
         GroupCommand::Remove(args) => Box::pin(remove(args, console, environment)).await,
+        GroupCommand::Skip(args) => {
+            Remote::open(&args.remote, environment)?.request(|api| api.skip_group(&args.name)).await?;
+            let text = format!(
+                "The root no longer waits for the group {}. Check `entangle keys list`: unless another group has reported, the \
+                 keys are those of the backup.\nRevocations are not acknowledged until the group returns or is removed.",
+                escaped(&args.name)
+            );
+            Ok(Report::done(json!({ "skipped": args.name }), text))
+        }
         GroupCommand::Resync(args) => {
             Remote::open(&args.remote, environment)?.request(|api| api.resync_group(&args.name)).await?;
             let text = format!("The group {} copies all keys and bucket settings again.", escaped(&args.name));
@@ -202,7 +211,8 @@ async fn remove_lost(args: &GroupRemoveArgs, console: Console, environment: &Env
         if !args.drop_shards && !losses.sharded_buckets.is_empty() {
             let advice =
                 "Nothing was changed. --drop-shards lets the sharded buckets continue without the lost objects";
-            return Err(Failure::usage(format!("{effect}\n{advice}")).into());
+            // These lines are the program's own, and their names are escaped.
+            return Err(Failure { exit: crate::exit::Exit::Usage, sentence: format!("{effect}\n{advice}") }.into());
         }
         console.remark(&effect);
         if !console.confirm(&format!("Remove the group {name}?")) {

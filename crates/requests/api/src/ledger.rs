@@ -68,12 +68,15 @@ pub struct WithRetired<T> {
     /// Those groups, by number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<RetiredGroup>,
+    /// Only in `groups`, and from a restored root: the numbers of the groups whose keys and buckets it waits for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaited: Vec<u32>,
 }
 
 impl<T> WithRetired<T> {
     /// Extends a response.
     pub fn new(response: T, retired: Vec<RetiredGroup>) -> Self {
-        Self { response, retired }
+        Self { response, retired, awaited: Vec::new() }
     }
 }
 

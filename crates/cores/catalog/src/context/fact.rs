@@ -302,6 +302,13 @@ fn describe(fact: &mut Fact, command: &Command) {
                     *key = "backup-source".to_owned();
                 }
                 Op::ConfigureStorage(ConfigureStorage::SetMemberPolicy { .. }) => *key = "member-policy".to_owned(),
+                Op::ConfigureStorage(ConfigureStorage::RecordTakeover(takeover)) => {
+                    *key = "takeover".to_owned();
+                    // They may not fit into a side record.
+                    if let types::takeover::StateSource::Backup { parts, .. } = &mut takeover.source {
+                        parts.clear();
+                    }
+                }
                 Op::ConfigureStorage(ConfigureStorage::SetInlineLimit(_)) => *key = "inline-limit".to_owned(),
                 Op::ConfigureStorage(ConfigureStorage::SetRetention(_)) => *key = "ledger/retention".to_owned(),
                 Op::ConfigureStorage(ConfigureStorage::AcceptLoss { segment, .. }) => {
@@ -358,6 +365,8 @@ fn group_key(op: &GroupOp) -> String {
         GroupOp::Confirm(report) => format!("group/{}", report.group),
         GroupOp::Adopt(adoption) => format!("group/{}", adoption.report.group),
         GroupOp::Rejoin { .. } => "groups/rejoin".to_owned(),
+        GroupOp::Pledge(_) => "groups/pledge".to_owned(),
+        GroupOp::Skip(group) => format!("group/{group}"),
         GroupOp::Quarantine => "quarantine/begin".to_owned(),
         GroupOp::Release => "quarantine/release".to_owned(),
         GroupOp::Deliver { delivery, .. } => format!("group/{}", delivery.profile.group),
@@ -444,7 +453,7 @@ fn without_secrets(command: &Command) -> Command {
                 **page = RowPage { follows: page.follows, ..RowPage::default() }
             }
             GroupOp::Move { step: MoveStep::Pin { bodies, .. }, .. } => bodies.clear(),
-            GroupOp::Adopt(adoption) => adoption.buckets.iter_mut().for_each(|item| item.rows.clear()),
+            GroupOp::Adopt(adoption) => adoption.items.iter_mut().for_each(|item| item.rows.clear()),
             _ => {}
         }
     }

@@ -15,6 +15,7 @@ use crate::ops::{
 pub(super) fn apply(run: &mut Run<'_>, fact: &mut Fact) -> Result<Outcome, Stop> {
     let Some(subject) = subject::changed_by(&run.command.op) else { return dispatch(run, fact) };
     standing::ensure_root(run)?;
+    groups::before_change(run, &subject)?;
     let outcome = dispatch(run, fact)?;
     groups::publish(run, &subject)?;
     Ok(outcome)

@@ -7,16 +7,17 @@
 use core::ops::ControlFlow;
 
 use types::groups::{
-    Adoption, CLAIMS_MAX, DELIVERY_ITEMS_MAX, DELIVERY_LEN_MAX, Delivery, GroupOp, GroupState, Item, Page, Phase,
-    Reply, Report, Subject, TASKS_MAX, Verdict,
+    Adoption, CLAIMS_MAX, DELIVERY_ITEMS_MAX, Delivery, GroupOp, GroupState, Item, Page, Phase, Reply, Report, Subject,
+    TASKS_MAX, Verdict,
 };
 use types::identity::Rotation;
 use types::notify::Cursor;
 use types::state::{ReadError, StateRead};
 use types::{Epoch, GroupId, Op, ReplicaId};
 
-use super::{lookup, moves, subject};
-use crate::logic::{LOGIC_WITH_GENERATIONS, LOGIC_WITH_KEPT_COPIES};
+use super::subject::{self, Load};
+use super::{lookup, moves, recovery};
+use crate::logic::{LOGIC_WITH_GENERATIONS, LOGIC_WITH_KEPT_COPIES, LOGIC_WITH_ROOT_RECOVERY};
 use crate::query;
 use crate::rows::key::groups as place;
 use crate::rows::{GroupRow, OutboxRow, Row, TaskRow};
@@ -92,7 +93,10 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
     let row = match lookup::group(state, report.group)? {
         Some(row) if row.recognizes(report) => row,
         _ if logic.min(report.logic) >= LOGIC_WITH_GENERATIONS && is_adoptable(state, report)? => {
-            return Ok(Reply::Unknown);
+            if logic.min(report.logic) < LOGIC_WITH_ROOT_RECOVERY {
+                return Ok(Reply::Unknown);
+            }
+            return recovery::pledge(state, report.group).map(Reply::Recover);
         }
         Some(row) if row.is_following() && row.adoption.is_some() && report.logic < logic => {
             return Ok(Reply::Outdated(logic));
@@ -106,6 +110,12 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
     }
     if report.logic < logic {
         return Ok(Reply::Outdated(logic));
+    }
+    if row.owes_rows.is_some() {
+        return recovery::pledge(state, report.group).map(Reply::Recover);
+    }
+    if recovery::is_waiting(state)? {
+        return Ok(Reply::Waiting);
     }
     let phase = if position.term == outbox.term { &position.phase } else { &Phase::Start };
     let (sequence, page, items) = match phase {
@@ -134,6 +144,8 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
         items,
         is_provisional,
         inline_limit: if report.added.is_none() { query::storage(state)?.inline_limit } else { None },
+        stamp: outbox.stamp,
+        is_latest: outbox.stamp.is_some() && sequence == outbox.head,
     };
     Ok(Reply::Deliver(Box::new(delivery)))
 }
@@ -146,17 +158,21 @@ pub fn proposal(state: &dyn StateRead, reply: Reply, ledger_end: Cursor) -> Resu
         Reply::Deliver(delivery) if delivery.follows == standing.step => {
             Some(GroupOp::Deliver { delivery: *delivery, ledger_end }.into())
         }
+        Reply::Recover(pledge) if pledge.generation > standing.position.term.generation => {
+            Some(GroupOp::Pledge(pledge).into())
+        }
         Reply::Dismissed if !is_suspended => Some(GroupOp::Suspend.into()),
         _ => None,
     })
 }
 
-/// The page of a group's response to [`Reply::Unknown`] that follows the bucket `after`.
+/// The page of a group's response to [`Reply::Unknown`] that follows the bucket `after`. Only below cluster version 9.
 pub fn adoption(state: &dyn StateRead, report: &Report, after: Option<&Subject>) -> Result<Adoption, ReadError> {
     let before_buckets = Subject::Bucket(String::new());
-    let (_, buckets) = page(state, report.group, Some(after.unwrap_or(&before_buckets)))?;
+    let (_, items) = page(state, report.group, Some(after.unwrap_or(&before_buckets)))?;
     let profile = lookup::standing(state)?.and_then(|standing| standing.profile);
-    Ok(Adoption { report: Report { verdicts: Vec::new(), claims: Vec::new(), ..report.clone() }, profile, buckets })
+    let report = Report { verdicts: Vec::new(), claims: Vec::new(), ..report.clone() };
+    Ok(Adoption { report, profile, items, offer: None })
 }
 
 /// Whether the root's backup predates the group's first node, and the root has given the group's number to no other.
@@ -215,23 +231,6 @@ pub(crate) fn waiting_task(
     Ok(query::row::<TaskRow>(state, &place::task(verdict.task))?.filter(|task| task.waiting.contains(&group)))
 }
 
-/// The items of a delivery, within its limits.
-#[derive(Default)]
-struct Load {
-    items: Vec<Item>,
-    len: usize,
-}
-
-impl Load {
-    /// Adds an item, and returns whether it fit. The first always fits.
-    fn add(&mut self, item: Item) -> bool {
-        self.len += item.rows_len();
-        let fits = self.items.is_empty() || (self.items.len() < DELIVERY_ITEMS_MAX && self.len <= DELIVERY_LEN_MAX);
-        self.items.extend(fits.then_some(item));
-        fits
-    }
-}
-
 /// The subjects of the outbox entries above `after`, and the last entry that they cover.
 fn changes(state: &dyn StateRead, group: GroupId, after: u64, head: u64) -> Result<(u64, Vec<Item>), ReadError> {
     let mut load = Load::default();
@@ -246,12 +245,5 @@ fn changes(state: &dyn StateRead, group: GroupId, after: u64, head: u64) -> Resu
 }
 
 fn page(state: &dyn StateRead, group: GroupId, after: Option<&Subject>) -> Result<(Page, Vec<Item>), ReadError> {
-    let (mut load, mut is_last) = (Load::default(), true);
-    for subject in subject::list(state, group, after, DELIVERY_ITEMS_MAX + 1)? {
-        is_last = load.add(subject::read(state, subject, group)?);
-        if !is_last {
-            break;
-        }
-    }
-    Ok((Page { after: after.cloned(), is_last }, load.items))
+    subject::page(state, group, after, subject::list(state, group, after, DELIVERY_ITEMS_MAX + 1)?)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use types::attributes::DocumentKind;
 use types::command::Operate;
-use types::groups::{ITEM_LEN_MAX, Item, Route, Subject, Value};
+use types::groups::{DELIVERY_ITEMS_MAX, DELIVERY_LEN_MAX, ITEM_LEN_MAX, Item, Page, Route, Subject, Value};
 use types::history::Change;
 use types::identity::{IdentityChange, Role};
 use types::kms::{KmsKey, is_key_name};
@@ -15,6 +15,7 @@ use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Op, OrderKey, Refusal};
 
 use crate::check::{ensure, is_access_key, is_bucket_name};
+use crate::draft::Draft;
 use crate::query;
 use crate::rows::notify::{self, RulesRow, TargetRow};
 use crate::rows::{
@@ -141,6 +142,40 @@ pub(crate) fn list(
     Ok(found.into_iter().take(max).collect())
 }
 
+/// The items of a delivery, within its limits.
+#[derive(Default)]
+pub(super) struct Load {
+    pub(super) items: Vec<Item>,
+    len: usize,
+}
+
+impl Load {
+    /// Adds an item, and returns whether it fit. The first always fits.
+    pub(super) fn add(&mut self, item: Item) -> bool {
+        self.len += item.rows_len();
+        let fits = self.items.is_empty() || (self.items.len() < DELIVERY_ITEMS_MAX && self.len <= DELIVERY_LEN_MAX);
+        self.items.extend(fits.then_some(item));
+        fits
+    }
+}
+
+/// As many of the subjects above `after` as fit one page.
+pub(super) fn page(
+    state: &dyn StateRead,
+    group: GroupId,
+    after: Option<&Subject>,
+    subjects: impl IntoIterator<Item = Subject>,
+) -> Result<(Page, Vec<Item>), ReadError> {
+    let (mut load, mut is_last) = (Load::default(), true);
+    for subject in subjects {
+        is_last = load.add(read(state, subject, group)?);
+        if !is_last {
+            break;
+        }
+    }
+    Ok((Page { after: after.cloned(), is_last }, load.items))
+}
+
 fn is_copied(row: &BucketRow, group: GroupId) -> bool {
     row.hosting.as_ref().is_some_and(|hosting| hosting.is_copied_by(group))
 }
@@ -185,4 +220,17 @@ pub(crate) fn check(item: &Item, group: GroupId) -> Result<(), Refusal> {
         (Subject::Bucket(_), _) => false,
     };
     ensure(is_valid, "an item has a malformed row, or a bucket of other groups")
+}
+
+/// Stores the value of a copied row, or deletes the row. An unchanged row is not written.
+pub(crate) fn store(draft: &mut Draft<'_>, place: Vec<u8>, Value(value): &Value) -> Result<(), ReadError> {
+    if draft.get(Table::Catalog, &place)?.unwrap_or_default() == value {
+        return Ok(());
+    }
+    if value.is_empty() {
+        draft.delete(Table::Catalog, place);
+    } else {
+        draft.put(Table::Catalog, place, value.clone());
+    }
+    Ok(())
 }

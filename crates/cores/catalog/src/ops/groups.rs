@@ -1,24 +1,30 @@
 //! `*` The commands for several groups.
 //!
-//! The root executes `adopt`, `backups`, `directory`, `lost`, `outbox` and `tasks`. The other groups execute `deliver`, `shard` and `purge`.
-//! All of them execute `holding`, `kept` and `moves`.
+//! The root executes `adopt`, `backups`, `directory`, `expected`, `lost`, `merge`, `outbox`, `recovery` and `tasks`. The other groups
+//! execute `deliver`, `shard` and `purge`. All of them execute `holding`, `kept`, `legacy`, `marks` and `moves`.
 
 mod adopt;
 mod backups;
 mod deliver;
 mod directory;
+mod expected;
 mod holding;
 mod kept;
+mod legacy;
 mod lost;
+mod marks;
+mod merge;
 mod moves;
 mod outbox;
 mod purge;
+mod recovery;
 mod shard;
 mod tasks;
 mod validate;
 
 pub(crate) use moves::queue;
 pub(crate) use outbox::publish;
+pub(crate) use recovery::before_change;
 pub(crate) use validate::check;
 
 use types::fact::Fact;
@@ -68,19 +74,25 @@ pub(crate) fn apply(run: &mut Run<'_>, op: &GroupOp, fact: &Fact) -> Result<Outc
             return purge::purge(run, standing, bucket, Some((*created, *changed)));
         }
         (_, GroupOp::Move { bucket, step }) => return moves::apply(run, bucket, step, fact),
-        (_, GroupOp::Quarantine) => storage::set_quarantine(run, true)?,
+        (_, GroupOp::Quarantine) => {
+            recovery::keep_floor(run)?;
+            storage::set_quarantine(run, true)?;
+        }
         (_, GroupOp::Release) => storage::set_quarantine(run, false)?,
         (None, GroupOp::Rejoin { founder, groups }) => adopt::rejoin(run, *founder, groups)?,
-        (None, GroupOp::Adopt(adoption)) => adopt::adopt(run, adoption)?,
+        (None, GroupOp::Adopt(adoption)) => return adopt::adopt(run, adoption, fact),
+        (None, GroupOp::Skip(group)) => recovery::skip(run, *group)?,
+        (Some(standing), GroupOp::Pledge(pledge)) => deliver::pledge(run, standing, pledge),
         (None, GroupOp::Restored { founder }) => directory::begin_generation(run, *founder)?,
         (Some(standing), GroupOp::Restored { founder }) => {
             ensure_in_range(standing.group, *founder)?;
             holding::restored(run)?;
             let is_unsure = run.command.logic >= LOGIC_WITH_KEPT_COPIES;
+            let freshness = standing.freshness.map(legacy::guard_restored);
             // The backup may be of a term that the present root never had.
             deliver::suspend(
                 run,
-                StandingRow { founder: *founder, position: Position::default(), is_unsure, ..standing },
+                StandingRow { founder: *founder, position: Position::default(), is_unsure, freshness, ..standing },
             )?;
         }
         (Some(standing), GroupOp::Suspend) => deliver::suspend(run, standing)?,

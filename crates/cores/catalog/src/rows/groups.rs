@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::command::{PutNode, Versioning};
 use types::groups::{
     Founding, Generation, GroupRefusal, GroupState, Location, OUTBOX_MAX, Plan, Position, Profile, Report, Route,
-    Subject, Term, Verdict,
+    Stamp, Subject, Term, Verdict,
 };
 use types::history::Point;
 use types::identity::Rotation;
@@ -12,6 +12,7 @@ use types::{Epoch, GroupId, OrderKey, Outcome, Refusal, ReplicaId, Timestamp};
 
 use super::codec::{Row, is_default};
 use super::moves::Gate;
+use super::recovery::Freshness;
 
 /// What the root knows about a group (`Xg`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -76,6 +77,9 @@ pub struct GroupRow {
     /// Whether the heir may be deleting its copy, so that the handover must not complete.
     #[cbor(n(19), skip_if = "is_default")]
     pub is_abandoning: bool,
+    /// Present until it has offered its rows to a restored root: the term and the newest entry of its outbox in the backup.
+    #[n(20)]
+    pub owes_rows: Option<(Term, u64)>,
 }
 
 impl GroupRow {
@@ -117,6 +121,9 @@ pub struct Outbox {
     /// Whether the term is raised above a later one that the group reports: from a restore of the root until a confirmation.
     #[n(4)]
     pub may_outbid: bool,
+    /// The command that appended the newest entry. From cluster version 9 on.
+    #[n(5)]
+    pub stamp: Option<Stamp>,
 }
 
 impl Outbox {
@@ -157,6 +164,9 @@ pub struct StandingRow {
     /// From a restore until a delivery that is not provisional: its buckets may have moved to a group that has not reported.
     #[cbor(n(6), skip_if = "is_default")]
     pub is_unsure: bool,
+    /// How new its copied rows are. From cluster version 9 on.
+    #[n(7)]
+    pub freshness: Option<Freshness>,
 }
 
 /// The route of a bucket, and the state of one group's part of it. Part of the bucket's row.

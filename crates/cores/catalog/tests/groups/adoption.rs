@@ -14,13 +14,13 @@ impl Cluster {
         report
     }
 
-    /// Sends the pages of an adoption, and returns their number.
+    /// Sends the pages of an adoption below cluster version 9, and returns their number.
     fn adopt(&mut self, report: &Report) -> usize {
         let mut after = None;
         for pages in 1..10 {
-            assert_eq!(self.ask(report), Reply::Unknown);
+            assert_eq!(self.ask(&Report { logic: 8, ..report.clone() }), Reply::Unknown);
             let page = steps::adoption(self.state(report.group), report, after.as_ref()).unwrap();
-            after = page.buckets.last().map(|item| item.subject.clone());
+            after = page.items.last().map(|item| item.subject.clone());
             self.done(ROOT, GroupOp::Adopt(Box::new(page)));
             if after.is_none() {
                 return pages;
@@ -97,7 +97,7 @@ fn an_earlier_generation_neither_outbids_nor_dismisses() {
     let mut cluster = Cluster::new();
     let old_root = cluster.state(ROOT).clone();
     cluster.done(ROOT, rejoin(EU, "eu"));
-    cluster.sync(EU);
+    cluster.sync_all();
     let report = cluster.report(EU);
 
     cluster.at(ROOT).state = old_root;

@@ -10,11 +10,12 @@ mod heirs;
 mod history;
 mod lost;
 mod moves;
+mod recovery;
 mod restore;
 mod routes;
 
 use catalog::groups::exchange::{self as steps, Local};
-use catalog::groups::{self, TaskStatus};
+use catalog::groups::{self, TaskStatus, recovery as offers};
 use catalog::rows::{BucketRow, GroupRow, StandingRow};
 use catalog::testing::MemoryState;
 use catalog::{LOGIC_VERSION, execute, query};
@@ -130,7 +131,8 @@ impl Cluster {
 
     fn report(&self, group: GroupId) -> Report {
         let members = [group.first_replica()];
-        let local = Local { epoch: self.row(group).epoch, members: &members, logic: LOGIC_VERSION, rotation: None };
+        let epoch = groups::group(self.state(ROOT), group).unwrap().map_or(Epoch(1), |row| row.epoch);
+        let local = Local { epoch, members: &members, logic: LOGIC_VERSION, rotation: None };
         steps::report(self.state(group), &local).unwrap().unwrap()
     }
 
@@ -143,8 +145,30 @@ impl Cluster {
 
     /// One round of the exchange, up to the command that the group would execute.
     fn fetch(&mut self, group: GroupId) -> Option<Op> {
-        let reply = self.ask(&self.report(group));
-        steps::proposal(self.state(group), reply, LEDGER_END).unwrap()
+        let report = self.report(group);
+        match self.ask(&report) {
+            Reply::Recover(pledge) if pledge.generation == report.position.term.generation => {
+                self.offer(&report);
+                self.fetch(group)
+            }
+            reply => steps::proposal(self.state(group), reply, LEDGER_END).unwrap(),
+        }
+    }
+
+    /// Sends a group's rows to a restored root, and returns the number of commands that this takes.
+    fn offer(&mut self, report: &Report) -> usize {
+        let mut after = None;
+        for commands in 1..100 {
+            let page = offers::offer(self.state(report.group), report, after.as_ref()).unwrap();
+            let next = offers::continues_after(&page);
+            match self.at(ROOT).run(GroupOp::Adopt(Box::new(page)).into()) {
+                Outcome::Progress(_) => {}
+                Outcome::Done if next.is_some() => after = next,
+                Outcome::Done => return commands,
+                refused => panic!("{refused:?}"),
+            }
+        }
+        panic!("the offer does not end");
     }
 
     /// Runs the exchange until the group has everything. Returns the number of deliveries.

@@ -273,7 +273,7 @@ fn a_restored_root_releases_no_spare_copy_before_a_new_backup() {
 }
 
 #[test]
-fn a_spare_copy_outlives_a_root_that_has_forgotten_its_bucket() {
+fn a_restored_root_recovers_a_newer_bucket_with_its_move_and_its_spare_copy() {
     let mut cluster = Cluster::new();
     let before = cluster.state(ROOT).clone();
     cluster.done(ROOT, create(BUCKET, "eu"));
@@ -282,7 +282,8 @@ fn a_spare_copy_outlives_a_root_that_has_forgotten_its_bucket() {
     cluster.move_to("us");
     cluster.restore(ROOT, before);
     cluster.settle();
-    assert!(cluster.holding(EU).has_orphan() && cluster.stores(EU, "key"));
+    assert!(cluster.holding(EU).spare_since().is_some() && cluster.stores(EU, "key"));
+    assert_eq!((cluster.owners(), cluster.row(US).orphans), (vec![US], Vec::new()));
 }
 
 #[test]
@@ -391,7 +392,7 @@ fn a_restored_source_waits_for_a_silent_group_and_then_keeps_an_orphan() {
     cluster.done(ROOT, GroupOp::Rejoin { founder: ReplicaId(100), groups: Vec::new() });
     cluster.restore(EU, source);
     cluster.sync(EU);
-    assert!(moves::possible_owner(cluster.state(EU), BUCKET).unwrap().is_some());
+    assert_eq!(cluster.refused(EU, ops::put("key", "body")), because(GroupRefusal::Stale));
     cluster.settle();
     assert_eq!((cluster.owners(), cluster.row(EU).orphans), (vec![US], vec![BUCKET.to_owned()]));
     assert!(cluster.stores(EU, "key") && !cluster.standing(EU).is_unsure);

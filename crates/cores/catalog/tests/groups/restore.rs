@@ -17,6 +17,20 @@ impl Cluster {
     }
 }
 
+/// A cluster with [`BUCKET`] in `eu`, whose root gives no stamps and recovers nothing.
+pub(super) fn with_old_root() -> Cluster {
+    let mut cluster = Cluster::single();
+    cluster.at(ROOT).logic = 8;
+    for name in ["eu", "us"] {
+        let group = cluster.start(name);
+        cluster.sync(group);
+        cluster.done(ROOT, put_location(name, &[group], 1));
+    }
+    cluster.done(ROOT, create(BUCKET, "eu"));
+    cluster.sync_all();
+    cluster
+}
+
 #[test]
 fn a_restored_group_serves_nothing_until_it_has_the_revocations() {
     let mut cluster = Cluster::with_bucket("eu");
@@ -78,7 +92,7 @@ fn a_restored_root_with_a_slow_clock_takes_over_from_the_old_one() {
     let locked =
         CreateBucket { bucket: BUCKET.into(), region: Some("eu".into()), lock: true, ..CreateBucket::default() };
     cluster.done(ROOT, Op::CreateBucket(locked));
-    cluster.done(ROOT, ops::put_key("lost"));
+    cluster.done(ROOT, ops::put_key("later"));
     cluster.done(ROOT, GroupOp::Resync(EU));
     cluster.sync(EU);
     cluster.at(EU).written(ops::put("key", "body"));
@@ -87,16 +101,10 @@ fn a_restored_root_with_a_slow_clock_takes_over_from_the_old_one() {
 
     cluster.at(ROOT).now = then;
     cluster.restore(ROOT, backup);
-    cluster.sync(EU);
-    assert!(!cluster.has_key(EU, "lost"));
-    assert_eq!((cluster.row(EU).outbox.pending(), cluster.row(EU).orphans), (0, vec![BUCKET.to_owned()]));
-    assert_eq!(cluster.refused(EU, GroupOp::Purge(BUCKET.into())), Refusal::Locked);
+    cluster.sync_all();
+    assert!(cluster.has_key(EU, "later") && cluster.has_key(US, "later"));
+    assert_eq!((cluster.row(EU).outbox.pending(), cluster.row(EU).orphans), (0, Vec::new()));
     assert_eq!(steps::reply(&old_root, &cluster.report(EU), LOGIC_VERSION).unwrap(), Reply::Superseded);
-
-    // A later backup knows the bucket, which then is served again.
-    cluster.restore(ROOT, old_root);
-    cluster.sync(EU);
-    assert!(cluster.row(EU).orphans.is_empty());
     cluster.at(EU).written(ops::put("other", "body"));
 }
 
@@ -114,8 +122,8 @@ fn a_restore_cancels_a_deletion() {
 }
 
 #[test]
-fn a_restored_root_turns_neither_versioning_nor_object_lock_off() {
-    let mut cluster = Cluster::with_bucket("eu");
+fn a_root_restored_below_version_9_turns_neither_versioning_nor_object_lock_off() {
+    let mut cluster = with_old_root();
     let backup = cluster.state(ROOT).clone();
     assert_eq!(cluster.finish(ops::enable(BUCKET)), Outcome::Done);
     cluster.done(ROOT, ops::default_retention(None));
@@ -127,12 +135,14 @@ fn a_restored_root_turns_neither_versioning_nor_object_lock_off() {
     cluster.at(EU).delete("key", None);
     assert_eq!(cluster.at(EU).read_version("key", version).as_deref(), Some("body"));
     assert_eq!(cluster.finish(ops::suspend(BUCKET)), Outcome::Refused(Refusal::VersioningLocked));
+    // The root still does not know of the lock after its upgrade.
+    cluster.at(ROOT).logic = LOGIC_VERSION;
     assert_eq!(cluster.finish(ops::enable(BUCKET)), Outcome::Done);
     assert!(cluster.bucket(EU, BUCKET).unwrap().lock.is_some());
 }
 
 #[test]
-fn a_restored_root_brings_back_no_lifecycle_rule_that_was_withdrawn() {
+fn a_root_restored_below_version_9_brings_back_no_lifecycle_rule_that_was_withdrawn() {
     let rules = |days: Option<u32>| {
         let rule = LifecycleRule { id: "rule".to_owned(), enabled: true, ..LifecycleRule::default() };
         Some(Lifecycle { rules: vec![LifecycleRule { expiration: Some(Expiration::Days(days?)), ..rule }] })
@@ -143,7 +153,7 @@ fn a_restored_root_brings_back_no_lifecycle_rule_that_was_withdrawn() {
     };
     let in_force = |cluster: &Cluster| query::lifecycle(cluster.state(EU), BUCKET).unwrap().map(|row| row.lifecycle);
     for later in [None, Some(30)] {
-        let mut cluster = Cluster::with_bucket("eu");
+        let mut cluster = with_old_root();
         let without_rules = cluster.state(EU).clone();
         set(&mut cluster, Some(1));
         let backup = cluster.state(ROOT).clone();
@@ -173,6 +183,7 @@ fn an_erasure_reaches_the_group_of_an_orphan() {
     cluster.sync(EU);
     cluster.at(EU).written(ops::put("key", "body"));
 
+    cluster.at(ROOT).logic = 8;
     cluster.restore(ROOT, backup);
     cluster.sync(EU);
     assert_eq!(groups::erasure_groups(cluster.state(ROOT), BUCKET).unwrap(), [EU]);

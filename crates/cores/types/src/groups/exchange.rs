@@ -3,6 +3,7 @@
 use minicbor::{Decode, Encode};
 
 use super::moves::{Claim, Value};
+use super::recovery::{Offer, Pledge, Stamp};
 use crate::command::PutNode;
 use crate::identity::Rotation;
 use crate::{Epoch, GroupId, OrderKey, Outcome, ReplicaId, Timestamp};
@@ -164,9 +165,16 @@ pub enum Reply {
     /// The root's backup predates the group, which must send its [`Adoption`]. From cluster version 7 on.
     #[n(5)]
     Unknown,
+    /// The root was restored. The group must execute the pledge, and then send its rows as pages with an [`Offer`]. This and
+    /// the next reply exist from cluster version 9 on.
+    #[n(6)]
+    Recover(#[n(0)] Pledge),
+    /// The restored root waits for the rows of other groups. This is no contact with the root.
+    #[n(7)]
+    Waiting,
 }
 
-/// One page of what a group tells a restored root that does not know it.
+/// One page of what a group tells a restored root.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Adoption {
     /// The group's report.
@@ -175,9 +183,12 @@ pub struct Adoption {
     /// `None` if the group has never had a delivery.
     #[n(1)]
     pub profile: Option<Profile>,
-    /// Buckets with their settings, as the group has copied them. A page without any is the last.
+    /// The rows that the group has copied, by strictly rising subject.
     #[n(2)]
-    pub buckets: Vec<Item>,
+    pub items: Vec<Item>,
+    /// `None` below cluster version 9. The items are then only buckets, and a page without any is the last.
+    #[n(3)]
+    pub offer: Option<Offer>,
 }
 
 /// Rows of the root, as they were when it responded.
@@ -208,6 +219,12 @@ pub struct Delivery {
     /// The root's default inline limit, in the first delivery to a new group. From cluster version 8 on.
     #[n(7)]
     pub inline_limit: Option<u32>,
+    /// The point at which the root had these rows. From cluster version 9 on.
+    #[n(8)]
+    pub stamp: Option<Stamp>,
+    /// With a stamp: whether `sequence` is the newest entry of the outbox.
+    #[cbor(n(9), skip_if = "core::ops::Not::not")]
+    pub is_latest: bool,
 }
 
 /// The interval of subjects that a page of a full copy replaces.

@@ -21,12 +21,15 @@ pub(super) const DELETED: &str = "serves a deleted bucket";
 pub(super) const OLD_OBJECT: &str = "shows an object of an earlier bucket";
 pub(super) const UNEXPECTED_ORPHAN: &str = "holds objects of a deleted bucket, although nothing was restored";
 pub(super) const SNAPSHOTS: &str = "has forgotten its snapshots";
+pub(super) const WENT_BACK: &str = "holds an older row than before";
+pub(super) const LOST_BUCKET: &str = "no longer serves a bucket that nobody has deleted";
+pub(super) const REVIVED: &str = "has kept a bucket that its groups had deleted";
 
 pub(super) type Checked = Result<(), String>;
 
 /// Checks all groups that clients can reach.
 pub(super) fn safety(sites: &Sites, clients: &Clients, has_restored: bool) -> Checked {
-    for site in sites.current() {
+    for site in sites.current().into_iter().filter(|site| !site.is_recovering()) {
         let buckets = site.buckets();
         let fail = |what: String| format!("group {} {what}", site.group);
         clients.told.acknowledged.iter().try_for_each(|ended| revocation(site, &buckets, ended)).map_err(fail)?;
@@ -51,6 +54,9 @@ pub(super) fn convergence(sites: &Sites, clients: &Clients) -> Checked {
         return Err("a client still waits for its response".to_owned());
     }
     let root = sites.root();
+    if root.is_recovering() {
+        return Err("the root still waits for a group".to_owned());
+    }
     for site in sites.current().into_iter().filter(|site| site.group != GroupId::ROOT) {
         if site.standing().is_stale || root.group_row(site.group).outbox.pending() > 0 {
             return Err(format!("group {} has not caught up", site.group));
@@ -117,7 +123,7 @@ fn bucket(sites: &Sites, site: &Site, clients: &Clients, (name, row): (&str, &Bu
 
 /// Each key of a bucket, and the groups that would serve it.
 fn owners(sites: &Sites, name: &str) -> impl Iterator<Item = (&'static str, Vec<GroupId>)> + use<> {
-    let present = sites.current().into_iter().filter(|site| !site.follows_lost_root);
+    let present = sites.current().into_iter().filter(|site| !site.follows_lost_root && !site.is_recovering());
     let rows: Vec<(GroupId, BucketRow)> = present.filter_map(|site| Some((site.group, site.bucket(name)?))).collect();
     OBJECTS.into_iter().map(move |key| {
         (key, rows.iter().filter(|(_, row)| row.admits(Some(key)).is_ok()).map(|(group, _)| *group).collect())

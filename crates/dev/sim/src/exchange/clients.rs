@@ -123,6 +123,9 @@ impl Clients {
             _ => (GroupId::ROOT, GroupOp::Cancel(self.told.tasks.last().copied().unwrap_or_default()).into()),
         };
         let site = sites.of_mut(group);
+        if site.is_recovering() {
+            return;
+        }
         let outcome = site.execute(op.clone());
         log.note(|| format!("request {} at group {group}: {op:?} gives {outcome:?}", self.serial));
         match &outcome {
@@ -169,10 +172,7 @@ impl Clients {
     fn wait(&mut self, sites: &Sites, revocation: Revocation, op: &Op, is_retry: bool) {
         let skips = self.mutant == Some(Mutant::AckWithoutWaiting)
             || (is_retry && self.mutant == Some(Mutant::RetryWithoutWaiting));
-        let mut wait = read(groups::awaited(&sites.root().state, op)).filter(|_| !skips);
-        if let (Some(wait), Some(Mutant::ForgetGroup)) = (&mut wait, self.mutant) {
-            wait.groups.retain(|(group, _)| sites.root().group_row(*group).adoption.is_none());
-        }
+        let wait = read(groups::awaited(&sites.root().state, op)).filter(|_| !skips);
         let situation = match revocation.right {
             Right::Policy(..) => "policy acknowledged",
             Right::Key(_) if is_retry => "retry acknowledged",

@@ -2,7 +2,7 @@
 //!
 //! Each group is one real catalog with a clock of its own; consensus inside a group is the subject of [`crate::group`]. The decisions
 //! are those of `catalog::groups`, which a node calls too. Messages are lost, repeated and reordered, outboxes overflow, and groups and
-//! the root are restored from backups while their old members keep running.
+//! the root are restored from backups, or rescued, while their old members keep running.
 //!
 //! With [`Options::moves`], a run moves and splits one bucket under the same faults.
 
@@ -11,6 +11,7 @@ mod clients;
 mod moves;
 mod mutant;
 mod network;
+mod rows;
 mod site;
 mod world;
 
@@ -22,7 +23,7 @@ pub use mutant::Mutant;
 use crate::Failure;
 
 /// Situations that a batch of seeds must reach. A run in which nothing happens passes every check.
-pub const COVERAGE: [&str; 22] = [
+pub const COVERAGE: [&str; 28] = [
     "object written",
     "wrong group",
     "closed shard",
@@ -45,6 +46,12 @@ pub const COVERAGE: [&str; 22] = [
     "orphan purged",
     "group adopted",
     "bucket adopted",
+    "root rescued",
+    "restored while recovering",
+    "waiting for a group",
+    "group skipped",
+    "late offer",
+    "deleted bucket dropped",
 ];
 
 /// What to run.

@@ -5,10 +5,11 @@ use core::str::FromStr;
 use catalog::groups;
 use catalog::rows::{ShardState, StandingRow};
 use catalog::testing::{bucket_in, bucket_write, standing_write};
-use types::groups::{Delivery, Phase, Position, Report, Subject};
+use types::groups::{Adoption, Delivery, Phase, Position, Report, Stamp, Subject};
 
 use super::check::{CHANGED, EARLY_EVENT, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
+use super::check::{LOST_BUCKET, REVIVED, WENT_BACK};
 use super::site::Site;
 
 macro_rules! mutants {
@@ -61,8 +62,26 @@ mutants! {
     KeepTerm = "keep-term", REVOKED;
     /// A group returns to a root of an earlier generation.
     IgnoreGeneration = "ignore-generation", REVOKED;
-    /// A restored root acknowledges changes without a group that it has yet to adopt.
-    ForgetGroup = "forget-group", REVOKED;
+    /// A restored root does not wait for a silent group.
+    ForgetGroup = "forget-group", WENT_BACK;
+    /// A restored root keeps the rows of its backup.
+    IgnoreOffer = "ignore-offer", WENT_BACK;
+    /// A restored root keeps the rows that a group lacks.
+    IgnoreAbsence = "ignore-absence", WENT_BACK;
+    /// A restored root takes the rows of the group that reports last.
+    IgnoreStamps = "ignore-stamps", WENT_BACK;
+    /// A group that is catching up offers all its rows as of its floor.
+    IgnoreMarks = "ignore-marks", WENT_BACK;
+    /// A group still follows the replaced root after it has offered its rows.
+    NoPledge = "no-pledge", WENT_BACK;
+    /// A second restore takes the new terms of the first for changes that the groups have seen.
+    RaiseFloor = "raise-floor", WENT_BACK;
+    /// A restored root takes no bucket that its backup lacks.
+    IgnoreNewBuckets = "ignore-new-buckets", LOST_BUCKET;
+    /// A restored root keeps the buckets that their groups have deleted.
+    KeepDeleted = "keep-deleted", REVIVED;
+    /// A root takes no bucket from a group that it has skipped.
+    IgnoreLateOffer = "ignore-late-offer", LOST_BUCKET;
     /// A group serves every key of a bucket in which it has a shard.
     IgnoreShard = "ignore-shard", TWO_OWNERS;
     /// A closed shard keeps serving.
@@ -160,6 +179,31 @@ impl Mutant {
                     verdict.outcome = types::Outcome::Done;
                 }
             }
+            _ => {}
+        }
+    }
+
+    /// Changes a page before a restored root executes it.
+    pub(super) fn on_offer(self, root: &Site, page: &mut Adoption) {
+        let Adoption { items, offer: Some(offer), .. } = page else { return };
+        let newest = Some(Stamp { generation: page.report.position.term.generation, change: root.last_order() });
+        let hides_buckets = match self {
+            Self::IgnoreNewBuckets | Self::ForgetRoute => true,
+            Self::IgnoreLateOffer => !root.is_recovering(),
+            _ => false,
+        };
+        for (item, stamp) in items.iter_mut().zip(&mut offer.stamps) {
+            let Subject::Bucket(name) = &item.subject else { continue };
+            if hides_buckets && (self == Self::ForgetRoute || root.bucket(name).is_none()) {
+                (*stamp, item.rows) = (None, vec![types::groups::Value::default(); item.rows.len()]);
+            }
+        }
+        match self {
+            Self::IgnoreOffer => (offer.floor, offer.stamps) = (None, vec![None; items.len()]),
+            Self::IgnoreAbsence => offer.floor = None,
+            Self::IgnoreStamps => (offer.floor, offer.stamps) = (newest, vec![newest; items.len()]),
+            Self::IgnoreMarks => offer.stamps.fill(offer.floor),
+            Self::KeepDeleted => offer.has_all_buckets = false,
             _ => {}
         }
     }

@@ -1,7 +1,7 @@
 //! The messages of the exchange, and the job that each group and the root run for them.
 
 use catalog::LOGIC_VERSION;
-use catalog::groups::exchange;
+use catalog::groups::{exchange, recovery};
 use types::groups::{Adoption, GroupOp, Reply, Report, Subject};
 use types::notify::Cursor;
 use types::{GroupId, Op, Outcome};
@@ -31,7 +31,7 @@ enum Stage {
     Reply(Reply),
     /// A command that the group has proposed, and that consensus has not yet ordered.
     Proposed(Op),
-    /// A page on its way to a root that does not know the group.
+    /// A page on its way to a restored root.
     Adoption(Box<Adoption>),
 }
 
@@ -70,12 +70,12 @@ impl Network {
         }
     }
 
-    /// Runs one round without loss or delay. Returns whether the site got a command to execute.
+    /// Runs one round without loss or delay. Returns whether the site got a command to execute, or has offered its rows.
     pub(super) fn round(&mut self, sites: &mut Sites, sender: usize, log: &mut Log) -> bool {
         let (root, report) = (sites.index(GroupId::ROOT), sites.all[sender].report());
         let (mut next, mut has_proposed) = (Some(Message { sender, root, report, stage: Stage::Report }), false);
         while let Some(message) = next {
-            has_proposed |= matches!(message.stage, Stage::Proposed(_));
+            has_proposed |= matches!(message.stage, Stage::Proposed(_) | Stage::Adoption(_));
             next = self.handle(sites, message, log);
         }
         has_proposed
@@ -92,20 +92,16 @@ impl Network {
         log.note(|| format!("site {} with root {}: {:?}", message.sender, message.root, message.stage));
         message.stage = match message.stage {
             Stage::Report => Stage::Reply(self.at_root(sites, message.root, message.report.clone(), log)),
-            Stage::Reply(Reply::Unknown) => self.adoption(&sites.all[message.sender], &message.report, None),
+            Stage::Reply(Reply::Recover(pledge))
+                if pledge.generation == message.report.position.term.generation
+                    || self.mutant == Some(Mutant::NoPledge) =>
+            {
+                message.report.position.term.generation = pledge.generation;
+                self.offer(&sites.all[message.sender], &message.report, None)
+            }
             Stage::Adoption(page) => {
-                let (root, last) = (&mut sites.all[message.root], page.buckets.last().map(|item| item.subject.clone()));
-                let before = root.buckets().len();
-                if root.execute(GroupOp::Adopt(page)) != Outcome::Done {
-                    return None;
-                }
-                if root.buckets().len() > before {
-                    log.count("bucket adopted");
-                }
-                if last.is_none() {
-                    log.count("group adopted");
-                }
-                self.adoption(&sites.all[message.sender], &message.report, Some(&last?))
+                let next = self.receive(&mut sites.all[message.root], page, log)?;
+                self.offer(&sites.all[message.sender], &message.report, Some(&next))
             }
             Stage::Reply(reply) => {
                 let state = &sites.all[message.sender].state;
@@ -128,11 +124,39 @@ impl Network {
         Some(message)
     }
 
-    /// A shorter page stands for a group with more buckets.
-    fn adoption(&mut self, site: &Site, report: &Report, after: Option<&Subject>) -> Stage {
-        let mut page = read(exchange::adoption(&site.state, report, after));
-        page.buckets.truncate(1 + self.random.index(2));
+    /// A shorter page stands for a group with more rows.
+    fn offer(&mut self, site: &Site, report: &Report, after: Option<&Subject>) -> Stage {
+        let mut page = read(recovery::offer(&site.state, report, after));
+        let len = 1 + self.random.index(8);
+        if let Some(offer) = page.offer.as_mut().filter(|_| len < page.items.len()) {
+            offer.page.is_last = false;
+            offer.stamps.truncate(len);
+            page.items.truncate(len);
+        }
         Stage::Adoption(Box::new(page))
+    }
+
+    /// Lets the root execute a page, and returns where the next one begins.
+    fn receive(&self, root: &mut Site, mut page: Box<Adoption>, log: &mut Log) -> Option<Subject> {
+        let (next, group, before) = (recovery::continues_after(&page), page.report.group, root.buckets().len());
+        let (is_unknown, is_late) = (root.group_row(group).adoption.is_some(), !root.is_recovering());
+        self.mutant.inspect(|mutant| mutant.on_offer(root, &mut page));
+        loop {
+            match root.execute(GroupOp::Adopt(page.clone())) {
+                Outcome::Done => break,
+                Outcome::Progress(_) => {}
+                _ => return None,
+            }
+        }
+        for (situation, occurs) in [
+            ("bucket adopted", root.buckets().len() > before),
+            ("deleted bucket dropped", root.buckets().len() < before),
+            ("group adopted", is_unknown && next.is_none()),
+            ("late offer", is_late),
+        ] {
+            occurs.then(|| log.count(situation));
+        }
+        next
     }
 
     fn at_root(&mut self, sites: &mut Sites, root: usize, mut report: Report, log: &mut Log) -> Reply {
@@ -153,6 +177,7 @@ impl Network {
         let mut reply = read(exchange::reply(&root.state, &report, LOGIC_VERSION));
         match &mut reply {
             Reply::Dismissed => log.count("old member dismissed"),
+            Reply::Waiting => log.count("waiting for a group"),
             Reply::Superseded if is_replaced => log.count("old root superseded"),
             // A cluster of this size fits one page. A shorter page is as valid, and stands for a larger cluster.
             Reply::Deliver(delivery) if delivery.items.len() > 1 => {

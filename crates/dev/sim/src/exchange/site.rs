@@ -82,6 +82,11 @@ impl Site {
         !self.is_cut_off && !self.is_stopped
     }
 
+    /// Whether this is a restored root that waits for a group, and so refuses clients.
+    pub(super) fn is_recovering(&self) -> bool {
+        !read(groups::recovery::awaited(&self.state)).is_empty()
+    }
+
     pub(super) fn last_order(&self) -> OrderKey {
         let id = CommandId { replica: self.replica, incarnation: Incarnation(1), counter: self.counter };
         OrderKey { timestamp: self.now, id, item: 0 }
@@ -173,6 +178,15 @@ impl Sites {
         let current = GROUPS.map(|group| self.index(group));
         for (index, site) in self.all.iter_mut().enumerate() {
             site.is_stopped = !current.contains(&index);
+        }
+    }
+
+    /// Executes what a takeover of the root does. Only a restore has a token, with which it learns of the running groups.
+    pub(super) fn take_over(&self, root: &mut Site, is_rescue: bool) {
+        let (founder, groups) = (root.replica, GROUPS[1..].iter().map(|group| self.of(*group).info()).collect());
+        let rejoin = (!is_rescue).then_some(GroupOp::Rejoin { founder, groups });
+        for op in [GroupOp::Restored { founder }].into_iter().chain(rejoin) {
+            assert_eq!(root.execute(op), Outcome::Done, "the root refuses its takeover");
         }
     }
 

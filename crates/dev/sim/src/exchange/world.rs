@@ -1,15 +1,18 @@
 //! One run: the cluster, the choice of each step, the faults, and their repair.
 
+use catalog::groups::{moves, recovery};
+use catalog::testing::recovery_deletion;
 use catalog::{groups, history};
 use types::command::{Genesis, PutAccessKey};
-use types::groups::{GroupOp, Location, OUTBOX_MAX, Phase};
+use types::groups::{GroupOp, Location, MoveStep, OUTBOX_MAX, Phase};
 use types::history::Change;
 use types::identity::{IdentityChange, Role};
 use types::{ClusterId, GroupId, Op, Outcome};
 
 use super::check::{self, Checked};
-use super::clients::{Clients, LOCATIONS, Told};
+use super::clients::{BUCKETS, Clients, LOCATIONS, Told};
 use super::network::Network;
+use super::rows::{self, Rows};
 use super::site::{GROUPS, Site, Sites, read};
 use super::{Mutant, Options, Report};
 use crate::Failure;
@@ -55,6 +58,7 @@ struct World {
     sites: Sites,
     network: Network,
     clients: Clients,
+    rows: Rows,
     log: Log,
     /// A backup of the root also holds what its clients had been told.
     backups: Vec<(Site, Told)>,
@@ -75,6 +79,7 @@ impl World {
             sites: Sites { all: GROUPS.map(|group| Site::new(group, &mut random)).into() },
             network: Network::new(seed, mutant),
             clients: Clients::new(seed, mutant),
+            rows: Rows::new(seed, false),
             log: Log::new(options.trace),
             backups: Vec::new(),
             old_root: None,
@@ -108,6 +113,7 @@ impl World {
             while self.network.round(&mut self.sites, index, &mut self.log) {}
         }
         add_locations(self.sites.root_mut());
+        self.rows.record(&rows::Values::new(), self.sites.root());
     }
 
     fn step(&mut self) -> Checked {
@@ -116,8 +122,15 @@ impl World {
         // Replaced members report as eagerly as their successors.
         let senders: Vec<usize> = (0..self.sites.all.len()).filter(|at| self.sites.all[*at].group == other).collect();
         let sender = if self.random.one_in(2) { self.sites.index(other) } else { *self.random.pick(&senders) };
-        match self.random.weighted(&[110, 110, 35, 25, 6, 2, 2, 6 * restores, 3 * restores, overflows]) {
-            0 => self.clients.request(&mut self.sites, &mut self.log),
+        let waits = u64::from(self.sites.root().is_recovering());
+        let weights =
+            [110, 110, 35, 25, 6, 2, 2, 6 * restores, 3 * restores, 25, restores + 2 * waits, 2 * waits, overflows];
+        match self.random.weighted(&weights) {
+            0 => {
+                let before = rows::values(self.sites.root());
+                self.clients.request(&mut self.sites, &mut self.log);
+                self.rows.record(&before, self.sites.root());
+            }
             1 => self.network.advance(&mut self.sites, &mut self.log),
             2 => {
                 let root = self.old_root.filter(|_| self.random.one_in(3));
@@ -133,7 +146,14 @@ impl World {
             }
             6 => self.purge(other),
             7 => self.backups.push((self.sites.of(*self.random.pick(&GROUPS)).clone(), self.clients.told.clone())),
-            8 => self.restore(),
+            8 if self.backups.is_empty() => {}
+            8 => {
+                let backup = self.random.pick(&self.backups).clone();
+                self.restore(&backup, false);
+            }
+            9 => self.rows.change(self.sites.root_mut(), &BUCKETS),
+            10 => self.rescue(),
+            11 => self.skip(other),
             _ => self.overflow(),
         }
         self.observe()
@@ -149,23 +169,46 @@ impl World {
             }
         }
         self.clients.respond(&self.sites, &mut self.log);
-        check::safety(&self.sites, &self.clients, self.restores)
+        check::safety(&self.sites, &self.clients, self.restores)?;
+        self.rows.check(&self.sites)
     }
 
-    fn restore(&mut self) {
-        if self.backups.is_empty() {
-            return;
+    /// The surviving member has everything, or has been down since the root's last backup.
+    fn rescue(&mut self) {
+        let is_known = |site: &Site| site.group == GroupId::ROOT && !read(groups::locations(&site.state)).is_empty();
+        let earlier = self.backups.iter().rfind(|(site, _)| is_known(site)).filter(|_| !self.random.one_in(3));
+        let survivor = earlier.cloned().unwrap_or_else(|| (self.sites.root().clone(), self.clients.told.clone()));
+        self.log.count("root rescued");
+        self.restore(&survivor, true);
+    }
+
+    fn skip(&mut self, group: GroupId) {
+        if read(recovery::awaited(&self.sites.root().state)).iter().any(|profile| profile.group == group) {
+            done(self.sites.root_mut(), GroupOp::Skip(group));
+            self.log.count("group skipped");
+            if self.mutant != Some(Mutant::ForgetGroup) {
+                self.rows.skip(self.sites.of(group));
+            }
         }
-        let (backup, told) = self.random.pick(&self.backups);
+    }
+
+    fn restore(&mut self, (backup, told): &(Site, Told), is_rescue: bool) {
         let (group, replaced) = (backup.group, self.sites.index(backup.group));
         let mut site = backup.restored(&self.sites.all[replaced], &mut self.random);
         let founder = site.node().member.replica;
-        if group == GroupId::ROOT && read(groups::locations(&site.state)).is_empty() {
-            let groups = GROUPS[1..].iter().map(|group| self.sites.of(*group).info()).collect();
-            done(&mut site, GroupOp::Rejoin { founder, groups });
-            add_locations(&mut site);
-        } else if (group, self.mutant) != (GroupId::ROOT, Some(Mutant::KeepTerm)) {
+        if group == GroupId::ROOT && self.sites.root().is_recovering() {
+            self.log.count("restored while recovering");
+        }
+        if self.mutant == Some(Mutant::RaiseFloor) {
+            site.write(recovery_deletion());
+        }
+        if group != GroupId::ROOT {
             done(&mut site, GroupOp::Restored { founder });
+        } else if read(groups::locations(&site.state)).is_empty() {
+            self.sites.take_over(&mut site, false);
+            add_locations(&mut site);
+        } else if self.mutant != Some(Mutant::KeepTerm) {
+            self.sites.take_over(&mut site, is_rescue);
         }
         let node = site.node();
         done(&mut site, Op::PutNode(node));
@@ -178,7 +221,6 @@ impl World {
             self.old_root = Some(replaced);
             self.sites.stop_replaced();
             self.sites.all[replaced].is_stopped = false;
-            GROUPS[1..].iter().for_each(|group| self.sites.of_mut(*group).follows_lost_root = true);
         } else {
             self.log.count("group restored");
             self.mutant.inspect(|mutant| mutant.after_change(&mut site));
@@ -187,6 +229,10 @@ impl World {
             self.old_root = None;
         }
         self.sites.all.push(site);
+        self.rows.restore(&self.sites, group);
+        for other in GROUPS[1..].iter().filter(|_| group == GroupId::ROOT) {
+            self.sites.of_mut(*other).follows_lost_root = true;
+        }
     }
 
     fn overflow(&mut self) {
@@ -204,6 +250,20 @@ impl World {
         for orphan in read(groups::orphans(&site.state)) {
             if site.execute(GroupOp::Purge(orphan)) == Outcome::Done {
                 self.log.count("orphan purged");
+            }
+        }
+    }
+
+    /// The root's objects of a bucket that was deleted and created again since its backup are an orphan too.
+    fn purge_root(&mut self) {
+        self.detach_forks_of_orphans(GroupId::ROOT);
+        let root = self.sites.root_mut();
+        for (bucket, held) in read(moves::holdings(&root.state)) {
+            if held.is_busy() {
+                root.execute(GroupOp::Move { bucket, step: MoveStep::Clear });
+            } else if held.has_orphan() || !held.missing.is_empty() {
+                let (created, changed) = moves::purge_stamp(&root.bucket(&bucket).unwrap_or_default());
+                root.execute(GroupOp::Move { bucket, step: MoveStep::Purge { created, changed } });
             }
         }
     }
@@ -230,6 +290,7 @@ impl World {
                 self.purge(*group);
                 self.detach_forks_of_orphans(*group);
             }
+            self.purge_root();
             if before == self.sites.current().map(Site::last_order) {
                 return check::convergence(&self.sites, &self.clients);
             }

@@ -1,10 +1,13 @@
 //! Backups of a cluster of several groups, and recovery from the loss of one group or of all.
 
+mod copies;
 mod drill;
 mod heirs;
 mod moves;
+mod parts;
 mod rejoin;
 mod rescued;
+mod root;
 mod sealed;
 mod snapshots;
 
@@ -225,8 +228,7 @@ async fn a_lost_root_is_restored_beside_a_running_group() {
     let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     let credentials = cluster.credentials();
     done(&back_up(&cluster, ""));
-    let added = cluster.json("root-1", &["keys", "add", "LOST"]);
-    let lost = cluster.client_with("eu-1", Credentials::new("LOST", added["secret_key"].as_str().unwrap()));
+    let later = cluster.client_with("eu-1", cluster.add_key("later"));
     cluster.client("eu-1").put_object("placed", "after", "newer than the backup").await.unwrap();
     cluster.kill("root-1");
 
@@ -238,7 +240,7 @@ async fn a_lost_root_is_restored_beside_a_running_group() {
     assert_eq!(admin.read_object("placed", "after", 100).await.unwrap(), "newer than the backup");
     eventually(async || admin.create_bucket_in("later", "europe").await).await;
     fill(&admin, "later").await;
-    is_refused(&lost, "placed", "InvalidAccessKeyId").await;
+    check(&later, "placed", "placed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

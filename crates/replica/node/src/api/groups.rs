@@ -62,6 +62,16 @@ impl Node {
         self.group().cluster.standing.check()
     }
 
+    /// Fails if clients must be refused, because this is a restored root that waits for the rows of a group. A quarantined copy
+    /// serves what its backup has.
+    pub fn check_root_recovery(&self) -> Result<(), WriteError> {
+        let cluster = &self.group().cluster;
+        cluster
+            .standing
+            .check_recovered()
+            .or_else(|waiting| if cluster.is_quarantined() { Ok(()) } else { Err(waiting) })
+    }
+
     /// [`Node::ready`] without [`Node::check_root_contact`]: whether the group can look after its own members.
     pub fn ready_in_group(&self) -> Result<(), WriteError> {
         self.group().ready_in_group()
@@ -131,6 +141,8 @@ impl Node {
         if !self.has_groups() {
             return Ok(());
         }
+        // What the request has not found may be among the rows that a restored root has yet to recover.
+        self.group().cluster.standing.check_recovered()?;
         self.catch_up_shared().await?;
         Box::pin(self.group().cluster.await_groups(op)).await
     }

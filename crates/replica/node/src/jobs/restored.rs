@@ -16,7 +16,7 @@ use crate::host::first_start::{self, CUT_OFF, ISOLATED, QUARANTINE, REJOIN};
 use crate::host::folder::RESTORED;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long a restored root refuses all clients while a running group has not reported.
+/// How long a restored root is not ready while a running group has not reported. After that, it serves its administrators.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -89,14 +89,12 @@ pub(super) async fn record(group: &Group) -> Result<(), WriteError> {
     Ok(())
 }
 
-/// A bucket that has left the root since its backup should not be read from the old rows. Its owner's report says so.
+/// Keeps clients away for the short time that a recovery usually takes.
 async fn await_reports(group: &Group) {
     let deadline = Instant::now() + REPORT_TIMEOUT;
     while group.cluster.standing.has_unheard_groups() {
         if Instant::now() >= deadline {
-            tracing::warn!(
-                "not every group has reported; until then, the objects that the root has restored are read-only"
-            );
+            tracing::warn!("the restored root still waits for a group; `entangle status` names it");
             return;
         }
         sleep(CHECK_INTERVAL).await;

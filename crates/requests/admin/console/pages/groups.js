@@ -15,13 +15,14 @@ const NAME_HINT = "Lower-case letters, digits and hyphens.";
 /** @param {View} view */
 export function groupsPage({ session, signal }) {
   const draw = async () => {
-    /** @type {[{ groups: Group[], retired?: { group: Group, heir: Group }[] }, { locations: BucketLocation[] }]} */
+    /** @type {[{ groups: Group[], retired?: { group: Group, heir: Group }[], awaited?: number[] }, { locations: BucketLocation[] }]} */
     const [listed, { locations }] = await Promise.all([get("groups", signal), get("locations", signal)]);
     const { groups, retired } = listed;
     const verdicts = (await status().catch(() => null))?.health.cluster?.groups ?? [];
     /** @type {Moves | null} */
     const moving = groups.length > 1 ? await get("moves", signal).catch(() => null) : null;
     return [
+      groups.filter((group) => listed.awaited?.includes(group.id)).map((group) => awaited(group, session)),
       groups.map((group) => orphans(group, session)),
       moving?.groups.map(missing),
       card(
@@ -174,6 +175,26 @@ function orphans(group, session) {
       session.admin &&
         button("Purge", () => purge(bucket), { style: "quiet caution", about: `${bucket} in ${group.name}` }),
     ),
+  );
+}
+
+/**
+ * @param {Group} group
+ * @param {Session} session
+ */
+function awaited(group, session) {
+  const skip = () =>
+    confirm(
+      { title: `Continue without ${group.name}?`, action: "Continue", typed: group.name },
+      "Unless another group has reported, keys that were revoked since the backup work again. " +
+        "If a bucket has moved to this group since, writes to its old copy become an orphan when the group returns.",
+      () => native("POST", `groups/${group.id}/skip`).then(reload),
+    );
+  return notice(
+    "warn",
+    `The restored root waits for ${group.name}`,
+    "It refuses clients until it has this group's newer keys and buckets. Start, upgrade or restore the group. ",
+    session.admin && button("Continue without it", skip, { style: "quiet caution", about: group.name }),
   );
 }
 

@@ -50,6 +50,10 @@ pub(super) fn encode(node: &Node, status: &NodeStatus, encoder: &mut DescriptorE
         let mut metric = encoder.encode_descriptor("group_root_contact_age_seconds", help, None, Gauge)?;
         return metric.encode_gauge(&(age_ms as f64 / 1000.0));
     }
+    if let Ok(awaited) = catalog::groups::recovery::awaited(&node.read()) {
+        let help = "Groups whose keys and buckets a restored root waits for";
+        encoder.encode_descriptor("group_awaited_groups", help, None, Gauge)?.encode_gauge(&(awaited.len() as f64))?;
+    }
     for (name, help, value) in OUTBOX_GAUGES {
         let mut family = encoder.encode_descriptor(name, help, None, Gauge)?;
         for outbox in &groups.outboxes {

@@ -41,7 +41,10 @@ impl NativeRoutes {
             let reports = reports.map(|(group, report)| (group.id, report.map_err(|error| trouble(&error))));
             listed = merge((own, listed), reports.collect());
         }
-        json(StatusCode::OK, &with_retired(&map, Groups { groups: listed, responding_group: own.0 }))
+        let mut response = with_retired(&map, Groups { groups: listed, responding_group: own.0 });
+        let awaited = catalog::groups::recovery::awaited(&self.node.read()).map_err(|error| error::read(&error))?;
+        response.awaited = awaited.iter().map(|profile| profile.group.0).collect();
+        json(StatusCode::OK, &response)
     }
 
     pub(super) async fn group_names(&self) -> S3Result<S3Response<Body>> {
@@ -134,6 +137,7 @@ impl NativeRoutes {
                 return Ok(S3Response::with_status(Body::empty(), StatusCode::NO_CONTENT));
             }
             (Method::POST, "resync") => GroupOp::Resync(group),
+            (Method::POST, "skip") => GroupOp::Skip(group),
             (Method::POST, "purge") => {
                 return json(StatusCode::OK, &self.purge(context, others, group, uri).await?);
             }
@@ -141,7 +145,7 @@ impl NativeRoutes {
                 let losses = Box::pin(self.remove_lost(context, others, &map, group)).await?;
                 return json(StatusCode::OK, &losses);
             }
-            (_, "" | "adopt" | "drain" | "resync" | "purge" | "remove-lost") => {
+            (_, "" | "adopt" | "drain" | "resync" | "skip" | "purge" | "remove-lost") => {
                 return Err(s3_error!(MethodNotAllowed));
             }
             _ => return Err(no_such_route()),

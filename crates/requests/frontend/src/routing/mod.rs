@@ -280,6 +280,11 @@ impl Router {
     /// Without the root's recent changes, a group may accept a key that has been revoked.
     fn expect_current(&self, head: &Parts, need: &Need) -> S3Result<()> {
         let node = &self.pipeline.0.node;
+        // An administrator must be able to end the wait of a restored root.
+        let is_about_cluster = matches!(need, Need::Here | Need::Root | Need::Named { bucket: None, .. });
+        if !(matches!(need, Need::Probe) || (is_about_cluster && head.uri.path().starts_with(native::PREFIX))) {
+            node.check_root_recovery().map_err(|waiting| error::write(&waiting))?;
+        }
         let Err(outdated) = node.check_root_contact() else { return Ok(()) };
         let is_stale = || node.standing().is_ok_and(|standing| standing.is_some_and(|standing| standing.is_stale));
         match (need, head.uri.path().strip_prefix(native::PREFIX)) {

@@ -246,6 +246,7 @@ pub(crate) const ROWS: &[Row] = &[
     ("NativeGroups", "POST $N/groups", "{}", Admin, ""),
     ("NativeGroups", "DELETE $N/groups/none", "", Admin, ""),
     ("NativeGroups", "POST $N/groups/none/resync", "", Admin, ""),
+    ("NativeGroups", "POST $N/groups/none/skip", "", Admin, ""),
     ("NativeGroups", "POST $N/groups/none/purge", "{}", Admin, ""),
     ("NativeGroups", "POST $N/groups/none/drain", "{}", Admin, ""),
     ("NativeMoves", "GET $N/moves", "", Monitor, ""),

@@ -1,22 +1,16 @@
-//! `*` A restored root and the running groups: learning where they are, and adopting those that its backup predates.
+//! `*` A restored root and the running groups: learning where they are, and receiving their pages.
 
-use types::groups::{Adoption, GROUP_ID_MAX, GroupInfo, GroupRefusal, GroupState, Item, Profile, Subject};
-use types::limits::BUCKETS_MAX;
-use types::state::ReadError;
-use types::{GroupId, ReplicaId};
+use types::fact::Fact;
+use types::groups::{Adoption, GroupInfo, GroupRefusal, GroupState, Profile, Term};
+use types::history::Progress;
+use types::{Outcome, ReplicaId};
 
-use super::shard::store;
-use super::{directory, outbox};
+use super::{directory, expected, legacy, merge, outbox, recovery};
 use crate::context::{Run, Stop};
-use crate::groups::{self, exchange, subject};
-use crate::logic::LOGIC_WITH_BACKUP_RECORDS;
-use crate::ops::notify::copy_rules;
-use crate::ops::standing::touch_map;
-use crate::ops::{retained, routes};
-use crate::rows::key::{self, groups as place};
-use crate::rows::notify::RulesRow;
-use crate::rows::{BucketRow, GroupRow, Hosting, Row, ShardState};
-use crate::{notify, query};
+use crate::groups::{self, exchange};
+use crate::ops::standing::{load_group, touch_map};
+use crate::rows::GroupRow;
+use crate::rows::key::groups as place;
 
 /// An expected group gets an outbox at once, so no revocation is acknowledged without it, and no new group gets its number.
 pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo]) -> Result<(), Stop> {
@@ -26,10 +20,10 @@ pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo
             Some(row) if row.state == GroupState::Removed => continue,
             Some(row) if row.is_following() => row,
             _ => {
-                let (name, regions) = (free_name(run, info.id, &info.name)?, info.regions.clone());
+                let (name, regions) = (expected::free_name(run, info.id, &info.name)?, info.regions.clone());
                 GroupRow {
                     profile: Profile { group: info.id, added: run.order(0), name, regions },
-                    ..expected(run, info.id)
+                    ..expected::row(run, info.id)
                 }
             }
         };
@@ -45,77 +39,51 @@ pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo
     directory::begin_generation(run, founder)
 }
 
-/// The group gets no delivery before the last page, because a full copy would orphan the buckets of later pages.
-pub(super) fn adopt(run: &mut Run<'_>, Adoption { report, profile, buckets }: &Adoption) -> Result<(), Stop> {
-    if !exchange::is_adoptable(&run.draft, report)? {
+/// The group gets no delivery before the last page, because a full copy would undo the rows of later pages.
+pub(super) fn adopt(run: &mut Run<'_>, adoption: &Adoption, whole: &Fact) -> Result<Outcome, Stop> {
+    let (report, group) = (&adoption.report, adoption.report.group);
+    let is_unknown = exchange::is_adoptable(&run.draft, report)?;
+    let owes_rows = |row: GroupRow| row.owes_rows.is_some() && row.recognizes(report) && row.fence == report.founder;
+    let is_due = match adoption.offer {
+        // Without its pledge, the group could still get newer rows from the root that this one replaces.
+        Some(_) if report.position.term.generation != groups::generation(&run.draft)? => false,
+        Some(_) => is_unknown || groups::group(&run.draft, group)?.is_some_and(owes_rows),
+        None => is_unknown,
+    };
+    if !is_due {
         return Err(GroupRefusal::OutOfOrder.into());
     }
+    if is_unknown {
+        record_group(run, adoption)?;
+    }
+    let Some(offer) = &adoption.offer else { return legacy::adopt(run, adoption).map(|()| Outcome::Done) };
+    if !merge::page(run, adoption, offer, whole)? {
+        return Ok(Outcome::Progress(Progress { handled: 1, written: 0, deleted: 0 }));
+    }
+    if offer.page.is_last {
+        let row = GroupRow { adoption: None, owes_rows: None, ..load_group(run, group)? };
+        run.draft.put_row(place::group(group), &row);
+        recovery::stop_waiting(run, group)?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// Takes over the profile and the members of a group that the root's backup predates.
+fn record_group(run: &mut Run<'_>, Adoption { report, profile, offer, .. }: &Adoption) -> Result<(), Stop> {
     directory::enable(run)?;
     let known = groups::group(&run.draft, report.group)?.filter(GroupRow::is_following);
-    let mut row = known.unwrap_or_else(|| expected(run, report.group));
+    let is_new = known.is_none();
+    let mut row = known.unwrap_or_else(|| expected::row(run, report.group));
     if let Some(profile) = profile {
-        row.profile = Profile { name: free_name(run, report.group, &profile.name)?, ..profile.clone() };
+        row.profile = Profile { name: expected::free_name(run, report.group, &profile.name)?, ..profile.clone() };
     }
     (row.fence, row.highest) = (report.founder, row.highest.max(report.highest));
     row.members.clone_from(&report.members);
     row.is_unheard = true;
-    let mut total = run.draft.count(&key::all_buckets(), BUCKETS_MAX)?;
-    for item in buckets {
-        if total < BUCKETS_MAX && adopt_bucket(run, report.group, item)? {
-            (total, row.buckets) = (total + 1, row.buckets + 1);
-        }
-    }
-    if buckets.is_empty() {
-        row.adoption = None;
+    if is_new && offer.is_some() {
+        row.owes_rows = Some((Term::default(), 0));
+        recovery::expect(run, report.group)?;
     }
     outbox::begin_term(run, row, report.position.term)?;
     Ok(touch_map(run)?)
-}
-
-/// Returns whether the root has the bucket now. Otherwise it becomes an orphan: its name is taken, or it is sharded, and the
-/// other shards may be gone.
-fn adopt_bucket(run: &mut Run<'_>, group: GroupId, item: &Item) -> Result<bool, Stop> {
-    let (Subject::Bucket(name), [bucket, settings @ .., rules]) = (&item.subject, &item.rows[..]) else {
-        return Ok(false);
-    };
-    if bucket.0.is_empty() || query::bucket(&run.draft, name)?.is_some() {
-        return Ok(false);
-    }
-    let row = BucketRow::from_value(&bucket.0)?;
-    let route = row.route().filter(|route| route.groups() == [group] && row.shard_state() == ShardState::Open);
-    let Some(route) = route.cloned() else { return Ok(false) };
-    // The bucket's creation has used up what an earlier bucket of the name had left.
-    retained::take_quota(run, name)?;
-    let visited = row.hosting.as_ref().map(|hosting| hosting.visited.clone()).unwrap_or_default();
-    if !visited.is_empty() {
-        routes::remember_owners(run, name, &visited)?;
-    }
-    // No backup that this root knows has the bucket's moves.
-    let handed_over = (run.command.logic >= LOGIC_WITH_BACKUP_RECORDS && route.has_moved()).then_some(run.timestamp);
-    let hosting = Some(Box::new(Hosting { route, visited, handed_over, here: GroupId::ROOT, ..Hosting::default() }));
-    run.draft.put_row(key::bucket(name), &BucketRow { hosting, history: None, ..row });
-    for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(settings) {
-        store(&mut run.draft, place, value)?;
-    }
-    if !rules.0.is_empty() {
-        let (mut rules, targets) = (RulesRow::from_value(&rules.0)?.current().to_vec(), notify::targets(&run.draft)?);
-        rules.retain(|rule| targets.iter().any(|known| known.target.name == rule.target));
-        copy_rules(run, name, &rules)?;
-    }
-    Ok(true)
-}
-
-/// The row of a group that has yet to send its profile and its buckets.
-fn expected(run: &Run<'_>, group: GroupId) -> GroupRow {
-    let (first, adoption) = (group.first_replica(), Some(run.order(0)));
-    GroupRow { state: GroupState::Forming, size: 1, fence: first, highest: first, adoption, ..GroupRow::default() }
-}
-
-/// The backup may have another group of the name, which was removed since.
-fn free_name(run: &Run<'_>, group: GroupId, wanted: &str) -> Result<String, ReadError> {
-    let mut others = groups::groups(&run.draft)?;
-    others.retain(|row| row.state != GroupState::Removed && row.profile.group != group);
-    let mut names =
-        [wanted.to_owned()].into_iter().chain((group.0..=2 * GROUP_ID_MAX).map(|number| format!("group-{number}")));
-    Ok(names.find(|name| others.iter().all(|row| row.profile.name != *name)).unwrap_or_default())
 }

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use types::groups::{Delivery, GroupRefusal, Item, Page, Phase, Position, Subject};
+use types::groups::{Delivery, GroupRefusal, Item, Page, Phase, Pledge, Position, Subject, Term};
 use types::limits::{COMMAND_ROWS_MAX, INLINE_BODY_LEN_MAX};
 use types::notify::Cursor;
 use types::state::ReadError;
 use types::{GroupId, Refusal, Timestamp};
 
 use super::holding::Basis;
-use super::shard::{self, store};
+use super::{legacy, marks, shard};
 use crate::context::{Run, Stop};
 use crate::groups::subject;
 use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::notify;
 use crate::query;
-use crate::rows::StandingRow;
 use crate::rows::key::{self, groups as place};
+use crate::rows::{Freshness, StandingRow};
 
 /// The most local subjects that one page is compared with. The next page continues after them.
 const COMPARED_MAX: usize = 1024;
@@ -36,8 +36,8 @@ pub(super) fn deliver(
     }
     let generation = delivery.term.generation.filter(|_| run.command.logic >= LOGIC_WITH_KEPT_COPIES);
     let basis = if generation.is_some() && delivery.page.is_some() { Basis::Backup } else { Basis::Decision };
-    let restored = generation.filter(|_| !standing.is_unsure).map(|generation| generation.since);
-    let mut copier = Copier { run, group: standing.group, ledger_end, basis, restored };
+    let (guard, freshness) = (legacy::guard(run, &standing, delivery), legacy::freshness(&standing));
+    let mut copier = Copier { run, group: standing.group, ledger_end, basis, guard, stamped: Vec::new() };
     if let Some(page) = &delivery.page {
         let phase = copier.page(page, &delivery.items)?;
         standing.is_stale &= phase != Phase::Complete;
@@ -48,6 +48,19 @@ pub(super) fn deliver(
     }
     let is_applied = standing.position.phase == Phase::Complete && standing.position.sequence == delivery.sequence;
     standing.is_unsure &= delivery.is_provisional || !is_applied;
+    let stamped = copier.stamped;
+    standing.freshness = match delivery.stamp {
+        Some(stamp) if !(is_applied && delivery.is_latest) => {
+            stamped.iter().for_each(|subject| marks::set(run, subject, stamp, Vec::new()));
+            Some(freshness)
+        }
+        None if standing.freshness.is_none() => None,
+        // Either all rows are now as of the stamp, or a root without stamps has changed them.
+        floor => {
+            marks::clear(run)?;
+            floor.map(|_| Freshness { floor, may_lack_buckets: false, ..freshness })
+        }
+    };
     if let Some(len) = delivery.inline_limit {
         let mut storage = query::storage(&run.draft)?;
         storage.inline_limit.get_or_insert(len.min(INLINE_BODY_LEN_MAX as u32));
@@ -57,6 +70,20 @@ pub(super) fn deliver(
     (standing.profile, standing.step) = (Some(delivery.profile.clone()), run.order(0));
     run.draft.put_row(place::STANDING, &standing);
     Ok(())
+}
+
+/// Moves the group into a restored root's generation. Its rows then stay as they are until that root has taken them.
+pub(super) fn pledge(run: &mut Run<'_>, mut standing: StandingRow, pledge: &Pledge) {
+    let position = &standing.position;
+    if pledge.generation <= position.term.generation {
+        return;
+    }
+    let mut freshness = legacy::freshness(&standing);
+    let is_ahead = position.phase == Phase::Complete && (position.term, position.sequence) > pledge.backed_up;
+    freshness.floor = freshness.floor.or(is_ahead.then_some(pledge.stamp));
+    let term = Term { generation: pledge.generation, ..Term::default() };
+    (standing.position, standing.step) = (Position { term, ..Position::default() }, run.order(0));
+    run.draft.put_row(place::STANDING, &StandingRow { freshness: Some(freshness), ..standing });
 }
 
 /// Marks each bucket too, so that a write needs no other row to be refused.
@@ -72,6 +99,7 @@ pub(super) fn suspend(run: &mut Run<'_>, standing: StandingRow) -> Result<(), Re
 /// Makes the root send a full copy. Deliveries that are under way no longer apply.
 pub(super) fn copy_again(run: &mut Run<'_>, mut standing: StandingRow) {
     (standing.position.phase, standing.step) = (Phase::Start, run.order(0));
+    standing.freshness.iter_mut().for_each(|freshness| freshness.may_lack_buckets = true);
     run.draft.put_row(place::STANDING, &standing);
 }
 
@@ -92,8 +120,10 @@ struct Copier<'r, 'a> {
     group: GroupId,
     ledger_end: Cursor,
     basis: Basis,
-    /// When the root was restored, unless this group has just been restored too.
-    restored: Option<Timestamp>,
+    /// See [`legacy::guard`].
+    guard: Option<Timestamp>,
+    /// The subjects that it has applied.
+    stamped: Vec<Subject>,
 }
 
 impl Copier<'_, '_> {
@@ -118,12 +148,13 @@ impl Copier<'_, '_> {
             if index > 0 && self.run.draft.changed() >= COMMAND_ROWS_MAX {
                 return Ok(index);
             }
+            self.stamped.push(item.subject.clone());
             if let Subject::Bucket(name) = &item.subject {
-                shard::copy(self.run, self.group, name, item, (self.basis, self.restored))?;
+                shard::copy(self.run, self.group, name, item, (self.basis, self.guard))?;
                 continue;
             }
             for (place, value) in subject::places(&item.subject).into_iter().zip(&item.rows) {
-                store(&mut self.run.draft, place, value)?;
+                subject::store(&mut self.run.draft, place, value)?;
             }
             if let Subject::Target(name) = &item.subject {
                 notify::follow_target(&mut self.run.draft, name, self.ledger_end)?;

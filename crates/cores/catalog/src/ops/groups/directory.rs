@@ -10,7 +10,7 @@ use types::state::{ReadError, Table};
 use types::{GroupId, OrderKey, Refusal, ReplicaId};
 
 use super::moves::{clear, order};
-use super::{outbox, tasks};
+use super::{outbox, recovery, tasks};
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
@@ -98,6 +98,9 @@ pub(super) fn remove(run: &mut Run<'_>, group: GroupId, force: bool) -> Result<(
     // The row stays for its founder, from whom the group's ledger is verified.
     let removed = GroupRow { state: GroupState::Removed, members: Vec::new(), orphans: Vec::new(), ..row };
     run.draft.put_row(place::group(group), &removed);
+    if removed.owes_rows.is_some() {
+        recovery::stop_waiting(run, group)?;
+    }
     Ok(touch_map(run)?)
 }
 
@@ -248,6 +251,7 @@ pub(super) fn resync(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
 }
 
 pub(super) fn begin_generation(run: &mut Run<'_>, founder: ReplicaId) -> Result<(), Stop> {
+    recovery::begin(run)?;
     if let Some(mut directory) = groups::directory(&run.draft)?.filter(|_| run.command.logic >= LOGIC_WITH_GENERATIONS)
     {
         directory.generation = directory.generation.max(Some(Generation { founder, since: run.timestamp }));

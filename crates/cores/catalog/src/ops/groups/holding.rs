@@ -1,12 +1,11 @@
 //! `*` What a group holds of a bucket: following the root's route without ever going back, and beginning to serve a span.
 
 use bytes::Bytes;
-use types::command::Versioning;
 use types::groups::{Bookmark, Plan, Route, Shard, Span};
 use types::state::{ReadError, Table};
 use types::{OrderKey, Timestamp};
 
-use super::kept;
+use super::{kept, legacy};
 use crate::context::{Run, Stop};
 use crate::groups::{self, moves};
 use crate::logic::LOGIC_WITH_KEPT_COPIES;
@@ -235,11 +234,7 @@ fn activate(run: &Run<'_>, held: &mut Holding, row: &mut BucketRow, freeze: Orde
     }
     (held.has_traces, held.awaits_events, held.changed) = (true, Some((transfer.from, freeze)), run.timestamp);
     let source = BucketRow::from_value(&end.row.0)?;
-    // A restored root may predate versioning or Object Lock, which the source has kept on.
-    if row.versioning == Versioning::Off || source.lock.is_some() {
-        row.versioning = source.versioning;
-    }
-    row.lock = row.lock.or(source.lock);
+    legacy::keep_protection(row, &source);
     if transfer.span == Span::ALL && source.history.is_some() {
         (row.history, row.access_changed) = (source.history, Some(run.order(0)));
     }

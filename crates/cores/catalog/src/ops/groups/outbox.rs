@@ -1,13 +1,13 @@
 //! `*` The root's outboxes. An entry only names a subject, because a delivery carries the rows as they are by then.
 
-use types::groups::{ITEM_LEN_MAX, Subject, Term};
+use types::groups::{ITEM_LEN_MAX, Stamp, Subject, Term};
 use types::state::{ReadError, Table};
 use types::{GroupId, Timestamp};
 
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups::{self, subject};
-use crate::logic::LOGIC_WITH_KEPT_COPIES;
+use crate::logic::{LOGIC_WITH_KEPT_COPIES, LOGIC_WITH_ROOT_RECOVERY};
 use crate::rows::key::groups as place;
 use crate::rows::{GroupRow, OutboxRow};
 
@@ -64,6 +64,8 @@ fn send(run: &mut Run<'_>, recipients: Vec<GroupRow>, subject: &Subject) {
     let entry = OutboxRow { subject: subject.clone(), at: run.timestamp };
     for mut row in recipients {
         row.outbox.head += 1;
+        let stamp = Stamp { generation: row.outbox.term.generation, change: run.order(0) };
+        row.outbox.stamp = (run.command.logic >= LOGIC_WITH_ROOT_RECOVERY).then_some(stamp);
         run.draft.put_row(place::outbox_entry(row.profile.group, row.outbox.head), &entry);
         run.draft.put_row(place::group(row.profile.group), &row);
     }

@@ -3,21 +3,21 @@
 use bytes::Bytes;
 use types::attributes::Quota;
 use types::command::Versioning;
-use types::groups::{GroupRefusal, Item, Route, Value, Verdict};
+use types::groups::{GroupRefusal, Item, Route, Verdict};
 use types::history::Taken;
 use types::state::{ReadError, StateRead, Table};
 use types::{GroupId, Outcome, Refusal, Timestamp};
 
 use super::holding::{self, Basis};
+use super::legacy;
 use crate::context::{Run, Stop, bucket_row};
-use crate::draft::Draft;
 use crate::groups::subject;
 use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::{bucket, configure, history, notify, retained};
 use crate::query;
 use crate::rows::key::{self, groups as place};
 use crate::rows::notify::RulesRow;
-use crate::rows::{BucketRow, LifecycleRow, Row, ShardState, Task, TaskKind};
+use crate::rows::{BucketRow, Row, ShardState, Task, TaskKind};
 
 /// Applies the checked item of a bucket.
 pub(super) fn copy(
@@ -25,7 +25,7 @@ pub(super) fn copy(
     group: GroupId,
     name: &str,
     item: &Item,
-    (basis, restored): (Basis, Option<Timestamp>),
+    (basis, guard): (Basis, Option<Timestamp>),
 ) -> Result<(), Stop> {
     let value = item.rows.first().filter(|value| !value.0.is_empty());
     let sent = value.map(|value| BucketRow::from_value(&value.0)).transpose()?;
@@ -56,7 +56,7 @@ pub(super) fn copy(
     let is_fork = matches!(task, Some(Task { kind: TaskKind::Fork { .. }, .. }));
     if !is_blocked && (accepted.is_some() || !is_fork) {
         let (is_new, before) = (local.is_none(), local.as_ref().and_then(BucketRow::route).cloned());
-        install(run, name, item, &merge(sent, local, group, accepted), restored.filter(|_| !is_new))?;
+        install(run, name, item, &merge(sent, local, group, (accepted, guard.is_some())), guard.filter(|_| !is_new))?;
         holding::follow(run, name, before, basis)?;
         if let (Some(TaskKind::Fork { source, at, .. }), true) = (accepted, is_new) {
             outcome = Some(Outcome::Snapshot(history::attach_fork(run, name, source, at)?));
@@ -118,7 +118,7 @@ fn decide(
 ) -> Result<Outcome, ReadError> {
     let checked = match (&task.kind, local) {
         (TaskKind::Close { .. }, Some(row)) => bucket::ensure_deletable(&run.draft, name, row),
-        // A restored root may not know of the lock.
+        // Only a guarded group can have a lock that the root does not know.
         (TaskKind::Versioning(Versioning::Suspended), Some(row)) if row.lock.is_some() => {
             Err(Refusal::VersioningLocked.into())
         }
@@ -150,15 +150,18 @@ fn reopen_if_incomplete(run: &mut Run<'_>, name: &str) -> Result<bool, ReadError
 }
 
 /// The root's row, with what belongs to this group.
-fn merge(mut sent: BucketRow, local: Option<BucketRow>, group: GroupId, accepted: Option<&TaskKind>) -> BucketRow {
+fn merge(
+    mut sent: BucketRow,
+    local: Option<BucketRow>,
+    group: GroupId,
+    (accepted, is_guarded): (Option<&TaskKind>, bool),
+) -> BucketRow {
     let root_access = sent.access();
     sent.history = None;
     if let Some(local) = local {
-        // A restored root may predate versioning or Object Lock. With versioning off, a plain delete would destroy a version.
-        if sent.versioning == Versioning::Off || local.lock.is_some() {
-            sent.versioning = local.versioning;
+        if is_guarded {
+            legacy::keep_protection(&mut sent, &local);
         }
-        sent.lock = sent.lock.or(local.lock);
         if local.hosting.is_some_and(|hosting| hosting.root_access == root_access) {
             sent.access_changed = local.access_changed;
         }
@@ -176,61 +179,36 @@ fn merge(mut sent: BucketRow, local: Option<BucketRow>, group: GroupId, accepted
     sent
 }
 
-/// `restored` is when the root was restored, if this group may know the bucket's settings better than the root's backup.
-fn install(
-    run: &mut Run<'_>,
-    name: &str,
-    item: &Item,
-    row: &BucketRow,
-    restored: Option<Timestamp>,
-) -> Result<(), Stop> {
+/// `guard` is that of [`legacy::guard`], if the group had the bucket before.
+fn install(run: &mut Run<'_>, name: &str, item: &Item, row: &BucketRow, guard: Option<Timestamp>) -> Result<(), Stop> {
     // A root that was restored from a later backup knows an orphan again.
     if run.draft.get(Table::Catalog, &place::orphan(name))?.is_some() {
         run.draft.delete(Table::Catalog, place::orphan(name));
     }
     run.draft.put_row(key::bucket(name), row);
+    let is_withdrawn = guard.map_or(Ok(false), |restored| legacy::is_withdrawn(run, name, item, restored))?;
+    store_settings(run, name, item, !is_withdrawn)
+}
+
+/// Stores the rows of an item other than the bucket's own.
+pub(super) fn store_settings(run: &mut Run<'_>, name: &str, item: &Item, with_lifecycle: bool) -> Result<(), Stop> {
     let [_, documents @ .., lifecycle, rules] = &item.rows[..] else { return Ok(()) };
     for (place, value) in subject::places(&item.subject).into_iter().skip(1).zip(documents) {
-        store(&mut run.draft, place, value)?;
+        subject::store(&mut run.draft, place, value)?;
     }
-    if !is_withdrawn(run, name, lifecycle, restored)? {
-        store(&mut run.draft, key::lifecycle(name), lifecycle)?;
+    if with_lifecycle {
+        subject::store(&mut run.draft, key::lifecycle(name), lifecycle)?;
     }
     let rules = if rules.0.is_empty() { RulesRow::default() } else { RulesRow::from_value(&rules.0)? };
     notify::copy_rules(run, name, rules.current())
 }
 
-/// Whether lifecycle rules come from the root's backup, and were replaced or removed after it. They would delete live objects.
-fn is_withdrawn(
-    run: &Run<'_>,
-    name: &str,
-    Value(sent): &Value,
-    restored: Option<Timestamp>,
-) -> Result<bool, ReadError> {
-    let Some(restored) = restored.filter(|_| !sent.is_empty()) else { return Ok(false) };
-    let sent = LifecycleRow::from_value(sent)?.order;
-    Ok(sent.timestamp < restored && query::lifecycle(&run.draft, name)?.is_none_or(|own| own.order > sent))
-}
-
 /// Separates the refusal of a check from a failed read.
-fn refusal(checked: Result<(), Stop>) -> Result<Option<Refusal>, ReadError> {
+pub(super) fn refusal(checked: Result<(), Stop>) -> Result<Option<Refusal>, ReadError> {
     match checked {
         Ok(()) => Ok(None),
         Err(Stop::Read(error)) => Err(error),
         Err(Stop::Refused(refusal)) => Ok(Some(refusal)),
         Err(_) => Err(ReadError("the check of a task has no result".to_owned())),
     }
-}
-
-/// Stores the value of a copied row, or deletes the row. An unchanged row is not written.
-pub(super) fn store(draft: &mut Draft<'_>, place: Vec<u8>, Value(value): &Value) -> Result<(), ReadError> {
-    if draft.get(Table::Catalog, &place)?.unwrap_or_default() == value {
-        return Ok(());
-    }
-    if value.is_empty() {
-        draft.delete(Table::Catalog, place);
-    } else {
-        draft.put(Table::Catalog, place, value.clone());
-    }
-    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use types::groups::{
     Adoption, CLAIMS_MAX, Claim, DELIVERY_ITEMS_MAX, Delivery, GROUP_ID_MAX, GROUPS_MAX, GroupInfo, GroupOp,
-    GroupRefusal, Location, ORPHANS_MAX, Phase, REGIONS_MAX, Report, TASKS_MAX, is_name,
+    GroupRefusal, Item, Location, ORPHANS_MAX, Page, Phase, REGIONS_MAX, Report, TASKS_MAX, is_name,
 };
 use types::history::is_snapshot_name;
 use types::limits::{MEMBERS_MAX, SEALED_LEN_MAX, TEXT_LEN_MAX};
@@ -84,11 +84,14 @@ fn check_delivery(delivery: &Delivery) -> Result<(), Refusal> {
     check_regions(&delivery.profile.regions)?;
     ensure(delivery.items.len() <= DELIVERY_ITEMS_MAX, "a delivery has at most 256 items")?;
     delivery.items.iter().try_for_each(|item| subject::check(item, delivery.profile.group))?;
-    let Some(page) = &delivery.page else { return Ok(()) };
+    delivery.page.iter().try_for_each(|page| check_interval(page, &delivery.items))
+}
+
+fn check_interval(page: &Page, items: &[Item]) -> Result<(), Refusal> {
     page.after.iter().try_for_each(subject::check_name)?;
-    let subjects = page.after.iter().chain(delivery.items.iter().map(|item| &item.subject));
+    let subjects = page.after.iter().chain(items.iter().map(|item| &item.subject));
     ensure(subjects.is_sorted_by(|a, b| a < b), "the subjects of a page are not in rising order")?;
-    ensure(page.is_last || !delivery.items.is_empty(), "only the last page may be empty")
+    ensure(page.is_last || !items.is_empty(), "only the last page may be empty")
 }
 
 fn check_running(running: &[GroupInfo]) -> Result<(), Refusal> {
@@ -104,13 +107,16 @@ fn check_running(running: &[GroupInfo]) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_page(Adoption { report, profile, buckets }: &Adoption) -> Result<(), Refusal> {
+fn check_page(Adoption { report, profile, items, offer }: &Adoption) -> Result<(), Refusal> {
     check_report(report)?;
     let is_same = profile.as_ref().map(|own| (own.group, own.added)) == report.added.map(|added| (report.group, added));
     ensure(is_same, "the profile and the report are of different groups")?;
     profile.iter().try_for_each(|own| check_group(own.group, &own.name, &own.regions))?;
-    ensure(buckets.len() <= DELIVERY_ITEMS_MAX, "a page has at most 256 buckets")?;
-    buckets.iter().try_for_each(|item| subject::check(item, report.group))
+    ensure(items.len() <= DELIVERY_ITEMS_MAX, "a page has at most 256 buckets")?;
+    items.iter().try_for_each(|item| subject::check(item, report.group))?;
+    let Some(offer) = offer else { return Ok(()) };
+    ensure(offer.stamps.len() == items.len(), "an offer has one stamp for each item")?;
+    check_interval(&offer.page, items)
 }
 
 fn check_group(group: GroupId, name: &str, regions: &[String]) -> Result<(), Refusal> {

@@ -5,6 +5,8 @@ use types::{GroupId, OrderKey};
 
 pub(crate) const BACKUPS: &[u8] = b"Xb";
 pub(crate) const DIRECTORY: &[u8] = b"Xd";
+pub(crate) const RECOVERY: &[u8] = b"Xr";
+pub(crate) const ALL_MARKS: &[u8] = b"Xa";
 pub(crate) const STANDING: &[u8] = b"Xs";
 pub(crate) const ALL_GROUPS: &[u8] = b"Xg";
 pub(crate) const ALL_LOCATIONS: &[u8] = b"Xl";

@@ -72,7 +72,7 @@ pub(super) fn restore_after_move(run: &mut Run, step: &Step) -> Result<()> {
 }
 
 /// Restores the root from before a bucket of another group lost its lifecycle rule and got versioning. The old settings
-/// must delete nothing, neither in that bucket nor in its next backup.
+/// must delete nothing, neither in that bucket nor in its next backup. A bucket that is newer than the backup must stay.
 pub(super) fn restore_old_root(run: &mut Run, step: &Step) -> Result<()> {
     let Some(group) = run.live.groups()[1..].last().cloned() else { return Ok(()) };
     storage::end_all_drains(run)?;
@@ -81,6 +81,7 @@ pub(super) fn restore_old_root(run: &mut Run, step: &Step) -> Result<()> {
     let (mut scratch, mut control) = (Scratch::create(run, &group)?, Scratch::create(run, &group)?);
     [&scratch, &control].iter().try_for_each(|bucket| run.live.must(&expiry(&bucket.name, Some(1))).map(drop))?;
     let before = backups::fresh(run)?;
+    let newer = Scratch::create(run, &group)?;
     run.live.must(&expiry(&scratch.name, (step.get("rule") == "replaced").then_some(1000)))?;
     run.live.must(&buckets::versioning(&scratch.name, Versioning::Enabled))?;
     await_reports(&mut run.live)?;
@@ -89,6 +90,7 @@ pub(super) fn restore_old_root(run: &mut Run, step: &Step) -> Result<()> {
     backups::replace_group(run, step, &before, ROOT)?;
     await_reports(&mut run.live)?;
     scratch.put(&mut run.live, "small", SMALL + 2)?;
+    newer.finish(run, "a restored root loses a bucket of a running group")?;
 
     let (copy, later) =
         (Scratch { name: format!("{}-restored", scratch.name), ..scratch.clone() }, backups::fresh(run)?);

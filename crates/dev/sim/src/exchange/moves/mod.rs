@@ -9,8 +9,8 @@ mod events;
 mod oracle;
 
 use catalog::groups::{self, moves};
-use catalog::rows::{Holding, StandingRow};
-use catalog::testing::{holding_write, standing_write};
+use catalog::rows::{GroupRow, Holding, StandingRow};
+use catalog::testing::{group_write, holding_write, standing_write};
 use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
 use types::groups::{Destination, GroupOp, Location, MoveStep, Route, Span};
 use types::{ClusterId, GroupId, Op, OrderKey, Outcome};
@@ -18,6 +18,7 @@ use types::{ClusterId, GroupId, Op, OrderKey, Outcome};
 use super::check::Checked;
 use super::clients::LOCATIONS;
 use super::network::Network;
+use super::rows::{self, Rows};
 use super::site::{GROUPS, Site, Sites, read};
 use super::world::{Log, add_locations, done};
 use super::{Mutant, Options, Report};
@@ -86,6 +87,7 @@ struct World {
     clients: Clients,
     events: Events,
     oracle: Oracle,
+    rows: Rows,
     mutant: Option<Mutant>,
     log: Log,
     backups: Vec<(Site, Bodies, Floors)>,
@@ -106,6 +108,7 @@ impl World {
             clients: Clients::new(seed, mutant),
             events: Events::default(),
             oracle: Oracle::new(),
+            rows: Rows::new(seed, true),
             mutant,
             log: Log::new(options.trace),
             backups: Vec::new(),
@@ -147,6 +150,7 @@ impl World {
             self.sites.root_mut().execute(Op::SetVersioning(enable));
         }
         Events::subscribe(self.sites.root_mut());
+        self.rows.record(&rows::Values::new(), self.sites.root());
         self.exchange();
     }
 
@@ -183,6 +187,7 @@ impl World {
             30,
             10,
             6,
+            12,
         ]) {
             0 => self.clients.request(sites, &mut self.driver, (&mut self.oracle, &mut self.events), log)?,
             1 => self.driver.work(sites, index, log),
@@ -202,6 +207,7 @@ impl World {
             15 => self.events.send(&mut sites.all[index])?,
             16 => self.oracle.check_backup(sites, log)?,
             17 => self.decide_on_copy(group),
+            18 => self.rows.change(sites.root_mut(), &[BUCKET]),
             _ => {}
         }
         self.observe()?;
@@ -305,7 +311,8 @@ impl World {
             return Ok(());
         }
         self.observed = now;
-        self.oracle.check(&self.sites, &self.driver)
+        self.oracle.check(&self.sites, &self.driver)?;
+        self.rows.check(&self.sites)
     }
 
     fn order(&mut self) {
@@ -375,11 +382,14 @@ impl World {
         let mut site = backup.restored(&self.sites.all[replaced], &mut self.random);
         let (node, founding) = (site.node(), site.founding());
         let founder = node.member.replica;
-        if group == GroupId::ROOT && self.mutant != Some(Mutant::WriteUnheard) {
-            let groups = GROUPS[1..].iter().map(|group| self.sites.of(*group).info()).collect();
-            done(&mut site, GroupOp::Rejoin { founder, groups });
+        if group == GroupId::ROOT {
+            self.sites.take_over(&mut site, self.random.one_in(2));
         } else {
             done(&mut site, GroupOp::Restored { founder });
+        }
+        for other in GROUPS[1..].iter().filter(|_| (group, self.mutant) == (GroupId::ROOT, Some(Mutant::WriteUnheard)))
+        {
+            site.write(group_write(&GroupRow { is_unheard: false, ..site.group_row(*other) }));
         }
         if let Some(held) = read(moves::holding(&backup.state, BUCKET))
             && has_given(backup)
@@ -396,6 +406,7 @@ impl World {
         done(&mut site, Op::PutNode(node));
         self.sites.all.push(site);
         self.events.restore(group);
+        self.rows.restore(&self.sites, group);
         if group != GroupId::ROOT {
             return done(self.sites.root_mut(), founding);
         }

@@ -47,6 +47,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Waits until a restored root has the rows of its groups. Before that, a change could be based on outdated rows.
+    pub(crate) async fn await_recovery(&self) -> Result<(), WriteError> {
+        self.wait_until(|| Ok(self.standing.is_recovering()), |is_recovering| !is_recovering).await?;
+        self.standing.check_recovered()
+    }
+
     /// The status of a task once it has ended, or the time is over.
     pub(crate) async fn await_task(&self, task: OrderKey) -> Result<TaskStatus, WriteError> {
         let status = || self.state.read_shared(|rows| groups::task(rows, task));

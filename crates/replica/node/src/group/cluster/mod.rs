@@ -155,7 +155,7 @@ impl Cluster {
         owner.map_err(WriteError::unreadable)?.map_or(Ok(()), |group| {
             Err(WriteError::NotReady(format!(
                 "the root group was restored, and the bucket may since have moved to {group}, which has not \
-                 reported; start or restore that group, or remove it with `entangle group remove --lost`"
+                 reported; start or restore that group, or continue without it with `entangle group skip`"
             )))
         })
     }

@@ -23,6 +23,8 @@ pub(crate) struct Standing {
     cached: AtomicU64,
     /// The same for [`Standing::has_unheard_groups`].
     cached_unheard: AtomicU64,
+    /// The same for [`Standing::is_recovering`].
+    cached_recovering: AtomicU64,
     /// When this node is last known to have had all of the root's changes, by the monotonic clock; 0 for never.
     current_ns: AtomicU64,
     is_dismissed: AtomicBool,
@@ -41,6 +43,7 @@ impl Standing {
             age_max,
             cached,
             cached_unheard: AtomicU64::new(UNKNOWN),
+            cached_recovering: AtomicU64::new(UNKNOWN),
             current_ns,
             is_dismissed: AtomicBool::new(false),
             is_rejoining: is_rejoining.into(),
@@ -127,6 +130,27 @@ impl Standing {
             Some(standing) => Ok(standing.is_unsure),
             None => Ok(!groups::moves::unheard_groups(rows)?.is_empty()),
         })
+    }
+
+    /// Whether this is a restored root that waits for the rows of a group. A row that cannot be read counts as yes.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.is_root
+            && self.read_cached(&self.cached_recovering, |rows| Ok(!groups::recovery::awaited(rows)?.is_empty()))
+    }
+
+    /// Fails while [`Standing::is_recovering`], and names the groups.
+    pub(crate) fn check_recovered(&self) -> Result<(), WriteError> {
+        if !self.is_recovering() {
+            return Ok(());
+        }
+        let awaited = self.state.read_shared(|rows| groups::recovery::awaited(rows)).map_err(WriteError::unreadable)?;
+        let names: Vec<String> = awaited.into_iter().map(|profile| profile.name).collect();
+        let Some(first) = names.first() else { return Ok(()) };
+        Err(WriteError::NotReady(format!(
+            "the root group was restored, and waits for the newer keys and buckets in: {}; start or restore each of these \
+             groups, or continue without it with `entangle group skip {first}`",
+            names.join(", ")
+        )))
     }
 
     #[inline]

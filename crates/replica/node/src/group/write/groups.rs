@@ -54,6 +54,9 @@ impl Writes {
         if !matches!(&request.op, Op::Group(op) if matches!(**op, GroupOp::Rejoin { .. })) {
             self.cluster.await_rejoin().await?;
         }
+        if catalog::groups::changes_copied_rows(&request.op) {
+            self.cluster.await_recovery().await?;
+        }
         if let Op::DeleteBucket(delete) = &request.op {
             self.cluster.ensure_unmoved(&delete.bucket)?;
             // The first attempt gives up the root's spare copy, whose rows may be too many for one command.

@@ -1,7 +1,7 @@
-//! Both sides of an adoption: a group sends its profile and its buckets to a restored root whose backup predates it.
+//! Both sides of the pages in which a group sends its profile and its copied rows to a restored root.
 
-use catalog::groups::exchange;
-use types::groups::{Adoption, Founding, GroupOp, GroupRefusal, Report};
+use catalog::groups::{exchange, recovery};
+use types::groups::{Adoption, Founding, GroupOp, GroupRefusal, Report, Subject};
 use types::state::ReadError;
 use types::{Epoch, GroupId, Outcome, Refusal};
 
@@ -9,19 +9,27 @@ use crate::group::cluster::CALL_TIMEOUT;
 use crate::group::handle::Group;
 use crate::net::groups::{Call, Failure};
 
-/// Sends all pages. After a failure the next attempt starts over, and the root skips the buckets that it has.
-pub(super) async fn send(group: &Group, report: &Report) -> Result<(), Failure> {
+/// Sends all pages. After a failure the next attempt starts over, and the root skips the rows that it has. A root below cluster
+/// version 9 takes no offer, and gets only the buckets.
+pub(super) async fn send(group: &Group, report: &Report, is_offer: bool) -> Result<(), Failure> {
     let (founding, mut after) = (founding(group, report).map_err(Failure::declined)?, None);
     loop {
-        let page = group.state.read_shared(|rows| exchange::adoption(rows, report, after.as_ref()));
+        let page = group.state.read_shared(|rows| {
+            if is_offer {
+                recovery::offer(rows, report, after.as_ref())
+            } else {
+                exchange::adoption(rows, report, after.as_ref())
+            }
+        });
         let page = page.map_err(Failure::declined)?;
-        after = page.buckets.last().map(|item| item.subject.clone());
+        let next = recovery::continues_after(&page);
         let call = Call::Adopt(Box::new(page), founding.clone());
         match group.cluster.call(GroupId::ROOT, &call, CALL_TIMEOUT).await? {
-            Outcome::Done if after.is_some() => {}
+            Outcome::Progress(_) => {}
+            Outcome::Done if next.is_some() => after = next,
             // The refusal means that another member has finished first.
             Outcome::Done | Outcome::Refused(Refusal::Group(GroupRefusal::OutOfOrder)) => return Ok(()),
-            refused => return Err(Failure::declined(format!("it does not adopt this group: {refused:?}"))),
+            refused => return Err(Failure::declined(format!("it does not take the rows of this group: {refused:?}"))),
         }
     }
 }
@@ -29,10 +37,17 @@ pub(super) async fn send(group: &Group, report: &Report) -> Result<(), Failure> 
 /// In the root: records one page.
 pub(super) async fn serve(
     group: &Group,
-    page: Box<Adoption>,
+    mut page: Box<Adoption>,
     founding: Option<Box<Founding>>,
 ) -> Result<Outcome, Failure> {
-    let (sender, founder, is_last) = (page.report.group, page.report.founder, page.buckets.is_empty());
+    let (sender, founder) = (page.report.group, page.report.founder);
+    let is_last = recovery::continues_after(&page).is_none();
+    let has_target = page.items.iter().any(|item| matches!(item.subject, Subject::Target(_)));
+    if let Some(offer) = page.offer.as_mut().filter(|_| has_target) {
+        offer.ledger_end = group.watchers.end().await.map_err(Failure::declined)?;
+    }
+    let known = group.state.read_shared(|rows| catalog::groups::group(rows, sender)).map_err(Failure::declined)?;
+    let founding = founding.filter(|_| known.is_none_or(|row| row.founded.is_none()));
     let outcome = group.writes.execute("", GroupOp::Adopt(page).into()).await.map_err(Failure::declined)?;
     if outcome != Outcome::Done {
         return Ok(outcome);
@@ -42,7 +57,7 @@ pub(super) async fn serve(
         group.writes.execute("", GroupOp::Found(*founding).into()).await.map_err(Failure::declined)?;
     }
     if is_last {
-        tracing::info!(group = %sender, "adopted a group that was added after the root's backup");
+        tracing::info!(group = %sender, "the restored root has the rows of this group");
     }
     Ok(outcome)
 }

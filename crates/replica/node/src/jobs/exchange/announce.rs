@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use catalog::groups;
+use catalog::rows::GroupRow;
 use futures::future::join_all;
 use types::GroupId;
 use types::groups::{GroupInfo, GroupState, Term};
@@ -54,7 +55,7 @@ impl Job for Announcer {
         told.extend(accepted.into_iter().map(|(to, news, _)| (to, news)));
         let Some((to, ..)) = refused.first() else { return Ok(Next::Done) };
         // Groups that already follow this root cannot return to the old one.
-        if !rows.iter().any(|row| row.is_following() && row.outbox.is_term_confirmed) {
+        if !rows.iter().any(|row| row.is_following() && (row.outbox.is_term_confirmed || has_pledged(row))) {
             rescued::cut_off(group).await;
             told.clear();
         } else if !std::mem::replace(has_warned, true) {
@@ -62,6 +63,11 @@ impl Job for Announcer {
         }
         Ok(Next::Done)
     }
+}
+
+/// A rescued root asks every group for its rows, and a group sends them only after its pledge.
+fn has_pledged(row: &GroupRow) -> bool {
+    row.is_unheard && row.owes_rows.is_none() && row.outbox.stamp.is_some()
 }
 
 async fn announce(group: &Group, to: GroupId, news: (GroupInfo, Term)) -> Option<(GroupId, (GroupInfo, Term), Heard)> {

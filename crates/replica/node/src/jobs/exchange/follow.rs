@@ -152,9 +152,17 @@ impl Follower<'_> {
             let held_ns = u64::from(polled.held_ms.min(hold_ms)) * 1_000_000;
             group.cluster.standing.set_current(began_ns + held_ns);
         }
-        if let (Some(Reply::Unknown), Some(report)) = (&polled.reply, &report) {
-            Box::pin(adopt::send(group, report)).await?;
-            return Ok(RETRY_DELAY);
+        match (&polled.reply, &report) {
+            (Some(Reply::Unknown), Some(report)) => {
+                Box::pin(adopt::send(group, report, false)).await?;
+                return Ok(RETRY_DELAY);
+            }
+            // The pledge comes first, like any other command for a reply.
+            (Some(Reply::Recover(pledge)), Some(report)) if pledge.generation == report.position.term.generation => {
+                Box::pin(adopt::send(group, report, true)).await?;
+                return Ok(RETRY_DELAY);
+            }
+            _ => {}
         }
         if let Some(pause) = self.apply(polled.reply, drives).await? {
             return Ok(pause);
@@ -200,7 +208,8 @@ impl Follower<'_> {
         }
         Ok(match reply {
             Reply::Dismissed => Some(BLOCKED_DELAY),
-            Reply::Deliver(_) => Some(Duration::ZERO),
+            Reply::Deliver(_) | Reply::Recover(_) => Some(Duration::ZERO),
+            Reply::Waiting => Some(RETRY_DELAY),
             _ => None,
         })
     }

@@ -5,7 +5,7 @@
 //! | `follow.rs` | outside the root | polls the root for the map and for deliveries |
 //! | `outbox.rs` | in the root | serves those polls |
 //! | `announce.rs` | in the root | tells the groups where the root is |
-//! | `adopt.rs` | everywhere | introduces a group to a restored root that does not know it |
+//! | `adopt.rs` | everywhere | sends a group's rows to a restored root |
 //! | `rescued.rs` | everywhere | keeps a rescued node from replacing a group that has a quorum |
 //! | `usage.rs` | everywhere | collects the usage of other shards, for quotas |
 //! | `serve.rs` | everywhere | decodes calls, and checks who may make them |

@@ -9,6 +9,7 @@ use types::groups::{Map, Reply, Report};
 use types::state::ReadError;
 
 use crate::group::handle::Group;
+use crate::host::first_start::REJOIN;
 use crate::net::groups::{Failure, Poll, Polled};
 
 /// The longest that a poll is held, whatever it asks for.
@@ -16,6 +17,10 @@ const HOLD_MAX: Duration = Duration::from_secs(10);
 
 pub(super) async fn serve(group: &Group, poll: &Poll) -> Result<Polled, Failure> {
     let began = Instant::now();
+    // Its recovery could otherwise end without the groups that its backup predates.
+    if group.host.config.data.join(REJOIN).exists() {
+        return Err(Failure::declined("it was restored, and has not yet recorded the running groups"));
+    }
     let driven = poll.report.as_ref().filter(|_| poll.drives);
     if let Some(report) = driven {
         catch_up(group).await?;
@@ -44,7 +49,8 @@ async fn hold(group: &Group, poll: &Poll, driven: Option<&Report>, deadline: Ins
     let mut was_held = false;
     while Instant::now() < deadline {
         let seen = group.state.overlay.shared_generation();
-        let is_news = group.state.read(|rows| groups::map_version(rows))? != poll.version
+        let has_map = !group.cluster.standing.is_recovering();
+        let is_news = (has_map && group.state.read(|rows| groups::map_version(rows))? != poll.version)
             || driven.map(|report| reply(group, report)).transpose()?.is_some_and(|reply| reply != Reply::Current);
         if is_news {
             break;
@@ -59,14 +65,17 @@ fn respond(group: &Group, poll: &Poll, held: Duration) -> Result<Polled, ReadErr
     let (mut reply_to_report, mut is_behind) = (None, false);
     if let Some(report) = &poll.report {
         let reply = reply(group, report)?;
-        let is_delivery = matches!(reply, Reply::Deliver(_) | Reply::Unknown);
+        let is_delivery = matches!(reply, Reply::Deliver(_) | Reply::Unknown | Reply::Recover(_));
         is_behind = is_delivery || group.state.read_shared(|rows| exchange::confirmation(rows, report))?.is_some();
         reply_to_report = Some(reply).filter(|_| poll.drives || !is_delivery);
     }
     let map = group.cluster.map();
+    // The sender's map may have buckets that a restored root has yet to recover.
+    let is_wanted =
+        poll.version.is_none() || (poll.version != Some(map.version) && !group.cluster.standing.is_recovering());
     Ok(Polled {
         root: map.group(GroupId::ROOT).cloned(),
-        map: (poll.version != Some(map.version) && !map.groups.is_empty()).then(|| Map::clone(&map)),
+        map: (is_wanted && !map.groups.is_empty()).then(|| Map::clone(&map)),
         reply: reply_to_report,
         is_behind,
         held_ms: u32::try_from(held.as_millis()).unwrap_or(0),

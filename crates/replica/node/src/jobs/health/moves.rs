@@ -1,7 +1,7 @@
 //! The problems that restores and moves leave for an administrator, each with the command that ends it.
 
-use catalog::groups::{self, moves};
-use types::groups::ROOT_NAME;
+use catalog::groups::{self, moves, recovery};
+use types::groups::{Profile, ROOT_NAME};
 use types::state::{ReadError, StateRead};
 
 use super::runbooks::{self, Problem};
@@ -38,12 +38,29 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<Problem>, ReadError> 
             if is_copy { "; if it is newer than the bucket, serve it instead (group adopt --replace)" } else { "" };
         problems.push(runbooks::AFTER_RESTORE.problem(Degraded, problem + other_way));
     }
-    for name in moves::unheard_groups(rows)? {
+    let awaited: Vec<String> = recovery::awaited(rows)?.into_iter().map(|profile| profile.name).collect();
+    for name in &awaited {
+        let problem = format!(
+            "the restored root waits for the keys and buckets of the group {name}; start, upgrade or restore it, or \
+             continue without it with `entangle group skip {name}`"
+        );
+        // A quarantined copy serves reads meanwhile.
+        let state = if catalog::query::storage(rows)?.quarantine.is_some() { Degraded } else { Unavailable };
+        problems.push(runbooks::RESTORED_ROOT.problem(state, problem));
+    }
+    for Profile { name, .. } in recovery::skipped(rows)? {
+        let problem = format!(
+            "the restored root has continued without the group {name}, which may have newer buckets and settings; start \
+             or restore it, or give it up with `entangle group remove {name} --lost`"
+        );
+        problems.push(runbooks::RESTORED_ROOT.problem(Degraded, problem));
+    }
+    for name in moves::unheard_groups(rows)?.into_iter().filter(|_| awaited.is_empty()) {
         let problem = format!(
             "restored objects are read-only until the group {name} has reported; start, upgrade or restore it, or \
-             give it up with `entangle group remove {name} --lost`"
+             continue without it with `entangle group skip {name}`"
         );
-        problems.push(runbooks::LOST_GROUP.problem(Degraded, problem));
+        problems.push(runbooks::RESTORED_ROOT.problem(Degraded, problem));
     }
     if standing.as_ref().is_some_and(|row| row.is_unsure && !row.is_stale) {
         problems.push(

@@ -32,6 +32,7 @@ pub(super) const PLACEMENT: Runbook = Runbook("docs/storage.md#placement");
 pub(super) const REGION_LOSS: Runbook = Runbook("docs/health.md#the-loss-of-a-region");
 pub(super) const RELAYED: Runbook = Runbook("docs/health.md#members-that-depend-on-a-relay");
 pub(super) const RESTORED_MOVES: Runbook = Runbook("docs/moves.md#backups-and-restores");
+pub(super) const RESTORED_ROOT: Runbook = Runbook("docs/groups.md#a-restored-root");
 pub(super) const SEALED_KEYS: Runbook = Runbook("docs/sealing.md#states");
 pub(super) const SLOW_DISK: Runbook = Runbook("docs/runbooks/slow-disk.md");
 pub(super) const UNKNOWN_HEALTH: Runbook = Runbook("docs/health.md#states");

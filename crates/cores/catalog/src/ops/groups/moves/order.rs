@@ -133,7 +133,12 @@ pub(in crate::ops::groups) fn record(run: &mut Run<'_>, claim: &Claim, whole: &F
 }
 
 /// Sends a bucket to a group that has rows of it from a move that the root does not know.
-pub(super) fn introduce(run: &mut Run<'_>, bucket: &str, group: GroupId, created: OrderKey) -> Result<(), Stop> {
+pub(in crate::ops::groups) fn introduce(
+    run: &mut Run<'_>,
+    bucket: &str,
+    group: GroupId,
+    created: OrderKey,
+) -> Result<(), Stop> {
     if bucket_row(&run.draft, bucket)?.created != created {
         return Err(Refusal::NoSuchBucket.into());
     }

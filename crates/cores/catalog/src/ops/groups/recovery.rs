@@ -1,0 +1,106 @@
+//! `*` The stages of a restored root's recovery. `merge` decides which rows it takes.
+//!
+//! The root first *waits*: it sends nothing and refuses changes until every group has offered its rows or was skipped. A skipped
+//! group still owes its rows. Until they arrive, the root marks the buckets that clients change, so that those changes stay.
+
+use types::GroupId;
+use types::groups::{GroupRefusal, Stamp, Subject};
+use types::state::{ReadError, Table};
+
+use super::{marks, outbox};
+use crate::check::ensure;
+use crate::context::{Run, Stop};
+use crate::groups::{self, recovery};
+use crate::logic::LOGIC_WITH_ROOT_RECOVERY;
+use crate::ops::standing::{load_group, touch_map};
+use crate::rows::key::groups as place;
+use crate::rows::{GroupRow, RecoveryRow};
+
+/// The buckets that clients may change while a skipped group owes its rows. After that, the root's settings win for all buckets.
+const MARKS_MAX: u32 = 50_000;
+
+/// Begins to wait for all groups. It must precede the new terms, whose stamps are not those of the backup.
+pub(super) fn begin(run: &mut Run<'_>) -> Result<(), ReadError> {
+    keep_floor(run)?;
+    let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
+    progress.awaited.clear();
+    for mut row in groups::groups(&run.draft)?.into_iter().filter(GroupRow::is_following) {
+        progress.awaited.push(row.profile.group);
+        row.owes_rows.get_or_insert((row.outbox.term, row.outbox.head));
+        row.is_unheard = true;
+        run.draft.put_row(place::group(row.profile.group), &row);
+    }
+    run.draft.put_row(place::RECOVERY, &progress);
+    Ok(())
+}
+
+/// Records how new the rows are, unless the root has sent nothing since it last did so. Neither a second restore nor a change
+/// in quarantine may pass for a change that the groups have seen.
+pub(super) fn keep_floor(run: &mut Run<'_>) -> Result<(), ReadError> {
+    let rows = groups::groups(&run.draft)?;
+    let is_kept = recovery::progress(&run.draft)?.is_some_and(|progress| !progress.has_continued);
+    if run.command.logic < LOGIC_WITH_ROOT_RECOVERY || is_kept || !rows.iter().any(GroupRow::is_following) {
+        return Ok(());
+    }
+    let floor = rows.iter().filter_map(|row| row.outbox.stamp).max().unwrap_or_default();
+    run.draft.put_row(place::RECOVERY, &RecoveryRow { floor, ..RecoveryRow::default() });
+    marks::clear(run)
+}
+
+/// Also waits for a group of which the root has only now learned, unless the root no longer waits for any.
+pub(super) fn expect(run: &mut Run<'_>, group: GroupId) -> Result<(), ReadError> {
+    let waiting = recovery::progress(&run.draft)?.filter(|progress| !progress.awaited.is_empty());
+    if let Some(mut progress) = waiting.filter(|progress| !progress.awaited.contains(&group)) {
+        progress.awaited.push(group);
+        run.draft.put_row(place::RECOVERY, &progress);
+    }
+    Ok(())
+}
+
+/// Continues without a group. It stays in the cluster, so revocations still wait for it.
+pub(super) fn skip(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
+    let row = load_group(run, group)?;
+    ensure(row.is_unheard || row.owes_rows.is_some(), "the root group was not restored, or has this group's rows")?;
+    if row.is_unheard {
+        run.draft.put_row(place::group(group), &GroupRow { is_unheard: false, ..row });
+        outbox::publish_heard(run, group)?;
+    }
+    Ok(stop_waiting(run, group)?)
+}
+
+/// Follows the last page of a group, its removal, or a skip.
+pub(super) fn stop_waiting(run: &mut Run<'_>, group: GroupId) -> Result<(), ReadError> {
+    let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
+    progress.awaited.retain(|awaited| *awaited != group);
+    progress.has_continued = progress.awaited.is_empty();
+    if groups::groups(&run.draft)?.iter().any(|row| row.is_following() && row.owes_rows.is_some()) {
+        run.draft.put_row(place::RECOVERY, &progress);
+    } else {
+        end(run)?;
+    }
+    touch_map(run)
+}
+
+/// Precedes a client's change of a subject.
+pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), Stop> {
+    let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
+    if !progress.awaited.is_empty() {
+        return Err(GroupRefusal::Stale.into());
+    }
+    if !progress.has_continued || !matches!(subject, Subject::Bucket(_)) {
+        return Ok(());
+    }
+    progress.marks += u32::from(marks::get(run, subject)?.is_none());
+    if progress.marks > MARKS_MAX {
+        return Ok(end(run)?);
+    }
+    let stamp = Stamp { generation: groups::generation(&run.draft)?, change: run.order(0) };
+    marks::set(run, subject, stamp, Vec::new());
+    run.draft.put_row(place::RECOVERY, &progress);
+    Ok(())
+}
+
+fn end(run: &mut Run<'_>) -> Result<(), ReadError> {
+    run.draft.delete(Table::Catalog, place::RECOVERY);
+    marks::clear(run)
+}
