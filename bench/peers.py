@@ -20,7 +20,7 @@ import tempfile
 import time
 
 from harness import processes
-from harness.nodes import Cluster, credentials, default_binary
+from harness.nodes import Cluster, CommandError, credentials, default_binary
 from harness.peers import GARAGE
 from harness.polling import eventually as until
 from harness.ports import free_port
@@ -90,8 +90,10 @@ class Store:
         command += ["--warm-up", "0.3" if seconds and "list" not in options else "0"]
         command += ["--seconds", str(seconds)] if seconds else ["--requests", "1"]
         command += ["--run", str(run)] if run else []
-        output = subprocess.run(command, env={**ENVIRONMENT, **CREDENTIALS}, capture_output=True, check=True).stdout
-        report = json.loads(output)["bench"]
+        done = subprocess.run(command, env={**ENVIRONMENT, **CREDENTIALS}, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise CommandError(done.returncode, command, done.stdout, done.stderr)
+        report = json.loads(done.stdout)["bench"]
         if report["errors"]:
             say(f"  failed requests: {report['errors']}")
         return report

@@ -69,6 +69,7 @@ class Store:
     def __init__(self, cluster: nodes.Cluster, memory: str) -> None:
         self.cluster, self.runs = cluster, 0
         self.costs: dict[str, Cost] = {}
+        self.faults: list[str] = []
         cluster.variables["ENTANGLE_MEMORY"] = memory
         for name in MEMBERS:
             cluster.add_member(name)
@@ -105,6 +106,11 @@ class Store:
         self.runs += 1
         load = ["--op", "get", "--requests", 1, "--warm-up", 0, "--timeout", 300]
         self.cluster.run("bench", *load, "--size", length, "--objects", count, "--run", self.runs, "--bucket", BUCKET)
+
+    def fill_segment(self) -> None:
+        """Overwrites one object until the journals have a new segment, because only whole segments are trimmed."""
+        load = ["--op", "update", "--objects", 1, "--size", "128KiB", "--requests", 600, "--warm-up", 0, "--clients", 4, "--timeout", 300]
+        self.cluster.run("bench", *load, "--bucket", "overwritten")
 
     def keys(self, count: int) -> list[str]:
         target = f"/{BUCKET}" + query({"list-type": 2, "max-keys": count})
@@ -166,12 +172,15 @@ def measure_return(stores: list[Store], length: int, *, transfers: bool) -> None
     for store in stores:
         store.cluster.stop(absent)
         store.write(MISSED_OBJECTS, length)
+        if transfers:
+            store.fill_segment()
     time.sleep(TRIM_SECONDS if transfers else 0)
     for store in stores:
         before = store.transfers(absent)
         with store.measuring(f"A member that missed {MISSED_OBJECTS} objects, {'by state transfer' if transfers else 'from journals'}"):
             store.start(absent)
-        assert (store.transfers(absent) > before) == transfers, "the member has caught up in the other way"
+        if (store.transfers(absent) > before) != transfers:
+            store.faults.append(f"INVALID: a member caught up {'without' if transfers else 'with'} a state transfer")
 
 
 def measure_idle(stores: list[Store], seconds: float) -> None:
@@ -252,7 +261,8 @@ def main() -> None:
             store.restart(ENTANGLE_REPAIR_INTERVAL=f"{max(1, round(options.seconds / ROUNDS_PER_HOUR))}s")
         measure_idle(stores, options.seconds)
     show_growth(stores, counts, peaks)
-    sys.exit(0 if show_targets(stores[1], counts[1] * options.size, *ratios) else 3)
+    is_met = show_targets(stores[1], counts[1] * options.size, *ratios)
+    sys.exit("\n".join(fault for store in stores for fault in store.faults) or (0 if is_met else 3))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ import sys
 import peers
 import wan
 from harness.peers import MINIO, SEAWEEDFS
+from harness.polling import eventually
 from support import rounds, stores, suite
 
 ENTANGLE = "Entangle"
@@ -21,12 +22,16 @@ ENTANGLE = "Entangle"
 LOADS = {row: flags for row, flags in peers.LOADS.items() if row.startswith("GET")}
 LOADS["GET 4 KiB of 8 MiB, 4 clients"] = [*LOADS["GET 8 MiB, 4 clients"], "--range", "4KiB"]
 LOADS |= {row: flags for row, flags in peers.LOADS.items() if row.startswith("PUT")}
+BUCKETS = sorted({flags[flags.index("--bucket") + 1] if "--bucket" in flags else "entangle-bench" for flags in LOADS.values()})
 STORES = {ENTANGLE: peers.Entangle, "MinIO": stores.Minio, "SeaweedFS-sync": stores.SynchronousSeaweed, "SeaweedFS-unflushed": stores.Seaweed}
 
 
 def measure(name: str, options: argparse.Namespace, missing: list[str]) -> rounds.Figures:
     figures: rounds.Figures = {}
     with rounds.local_cluster(STORES[name], 1, options.folder) as store:
+        for bucket in BUCKETS:
+            # SeaweedFS creates volumes at the first write to a bucket, and fails concurrent writes meanwhile.
+            eventually(f"{name} takes a write", functools.partial(store.load, ["--bucket", bucket, "--clients", "1"]))
         for row, flags in LOADS.items():
             with wan.noting_failure(f"{name}, {row}", missing):
                 report = store.load(flags, options.seconds, run=peers.RUN if row.startswith("GET") else None)
