@@ -8,6 +8,8 @@ use server::ServerError;
 use server::cluster::ClusterError;
 use server::credentials::CredentialsError;
 
+use crate::printable::escaped;
+
 /// Exit codes; `docs/cli.md` documents them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Exit {
@@ -54,8 +56,9 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// The sentence stays on one line. It may quote a key or a node, and the rest after a line break could pass for other output.
     pub(crate) fn new(exit: Exit, sentence: impl Into<String>) -> Self {
-        Self { exit, sentence: without_numbers(sentence.into()) }
+        Self { exit, sentence: escaped(&without_numbers(sentence.into())) }
     }
 
     pub(crate) fn usage(sentence: impl Into<String>) -> Self {
@@ -86,9 +89,9 @@ impl Failure {
 impl From<&ClusterError> for Failure {
     fn from(error: &ClusterError) -> Self {
         match error {
-            ClusterError::Name(_)
-            | ClusterError::NoAddress
-            | ClusterError::Rescue(RescueError::Name(..) | RescueError::Region(_)) => Self::usage(error.to_string()),
+            ClusterError::Name(_) | ClusterError::NoAddress | ClusterError::Rescue(RescueError::Node(_)) => {
+                Self::usage(error.to_string())
+            }
             ClusterError::Restore(error) => error.into(),
             _ => Self::failed(error.to_string()),
         }
@@ -102,9 +105,10 @@ impl From<&RepositoryError> for Failure {
             E::Source(cause) | E::Body(_, cause) => {
                 cause.downcast_ref::<Self>().map_or(Exit::Failed, |cause| cause.exit)
             }
-            E::KeyFile(..) | E::Location(_) | E::Name(..) | E::Node(_) | E::OtherGroup { .. } => Exit::Usage,
+            E::KeyFile(..) | E::Location(_) | E::Node(_) | E::OtherGroup { .. } => Exit::Usage,
             E::Damaged(_) | E::Bodies(..) | E::Unverified(_) | E::UnreadableManifest(_) => Exit::Unverified,
             E::Empty | E::NoSuchBackup(_) | E::NoSuchBucket(..) | E::NoGroup(..) | E::Elsewhere(..) => Exit::NotFound,
+            E::NoSuchPart(_) => Exit::NotFound,
             E::Locked | E::LockLost | E::GroupOmitted(_) => Exit::Unavailable,
             _ => Exit::Failed,
         };
@@ -143,6 +147,14 @@ impl std::error::Error for Failure {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sentence_is_one_line_whatever_it_quotes() {
+        assert_eq!(
+            Failure::of(&anyhow::anyhow!("the body of a\nDone. is lost")).sentence,
+            r"the body of a\nDone. is lost"
+        );
+    }
 
     #[test]
     fn sentences_hold_no_error_numbers() {

@@ -28,6 +28,7 @@ pub mod sign;
 pub mod slot;
 pub mod state;
 pub mod storage;
+pub mod takeover;
 pub mod time;
 pub mod transaction;
 pub mod versions;

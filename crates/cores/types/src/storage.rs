@@ -8,6 +8,7 @@ use minicbor::{Decode, Encode};
 
 use crate::archive::{Closing, LedgerSegment};
 use crate::object::{PlacementId, cbor_bytes};
+use crate::takeover::Takeover;
 use crate::{GroupId, OrderKey, ReplicaId, Timestamp};
 
 /// External vaults of a cluster.
@@ -286,7 +287,7 @@ pub enum ConfigureStorage {
         #[n(2)]
         entries: u64,
     },
-    /// Replaces the list of lost chunks of locked versions that an operator has accepted. From cluster version 8 on.
+    /// Replaces the list of lost chunks of undeletable versions that an operator has accepted. From cluster version 8 on.
     #[n(11)]
     SetLostChunks(#[n(0)] Vec<(PlacementId, u32)>),
     /// Sets the inline limit of the buckets that have none of their own; `None`: 128 KiB. From cluster version 8 on.
@@ -302,6 +303,9 @@ pub enum ConfigureStorage {
         #[n(1)]
         generation: u64,
     },
+    /// Records where a restore or a rescue has taken the state from. From cluster version 9 on.
+    #[n(14)]
+    RecordTakeover(#[n(0)] Box<Takeover>),
 }
 
 /// Chunks in [`ConfigureStorage::SetLostChunks`].

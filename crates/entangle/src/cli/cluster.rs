@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::RemoteArgs;
+use super::{GroupRepositoryArgs, RemoteArgs, RepositoryArgs};
 
 /// `entangle cluster …`
 #[derive(Subcommand, Debug)]
@@ -111,6 +111,13 @@ pub(crate) struct ClusterRescueArgs {
     /// If one of several groups was rescued or restored since that member stopped: the highest replica number it has had
     #[arg(long, value_name = "NUMBER")]
     pub(crate) replica_above: Option<u32>,
+    /// Backup repository; the rescue says what its newest backup has that the member lacks
+    #[arg(long, value_name = "URL", requires = "key_file")]
+    pub(crate) repository: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) access: RepositoryArgs,
+    #[command(flatten)]
+    pub(crate) groups: GroupRepositoryArgs,
 }
 
 /// `entangle cluster zone`

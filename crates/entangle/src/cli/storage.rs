@@ -16,7 +16,7 @@ pub(crate) struct ScrubArgs {
     /// Backup repository from which to repair what has no good copy in the cluster
     #[arg(long, value_name = "URL", requires = "key_file")]
     pub(crate) from: Option<PathBuf>,
-    /// Record ledger entries and locked objects without any good copy as lost, so that backups and erasures work again. For the ledger, this cannot be undone
+    /// Record ledger entries and undeletable objects without any good copy as lost, so that backups and erasures work again. For the ledger, this cannot be undone
     #[arg(long, conflicts_with = "objects")]
     pub(crate) accept_loss: bool,
     /// Continue a scrub of the same objects that a restart, a failure or --cancel has interrupted

@@ -93,6 +93,13 @@ pub(super) fn open_group(
     Ok((url, repository))
 }
 
+/// What the backups at a URL say of the other groups' repositories: the newest record of each, newest first.
+pub(super) fn recorded_groups(backups: &[Summary]) -> Vec<&GroupBackup> {
+    let mut seen = std::collections::BTreeSet::new();
+    let records = backups.iter().rev().flat_map(|backup| &backup.other_groups).filter(|record| record.backup.is_some());
+    records.filter(|record| seen.insert((record.id, &record.repository))).collect()
+}
+
 /// A URL that means the same in any working directory.
 fn absolute_url(url: &str) -> String {
     if url.contains("://") { url.to_owned() } else { absolute(Path::new(url)).display().to_string() }

@@ -8,7 +8,7 @@ use crate::remote::Remote;
 use crate::settings::Environment;
 
 /// What `restore` and `status` say about a quarantined copy.
-pub(super) const QUARANTINED: &str = "This restored copy is quarantined: it sends no events, asks no witness, and writes to no vault or repository of its source.\n\
+pub(super) const QUARANTINED: &str = "This restored copy is quarantined: it expires nothing, sends no events, asks no witness, and writes to no vault or repository of its source.\n\
     If it replaces the source for good, run `entangle cluster release`.";
 
 pub(super) async fn run(

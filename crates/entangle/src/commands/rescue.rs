@@ -1,11 +1,14 @@
 //! `entangle cluster rescue`
 
+mod backup;
+
 use anyhow::Context as _;
-use recovery::progress::{Progress as Step, Unit};
 use recovery::rescue::LeftBehind;
 use serde_json::json;
-use server::cluster::{RescueConfig, rescue, stored_region};
+use server::cluster::{ClusterError, RescueConfig, rescue, stored_region};
 
+use self::backup::NewestBackup;
+use super::folder::show;
 use super::serve::{absolute, quoted};
 use crate::cli::ClusterRescueArgs;
 use crate::console::{Console, Report, Style, bytes, columns, count, counted, escaped};
@@ -23,7 +26,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     recovery::backup::await_data(&args.data).map_err(|error| Failure::failed(error.to_string()))?;
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
-    let from_keys = args.from_keys.unwrap_or_else(|| node::keys_beside(&args.from));
+    let from_keys = args.from_keys.clone().unwrap_or_else(|| node::keys_beside(&args.from));
+    let backup = Box::pin(NewestBackup::find(&args, &from_keys, console)).await?;
     let region = new_region(args.region.as_deref(), environment, stored_region(&from_keys)?)?;
     let wanted = RescueConfig {
         from_keys,
@@ -40,12 +44,14 @@ pub(super) async fn run(
     };
     let (from, data, keys) = (wanted.from.display().to_string(), absolute(&wanted.data), absolute(&wanted.keys));
     let mut progress = Progress::new(&console);
-    let show = move |step: Step| progress.show(step.phase, step.done, step.total, step.unit == Unit::Bytes);
+    let (runtime, newest) = (tokio::runtime::Handle::current(), backup.clone());
     let work = tokio::task::spawn_blocking(move || {
-        let mut show = show;
-        rescue(&wanted, &mut show)
+        let (made, name) = rescue(&wanted, &mut |step| show(&mut progress, &step))?;
+        let compared = newest.map(|newest| newest.compare((&wanted.data, &made), &runtime, &mut progress));
+        Ok::<_, ClusterError>((made, name, compared))
     });
-    let (made, name) = work.await.context("a thread panicked, which is a bug in Entangle; please report it")??;
+    let (made, name, compared) =
+        work.await.context("a thread panicked, which is a bug in Entangle; please report it")??;
     let style = console.style;
     let missing = made.missing.len() as u64;
     let rows = [
@@ -53,12 +59,15 @@ pub(super) async fn run(
         ("node", format!("{name}, replica {}, the only member of epoch {}, in {region}", made.replica, made.epoch)),
         ("ledger", format!("{} entries, root {}", count(made.tree_size), made.root)),
         ("recovered", counted(made.taken_up, "command of the journal", "commands of the journal")),
+        ("last write", crate::when::format(made.last_entry_ms)),
         ("bodies", format!("{}, {}", count(made.bodies), bytes(made.body_bytes))),
         ("data", data.display().to_string()),
         ("keys", keys.display().to_string()),
     ];
     let head = if !made.unreadable.is_empty() {
         style.bad("The new node has only what could be read in")
+    } else if compared.as_ref().is_some_and(|compared| !compared.as_ref().is_ok_and(|beyond| beyond.is_contained)) {
+        style.bad("The new node may lack writes of the newest backup, and has only those in")
     } else if made.left_behind.is_empty() {
         style.good("The new node has all data that remained in")
     } else {
@@ -110,6 +119,7 @@ pub(super) async fn run(
         );
     }
     text.extend(made.left_behind.iter().map(|left| describe_left_behind(left, style)));
+    text.extend(backup.zip(compared.as_ref()).map(|(backup, compared)| backup.describe(compared, style)));
     let place =
         format!("--data {} --keys {}", quoted(&data.display().to_string()), quoted(&keys.display().to_string()));
     text.push_str(&format!(
@@ -153,10 +163,12 @@ pub(super) async fn run(
              entangle scrub --accept-loss\n",
         );
     }
-    Ok(Report::done(
-        json!({ "from": from, "data": data, "keys": keys, "name": name, "region": region, "report": made }),
-        text,
-    ))
+    let mut json = json!({ "from": from, "data": data, "keys": keys, "name": name, "region": region, "report": made });
+    if let Some(compared) = compared {
+        json["newest_backup"] =
+            compared.map_or_else(|failure| json!({ "error": failure.sentence }), |found| json!(found));
+    }
+    Ok(Report::done(json, text))
 }
 
 fn describe_left_behind(LeftBehind { directory, commands, objects, error }: &LeftBehind, style: Style) -> String {

@@ -88,6 +88,8 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
             wanted.keys.display()
         ));
     }
+    let remark = part_remark(&restored, known.as_ref().filter(|_| wanted.backup.is_none()));
+    remark.iter().for_each(|remark| console.remark(remark));
     let json = json!({
         "backup": url.display().to_string(),
         "data": wanted.data.display().to_string(),
@@ -119,6 +121,21 @@ async fn locate(args: &RestoreArgs, console: Console) -> anyhow::Result<(PathBuf
     let (url, repository) = open_group(&args.from, record, flags, false, console)?;
     let backup = if of_root.is_some() { record.backup.clone() } else { args.backup.clone() };
     Ok((url, repository, backup))
+}
+
+/// Says when a group does not get the backup that its restored root expects, or not its `newest` one.
+fn part_remark(restored: &Restored, newest: Option<&Summary>) -> Option<String> {
+    let (part, id) = (restored.part_of_root.as_ref()?, &restored.backup.id);
+    if part != id {
+        return Some(format!(
+            "warning: the root was restored from a backup whose part for this group is {part}, so the two may disagree \
+             about buckets; check `entangle status` once the node serves"
+        ));
+    }
+    let newer = &newest.filter(|newest| newest.id != *id)?.id;
+    Some(format!(
+        "{id} is this group's part of the backup from which the root was restored; its newer backup {newer} needs --backup"
+    ))
 }
 
 /// Refuses before the download what would fail after it.

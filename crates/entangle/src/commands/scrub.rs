@@ -1,15 +1,17 @@
 //! `entangle scrub`
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::storage::{AffectedObject, Condition, Scrub, ScrubScope};
 use client::Parsed;
-use recovery::repository::{Repository, RepositoryError, supply_spares};
 
+use self::copies::{Copies, Searched};
+use super::every_group;
 use super::retention::describe_gaps;
 use super::storage::objects;
-use super::{backup, every_group};
 use crate::bucket_path;
 use crate::cli::ScrubArgs;
 use crate::console::{Console, Report, Style, bytes, columns, counted, escaped};
@@ -19,7 +21,7 @@ use crate::remote::Remote;
 use crate::settings::Environment;
 
 const POLL_EVERY: Duration = Duration::from_millis(300);
-/// The losses that one scrub names. The backups are searched only for those.
+/// The losses that one scrub names. Copies are searched only for those.
 const NAMED_MAX: usize = 10_000;
 
 pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
@@ -33,51 +35,16 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
     if args.cancel {
         return Ok(every_group::run(&remote, groups, console, async |remote: &Remote| cancel(remote).await).await?);
     }
-    if args.from.is_none() && args.repository.key_file.is_some() {
-        return Err(Failure::usage("--key-file needs the repository in --from").into());
-    }
-    let root = args.from.as_deref().map(|url| backup::open(url, &args.repository, false, console)).transpose()?;
-    if let Some(root) = &root {
-        // A wrong URL or key fails before the scrub.
-        root.summary(None).await?;
-    }
+    let copies = Box::pin(Copies::open(args, console, environment)).await?;
     let check = async |remote: &Remote| {
         // Only the member that runs the scrub knows its progress and its result.
         let resumed = if args.resume { resume(remote, scope.as_ref()).await? } else { None };
         if let Some((remote, running)) = resumed {
-            return Ok(follow(&remote, args, running, console).await?.0);
+            return Ok(report(&remote, args, follow(&remote, running, console).await?, &[], console).await);
         }
         let remote = remote.at_one_member().await?;
         let waiting = if args.accept_loss { targets_behind(&remote).await? } else { Vec::new() };
-        // A loss is accepted only after the backups were searched.
-        let (mut report, mut losses) =
-            scrub(&remote, args, scope.as_ref(), args.accept_loss && root.is_none(), console).await?;
-        if let Some(root) = root.as_ref().filter(|_| report.exit != Exit::Done || !losses.is_empty()) {
-            // A scrub names a limited number of losses, so a large one takes several rounds.
-            let (mut sent, mut before) = (0, None);
-            while (report.exit != Exit::Done || !losses.is_empty()) && before.as_ref() != Some(&losses) {
-                before = Some(losses.clone());
-                let more = supply(&remote, args, root, console)
-                    .await
-                    .map_err(|error| Failure::failed(format!("{error:#}")))?;
-                if more > 0 {
-                    (report, losses) = scrub(&remote, args, scope.as_ref(), false, console).await?;
-                }
-                sent += more;
-            }
-            if args.accept_loss && losses.len() >= NAMED_MAX {
-                return Err(Failure::new(
-                    Exit::Unverified,
-                    "no loss was accepted: 10,000 or more remain, and the backups were searched only for the first 10,000. \
-                     Repair or delete the lost objects and try again, or run `entangle scrub --accept-loss` without --from",
-                ));
-            }
-            if args.accept_loss {
-                (report, _) = scrub(&remote, args, scope.as_ref(), true, console).await?;
-            }
-            report.text = format!("Took {} from the backups.\n{}", counted(sent, "copy", "copies"), report.text);
-            report.json["from_backups"] = sent.into();
-        }
+        let mut report = Box::pin(repair(&remote, args, scope.as_ref(), &copies, console)).await?;
         if args.resume {
             report.text =
                 format!("No interrupted scrub was found, so this one started from the beginning.\n{}", report.text);
@@ -140,41 +107,61 @@ async fn targets_behind(remote: &Remote) -> Result<Vec<String>, Failure> {
         .collect())
 }
 
-/// Sends the member what it lacks, from the repository of its group.
-async fn supply(remote: &Remote, args: &ScrubArgs, root: &Repository, console: Console) -> anyhow::Result<u64> {
-    let (status, newest) = (remote.request(|api| api.status()).await?, root.summary(None).await?);
-    let mut repository = root.clone();
-    if let Some(url) = args.from.as_deref().filter(|_| newest.group != status.group) {
-        let record = newest.other_groups.iter().find(|group| group.id == status.group);
-        let record = record.ok_or_else(|| RepositoryError::NoGroup(status.group.to_string()))?;
-        repository = backup::open_group(url, record, (&args.repository, &args.groups), false, console)?.1;
-    }
-    Ok(supply_spares(&repository, remote, backup::spool()?).await?)
-}
-
-/// Also returns the keys of what remains lost or unavailable.
-async fn scrub(
+/// Scrubs, supplies what other places have of the losses, and only then accepts the rest.
+async fn repair(
     remote: &Remote,
     args: &ScrubArgs,
     scope: Option<&ScrubScope>,
-    accepts_loss: bool,
+    copies: &Copies<'_>,
     console: Console,
-) -> Result<(Report, Vec<String>), Failure> {
-    let started = if accepts_loss {
-        remote.request(|api| api.accept_ledger_loss()).await?
-    } else {
-        remote.request(|api| api.start_scrub(scope)).await?
-    };
-    follow(remote, args, started, console).await
+) -> Result<Report, Failure> {
+    let run = async || follow(remote, remote.request(|api| api.start_scrub(scope)).await?, console).await;
+    let (mut scrub, mut total, mut before) = (run().await?, Searched::default(), None);
+    // A scrub names a limited number of losses, so a large one takes several rounds.
+    while (exit_of(&scrub) != Exit::Done || !scrub.objects.is_empty()) && before.as_ref() != Some(&losses(&scrub)) {
+        before = Some(losses(&scrub));
+        let buckets: BTreeSet<_> = scrub.objects.iter().map(|object| &object.bucket).collect();
+        let buckets: Vec<String> = buckets.into_iter().filter(|bucket| !bucket.is_empty()).cloned().collect();
+        let round = copies.supply(remote, &buckets).await.map_err(|error| Failure::failed(format!("{error:#}")))?;
+        if round.from_backups + round.from_groups > 0 {
+            scrub = run().await?;
+        }
+        total.from_backups += round.from_backups;
+        total.from_groups += round.from_groups;
+        total.failed = round.failed;
+    }
+    if args.accept_loss {
+        if args.from.is_some() && scrub.objects.len() >= NAMED_MAX {
+            return Err(Failure::new(
+                Exit::Unverified,
+                "no loss was accepted: 10,000 or more remain, and the backups were searched only for the first 10,000. \
+                 Repair or delete the lost objects and try again, or run `entangle scrub --accept-loss` without --from",
+            ));
+        }
+        scrub = follow(remote, remote.request(|api| api.accept_ledger_loss()).await?, console).await?;
+    }
+    let mut report = report(remote, args, scrub, &total.failed, console).await;
+    let took = |copies: u64, place: &str| format!("Took {} from {place}.\n", counted(copies, "copy", "copies"));
+    if total.from_groups > 0 {
+        report.text.insert_str(0, &took(total.from_groups, "other groups"));
+        report.json["from_groups"] = total.from_groups.into();
+    }
+    if args.from.is_some() && before.is_some() {
+        report.text.insert_str(0, &took(total.from_backups, "the backups"));
+        report.json["from_backups"] = total.from_backups.into();
+    }
+    Ok(report)
+}
+
+/// The keys of what remains lost or unavailable.
+fn losses(scrub: &Scrub) -> Vec<String> {
+    let mut keys: Vec<_> = scrub.objects.iter().map(|object| object.key.clone()).collect();
+    keys.sort();
+    keys
 }
 
 /// Waits for the end of a running scrub.
-async fn follow(
-    remote: &Remote,
-    args: &ScrubArgs,
-    mut scrub: Parsed<Scrub>,
-    console: Console,
-) -> Result<(Report, Vec<String>), Failure> {
+async fn follow(remote: &Remote, mut scrub: Parsed<Scrub>, console: Console) -> Result<Parsed<Scrub>, Failure> {
     let (began_ms, mut progress) = (scrub.began_ms, Progress::new(&console));
     while !scrub.done {
         let (percent, len) = (scrub.report.running_percent.unwrap_or(0), bytes(scrub.report.bytes));
@@ -189,21 +176,40 @@ async fn follow(
     if let Some(error) = &scrub.error {
         return Err(Failure::new(Exit::Unavailable, format!("the scrub did not finish: {}", escaped(error))));
     }
-    let mut losses: Vec<_> = scrub.objects.iter().map(|object| object.key.clone()).collect();
-    losses.sort();
+    Ok(scrub)
+}
+
+fn exit_of(scrub: &Scrub) -> Exit {
     let report = &scrub.report;
-    let exit = match (report.lost, report.unavailable + report.under_replicated + report.restoring.unwrap_or(0)) {
+    match (report.lost, report.unavailable + report.under_replicated + report.restoring.unwrap_or(0)) {
         (0, 0) if scrub.problems.is_empty() => Exit::Done,
         (0, _) => Exit::Unavailable,
         _ => Exit::Unverified,
-    };
-    let hidden = hidden_copies(remote, &scrub).await;
+    }
+}
+
+/// Advises no deletion while a place that may have a copy is `unsearched`.
+async fn report(
+    remote: &Remote,
+    args: &ScrubArgs,
+    scrub: Parsed<Scrub>,
+    unsearched: &[String],
+    console: Console,
+) -> Report {
+    let (exit, hidden) = (exit_of(&scrub), hidden_copies(remote, &scrub).await);
+    let unsearched = if scrub.objects.is_empty() { &[] } else { unsearched };
     let mut text = describe_scrub(&scrub, hidden.as_ref().ok(), console.style) + &advice(&scrub, args.from.is_some());
+    text.extend(unsearched.iter().map(|place| format!("\nNot searched for copies: {}.", escaped(place))));
     text += &match &hidden {
+        Ok(_) if !unsearched.is_empty() => "\nDelete nothing yet: correct this, and run the scrub again.".to_owned(),
         Ok(hidden) => advice_for_lost_objects(&scrub, hidden),
         Err(failure) => format!("\nDelete nothing yet: another group may serve these objects ({}).", failure.sentence),
     };
-    Ok((Report { exit, json: scrub.into_json(), text }, losses))
+    let mut json = scrub.into_json();
+    if !unsearched.is_empty() {
+        json["not_searched"] = serde_json::json!(unsearched);
+    }
+    Report { exit, json, text }
 }
 
 /// The next steps, from the one that loses nothing to those that give data up.
@@ -269,12 +275,15 @@ fn lost_objects(scrub: &Scrub) -> impl Iterator<Item = &AffectedObject> {
 
 fn advice_for_lost_objects(scrub: &Scrub, hidden: &HiddenCopies) -> String {
     let served = || lost_objects(scrub).filter(|object| !hidden.contains_key(&path_of(object)));
-    if scrub.report.lost == 0 && served().next().is_some() {
-        return "\nThe loss of these locked versions was accepted, so they are not counted. Delete them once their locks end.".to_owned();
+    if scrub.report.lost == 0 && lost_objects(scrub).next().is_some() {
+        return "\nThe loss of these versions was accepted, so they are not counted. Delete them once nothing retains them.".to_owned();
     }
     let mut text = String::new();
     for command in hidden.values().collect::<BTreeSet<_>>() {
-        text += &format!("\nDo not delete the objects of a hidden copy through S3. To give up the copy: `{command}`.");
+        text += &format!(
+            "\nDo not delete the objects of a hidden copy through S3. To give up the copy: `{command}`. \
+             To keep the rest of it: `entangle scrub --accept-loss`."
+        );
     }
     if served().any(|object| object.upload) {
         text += "\nTo give up a lost upload: `aws s3api abort-multipart-upload --bucket BUCKET --key KEY --upload-id UPLOAD`.";
@@ -283,7 +292,7 @@ fn advice_for_lost_objects(scrub: &Scrub, hidden: &HiddenCopies) -> String {
         text += "\nTo give up a lost object: `aws s3api delete-object --bucket BUCKET --key KEY --version-id VERSION`. \
                  Object Lock still applies.\nIf the version stays in this list, the bucket's history holds it. Delete the \
                  snapshots that have it with `entangle snapshot delete s3://BUCKET NAME`, and discard a window with \
-                 `entangle snapshot window s3://BUCKET --off --now`.\nIf a legal hold or a retention in compliance mode \
+                 `entangle snapshot window s3://BUCKET --off --now`.\nTo keep that history, or if a legal hold or a retention \
                  keeps the version, record its loss with `entangle scrub --accept-loss`.";
     }
     text

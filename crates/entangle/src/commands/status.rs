@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::health::{ClusterHealth, HealthState, RegionLoss, RegionLosses};
 use api::mesh::{PeerLink, RoundTrip};
-use api::status::{Arbiters, GroupSpaces, Peer, SlowMembers, Status, Witness};
+use api::status::{Arbiters, GroupSpaces, LastTakeover, Peer, SlowMembers, Status, Takeover, Witness};
 use client::Parsed;
 use serde_json::json;
 
@@ -25,12 +25,15 @@ pub(super) async fn run(args: &StatusArgs, console: Console, environment: &Envir
     let response = Parsed::<GroupSpaces>::from_json(response.into_json())?;
     let spaces = response.group_space.clone();
     let own = spaces.iter().find(|space| space.group == status.group);
+    let response = Parsed::<LastTakeover>::from_json(response.into_json())?;
+    let takeover = response.takeover.as_ref().map(describe_takeover);
     let response = Parsed::<SlowMembers>::from_json(response.into_json())?;
     let members = super::member_health::describe(&status, &response, &arbiters, own, console.style)
         + &super::space::describe(&spaces, status.groups.is_some(), console.style);
     let endpoint = remote.client.endpoint().to_string();
     let seal = if console.json { None } else { Box::pin(super::seal::describe_status(&remote, status.replica)).await };
-    let mut text = describe(&status, &members, &regions, &endpoint, seal, args.verbose, console.style);
+    let more = seal.map(|seal| ("keys", seal)).into_iter().chain(takeover).collect();
+    let mut text = describe(&status, &members, &regions, &endpoint, more, args.verbose, console.style);
     if status.groups.is_some() && !console.json {
         // Only the root knows of moves, whichever group and node the command is about.
         let root = Remote::open(&RemoteArgs { group: None, ..args.remote.clone() }, environment)?;
@@ -66,7 +69,7 @@ fn describe(
     members: &str,
     regions: &[RegionLoss],
     endpoint: &str,
-    seal: Option<String>,
+    more: Vec<(&'static str, String)>,
     verbose: bool,
     style: Style,
 ) -> String {
@@ -112,7 +115,7 @@ fn describe(
             ),
         ),
     ];
-    rows.extend(seal.map(|seal| ("keys", seal)));
+    rows.extend(more);
     rows.retain(|(label, _)| verbose || !matches!(*label, "root" | "journal"));
     let mesh: &[PeerLink] = status.mesh.as_ref().map_or(&[], |mesh| &mesh.peers);
     let shows_links = verbose || mesh.iter().any(|link| needs_attention(link, &status.peers));
@@ -128,6 +131,16 @@ fn describe(
         + &super::autopilot::node_summary(status, style)
         + &witnesses(&status.witnesses, ledger.witnessed_size, style)
         + &links(if shows_links { mesh } else { &[] }, &status.peers, style)
+}
+
+fn describe_takeover(takeover: &Takeover) -> (&'static str, String) {
+    let (label, source) = match (&takeover.backup, takeover.survivor) {
+        (Some(id), _) => ("restored", format!("backup {}", escaped(id))),
+        (None, Some(replica)) => ("rescued", format!("replica {replica}")),
+        (None, None) => ("restored", "a backup file".to_owned()),
+    };
+    let [at, last] = [takeover.at_ms, takeover.last_entry_ms].map(crate::when::format);
+    (label, format!("at {at} from {source}, with the writes up to {last}"))
 }
 
 /// Whether a link is down or lossy, its peer is suspected, or the peer's certificate expires soon.

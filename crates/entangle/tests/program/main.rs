@@ -55,6 +55,7 @@ mod serving;
 mod snapshots;
 mod space;
 mod stalls;
+mod takeover;
 mod tcp_fallback;
 mod variables;
 mod watch;

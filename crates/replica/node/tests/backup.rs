@@ -12,7 +12,19 @@ use testkit::disk::{copy_folder, files};
 use testkit::requests;
 
 use crate::filled;
-use crate::filled::{check_receipts, config, dump, dump_node, fill, fingerprint, go_on, keys};
+use crate::filled::{Dump, check_receipts, config, dump, dump_node, fill, fingerprint, go_on, keys};
+
+/// The record of the restore, and its block.
+const TAKEOVER_ENTRIES: u64 = 2;
+
+/// A restored node has everything of its source, and the record of the restore.
+#[track_caller]
+fn assert_continues(mut restored: Dump, source: &Dump) {
+    assert!(restored.rows.remove(&(types::state::Table::Catalog, b"Lt".to_vec())).is_some());
+    assert_eq!(restored.head.0, source.head.0 + TAKEOVER_ENTRIES);
+    restored.entries.truncate(source.entries.len());
+    assert_eq!(&Dump { head: source.head, ..restored }, source);
+}
 
 /// A filled folder and its backup.
 struct Backed {
@@ -46,11 +58,11 @@ async fn everything_comes_back_and_the_log_goes_on() {
     assert_eq!(report.tree_size, expected.head.0);
     let verified = verify(&restored, &keys, &mut |_| {}).unwrap();
     assert_eq!((verified.findings, verified.notes), (vec![], vec![]), "what nothing refers to is not restored");
-    assert_eq!(verified.root, report.root);
+    assert_eq!(verified.tree_size, report.tree_size + TAKEOVER_ENTRIES);
 
     let settings = || node::NodeConfig { keys: keys.clone(), ..config(&restored) };
     let node = Node::start(settings()).unwrap();
-    assert_eq!(dump_node(&node).await.unwrap(), expected);
+    assert_continues(dump_node(&node).await.unwrap(), &expected);
     check_receipts(&node.policy(), &receipts);
     let old = SignedCheckpoint::from_bytes(&node.checkpoint()).unwrap().checkpoint().clone();
     let written = requests::put(&node, "plain", "after", b"the restore").await;
@@ -88,7 +100,7 @@ async fn what_the_journal_holds_above_the_state_is_in_the_backup() {
     let restored = folder.path().join("restored");
     restore(&file, &restored, &keys(&data), &mut |_| {}).unwrap();
     copy_folder(&keys(&data), &keys(&restored));
-    assert_eq!(dump(&restored).await.unwrap(), expected);
+    assert_continues(dump(&restored).await.unwrap(), &expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,5 +9,8 @@ pub mod progress;
 pub mod repository;
 pub mod rescue;
 pub mod salvage;
+mod takeover;
 pub mod verify;
 mod walk;
+
+pub use takeover::NodeRefused;

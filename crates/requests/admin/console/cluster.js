@@ -187,7 +187,7 @@ export function problemsOf(status) {
     add(
       "warn",
       "This restored copy is quarantined",
-      "It sends no events and writes to no vault. If it replaces its source for good, run “entangle cluster release”.",
+      "It expires nothing, sends no events and writes to no vault. If it replaces its source for good, run “entangle cluster release”.",
       "runbooks/lost-cluster",
     );
   }

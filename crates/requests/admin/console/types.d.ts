@@ -190,6 +190,7 @@ interface GroupSpace {
 interface Status {
   version: string;
   quarantined?: boolean;
+  takeover?: { source: string; backup: string | null; survivor: number | null; at_ms: number; last_entry_ms: number };
   slow_members?: number[];
   lagging_members?: number[];
   arbiters?: number[];

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use api::health::RegionLosses;
 use api::mesh::Mesh;
-use api::status::{Arbiters, GroupSpaces, SlowMembers, Status};
+use api::status::{Arbiters, GroupSpaces, LastTakeover, SlowMembers, Status, Takeover};
 use api::tokens::Gateways;
+use catalog::rows::TakeoverRow;
 use node::Node;
 use types::ReplicaId;
+use types::takeover::StateSource;
 
 use crate::{documents, groups};
 
@@ -79,6 +81,8 @@ pub(crate) struct NativeStatus {
     roles: Arbiters,
     #[serde(flatten)]
     spaces: GroupSpaces,
+    #[serde(flatten)]
+    origin: LastTakeover,
 }
 
 impl NativeStatus {
@@ -93,6 +97,19 @@ impl NativeStatus {
         spaces.group_space.extend(health.groups.into_iter().filter_map(documents::group_space));
         let mut roles = Arbiters::default();
         roles.arbiters.extend(node.membership().arbiters.iter().map(|member| member.0));
-        Self { status, slow, regions, roles, spaces }
+        let mut origin = LastTakeover::default();
+        origin.takeover = node.takeover().ok().flatten().map(takeover);
+        Self { status, origin, slow, regions, roles, spaces }
     }
+}
+
+fn takeover(row: TakeoverRow) -> Takeover {
+    let mut shown = Takeover::default();
+    (shown.at_ms, shown.last_entry_ms) = (row.at.unix_ms(), row.takeover.last_entry.unix_ms());
+    (shown.source, shown.backup, shown.survivor) = match row.takeover.source {
+        StateSource::Backup { id, .. } => ("backup".to_owned(), Some(id), None),
+        StateSource::File => ("file".to_owned(), None, None),
+        StateSource::Survivor(replica) => ("survivor".to_owned(), None, Some(replica.0)),
+    };
+    shown
 }

@@ -187,6 +187,31 @@ pub struct Arbiters {
     pub arbiters: Vec<u32>,
 }
 
+/// Where the state of a restored or rescued group came from. Parse it from the same JSON as [`Status`]. Since 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LastTakeover {
+    /// Absent if the group has no record of a restore or a rescue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takeover: Option<Takeover>,
+}
+
+/// A restore or a rescue. Since 0.6.0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Takeover {
+    /// `backup` for a repository, `file` for the backup file of a stopped node, or `survivor` for a rescue.
+    pub source: String,
+    /// The ID of the backup in the repository.
+    pub backup: Option<String>,
+    /// The replica number of the rescued member.
+    pub survivor: Option<u32>,
+    /// When the command ran.
+    pub at_ms: u64,
+    /// The time of the source's last ledger entry that the group has.
+    pub last_entry_ms: u64,
+}
+
 /// The health of one member. What the member has not reported is `null`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberHealth {

@@ -7,13 +7,14 @@ use types::storage::{
     ConfigureStorage, LOST_CHUNKS_MAX, PIECES_MAX, Rule, VAULT_URL_LEN_MAX, VAULTS_MAX, VaultSpec, VaultState,
     WEIGHT_MAX, is_vault_name,
 };
+use types::takeover::{BACKUP_ID_LEN_MAX, StateSource};
 use types::{Outcome, Refusal};
 
 use super::{archive, inherit, standing};
 use crate::check::{ensure, is_bucket_name};
 use crate::context::{Run, Stop, bucket_row};
 use crate::logic::{LOGIC_WITH_MEMBER_CODES, LOGIC_WITH_SITES};
-use crate::rows::{LostChunksRow, RuleRow, StorageRow, VaultRow, key};
+use crate::rows::{LostChunksRow, RuleRow, StorageRow, TakeoverRow, VaultRow, key};
 use crate::{groups, query};
 
 /// Checks what needs no state.
@@ -70,6 +71,12 @@ pub(crate) fn check(op: &ConfigureStorage, logic: u32) -> Result<(), Refusal> {
             ensure(shares.len() <= NODES_MAX, "the policy names too many members")?;
             ensure(shares.is_sorted_by(|one, next| one.member < next.member), "the members are not in rising order")?;
             ensure(shares.iter().all(|share| (1..=WEIGHT_MAX).contains(&share.weight)), "a weight is 1 to 1000")
+        }
+        ConfigureStorage::RecordTakeover(takeover) => {
+            let StateSource::Backup { id, parts } = &takeover.source else { return Ok(()) };
+            ensure(parts.len() <= types::groups::GROUP_ID_MAX as usize, "the backup has too many parts")?;
+            let mut ids = parts.iter().map(|(_, id)| id).chain([id]);
+            ensure(ids.all(|id| id.len() <= BACKUP_ID_LEN_MAX), "the ID of a backup is too long")
         }
         ConfigureStorage::SetInlineLimit(len) => {
             ensure(len.is_none_or(|len| len as usize <= INLINE_BODY_LEN_MAX), "the inline limit is over 128 KiB")
@@ -159,6 +166,10 @@ fn apply(run: &mut Run<'_>, op: &ConfigureStorage) -> Result<Outcome, Stop> {
         ConfigureStorage::SetMemberPolicy { policy, generation } => {
             ensure(*generation == storage.generation, "the storage settings have changed meanwhile")?;
             storage.member_policy = Some(((**policy).clone(), run.timestamp));
+        }
+        ConfigureStorage::RecordTakeover(takeover) => {
+            run.draft.put_row(key::TAKEOVER, &TakeoverRow { at: run.timestamp, takeover: (**takeover).clone() });
+            return Ok(Outcome::Done);
         }
         ConfigureStorage::SetInlineLimit(len) => storage.inline_limit = *len,
         ConfigureStorage::SetRetention(seconds) => archive::set_retention(run, &mut storage, *seconds),

@@ -11,8 +11,8 @@ use types::storage::Rule;
 use super::walk::{self, ObjectPlace};
 use super::{archive, scan};
 use crate::rows::{
-    BODY_KEY_LEN, BodyAt, HoldRow, LostChunksRow, ObjectRow, PartRow, Row, RuleRow, SegmentRow, StorageRow, body_key,
-    key,
+    BODY_KEY_LEN, BodyAt, HoldRow, LostChunksRow, ObjectRow, PartRow, Row, RuleRow, SegmentRow, StorageRow,
+    TakeoverRow, body_key, key,
 };
 
 /// The external vaults and the default rule; empty if none was ever configured.
@@ -20,7 +20,12 @@ pub fn storage(state: &dyn StateRead) -> Result<StorageRow, ReadError> {
     Ok(scan::row(state, &key::storage())?.unwrap_or_default())
 }
 
-/// The lost chunks of locked versions that an operator has accepted.
+/// The last restore or rescue of this group, if it was recorded.
+pub fn takeover(state: &dyn StateRead) -> Result<Option<TakeoverRow>, ReadError> {
+    scan::row(state, key::TAKEOVER)
+}
+
+/// The lost chunks of undeletable versions that an operator has accepted.
 pub fn accepted_losses(state: &dyn StateRead) -> Result<BTreeSet<(PlacementId, u32)>, ReadError> {
     Ok(scan::row::<LostChunksRow>(state, key::LOST_CHUNKS)?.into_iter().flat_map(|row| row.0).collect())
 }

@@ -105,6 +105,8 @@ pub(crate) fn storage() -> Vec<u8> {
 pub(crate) const ARCHIVE: &[u8] = b"Le";
 /// Sorts before the objects, so that a backup reads it first.
 pub(crate) const LOST_CHUNKS: &[u8] = b"Lc";
+/// The last restore or rescue.
+pub(crate) const TAKEOVER: &[u8] = b"Lt";
 pub(crate) const ALL_SEGMENTS: &[u8] = b"Ls";
 pub(crate) const ALL_INHERITED: &[u8] = b"Li";
 

@@ -5,6 +5,7 @@ use minicbor::{Decode, Encode};
 use types::archive::{Closing, LedgerSegment};
 use types::object::cbor_bytes;
 use types::storage::{BackupSource, MemberPolicy, Rule, VaultSpec, VaultState};
+use types::takeover::Takeover;
 use types::{GroupId, OrderKey, Timestamp};
 
 use super::codec::Row;
@@ -165,8 +166,21 @@ pub struct InheritedRow {
     pub closing: Option<Closing>,
 }
 
-/// The lost chunks of locked versions that an operator has accepted (`Lc`).
+/// The lost chunks of undeletable versions that an operator has accepted (`Lc`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct LostChunksRow(#[n(0)] pub(crate) Vec<(types::object::PlacementId, u32)>);
 
 row!(LostChunksRow, "lost chunks");
+
+/// The last restore or rescue of this group (`Lt`).
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct TakeoverRow {
+    /// When it was recorded.
+    #[n(0)]
+    pub at: Timestamp,
+    /// Where the state came from.
+    #[n(1)]
+    pub takeover: Takeover,
+}
+
+row!(TakeoverRow, "takeover");

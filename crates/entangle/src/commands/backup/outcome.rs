@@ -24,7 +24,7 @@ pub(super) struct Outcome {
     /// With `--verify` and no key service: the number of SSE-KMS versions in each kept backup that has any.
     untried: BTreeMap<String, u64>,
     pub(super) deleted: Option<Deleted>,
-    /// Parts of deleted backups that remain in other repositories.
+    /// What `--keep` has left although it is old enough to go.
     pub(super) left: Vec<String>,
 }
 
@@ -91,6 +91,9 @@ impl Outcome {
         if taken.repaired > 0 {
             rows.push(("repaired", counted(taken.repaired, "damaged file", "damaged files")));
         }
+        rows.extend(taken.not_continued.iter().take(NAMED_MAX).map(|id| {
+            ("other history", format!("{id} may have writes that this cluster lacks, and no backup continues it"))
+        }));
         let mut report = json!(taken);
         if let Some(verified) = &self.verified {
             let intact = counted(verified.intact.len() as u64, "backup", "backups");
@@ -140,7 +143,7 @@ impl Outcome {
         let damaged = self.verified.as_ref().map_or(&[][..], |verified| &verified.damaged);
         for backup in damaged {
             let advice = if backup.only_bodies { "; it can be restored with --without-bodies" } else { "" };
-            rows.push(("damaged", format!("{}: {}{advice}", backup.id, backup.reason)));
+            rows.push(("damaged", format!("{}: {}{advice}", backup.id, escaped(&backup.reason))));
         }
         let unreadable = self.unreadable.iter().rev().flat_map(|(id, keys)| keys.iter().map(move |key| (id, key)));
         let describe = |(id, key)| ("unreadable", escaped(&format!("{id}: {}", kms_keys::describe(key))));

@@ -1,4 +1,6 @@
 //! Decides which backups `--keep` keeps, verifies those, and deletes the others. A backup of several groups is one unit in all three.
+//!
+//! A backup goes only if a complete newer one continues its ledger, so the last backup of every history stays.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -7,7 +9,8 @@ use std::path::PathBuf;
 use catalog::usage::keys::Needs;
 use node::kms::KeyService;
 use recovery::repository::{
-    self, DamagedBackup, GroupBackup, KeyTrials, Repository, RepositoryError, Scope, Summary, Taken, Verified,
+    self, Ancestors, DamagedBackup, GroupBackup, KeyTrials, Repository, RepositoryError, Scope, Summary, Taken,
+    Verified,
 };
 use types::GroupId;
 
@@ -26,24 +29,35 @@ pub(super) struct Retention<'a> {
     parts: Parts<'a>,
     kept: Vec<(Summary, Vec<Gap>)>,
     expired: BTreeMap<String, Summary>,
+    /// The backups in `kept` that are old enough to go, but are the last of another history.
+    last_of_history: BTreeSet<String>,
     /// In a run for one group, the backups of release 0.3.0 that stay because they may be parts.
     undecided: BTreeSet<String>,
 }
 
 impl<'a> Retention<'a> {
-    /// Only complete backups count towards `--keep`. An incomplete one stays until it is older than all of those.
+    /// Only complete backups of this cluster's history count towards `--keep`. Any other stays until it is older than all of those.
     pub(super) async fn plan(args: &'a BackupArgs, main: &Outcome, console: Console) -> Result<Self, RepositoryError> {
         let parts = Parts::new(&args.to, &args.repository, &args.groups, console);
-        let mut plan =
-            Self { args, console, parts, kept: Vec::new(), expired: BTreeMap::new(), undecided: BTreeSet::new() };
+        let (kept, expired, last_of_history, undecided) = Default::default();
+        let mut plan = Self { args, console, parts, kept, expired, last_of_history, undecided };
         let is_one_group = main.taken.backup.scope == Some(Scope::Group);
-        let mut backups = main.repository.list().await?.0;
+        let all = main.repository.list().await?.0;
+        let mut backups = all.clone();
         if is_one_group {
             plan.exclude_parts(&mut backups, main.taken.backup.group).await;
         }
         let mut wanted = args.keep.map_or(usize::MAX, NonZeroUsize::get);
-        for backup in backups.into_iter().rev() {
-            if wanted == 0 {
+        let concerned: BTreeSet<String> = backups.into_iter().map(|backup| backup.id).collect();
+        let (mut of_new, mut of_complete) = (Ancestors::default(), Ancestors::default());
+        for backup in all.into_iter().rev() {
+            let is_new = backup.id == main.taken.backup.id;
+            let is_own = of_new.visit(&backup, is_new) || is_new;
+            let is_continued = of_complete.visit(&backup, false);
+            if !concerned.contains(&backup.id) {
+                continue;
+            }
+            if wanted == 0 && is_continued {
                 plan.expired.insert(backup.id.clone(), backup);
                 continue;
             }
@@ -51,7 +65,11 @@ impl<'a> Retention<'a> {
             if !is_one_group && backup.scope == Some(Scope::Group) {
                 gaps.push(Gap { is_damage: false, reason: "it was taken with --group".to_owned() });
             }
-            wanted -= usize::from(gaps.is_empty());
+            of_complete.visit(&backup, gaps.is_empty());
+            if wanted == 0 {
+                plan.last_of_history.insert(backup.id.clone());
+            }
+            wanted = wanted.saturating_sub(usize::from(is_own && gaps.is_empty()));
             plan.kept.push((backup, gaps));
         }
         Ok(plan)
@@ -100,7 +118,12 @@ impl<'a> Retention<'a> {
     pub(super) async fn delete(&self, main: &mut Outcome, others: &mut [&mut Outcome]) {
         // Collected under the lock, because another run may have finished since the plan.
         let mut oldest_needed: BTreeMap<u32, String> = BTreeMap::new();
+        let mut pinned = BTreeSet::new();
         let mut is_expired = |backup: &Summary| {
+            if self.last_of_history.contains(&backup.id) {
+                pinned.extend(backup.other_groups.iter().filter_map(|part| Some((part.id, part.backup.clone()?))));
+                return false;
+            }
             let is_expired = self.expired.contains_key(&backup.id) && !self.undecided.contains(&backup.id);
             for record in backup.other_groups.iter().filter(|_| !is_expired) {
                 if let Some(id) = &record.backup
@@ -123,15 +146,24 @@ impl<'a> Retention<'a> {
                 "{id} is from release 0.3.0, and a backup of all groups may need it; if none does, delete backups/{id}"
             )
         }));
+        main.left.extend(self.last_of_history.iter().map(|id| describe_last(id)));
         // This includes what interrupted runs have left. A run that begins now writes only newer parts.
         let mut is_unneeded = |part: &Summary| match oldest_needed.get(&part.group) {
+            _ if pinned.contains(&(part.group, part.id.clone())) => false,
             Some(oldest) => part.id < *oldest,
             None => {
                 self.expired_parts().any(|record| record.id == part.group && record.backup.as_ref() >= Some(&part.id))
             }
         };
         for other in others.iter_mut() {
-            other.deleted = Some(repository::prune(&other.repository, &mut is_unneeded).await.into());
+            // A group can be restored or rescued by itself, so its history may fork where the root's does not.
+            let (mut of_complete, left) = (Ancestors::default(), &mut other.left);
+            let mut is_expired = |part: &Summary| {
+                let (is_continued, is_unneeded) = (of_complete.visit(part, !part.lacks_data), is_unneeded(part));
+                left.extend((is_unneeded && !is_continued).then(|| describe_last(&part.id)));
+                is_unneeded && is_continued
+            };
+            other.deleted = Some(repository::prune(&other.repository, &mut is_expired).await.into());
         }
         let former: BTreeMap<PathBuf, &GroupBackup> =
             self.expired_parts().map(|record| (self.parts.recorded_url(record), record)).collect();
@@ -215,6 +247,10 @@ impl<'a> Retention<'a> {
         let parts = roots.into_iter().flat_map(|root| root.other_groups).filter_map(|record| record.backup);
         unreadable.is_empty().then(|| parts.collect())
     }
+}
+
+fn describe_last(id: &str) -> String {
+    format!("{id} is the last backup of another history; once you need none of its writes, delete backups/{id}")
 }
 
 async fn check(

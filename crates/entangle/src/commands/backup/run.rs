@@ -236,7 +236,7 @@ async fn begin<'a>(session: &'a Session<'_>, target: &Target) -> Result<HeldSnap
     session.begin().await.map_err(|error| Failure::from(&error))
 }
 
-/// A copy has the ID of its source, so its backups would count as the source's newest, and `--keep` would delete the real ones.
+/// A copy has the ID of its source, so a restore would take its backups for the source's newest.
 async fn refuse_live_repository(url: &Path, repository: &Repository) -> Result<(), Failure> {
     let (backups, unreadable) = repository.list().await.map_err(|error| Failure::from(&error))?;
     if unreadable.is_empty() && backups.iter().all(|backup| backup.quarantined) {

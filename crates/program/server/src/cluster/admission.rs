@@ -72,7 +72,7 @@ impl Admission {
         if let Some(replica) = introduction.restores {
             let is_root = GroupId::of(replica) == GroupId::ROOT;
             let running_groups = if is_root { self.running_groups(node)? } else { Vec::new() };
-            let origin = runtime.block_on(founding::admit_restored(node, newcomer, replica, &introduction.region))?;
+            let origin = runtime.block_on(founding::admit_restored(node, newcomer, replica, &introduction))?;
             // A group that joins a copy is part of that copy.
             let first_start = FirstStart { is_quarantined: node.is_quarantined(), is_isolated: false, running_groups };
             // Every welcome lists its recipient. The other nodes of its group are in its backup.

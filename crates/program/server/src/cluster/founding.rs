@@ -60,7 +60,7 @@ pub(super) async fn admit_restored(
     node: &Node,
     newcomer: &Newcomer,
     replica: ReplicaId,
-    region: &str,
+    introduction: &Introduction,
 ) -> Result<Origin, Rejection> {
     let (group, at_root) = (GroupId::of(replica), node.group_id() == GroupId::ROOT);
     if at_root == (group == GroupId::ROOT) {
@@ -69,9 +69,11 @@ pub(super) async fn admit_restored(
         ));
     }
     in_time(async {
+        let mut part = None;
         let highest = if at_root {
             let row = group_row(node, group).await?;
-            check_region(&row, region)?;
+            check_region(&row, &introduction.region)?;
+            part = node.part_to_restore(&row).map_err(busy)?.filter(|_| introduction.wants_part);
             row.highest
         } else {
             let map = node.map();
@@ -80,7 +82,8 @@ pub(super) async fn admit_restored(
         };
         let highest = highest.max(group.first_replica());
         if replica <= highest {
-            return Err((RefusalKind::NumberUsed, highest.to_string()));
+            let part = part.map(|part| format!(" {part}")).unwrap_or_default();
+            return Err((RefusalKind::NumberUsed, format!("{highest}{part}")));
         }
         spend_token(node, newcomer, replica).await
     })

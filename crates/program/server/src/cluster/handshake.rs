@@ -27,6 +27,8 @@ pub(super) struct Introduction {
     pub(super) cluster_version: u32,
     /// The node was restored from a backup of another group and has this number. It wants only the cluster's keys.
     pub(super) restores: Option<ReplicaId>,
+    /// The restored node asks which backup the root expects of its group.
+    pub(super) wants_part: bool,
     /// [`OWN_SEAL`], or else the kind of its key service.
     pub(super) seal: Option<String>,
 }
@@ -34,9 +36,10 @@ pub(super) struct Introduction {
 impl Introduction {
     pub(super) fn to_text(&self) -> String {
         let restores = self.restores.map(|replica| format!("restores = {replica}\n")).unwrap_or_default();
+        let part = if self.wants_part { "wants_part = true\n" } else { "" };
         let seal = self.seal.as_deref().map(|kind| format!("seal = {}\n", quoted(kind))).unwrap_or_default();
         format!(
-            "format = {FORMAT}\nkey = \"{}\"\nregion = {}\ncluster_version = {}\n{}{restores}{seal}",
+            "format = {FORMAT}\nkey = \"{}\"\nregion = {}\ncluster_version = {}\n{}{restores}{part}{seal}",
             hex::encode(self.key),
             quoted(&self.region),
             self.cluster_version,
@@ -56,6 +59,7 @@ impl Introduction {
             mesh: optional(&table, "mesh")?,
             cluster_version: number("cluster_version")?.unwrap_or(0),
             restores: number("restores")?.map(ReplicaId),
+            wants_part: table.get("wants_part").and_then(Value::as_bool).unwrap_or(false),
             seal: optional(&table, "seal")?,
         })
     }
@@ -152,6 +156,7 @@ mod tests {
             mesh: Some("b.example:9700".into()),
             cluster_version: 6,
             restores: Some(ReplicaId(200_004)),
+            wants_part: true,
             seal: Some("aws".into()),
         };
         assert_eq!(Introduction::parse(introduction.to_text().as_bytes()).unwrap(), introduction);

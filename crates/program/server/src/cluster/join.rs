@@ -58,6 +58,7 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
         mesh,
         cluster_version: catalog::LOGIC_VERSION,
         restores: None,
+        wants_part: false,
         seal: seal.map(str::to_owned),
     };
     let introduction = Bytes::from(introduction.to_text());

@@ -33,18 +33,27 @@ pub fn restore(
     // Refuse an invalid name or token before the download.
     check_name(&wanted.name).map_err(ClusterError::Name)?;
     let (mut wanted, seal) = (wanted.clone(), has_seal_key.then_some(OWN_SEAL));
+    let mut part = None;
     if let Some(token) = token {
         let group = GroupId(runtime.block_on(repository.summary(wanted.backup.as_deref()))?.group);
         check_token(group, Some(token))?;
-        wanted.replica_above =
-            wanted.replica_above.max(runtime.block_on(highest_replica(token, &wanted, group, seal))?);
+        let highest;
+        (highest, part) = runtime.block_on(probe(token, &wanted, group, seal))?;
+        wanted.replica_above = wanted.replica_above.max(highest);
+    }
+    // The group's newest backup may be of a run that never wrote the root's, and whose buckets the root therefore does not know.
+    let takes_part = wanted.backup.is_none() && repository::interrupted_backup(&wanted.data).is_none();
+    if takes_part {
+        wanted.backup.clone_from(&part);
     }
     let (keys, clock) = (&wanted.keys, Clock::system());
     let mut prepared =
         repository::prepare_restore(repository, &wanted, runtime, report).map_err(|error| match error {
             RepositoryError::NotEmpty(path) if path == *keys => ClusterError::KeysNotEmpty(path),
+            RepositoryError::NoSuchBackup(id) if takes_part && part.is_some() => RepositoryError::NoSuchPart(id).into(),
             error => error.into(),
         })?;
+    prepared.restored.part_of_root = part;
     let (restored, replica) = (&prepared.restored, ReplicaId(prepared.restored.replica));
     check_token(GroupId::of(replica), token)?;
     let (origin, first_start) = match token {
@@ -77,20 +86,24 @@ fn check_token(restored: GroupId, token: Option<&Token>) -> Result<(), ClusterEr
     }
 }
 
-/// The highest replica number that the running groups know of `group`. Asking for a used number leaves the token unspent.
-async fn highest_replica(
+/// The highest replica number that the running groups know of `group`, and the backup that a restored root expects of it. Asking
+/// for a used number leaves the token unspent.
+async fn probe(
     token: &Token,
     wanted: &Restore,
     group: GroupId,
     seal: Option<&str>,
-) -> Result<u32, ClusterError> {
-    let highest = match ask(token, wanted, group.first_replica(), seal).await {
-        Err(JoinError::Refused(refusal)) if refusal.kind == RefusalKind::NumberUsed => refusal.reason.parse().ok(),
+) -> Result<(u32, Option<String>), ClusterError> {
+    let reason = match ask(token, wanted, group.first_replica(), seal).await {
+        Err(JoinError::Refused(refusal)) if refusal.kind == RefusalKind::NumberUsed => refusal.reason,
         Err(error) => return Err(error.into()),
-        Ok(_) => None,
+        Ok(_) => String::new(),
     };
+    let mut words = reason.split(' ');
     let is_inside = |number: &u32| GroupId::of(ReplicaId(*number)) == group;
-    highest.filter(is_inside).ok_or(ClusterError::Welcome(super::FormatError::Missing("replica number")))
+    let highest = words.next().and_then(|number| number.parse().ok()).filter(is_inside);
+    let highest = highest.ok_or(ClusterError::Welcome(super::FormatError::Missing("replica number")))?;
+    Ok((highest, words.next().map(str::to_owned)))
 }
 
 /// Spends the token, and stores the certificate, the CA and the rotated keys that it gives.
@@ -130,6 +143,7 @@ async fn ask(
         mesh: Some(wanted.mesh.clone()),
         cluster_version: catalog::LOGIC_VERSION,
         restores: Some(replica),
+        wants_part: true,
         seal: seal.map(str::to_owned),
     };
     Box::pin(identity::join(token, &wanted.name, Bytes::from(introduction.to_text()), &Clock::system())).await

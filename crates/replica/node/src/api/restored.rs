@@ -1,9 +1,12 @@
 //! The methods of [`Node`] for restores: the quarantine of a copy, and what a running group knows about a restored root.
 
 use async_recursion::async_recursion as boxed;
+use catalog::query;
+use catalog::rows::{GroupRow, TakeoverRow};
 use types::groups::{GroupInfo, GroupState};
 use types::limits::{MEMBERS_MAX, MESH_WELCOME_LEN_MAX};
 use types::state::ReadError;
+use types::takeover::StateSource;
 use types::{GroupId, ReplicaId};
 
 use super::Node;
@@ -19,6 +22,23 @@ impl Node {
     #[must_use]
     pub fn is_quarantined(&self) -> bool {
         self.group().cluster.is_quarantined()
+    }
+
+    /// The last restore or rescue of this group, if it was recorded.
+    pub fn takeover(&self) -> Result<Option<TakeoverRow>, ReadError> {
+        self.group().state.read(|rows| query::takeover(rows))
+    }
+
+    /// In a restored root: a group's part of the root's backup, unless that group has run since the restore.
+    pub fn part_to_restore(&self, group: &GroupRow) -> Result<Option<String>, ReadError> {
+        let Some(StateSource::Backup { parts, .. }) = self.takeover()?.map(|row| row.takeover.source) else {
+            return Ok(None);
+        };
+        // `entangle group resync` also leaves a term unconfirmed, but begins no generation.
+        let term = group.outbox.term;
+        let is_first_term = term.generation.is_some_and(|generation| generation.since == term.since);
+        let is_awaited = group.outbox.may_outbid && (is_first_term || self.is_quarantined());
+        Ok(parts.into_iter().find(|(id, _)| is_awaited && *id == group.profile.group).map(|(_, part)| part))
     }
 
     /// Whether this node was rescued from a group that still has a quorum. Other groups and gateways must not use it.

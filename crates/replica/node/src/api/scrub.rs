@@ -153,7 +153,7 @@ impl Scrub {
         if self.scope.is_none() && self.resumed.is_none() {
             let findings = self.findings.lock().clone();
             let updated = Box::pin(locked_losses::update(group, self.accepted_by.as_deref(), &findings)).await;
-            if updated.map_err(|error| format!("the losses of locked versions were not recorded: {error}"))? {
+            if updated.map_err(|error| format!("the accepted losses were not recorded: {error}"))? {
                 *self.findings.lock() = Findings::default();
                 Box::pin(self.check(group)).await.map_err(|error| error.to_string())?;
             }

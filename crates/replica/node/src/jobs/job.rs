@@ -119,6 +119,7 @@ pub(crate) struct Schedule {
     pub(super) retry: Option<Backoff>,
     pub(super) stalled_after_s: u64,
     pub(super) needs_duty: bool,
+    pub(super) deletes_data: bool,
     pub(super) is_cancellable: bool,
     pub(super) is_fixed_rate: bool,
     pub(super) is_scaled: bool,
@@ -133,6 +134,7 @@ impl Schedule {
             retry: None,
             stalled_after_s: STALLED_AFTER_S,
             needs_duty: false,
+            deletes_data: false,
             is_cancellable: false,
             is_fixed_rate: false,
             is_scaled: true,
@@ -152,6 +154,12 @@ impl Schedule {
     /// Only on the member on duty.
     pub(crate) const fn on_duty(self) -> Self {
         Self { needs_duty: true, ..self }
+    }
+
+    /// For a job that deletes data which no client has asked to delete. It waits while the group is a copy in quarantine, whose
+    /// rules would otherwise remove the very data for which an old backup was restored.
+    pub(crate) const fn deletes_data(self) -> Self {
+        Self { deletes_data: true, ..self }
     }
 
     /// A shutdown drops the running step at its next `await`.

@@ -38,7 +38,12 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Starts the task; it ends with the node.
 pub(crate) fn spawn(group: &Arc<Group>) {
-    runner::start(group, "lifecycle", Schedule::every(group.host.config.lifecycle_every).on_duty().deletes_data(), Sweep::default);
+    runner::start(
+        group,
+        "lifecycle",
+        Schedule::every(group.host.config.lifecycle_every).on_duty().deletes_data(),
+        Sweep::default,
+    );
 }
 
 /// The rules of a bucket: its name, and the command that set them.

@@ -1,10 +1,12 @@
-//! `entangle scrub --accept-loss` for versions that Object Lock keeps from being deleted.
+//! `entangle scrub --accept-loss` for versions that no request can delete: those under Object Lock, those that only a bucket's
+//! history keeps, and those of a hidden copy.
 //!
-//! The version, its lock and its remaining chunks stay. Only the listed chunks and inline bodies stop counting as lost.
+//! The version and its remaining chunks stay. Only the listed chunks and inline bodies stop counting as lost.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use catalog::groups::moves;
 use catalog::query::{self, BodyOwner};
 use types::attributes::RetentionMode;
 use types::object::PlacementId;
@@ -33,8 +35,8 @@ pub(crate) async fn update(group: &Group, accepted_by: Option<&str>, findings: &
     let lost: Vec<_> = lost.chain(lost_everywhere).collect();
     if accepted_by.is_some() && !lost.is_empty() {
         let bodies = lost.iter().map(|(body, _)| *body).collect();
-        let locked = blocking_here(|| only_locked(group, bodies)).map_err(WriteError::unreadable)?;
-        chunks.extend(lost.into_iter().filter(|(body, _)| locked.contains(body)));
+        let kept = blocking_here(|| only_undeletable(group, bodies)).map_err(WriteError::unreadable)?;
+        chunks.extend(lost.into_iter().filter(|(body, _)| kept.contains(body)));
     }
     if chunks == findings.accepted_before {
         return Ok(false);
@@ -47,12 +49,12 @@ pub(crate) async fn update(group: &Group, accepted_by: Option<&str>, findings: &
 }
 
 /// Leaves out the bodies with an owner that the operator can delete.
-fn only_locked(group: &Group, mut bodies: BTreeSet<PlacementId>) -> Result<BTreeSet<PlacementId>, ReadError> {
+fn only_undeletable(group: &Group, mut bodies: BTreeSet<PlacementId>) -> Result<BTreeSet<PlacementId>, ReadError> {
     let (view, now_ms, mut result) = (group.state.view(), group.host.cluster_clock.now().unix_ms(), Ok(()));
     let mut visit = |owner: &BodyOwner, body: PlacementId| {
         progress::advance();
         if bodies.contains(&body) {
-            match is_locked(&view, owner, now_ms) {
+            match is_undeletable(&view, owner, now_ms) {
                 Ok(true) => {}
                 Ok(false) => _ = bodies.remove(&body),
                 Err(error) => result = Err(error),
@@ -63,6 +65,17 @@ fn only_locked(group: &Group, mut bodies: BTreeSet<PlacementId>) -> Result<BTree
     query::each_body(&view, |owner, placement| visit(owner, placement.id))?;
     query::each_inline_body(&view, |owner, body| visit(owner, inline_loss(&body.key).0))?;
     result.map(|()| bodies)
+}
+
+/// A snapshot or a hidden copy can only be deleted as a whole, with its intact objects, and a retention may forbid even that.
+fn is_undeletable(state: &dyn StateRead, owner: &BodyOwner, now_ms: u64) -> Result<bool, ReadError> {
+    Ok(owner.is_history || is_hidden(state, owner)? || is_locked(state, owner, now_ms)?)
+}
+
+fn is_hidden(state: &dyn StateRead, owner: &BodyOwner) -> Result<bool, ReadError> {
+    let is_kept = moves::holding(state, &owner.bucket)?
+        .is_some_and(|held| held.kept.is_some() && held.route.owner(&owner.key) != held.here);
+    Ok(is_kept || query::bucket(state, &owner.bucket)?.is_some_and(|row| moves::is_orphaned(&row)))
 }
 
 fn is_locked(state: &dyn StateRead, owner: &BodyOwner, now_ms: u64) -> Result<bool, ReadError> {

@@ -1,4 +1,4 @@
-//! Runs all background work of a node. It owns duty, pauses, back-off and shutdown, restarts a job that has panicked, and
+//! Runs all background work of a node. It owns duty, quarantine, pauses, back-off and shutdown, restarts a job that has panicked, and
 //! records every step on the job board. `cargo xtask tidy` refuses a background task that is started elsewhere.
 
 use std::panic::AssertUnwindSafe;
@@ -158,6 +158,8 @@ fn run_steps<'a>(group: &Arc<Group>, schedule: Schedule, mut job: Box<dyn Steps 
             let step = if schedule.needs_duty && !group.duty.is_mine() {
                 job.reset();
                 Some(Ok(Next::OffDuty))
+            } else if schedule.deletes_data && group.cluster.is_quarantined() {
+                Some(Err(JobError::waiting("a restored copy deletes nothing until `entangle cluster release`")))
             } else if schedule.is_cancellable {
                 group.host.lifetime.unless_stopped(catch_panic(job.step(&group))).await.ok()?
             } else {

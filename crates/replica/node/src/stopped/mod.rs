@@ -29,7 +29,7 @@ pub use crate::replica::stagger::Stagger;
 // Executing the commands that admit a restored or rescued node.
 pub use crate::replica::command::submission;
 pub use crate::replica::executor::Executor;
-pub use crate::replica::overlay::Overlay;
+pub use crate::replica::overlay::{Layered, Overlay};
 pub use crate::replica::seal::Sealer;
 
 // Reading what is stored.

@@ -12,7 +12,7 @@ use ledger::tree::{Frontier, leaf_hash};
 use node::FirstStart;
 use node::keys::Keys;
 use node::replica::{Head, SealMarker};
-use node::stopped::{DataFolder, EPOCH, GROUP, REPLICA, tile_roots, write_durably};
+use node::stopped::{DataFolder, EPOCH, GROUP, REPLICA, Stagger, open_disk, open_stored, tile_roots, write_durably};
 use store::disk::{Disk, RealDisk};
 use store::journal::{Beginning, Journal, JournalOptions, Kept, KeptKind};
 use store::log::{LogError, LogFiles, LogRow};
@@ -20,6 +20,7 @@ use store::state::{FjallOptions, FjallState, State as _, StateBatch};
 use store::vault::Vault;
 use types::Incarnation;
 use types::state::{ReadError, StateRead as _, Table, Write};
+use types::takeover::{StateSource, Takeover};
 
 use super::format::{Block, Kind};
 use super::items::{self, ChunkItem, Manifest};
@@ -29,6 +30,7 @@ use super::{BackupError, BackupReport, io_at};
 use crate::printable::one_line;
 use crate::progress::{Phase, Report, Unit};
 use crate::rescue::Missing;
+use crate::takeover::{self, SealedState, TakeoverError};
 use crate::verify::{CACHE_LEN, Chunks, VerifyReport, hex, verify_folder};
 
 /// Incarnations that a restored node skips: those that the lost folder may have opened after its backup.
@@ -76,18 +78,31 @@ fn fill(
     drop(phase);
     let head = Head { cut: manifest.cut, size: manifest.size, root: manifest.root };
     target.finish(head, manifest.state, manifest.commands)?;
-    begin_journal(folder, manifest, keys)?;
+    let head = take_over(folder, head)?;
+    begin_journal(folder, manifest, head, keys)?;
     let verified = verify_folder(folder, keys, report)?;
-    compare(&verified, manifest)?;
+    compare(&verified, head)?;
     Ok(BackupReport::new(backup.len, &backup.counts, manifest))
 }
 
-/// The ledger of the new folder must be the one of the signed checkpoint, and everything must fit it.
-fn compare(verified: &VerifyReport, manifest: &Manifest) -> Result<(), BackupError> {
+/// Appends the takeover to the ledger that ends at `head`, and returns the new head.
+fn take_over(folder: &DataFolder, head: Head) -> Result<Head, BackupError> {
+    let options = Stagger::default().state_options(CACHE_LEN);
+    let mut stored = open_stored(GROUP, open_disk(folder.ledger())?, &folder.state(), options, true)?;
+    let record = Takeover { source: StateSource::File, last_entry: head.cut };
+    match takeover::resume(&mut SealedState::of(&mut stored), record) {
+        Ok(()) => Ok(stored.sealer.head()),
+        Err(TakeoverError::Start(error)) => Err(error.into()),
+        Err(error) => Err(BackupError::Unverified(error.to_string())),
+    }
+}
+
+/// The ledger of the new folder must end at `head`, and everything must fit it.
+fn compare(verified: &VerifyReport, head: Head) -> Result<(), BackupError> {
     if let Some(finding) = verified.findings.first() {
         return Err(BackupError::Unverified(format!("{}: {}", one_line(&finding.place), finding.what)));
     }
-    if (verified.tree_size, verified.root.as_str()) != (manifest.size, hex(&manifest.root).as_str()) {
+    if (verified.tree_size, verified.root.as_str()) != (head.size, hex(&head.root).as_str()) {
         return Err(BackupError::Unverified("its ledger is not that of the backup's checkpoint".to_owned()));
     }
     Ok(())
@@ -107,6 +122,7 @@ impl Target {
     pub(crate) fn open(folder: &DataFolder) -> Result<Self, BackupError> {
         let options = FjallOptions { cache_len: CACHE_LEN, ..FjallOptions::default() };
         let state = FjallState::open(folder.state(), options)
+            .and_then(|state| state.enable_packs().map(|()| state))
             .map_err(|error| node::error::StartError::State(error.to_string()))?;
         let log = LogFiles::open(real_disk(folder.ledger())?)
             .map_err(|error| node::error::StartError::Ledger(error.to_string()))?;
@@ -225,14 +241,17 @@ fn real_disk(path: PathBuf) -> Result<Arc<dyn Disk>, BackupError> {
 
 /// Begins a journal behind everything that the backup knows to have been said: positions, timestamps, incarnations
 /// and the last head go on from there.
-fn begin_journal(folder: &DataFolder, manifest: &Manifest, keys: &Keys) -> Result<(), BackupError> {
+fn begin_journal(folder: &DataFolder, manifest: &Manifest, head: Head, keys: &Keys) -> Result<(), BackupError> {
     let unverified = |error: &dyn core::fmt::Display| BackupError::Unverified(error.to_string());
     let config = Config { group: GROUP, replica: REPLICA, members: vec![REPLICA], f: 0, epoch: EPOCH };
     let incarnation = Incarnation(manifest.incarnation.0.saturating_add(INCARNATIONS_SKIPPED));
-    let predecessor =
-        Predecessor { position: manifest.position, cut: manifest.cut, ceiling: manifest.ceiling, incarnation };
+    let predecessor = Predecessor {
+        position: manifest.position,
+        cut: head.cut,
+        ceiling: manifest.ceiling.max(head.cut),
+        incarnation,
+    };
     let base = Base::succeeding(&config, &predecessor).map_err(|error| unverified(&error))?;
-    let head = Head { cut: manifest.cut, size: manifest.size, root: manifest.root };
     let head = Kept { group: GROUP, kind: KeptKind::TREE_HEAD, bytes: Bytes::copy_from_slice(&head.to_bytes()) };
     let beginning = Beginning {
         group: GROUP,

@@ -35,6 +35,9 @@ pub(super) struct Manifest {
     /// How many names the run has reported as missing, including those of `losses`. Absent for none, and before 0.5.0.
     #[n(9)]
     pub(super) missing: Option<u64>,
+    /// The earlier backups whose ledgers this one is proven to continue, without those that they continue. Absent before 0.6.0.
+    #[n(10)]
+    pub(super) continues: Option<Vec<String>>,
 }
 
 /// What the command that took a backup was asked to back up.
@@ -95,6 +98,9 @@ pub struct Summary {
     /// Whether it lacked bodies, keys or ledger details when it was taken, apart from accepted losses.
     #[serde(skip)]
     pub lacks_data: bool,
+    /// The earlier backups that it continues directly; see [`Ancestors`](super::Ancestors).
+    #[serde(skip)]
+    pub continues: Vec<String>,
 }
 
 impl Manifest {
@@ -112,6 +118,7 @@ impl Manifest {
             scope: self.scope,
             quarantined: self.quarantined == Some(true),
             lacks_data: self.missing.or(self.losses).is_some_and(|count| count > 0),
+            continues: self.continues.clone().unwrap_or_default(),
         }
     }
 }

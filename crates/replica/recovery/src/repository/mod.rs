@@ -4,6 +4,8 @@
 //! encrypted [`Repository`] ([`take()`]), so the cluster sees neither the backup key nor the repository's credentials. [`restore()`]
 //! builds the first node of a new cluster from one backup, and [`BackupBucket`] reads a single bucket out of it.
 
+mod ancestry;
+mod beyond;
 mod blobs;
 mod bodies;
 mod bucket;
@@ -20,7 +22,6 @@ mod retries;
 mod session;
 mod space;
 mod spares;
-mod successor;
 mod table;
 mod take;
 mod verify;
@@ -33,10 +34,13 @@ use node::error::StartError;
 use node::export::snapshot::SnapshotError;
 use store::external::ExternalError;
 use types::state::ReadError;
-use types::{ClusterId, GroupId, ReplicaId};
+use types::{ClusterId, GroupId};
 
 use crate::backup::BackupError;
+use crate::takeover::{NodeRefused, TakeoverError};
 
+pub use ancestry::Ancestors;
+pub use beyond::{Beyond, beyond_rescue};
 pub use blobs::Repository;
 pub use bucket::{BackupBucket, BucketSettings, Histories, History, Part};
 pub use drill::{BucketCount, Drilled, Routes, drill};
@@ -46,10 +50,10 @@ pub use manifest::{GroupBackup, Scope, Summary};
 pub use node::export::ExportError;
 pub use node::export::protocol::RESPONSE_LEN_MAX;
 pub use prune::{Pruned, prune, without_pruning};
-pub use restore::{Prepared, Restore, Restored, SOURCE_NAME, prepare_restore, restore};
+pub use restore::{Prepared, Restore, Restored, SOURCE_NAME, interrupted_backup, prepare_restore, restore};
 pub use retries::RetryNotice;
 pub use session::{HeldSnapshot, Session, Source, SourceError, with_sessions};
-pub use spares::supply_spares;
+pub use spares::Supplier;
 pub use take::{Destination, TakeOptions, Taken, take};
 pub use verify::{DamagedBackup, Verified, verify};
 
@@ -80,6 +84,12 @@ pub enum RepositoryError {
     /// The repository has no backup with this ID.
     #[error("the repository holds no backup {0}; `entangle restore --list` shows those that it has")]
     NoSuchBackup(String),
+    /// The repository lacks the part of the backup from which the root was restored.
+    #[error(
+        "the root was restored from a backup whose part for this group is {0}, and the repository lacks that part; name the \
+         repository that has it, or choose another backup with --backup"
+    )]
+    NoSuchPart(String),
     /// The backup has no bucket of this name.
     #[error("the backup {0} has no bucket {1}; check the name, or choose an older backup with --backup")]
     NoSuchBucket(String, String),
@@ -151,12 +161,9 @@ pub enum RepositoryError {
     /// The target of a restore holds something.
     #[error("{0} is not empty; name a new directory")]
     NotEmpty(PathBuf),
-    /// An earlier node had the new node's name.
-    #[error("node {0} of the cluster had the name {1}; choose another with --name")]
-    Name(ReplicaId, String),
-    /// The group does not admit the new node, as in a region that it is not held to.
-    #[error("the new node is refused: {0}; check --region and --name")]
-    Node(String),
+    /// The group does not admit the new node.
+    #[error(transparent)]
+    Node(#[from] NodeRefused),
     /// The new directories cannot be written.
     #[error(transparent)]
     Start(#[from] StartError),
@@ -192,6 +199,17 @@ impl From<BackupError> for RepositoryError {
             BackupError::Unverified(reason) => Self::Unverified(reason),
             BackupError::NotEmpty(path) => Self::NotEmpty(path),
             other => Self::Target(other),
+        }
+    }
+}
+
+impl From<TakeoverError> for RepositoryError {
+    fn from(error: TakeoverError) -> Self {
+        match error {
+            TakeoverError::Node(refused) => refused.into(),
+            TakeoverError::Start(error) => error.into(),
+            TakeoverError::Read(error) => error.into(),
+            TakeoverError::State(reason) => Self::Unverified(reason),
         }
     }
 }

@@ -1,31 +1,35 @@
 //! Restores a backup into the data and keys directories of a new node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bodies::keys::Secret;
 use catalog::query;
+use ledger::Handover;
 use ledger::policy::Policy;
+use minicbor::bytes::ByteVec;
 use node::FirstStart;
 use node::export::snapshot::{ClusterKeys, Kind, Reference};
 use node::keys::{Keys, RotatedKeys, open_node_key, write_cluster_key};
-use node::stopped::{Stagger, open_disk, open_stored, write_durably};
+use node::stopped::{DataFolder, HANDOVERS, Stagger, Stored, handover_holds, open_disk, open_stored, write_durably};
 use serde::Serialize;
 use tokio::runtime::Handle;
 use types::command::{Member, PutNode};
 use types::sign::Signer as _;
 use types::state::StateRead;
 use types::storage::{BackupSource, VaultSpec};
-use types::{GroupId, ReplicaId, Timestamp};
+use types::takeover::{StateSource, Takeover};
+use types::{Epoch, GroupId, ReplicaId};
 
 use super::blobs::Repository;
 use super::download::Download;
 use super::manifest::{Manifest, Summary};
-use super::{RepositoryError, lock, successor, unverified};
+use super::{RepositoryError, lock, unverified};
 use crate::backup::BackupError;
 use crate::backup::unfinished::Unfinished;
 use crate::printable::one_line;
 use crate::progress::Report;
 use crate::rescue::Missing;
+use crate::takeover::{SealedState, Successor, take_over};
 use crate::verify::{CACHE_LEN, KnownLoss, verify_but_bodies};
 
 /// Which backup to restore, and as which node.
@@ -67,6 +71,9 @@ pub struct Restored {
     /// Its group.
     #[serde(skip)]
     pub group: u32,
+    /// In a group that joins a restored root: its part of the backup from which the root was restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part_of_root: Option<String>,
     /// The new node's replica number.
     pub replica: u32,
     /// The epoch in which it is the only member.
@@ -127,6 +134,12 @@ impl Prepared {
     }
 }
 
+/// The backup of an interrupted restore into a data directory.
+#[must_use]
+pub fn interrupted_backup(data: &Path) -> Option<String> {
+    Unfinished::backup_in(data)
+}
+
 /// Restores a backup: [`prepare_restore`], and then [`Prepared::finish`].
 pub fn restore(
     repository: &Repository,
@@ -146,7 +159,7 @@ pub fn prepare_restore(
     report: Report<'_>,
 ) -> Result<Prepared, RepositoryError> {
     // A newer backup may have arrived since the interrupted run.
-    let begun = Unfinished::backup_in(&wanted.data);
+    let begun = interrupted_backup(&wanted.data);
     let manifest = match (runtime.block_on(repository.choose(wanted.backup.as_deref().or(begun.as_deref()))), begun) {
         (Err(RepositoryError::NoSuchBackup(_)), Some(backup)) if wanted.backup.is_none() => {
             return Err(BackupError::OtherRestore { path: wanted.data.clone(), backup }.into());
@@ -233,24 +246,27 @@ fn assemble(
         let blob = Reference { kind: Kind::Chunk, len: chunk.chunk.len, digest: chunk.chunk.digest };
         handle.block_on(reader.get(blob)).map(Into::into).map_err(|error| error.to_string())
     });
-    successor::keep_handovers(folder, &stored, &snapshot.handovers)?;
-    let source = wanted.members.map(|members| {
+    keep_handovers(folder, &stored, &snapshot.handovers)?;
+    let mut sealed = SealedState::of(&mut stored);
+    let bodies = wanted.members.map(|members| {
         let ((url, endpoint), name) = (repository.address.clone(), SOURCE_NAME.to_owned());
         let repository_key = repository.key.cipher.to_sealed(&keys.cluster);
         let repository = VaultSpec { name, url, region: String::new(), endpoint };
-        BackupSource { repository, sealed_key: repository_key.into(), members, restored_at: Timestamp::ZERO }
+        BackupSource { repository, sealed_key: repository_key.into(), members, restored_at: sealed.at }
     });
-    let epoch =
-        successor::take_over(folder, &mut stored, (ReplicaId(wanted.replica_above), source), |replica| PutNode {
-            member: Member { replica, name: Member::name_of(snapshot.cluster, replica), key: keys.node.public_key() },
-            region: wanted.region.clone(),
-            mesh: wanted.mesh.clone(),
-            label: wanted.name.clone(),
-        })?;
+    let node = |replica| PutNode {
+        member: Member { replica, name: Member::name_of(snapshot.cluster, replica), key: keys.node.public_key() },
+        region: wanted.region.clone(),
+        mesh: wanted.mesh.clone(),
+        label: wanted.name.clone(),
+    };
+    let successor = Successor { above: ReplicaId(wanted.replica_above), node: &node, bodies };
+    let epoch = take_over(&mut sealed, folder, record_of(manifest), successor)?;
     let rows = stored.state.as_ref();
     let restored = Restored {
         backup: manifest.summary(),
         group: group.0,
+        part_of_root: None,
         replica: epoch.members[0].0,
         epoch: epoch.epoch.0,
         objects: 0,
@@ -263,7 +279,7 @@ fn assemble(
         missing,
         vaults: query::storage(rows)?.vaults.into_iter().map(|vault| vault.spec.name).collect(),
         quarantined: query::storage(rows)?.quarantine.is_some(),
-        genesis: successor::genesis(rows)?,
+        genesis: query::genesis(rows)?.ok_or_else(|| unverified("it has no genesis"))?.genesis,
         nodes: query::nodes(rows)?.into_iter().map(|row| row.node).collect(),
         administrator: administrator(rows, &keys)?,
     };
@@ -275,6 +291,26 @@ fn assemble(
         return Err(unverified(format_args!("{}: {}", one_line(&finding.place), finding.what)));
     }
     Ok(Restored { objects: verified.objects, ..restored })
+}
+
+fn record_of(manifest: &Manifest) -> Takeover {
+    let Summary { id, other_groups, .. } = manifest.summary();
+    let parts = other_groups.into_iter().filter_map(|part| Some((GroupId(part.id), part.backup?))).collect();
+    Takeover { source: StateSource::Backup { id, parts }, last_entry: manifest.snapshot.cut }
+}
+
+/// Writes the handovers that belong to the restored ledger. The member may have had a later or a damaged one.
+fn keep_handovers(folder: &DataFolder, stored: &Stored, texts: &[(Epoch, ByteVec)]) -> Result<(), RepositoryError> {
+    let directory = folder.root().join(HANDOVERS);
+    for (epoch, text) in texts {
+        let holds = |handover| handover_holds(&handover, *epoch, stored.state.as_ref(), &stored.log);
+        if Handover::from_bytes(text).is_ok_and(holds) {
+            let path = directory.join(epoch.to_string());
+            let written = std::fs::create_dir_all(&directory).and_then(|()| write_durably(&path, text));
+            written.map_err(|error| RepositoryError::Io(path, error))?;
+        }
+    }
+    Ok(())
 }
 
 fn write_keys(wanted: &Restore, keys: &ClusterKeys) -> Result<Keys, RepositoryError> {

@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use node::error::StartError;
-use types::ReplicaId;
 
+use crate::takeover::NodeRefused;
 use crate::verify::VerifyError;
 
 /// Why no cluster was made. Each message says what to do next.
@@ -34,12 +34,9 @@ pub enum RescueError {
     /// What it holds cannot be gone on from.
     #[error("cannot rescue from {0}: {1}; use the data directory of another surviving member")]
     Unusable(PathBuf, String),
-    /// Another node was called that.
-    #[error("node {0} of the cluster was called {1}: choose another name with --name")]
-    Name(ReplicaId, String),
-    /// The new node is outside the regions of its group.
-    #[error("the group is held to {0}; name one of these regions with --region")]
-    Region(String),
+    /// The group does not admit the new node.
+    #[error(transparent)]
+    Node(#[from] NodeRefused),
     /// Bodies of large objects are missing.
     #[error(
         "the bytes of {count} objects or ledger segments are on none of these disks, the first is {first}: name the \

@@ -18,7 +18,6 @@ mod proposals;
 mod replay;
 mod sealed;
 mod stand_in;
-pub(crate) mod successor;
 mod survivor;
 
 use std::collections::{BTreeSet, HashSet};
@@ -32,7 +31,7 @@ use serde::Serialize;
 use store::log::LogError;
 use types::command::{Member, PutNode};
 use types::sign::Signer as _;
-use types::{ClusterId, Epoch, GroupId, ReplicaId};
+use types::{ClusterId, GroupId, ReplicaId, Timestamp};
 
 use super::progress::Report;
 use super::verify::{KnownLoss, VerifyReport, hex, verify_but_bodies};
@@ -90,6 +89,11 @@ pub struct Rescued {
     pub members_before: Vec<u32>,
     /// Commands that stood in its journals above its stored state, and are in the new one.
     pub taken_up: u64,
+    /// The time of the last ledger entry that the member had, in Unix milliseconds.
+    pub last_entry_ms: u64,
+    /// The member had every write up to this time.
+    #[serde(skip)]
+    pub complete_until: Timestamp,
     /// Delayed commands that were not executed, because only missing or damaged ledger entries could say whether the state has them.
     /// Also undecided writes with a body in flight, whose outcome the rescue had to guess.
     pub doubtful: u64,
@@ -163,9 +167,9 @@ fn fill(
         mesh: rescue.mesh.clone(),
         label: rescue.label.clone(),
     };
-    let Replay { recovered, begun, members_before, signed, stored_size } =
+    let Replay { recovered, begun, members_before, signed, stored_size, stored_cut } =
         replay((source, keys, &rescue.also), &rescue.group, target, ReplicaId(rescue.replica_above), node)?;
-    let Begun { replica, epoch, taken_up, doubtful, doubtful_objects, mut unreadable } = begun;
+    let Begun { replica, epoch, taken_up, last_entry, doubtful, doubtful_objects, mut unreadable } = begun;
     let head = recovered.sealer.head();
     let is_continuous = signed.is_none_or(|(size, signed_root)| {
         let root = (size <= head.size).then(|| root_at(&recovered, size)).flatten();
@@ -200,7 +204,6 @@ fn fill(
         let path = target.root().join(MAP);
         write_durably(&path, &map).map_err(io_at(&path))?;
     }
-    node::stopped::EpochFolders::new(target.root()).set_over(Epoch(epoch.0 - 1))?;
     let loss = if !damaged.is_empty() {
         KnownLoss::Damaged
     } else if !gathered.missing.is_empty() || gathered.in_vaults > 0 {
@@ -220,6 +223,8 @@ fn fill(
         epoch: epoch.0,
         members_before,
         taken_up,
+        last_entry_ms: last_entry.unix_ms(),
+        complete_until: stored_cut,
         doubtful,
         doubtful_objects,
         left_behind,

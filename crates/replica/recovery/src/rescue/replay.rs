@@ -14,6 +14,7 @@ use types::{ReplicaId, Timestamp};
 use super::error::{RescueError, io_at};
 use super::sealed::sealed_from;
 use super::survivor::{Begun, Stuck, Survivor};
+use crate::takeover::{Successor, TakeoverError};
 use crate::verify::{CACHE_LEN, places_of};
 
 /// A copy of a member's state and ledger, with every command of its journals executed.
@@ -25,6 +26,8 @@ pub(crate) struct Replay {
     pub(super) signed: Option<(u64, [u8; 32])>,
     /// The size of the ledger in the stored state, before the journals were executed.
     pub(super) stored_size: u64,
+    /// The cut of that state.
+    pub(super) stored_cut: Timestamp,
 }
 
 /// Copies the state and the ledger into `target`, executes the journals there, and ends with an epoch of `node` alone,
@@ -34,7 +37,7 @@ pub(crate) fn replay(
     group: &GroupConfig,
     target: &DataFolder,
     floor: ReplicaId,
-    node: impl FnOnce(ReplicaId) -> PutNode,
+    node: impl Fn(ReplicaId) -> PutNode,
 ) -> Result<Replay, RescueError> {
     let from = source.root();
     if source.group() != group.group() {
@@ -75,16 +78,17 @@ pub(crate) fn replay(
     }
     let members_before = recovered.membership.members.iter().map(|member| member.0).collect();
     let signed = recovered.kept_head().map(|head| (head.size, head.root));
-    let stored_size = recovered.sealer.head().size;
+    let (stored_size, stored_cut) = (recovered.sealer.head().size, recovered.sealer.cut());
     // What was sealed and not made durable in the state says best where commands were ordered.
     let sealed = sealed_from(&old_log, stored_size, Timestamp::ZERO, |_| true).map_err(|error| unusable(&error))?;
     let mut survivor = Survivor::new(recovered, &vaults)?;
-    let begun = survivor.hand_over(sealed, floor, node).map_err(|error| match error {
-        Stuck::Name(taken, name) => RescueError::Name(taken, name),
-        Stuck::Region(regions) => RescueError::Region(regions),
+    let successor = Successor { above: floor, node: &node, bodies: None };
+    let begun = survivor.hand_over(sealed, target, successor).map_err(|error| match error {
+        Stuck::Takeover(TakeoverError::Node(refused)) => refused.into(),
+        Stuck::Takeover(TakeoverError::Start(error)) => error.into(),
         error => unusable(&error),
     })?;
-    Ok(Replay { recovered: survivor.recovered, begun, members_before, signed, stored_size })
+    Ok(Replay { recovered: survivor.recovered, begun, members_before, signed, stored_size, stored_cut })
 }
 
 /// Copies a folder that has files and folders.

@@ -5,25 +5,23 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use ::bodies::keys::random;
-use catalog::query;
 use dace::{Membership, Phase, Reconfig, ReconfigError, StreamError, Vouch};
 use node::clock;
 use node::error::StartError;
 use node::replica::Step;
-use node::stopped::{Recovered, kept_command, stored_membership};
+use node::stopped::{DataFolder, Recovered, kept_command, stored_membership};
 use store::journal::{KeptKind, Replayed};
-use types::command::PutNode;
-use types::groups::GroupOp;
 use types::journal::RecordKind;
-use types::state::ReadError;
-use types::{CommandId, Epoch, Op, ReplicaId, Timestamp};
+use types::state::{ReadError, StateRead};
+use types::takeover::{StateSource, Takeover};
+use types::{CommandId, Epoch, Op, Outcome, Refusal, ReplicaId, Timestamp};
 
 use super::in_flight::{Evidence, Verdict};
 use super::order::{Pending, arrange};
 use super::proposals::Proposals;
 use super::sealed::{Sealed, sealed_from};
 use super::stand_in::{Decisions, StandIns};
-use super::successor;
+use crate::takeover::{SealedState, Sequencer, Successor, TakeoverError, command_of, take_over};
 
 /// Why the survivor cannot hand over.
 #[derive(Debug, thiserror::Error)]
@@ -47,15 +45,9 @@ pub(super) enum Stuck {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
-    Successor(#[from] successor::NotBegun),
-    #[error("the group is held to {0}")]
-    Region(String),
-    #[error("node {0} had the name {1}")]
-    Name(ReplicaId, String),
+    Takeover(#[from] TakeoverError),
     #[error("it had not caught up with its cluster, and lacks its state")]
     Behind,
-    #[error("{0}")]
-    Other(&'static str),
 }
 
 /// The surviving member, among stand-ins for the lost ones.
@@ -68,6 +60,8 @@ pub(super) struct Survivor {
     changed: Option<Membership>,
     /// Commands that were executed above the stored state.
     executed: u64,
+    /// Why the command that was executed last was refused.
+    refusal: Option<Refusal>,
     /// See [`super::Rescued::doubtful`].
     doubtful: BTreeSet<CommandId>,
     /// One of several epochs has asked for a snapshot.
@@ -79,6 +73,7 @@ pub(crate) struct Begun {
     pub(super) replica: ReplicaId,
     pub(super) epoch: Epoch,
     pub(super) taken_up: u64,
+    pub(super) last_entry: Timestamp,
     pub(super) doubtful: u64,
     pub(crate) doubtful_objects: BTreeSet<String>,
     /// Why the bodies of some doubtful writes could not be read.
@@ -91,15 +86,25 @@ impl Survivor {
         let (own, proposals) = (recovered.group.replica, Proposals::read(&recovered)?);
         let (stand_ins, evidence) = (StandIns::new(own), Evidence::new(own, vaults));
         let (changed, doubtful) = (None, BTreeSet::new());
-        Ok(Self { recovered, stand_ins, proposals, evidence, changed, executed: 0, doubtful, has_wanted_state: false })
+        Ok(Self {
+            recovered,
+            stand_ins,
+            proposals,
+            evidence,
+            changed,
+            executed: 0,
+            refusal: None,
+            doubtful,
+            has_wanted_state: false,
+        })
     }
 
     /// Executes what is known, and hands over to a new node.
     pub(super) fn hand_over(
         &mut self,
         sealed: Sealed,
-        floor: ReplicaId,
-        node: impl FnOnce(ReplicaId) -> PutNode,
+        target: &DataFolder,
+        successor: Successor<'_>,
     ) -> Result<Begun, Stuck> {
         let (mut decisions, unknown) = self.decisions()?;
         let cut = self.recovered.sealer.cut();
@@ -113,64 +118,40 @@ impl Survivor {
         if present.has(own) && self.has_wanted_state && !self.recovered.replica.consensus().is_current() {
             return Err(Stuck::Behind);
         }
-        if query::genesis(&self.recovered.layered())?.is_none() {
-            return Err(Stuck::Other("it holds no data of its cluster yet"));
-        }
-        let replica = successor::next_replica(&self.recovered.layered(), &self.recovered.genesis, floor)?;
-        let (replica, taken_up) = (replica.ok_or(Stuck::Other("no node numbers are left"))?, self.executed);
-        let mut node = node(replica);
-        // The node of a salvage has no region, and a group that is held to regions would refuse it.
-        let regions = successor::regions(&self.recovered.layered())?;
-        if node.region.is_empty() {
-            node.region = regions.last().map_or("salvage", String::as_str).to_owned();
-        }
-        let known = query::nodes(&self.recovered.layered())?;
-        if let Some(taken) = known.into_iter().find(|row| row.node.label == node.label) {
-            return Err(Stuck::Name(taken.node.member.replica, node.label));
-        }
-        if !regions.is_empty() && !regions.contains(&node.region) {
-            return Err(Stuck::Region(regions.join(", ")));
-        }
-        let restored =
-            successor::has_groups(&self.recovered.layered())?.then(|| GroupOp::Restored { founder: replica }.into());
-        let ops = [Op::PutNode(node)].into_iter().chain(restored).collect();
-        let next = Reconfig { members: vec![replica], f: 0, logic: present.logic, arbiters: Vec::new() };
-        let began =
-            if present.has(own) { self.propose_epoch(ops, &next)? } else { self.append_epoch(&present, ops, &next)? };
+        let (taken_up, last_entry) =
+            (self.executed, cut.max(sealed.end).max(self.recovered.overlay.newest_timestamp()));
+        let record = Takeover { source: StateSource::Survivor(own), last_entry };
+        let began = if present.has(own) {
+            take_over(self, target, record, successor)?
+        } else {
+            take_over(&mut self.after_removal(&present)?, target, record, successor)?
+        };
         let (doubtful, doubtful_objects) = (self.doubtful.len() as u64, self.proposals.objects_of(&self.doubtful));
         let unreadable = core::mem::take(&mut self.evidence.unreadable);
-        Ok(Begun { replica, epoch: began.epoch, taken_up, doubtful, doubtful_objects, unreadable })
+        let (replica, epoch) = (began.members[0], began.epoch);
+        Ok(Begun { replica, epoch, taken_up, last_entry, doubtful, doubtful_objects, unreadable })
     }
 
-    /// Orders `ops` and the change to `next` in this member's epoch.
-    fn propose_epoch(&mut self, ops: Vec<Op>, next: &Reconfig) -> Result<Membership, Stuck> {
-        for op in ops {
-            self.execute(op)?;
-        }
-        self.recovered.replica.consensus().handle_reconfig(clock::now(), next, &next.members, random())?;
-        self.drain()?;
-        let began = self.changed.take().filter(|changed| changed.members == next.members);
-        let began = began.ok_or(Stuck::Other("its cluster cannot change its members"))?;
-        self.recovered.sealer.checkpoint()?;
-        Ok(began)
-    }
-
-    /// The same for a member that the change to `present` has removed, so that it can propose nothing. That change has sealed all
+    /// The state of a member that the change to `present` has removed, so that it can propose nothing. That change has sealed all
     /// commands before it, and has made the others void.
-    fn append_epoch(&mut self, present: &Membership, ops: Vec<Op>, next: &Reconfig) -> Result<Membership, Stuck> {
+    fn after_removal(&mut self, present: &Membership) -> Result<SealedState<'_>, Stuck> {
         let Recovered { state, overlay, sealer, .. } = &mut self.recovered;
         sealer.checkpoint()?;
         if !overlay.is_empty() || stored_membership(state.as_ref())?.as_ref() != Some(present) {
             return Err(Stuck::Behind);
         }
-        let at = Timestamp(clock::now().wall_ns).max(sealer.cut().next());
-        Ok(successor::begin_epoch((state, overlay, sealer), (present.epoch, at), ops, next)?)
+        Ok(SealedState::new(state, overlay, sealer))
     }
 
     fn execute(&mut self, op: Op) -> Result<(), Stuck> {
-        let command = successor::command_of(op);
+        let command = command_of(op);
         let submission = node::stopped::submission(&command)?;
         self.recovered.replica.handle_submit(clock::now(), command, submission)?;
+        self.drain()
+    }
+
+    fn change_members(&mut self, next: &Reconfig) -> Result<(), Stuck> {
+        self.recovered.replica.consensus().handle_reconfig(clock::now(), next, &next.members, random())?;
         self.drain()
     }
 
@@ -330,7 +311,13 @@ impl Survivor {
                         self.recovered.sealer.seal(&block)?;
                         is_sealed = true;
                     }
-                    Step::Executed(..) => self.executed += 1,
+                    Step::Executed(executed, _) => {
+                        self.executed += 1;
+                        self.refusal = match &executed.outcome {
+                            Outcome::Refused(refusal) => Some(refusal.clone()),
+                            _ => None,
+                        };
+                    }
                     Step::Changed(changed) => self.changed = Some(changed),
                     Step::Begin(membership) => entered.push(membership),
                     // A later epoch asks for a snapshot after a few seconds, while the earlier one may still lead to its state.
@@ -359,5 +346,23 @@ impl Survivor {
                 self.recovered.replica.consensus().handle_stored(clock::now(), cut);
             }
         }
+    }
+}
+
+/// A member orders the takeover in its own epoch, because the commands of its journals are not sealed yet.
+impl Sequencer for Survivor {
+    fn rows(&self) -> Box<dyn StateRead + '_> {
+        Box::new(self.recovered.layered())
+    }
+
+    fn append(&mut self, ops: Vec<Op>, next: Option<&Reconfig>) -> Result<Option<Membership>, TakeoverError> {
+        (self.changed, self.refusal) = (None, None);
+        for op in ops {
+            self.execute(op).map_err(TakeoverError::state)?;
+            self.refusal.take().map_or(Ok(()), Err)?;
+        }
+        next.map_or(Ok(()), |next| self.change_members(next)).map_err(TakeoverError::state)?;
+        self.recovered.sealer.checkpoint().map_err(StartError::from)?;
+        Ok(self.changed.take())
     }
 }

@@ -187,7 +187,7 @@ pub fn salvage(
         member: Member { replica, name: Member::name_of(group.cluster, replica), key: random() },
         region: String::new(),
         mesh: String::new(),
-        label: name,
+        label: name.clone(),
     };
     let replayed = replay((&source, &keys, &wanted.also), group, &target, ReplicaId(0), successor)?;
     let (member, doubtful_objects) = (replayed.recovered, replayed.begun.doubtful_objects);

@@ -4,7 +4,7 @@ import { get, repeat } from "../api.js";
 import { bars, diagram, legend, mean, rateChart } from "../charts.js";
 import { activity, limitOf, membersOf, problemsOf, spaceOf, status, toleranceOf, verdictOf } from "../cluster.js";
 import { h } from "../dom.js";
-import { ago, bytes, count, counted, decimal, duration, microseconds } from "../format.js";
+import { ago, bytes, count, counted, decimal, duration, microseconds, moment } from "../format.js";
 import { icon } from "../icons.js";
 import { href } from "../router.js";
 import { badge, card, heading, live, name, stat, table } from "../ui.js";
@@ -81,8 +81,17 @@ function health(now) {
   const figures = h("p", "", `Further failures tolerated: ${toleranceOf(cluster)}. Last backup: ${backup}.`);
   const space = describeSpace(spaceOf(now));
   const list = problems.length > 0 && h("ul", "", problems);
-  const text = h("div", "", h("h2", "", word), h("p", "", margin), figures, space, list);
+  const text = h("div", "", h("h2", "", word), h("p", "", margin), figures, describeTakeover(now), space, list);
   return h("section", { class: `notice verdict ${tone}`, "aria-label": "Health" }, icon(tone), text);
+}
+
+/** @param {Status} status */
+function describeTakeover({ takeover }) {
+  if (!takeover) return false;
+  const { backup, survivor, at_ms, last_entry_ms } = takeover;
+  const restored = backup ? `Restored from backup ${backup}` : "Restored from a backup file";
+  const source = survivor == null ? restored : `Rescued from replica ${survivor}`;
+  return h("p", "", `${source} ${ago(at_ms)}, with the writes up to ${moment(last_entry_ms)}.`);
 }
 
 /** @param {GroupSpace | undefined} space */

@@ -16,7 +16,7 @@ use crate::product::deployment::{Deployment, Member, ROOT};
 use crate::product::memory::Backup;
 use crate::product::model::access::ADMIN;
 use crate::product::model::backup::check_restored;
-use crate::product::model::bucket::{Bucket, EXPIRING};
+use crate::product::model::bucket::Bucket;
 use crate::product::model::object::check_read;
 use crate::product::model::sites::Site;
 use crate::product::model::verdict::{Check, Checked};
@@ -132,10 +132,9 @@ pub(super) fn add_to_copy(
 
 fn restore_beside(run: &mut Run, step: &Step, backup: &Backup) -> Result<()> {
     let mut copy = start_copy(run, step, backup)?;
-    for (name, bucket) in &backup.states[0].buckets {
-        // The copy applies the lifecycle rules of its backup, which may be due by now.
-        let is_expiring = bucket.settings.rule.is_some_and(|rule| rule.day < run.model.day);
-        let checked = compare(&mut copy, backup, (name, name), |key| !is_expiring || !key.starts_with(EXPIRING))?;
+    // The lifecycle rules of the backup may be due by now, and a copy in quarantine must not apply them.
+    for name in backup.states[0].buckets.keys() {
+        let checked = compare(&mut copy, backup, (name, name))?;
         run.note(name, checked);
     }
     audit::everything(run, Depth::Sample)
@@ -178,7 +177,13 @@ pub(super) fn replace_group(run: &mut Run, step: &Step, backup: &Backup, group: 
     }
     drop(old);
     let member = run.live.serving_in(group)?;
-    if run.live.document_at(member, "status")?["quarantined"] == true {
+    let status = run.live.document_at(member, "status")?;
+    let is_recorded = status["takeover"]["backup"].is_string();
+    run.note(
+        group,
+        Check::Recovery.that(is_recorded, "status names no backup after a restore", status["takeover"].to_string()),
+    );
+    if status["quarantined"] == true {
         run.live.require("cluster release")?;
     }
     if loses_seal {
@@ -233,7 +238,7 @@ fn restore_into_live(
     let is_done = ran.code == if skipped.is_empty() { 0 } else { UNVERIFIED };
     let is_whole = is_done && skipped.iter().all(|reason| reason == "customer_key");
     if run.note(name, Check::Backup.that(is_whole, "a kept backup does not restore", ran)) {
-        let checked = compare(&mut run.live, backup, (name, &into), |_| true)?;
+        let checked = compare(&mut run.live, backup, (name, &into))?;
         run.note(name, checked);
     }
     if run.live.exists(&into)? {
@@ -269,16 +274,9 @@ fn restore_node(
     Ok(Check::Backup.that(ran.is_ok() || ran.is_retry, "a kept backup does not restore", ran)?)
 }
 
-fn compare(
-    cluster: &mut Deployment,
-    backup: &Backup,
-    (name, restored): (&str, &str),
-    counts: impl Fn(&str) -> bool,
-) -> Result<Checked> {
+fn compare(cluster: &mut Deployment, backup: &Backup, (name, restored): (&str, &str)) -> Result<Checked> {
     let mut states: Vec<Bucket> = backup.states.iter().map(|state| state.buckets[name].clone()).collect();
-    let mut listing = cluster.versions(restored, "")?;
-    states.iter_mut().for_each(|state| state.objects.retain(|key, _| counts(key)));
-    listing.retain(|key, _| counts(key));
+    let listing = cluster.versions(restored, "")?;
     if restored != name {
         states.iter_mut().for_each(Bucket::skip_customer_keys);
     }

@@ -99,6 +99,10 @@ impl Writer {
         if entries.end <= group.ledger.certified().head.size.min(group.ledger.log.len()) {
             return Ok(Some(Task { entries, old: None, expires: false }));
         }
+        // The job is not marked as one that deletes, because erasures and the trimming of the ledger need its other work.
+        if group.cluster.is_quarantined() {
+            return Ok(None);
+        }
         Ok(self.expired(view.as_ref(), now)?.map(|old| rewrite(old, true)))
     }
 

@@ -29,9 +29,9 @@ pub(super) fn spawn(group: &Arc<Group>) {
         let interval = Duration::from_millis(interval_ms).min(group.host.config.lifecycle_every);
         Schedule::every(interval).at_start().on_duty().retry(RETRY)
     };
-    runner::start(group, "snapshot-schedule", every(500), tick::Ticks::default);
+    runner::start(group, "snapshot-schedule", every(500).deletes_data(), tick::Ticks::default);
     runner::start(group, "snapshot-settle", every(100), settle::Settling::default);
-    runner::start(group, "snapshot-prune", every(1000), prune::Pruning::default);
+    runner::start(group, "snapshot-prune", every(1000).deletes_data(), prune::Pruning::default);
 }
 
 /// The buckets that have history. They are read again only after a command has changed the history of one.

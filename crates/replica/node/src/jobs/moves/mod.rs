@@ -76,7 +76,7 @@ pub(super) fn spawn(group: &Arc<Group>) {
     let copies = Arc::new(Semaphore::new(COPIES_MAX));
     let new = move || Supervisor { copies: copies.clone(), tasks: BTreeMap::new() };
     runner::start(group, "move-watch", Schedule::every(IDLE_INTERVAL).at_start().cancellable(), new);
-    let schedule = Schedule::every(IDLE_INTERVAL).on_duty().cancellable().unscaled();
+    let schedule = Schedule::every(IDLE_INTERVAL).on_duty().deletes_data().cancellable().unscaled();
     runner::repeat(group, "move-spares", schedule, |group| async move { spares::discard_released(&group).await });
 }
 
