@@ -1,9 +1,10 @@
 //! Imports: versions that keep the date and ETag of another store, and the rules that protect local writes from them.
 //!
 //! An import changes a key only while its current version is imported and no client has removed an imported version of it. A
-//! removal leaves no version behind to show that, so it writes a tombstone. `docs/formats/import.md` has the layouts.
+//! removal leaves no version behind to show that, so it writes a tombstone. A restore from a backup may revive such a key, but never
+//! writes above a client's object. `docs/formats/import.md` has the layouts.
 
-pub use crate::logic::{LOGIC_WITH_IMPORTS, LOGIC_WITH_SOURCES};
+pub use crate::logic::{LOGIC_WITH_IMPORTS, LOGIC_WITH_REVIVALS, LOGIC_WITH_SOURCES};
 
 use core::ops::ControlFlow;
 
@@ -24,6 +25,8 @@ pub struct KeyState {
     pub is_truncated: bool,
     /// If clients have removed or replaced imported versions: the latest `Last-Modified` among those.
     pub removed_until_ms: Option<u64>,
+    /// A restore has written to the key since the last such removal.
+    pub is_revived: bool,
 }
 
 /// Reads up to `versions_max` versions of a key, and its tombstone.
@@ -35,7 +38,9 @@ pub fn key_state(
 ) -> Result<KeyState, ReadError> {
     let draft = Draft::new(state);
     let tombstone: Option<TombstoneRow> = draft.row(&tombstone_key(bucket, object))?;
-    let mut found = KeyState { removed_until_ms: tombstone.map(|row| row.modified_ms), ..KeyState::default() };
+    let is_revived = tombstone.as_ref().is_some_and(|row| row.is_revived);
+    let removed_until_ms = tombstone.map(|row| row.modified_ms);
+    let mut found = KeyState { removed_until_ms, is_revived, ..KeyState::default() };
     let Some(current) = query::object(state, bucket_name, object, None)? else { return Ok(found) };
     let mut rows = vec![Ok(current)];
     if bucket.versioning != Versioning::Off {

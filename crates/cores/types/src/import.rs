@@ -45,6 +45,10 @@ pub struct Imported {
     /// The name of the store that it came from. Needs cluster version 7.
     #[n(6)]
     pub source: Option<String>,
+    /// Only before it is stored: the write may follow a client's delete marker, and a tombstone does not stop it. Needs cluster
+    /// version 9.
+    #[cbor(n(7), skip_if = "is_default")]
+    pub revives: bool,
 }
 
 /// What an import does besides writing objects. See [`crate::attributes::ObjectChange::Import`].

@@ -3,10 +3,14 @@
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
 
+use api::import::{IMPORT_HEADER, SOURCE_VERSION_HEADER};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use client::{Client, Options, Request};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::disk::files;
 
 use crate::relay::{Fault, Relay};
@@ -98,6 +102,20 @@ impl Setup {
         String::from_utf8(self.send(Method::GET, target, &[], b"").await.1).unwrap()
     }
 
+    /// Removes the current version or delete marker of a key, and returns its ID.
+    async fn remove_newest(&self, bucket: &str, key: &str) -> String {
+        let listing = self.text(&format!("{bucket}?versions&prefix={key}&max-keys=1")).await;
+        let id = elements(&listing, "VersionId")[0].to_owned();
+        self.delete(&format!("{bucket}/{key}?versionId={id}")).await;
+        id
+    }
+
+    /// Merges a bucket into another. Returns the numbers of written versions, written delete markers and skipped versions.
+    fn merge(&self, code: i32, source: &str, target: &str) -> [u64; 3] {
+        let merged = self.restore(code, &[source, "--into", target, "--merge"]);
+        ["versions", "delete_markers", "skipped"].map(|name| merged["report"][name].as_u64().unwrap())
+    }
+
     async fn create_versioned(&self, bucket: &str) {
         self.put(bucket, &[], b"").await;
         self.put(&format!("{bucket}?versioning"), &[], VERSIONING.as_bytes()).await;
@@ -116,7 +134,7 @@ impl Setup {
         self.send(Method::POST, &upload, &[], document.as_bytes()).await;
     }
 
-    /// Everything that a client can see of each version under a prefix, in order, except its ID and time.
+    /// Everything that a client can see of each version under a prefix, in order, except its ID.
     async fn contents(&self, bucket: &str, prefix: &str) -> Vec<String> {
         let listing = self.text(&format!("{bucket}?versions&prefix={prefix}")).await;
         let mut listed = Vec::new();
@@ -135,7 +153,7 @@ impl Setup {
             }
             let target = format!("{bucket}/{key}?versionId={id}");
             let (headers, body) = self.send(Method::GET, &target, &[("x-amz-checksum-mode", "ENABLED")], b"").await;
-            let varying = ["date", "last-modified", "x-amz-request-id", "x-amz-version-id", "x-entangle-order"];
+            let varying = ["date", "x-amz-request-id", "x-amz-version-id", "x-entangle-order", SOURCE_VERSION_HEADER];
             let mut headers: Vec<_> = headers.iter().filter(|(name, _)| !varying.contains(&name.as_str())).collect();
             headers.sort_by_key(|(name, _)| name.as_str());
             let (tags, digest) =
@@ -242,10 +260,11 @@ async fn an_interrupted_restore_continues_from_its_backup_and_writes_no_version_
     // Every other response to a write is lost, and the completion is refused.
     let (relay, mut writes) = (Relay::to(setup.node.endpoint()), 0_u32);
     relay.plan(move |line, _| {
-        writes += u32::from(!line.starts_with("GET"));
+        let is_write = !line.starts_with("GET") && !line.contains("/lookup");
+        writes += u32::from(is_write);
         if line.contains("?uploadId=") && !line.starts_with("PUT") {
             Fault::Status(403)
-        } else if !line.starts_with("GET") && writes % 2 == 1 {
+        } else if is_write && writes % 2 == 1 {
             Fault::Cut(0)
         } else {
             Fault::None
@@ -299,21 +318,165 @@ async fn a_prefix_is_merged_into_a_bucket_in_use_and_only_its_data_is_downloaded
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_merge_writes_no_unconditional_delete_marker() {
+async fn imported_versions_return_with_their_etags_dates_and_old_ids() {
     let setup = Setup::new();
-    setup.create_versioned("/old").await;
-    setup.create_versioned("/live").await;
-    setup.put("/old/key", &[], b"first").await;
-    setup.delete("/old/key").await;
-    setup.delete("/old/key").await;
-    setup.put("/old/key", &[], b"second").await;
-    setup.back_up();
-    for (versions, markers) in [(2, 1), (0, 0)] {
-        let report = setup.restore(0, &["s3://old", "--into", "live", "--merge"])["report"].clone();
-        assert!(report["versions"] == versions && report["delete_markers"] == markers, "{report}");
-        assert!(report["skipped"] == 1 && report["skipped_versions"][0]["reason"] == "hides_nothing", "{report}");
-        assert_eq!(setup.text("/live/key").await, "second");
+    setup.create_versioned("/docs").await;
+    let old_id = "5c0e6a0b-0d0a-4d5e-9a57-0123456789ab";
+    let imported = json!({ "source_version_id": old_id, "modified_ms": 1000, "etag": "not-an-md5", "source": "minio" });
+    for key in ["/docs/changed", "/docs/deleted"] {
+        setup.put(key, &[(IMPORT_HEADER, &BASE64.encode(imported.to_string()))], b"draft").await;
     }
+    setup.put("/docs/changed", &[], b"final").await;
+    setup.delete("/docs/deleted").await;
+    let expected = setup.contents("/docs", "").await;
+    setup.back_up();
+    let local_id = setup.remove_newest("/docs", "changed").await;
+    for key in ["changed", "deleted", "deleted"] {
+        setup.remove_newest("/docs", key).await;
+    }
+
+    setup.restore(0, &["s3://docs"]);
+    assert_eq!([setup.merge(0, "docs", "docs"), setup.merge(0, "docs", "docs")], [[3, 1, 0], [0, 0, 0]]);
+    for bucket in ["/docs", "/docs-restored"] {
+        assert_eq!(setup.contents(bucket, "").await, expected);
+        for (id, text) in [(old_id, "draft"), (local_id.as_str(), "final")] {
+            assert_eq!(setup.text(&format!("{bucket}/changed?versionId={id}")).await, text);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_merge_brings_back_the_deleted_objects_of_a_versioned_bucket() {
+    let setup = Setup::new();
+    setup.create_versioned("/docs").await;
+    for (key, text) in [("/docs/a", "old"), ("/docs/a", "a"), ("/docs/b", "b"), ("/docs/gone", "gone")] {
+        setup.put(key, &[], text.as_bytes()).await;
+    }
+    setup.delete("/docs/gone").await;
+    setup.back_up();
+    setup.put("/docs/b", &[], b"later").await;
+    for _ in 0..2 {
+        setup.delete("/docs/a").await;
+        setup.delete("/docs/b").await;
+        assert_eq!([setup.merge(0, "docs", "docs"), setup.merge(0, "docs", "docs")], [[2, 0, 0], [0, 0, 0]]);
+        assert_eq!([setup.text("/docs/a").await, setup.text("/docs/b").await], ["a", "b"]);
+        assert_eq!(elements(&setup.text("/docs?list-type=2").await, "Key"), ["a", "b"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_of_a_client_between_the_lookup_and_the_restore_of_its_key_stays_current() {
+    let setup = Setup::new();
+    setup.create_versioned("/app").await;
+    setup.delete("/app/marker").await;
+    setup.put("/app/object", &[], b"old").await;
+    setup.put_parts("/app/parts", &[], &[(1, &b"old"[..])]).await;
+    setup.back_up();
+
+    let (relay, client, runtime) =
+        (Relay::to(setup.node.endpoint()), setup.client.clone(), tokio::runtime::Handle::current());
+    let (mut is_looked_up, mut is_written) = (false, false);
+    relay.plan(move |line, _| {
+        if is_looked_up && !std::mem::replace(&mut is_written, true) {
+            for key in ["marker", "object", "parts"] {
+                runtime.block_on(client.put_object("anew", key, "new")).unwrap();
+            }
+        }
+        is_looked_up |= line.contains("/lookup");
+        Fault::None
+    });
+    let merged = setup.restore_at(&relay.endpoint, &["s3://app", "--into", "anew", "--merge", "--json"]);
+    assert!(merged.code == 0 && merged.json()["report"]["skipped_existing"] == 3, "{merged:?}");
+    for key in ["marker", "object", "parts"] {
+        assert_eq!(setup.text(&format!("/anew/{key}")).await, "new");
+    }
+    assert!(!setup.text("/anew?uploads").await.contains("<Upload>"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_merge_continues_a_key_that_a_client_had_emptied() {
+    let setup = Setup::new();
+    setup.create_versioned("/docs").await;
+    for text in ["first", "second"] {
+        setup.put("/docs/key", &[], text.as_bytes()).await;
+    }
+    let (expected, first) = (setup.contents("/docs", "").await, setup.back_up());
+    setup.restore(0, &["s3://docs", "--into", "copy"]);
+    for _ in 0..2 {
+        setup.remove_newest("/copy", "key").await;
+    }
+    let (relay, mut puts) = (Relay::to(setup.node.endpoint()), 0);
+    relay.plan(move |line, _| {
+        puts += u32::from(line.starts_with("PUT /copy/key"));
+        if puts > 1 { Fault::Status(403) } else { Fault::None }
+    });
+    assert_eq!(setup.restore_at(&relay.endpoint, &["s3://docs", "--into", "copy", "--merge"]).code, 1);
+
+    // A merge of another backup must not take the older version for the client's choice.
+    setup.back_up();
+    let other = setup.restore(3, &["s3://docs", "--into", "copy", "--merge"]);
+    assert_eq!(other["report"]["skipped_versions"][0]["reason"], "unfinished");
+    setup.restore(0, &["s3://docs", "--into", "copy", "--merge", "--backup", first["id"].as_str().unwrap()]);
+    assert_eq!(setup.contents("/copy", "").await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_0_5_0_began_is_refused_and_a_merge_names_its_unfinished_keys() {
+    let setup = Setup::new();
+    setup.create_versioned("/docs").await;
+    setup.create_versioned("/docs-restored").await;
+    for (key, text) in [("begun", "old"), ("begun", "new"), ("done", "old"), ("done", "new"), ("missing", "new")] {
+        setup.put(&format!("/docs/{key}"), &[], text.as_bytes()).await;
+    }
+    // That release wrote with ordinary requests.
+    for (key, text) in [("begun", "old"), ("done", "old"), ("done", "new")] {
+        setup.put(&format!("/docs-restored/{key}"), &[], text.as_bytes()).await;
+    }
+    let tag =
+        format!("<Key>entangle:restore</Key><Value>running {} docs</Value>", setup.back_up()["id"].as_str().unwrap());
+    let tagging = format!("<Tagging><TagSet><Tag>{tag}</Tag></TagSet></Tagging>");
+    setup.put("/docs-restored?tagging", &[], tagging.as_bytes()).await;
+
+    let refused = setup.restore(1, &["s3://docs"]);
+    assert!(refused["error"]["message"].as_str().unwrap().contains("release 0.5.0"), "{refused}");
+    assert_eq!(setup.contents("/docs-restored", "").await.len(), 3);
+    let report = setup.restore(3, &["s3://docs", "--into", "docs-restored", "--merge"])["report"].clone();
+    assert!(report["versions"] == 1 && report["present"] == 3 && report["skipped"] == 1, "{report}");
+    let skipped = &report["skipped_versions"][0];
+    assert!(skipped["key"] == "begun" && skipped["reason"] == "unfinished", "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_merge_applies_the_default_retention_of_its_target_and_warns_of_lifecycle_rules() {
+    let setup = Setup::new();
+    setup.put("/docs", &[], b"").await;
+    setup.put("/docs/key", &[], b"text").await;
+    setup.put("/vault", &[("x-amz-bucket-object-lock-enabled", "true")], b"").await;
+    let lock = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+                <Mode>GOVERNANCE</Mode><Years>1</Years></DefaultRetention></Rule></ObjectLockConfiguration>";
+    setup.put("/vault?object-lock", &[], lock.as_bytes()).await;
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter></Filter>\
+                 <Expiration><Days>900</Days></Expiration></Rule></LifecycleConfiguration>";
+    setup.put("/vault?lifecycle", &[], rules.as_bytes()).await;
+    setup.back_up();
+    let began = SystemTime::now();
+    let merged = setup.restore(0, &["s3://docs", "--into", "vault", "--merge"]);
+    assert!(merged["warnings"].to_string().contains("lifecycle rules of the target"), "{merged}");
+    let retention = setup.text("/vault/key?retention").await;
+    let until = humantime::parse_rfc3339(elements(&retention, "RetainUntilDate")[0]).unwrap();
+    assert!(retention.contains("GOVERNANCE") && until >= began + Duration::from_secs(365 * 86_400), "{retention}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_may_not_import_is_refused_before_the_bucket_is_created() {
+    let setup = Setup::new();
+    setup.put("/docs", &[], b"").await;
+    setup.back_up();
+    let relay = Relay::to(setup.node.endpoint());
+    relay.plan(|line, _| if line.contains("/imports/") { Fault::Forbidden("AccessDenied") } else { Fault::None });
+    let refused = setup.restore_at(&relay.endpoint, &["s3://docs"]);
+    assert!(refused.code == 1 && refused.err.contains("administrator's access key"), "{refused:?}");
+    assert!(!setup.client.has_bucket("docs-restored").await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -328,19 +491,15 @@ async fn a_merge_neither_hides_nor_replaces_an_object_and_changes_no_setting() {
     setup.back_up();
     setup.restore(0, &["s3://live", "--into", "copy"]);
 
-    // The versions in the copy look like those of an interrupted merge.
-    for (bucket, code, reason) in [("live", 0, "exists"), ("copy", 3, "unfinished")] {
-        let listing = setup.text(&format!("/{bucket}?versions")).await;
-        let entries = [elements(&listing, "Version"), elements(&listing, "DeleteMarker")].concat();
-        for entry in entries.into_iter().filter(|entry| elements(entry, "IsLatest") == ["true"]) {
-            let (key, id) = (elements(entry, "Key")[0], elements(entry, "VersionId")[0]);
-            setup.delete(&format!("/{bucket}/{key}?versionId={id}")).await;
+    for bucket in ["live", "copy"] {
+        for key in ["hidden", "replaced"] {
+            setup.remove_newest(&format!("/{bucket}"), key).await;
         }
         if bucket == "copy" {
             assert_eq!(setup.restore(3, &["s3://live", "--into", "copy"])["report"]["skipped"], 2);
         }
-        let report = setup.restore(code, &["s3://live", "--into", bucket, "--merge"])["report"].clone();
-        assert!(report["skipped"] == 2 && report["skipped_versions"][0]["reason"] == reason, "{report}");
+        let report = setup.restore(0, &["s3://live", "--into", bucket, "--merge"])["report"].clone();
+        assert!(report["skipped"] == 2 && report["skipped_existing"] == 2, "{report}");
         for key in ["hidden", "replaced"] {
             assert_eq!(setup.text(&format!("/{bucket}/{key}")).await, "good");
         }

@@ -2,11 +2,13 @@
 
 use std::time::UNIX_EPOCH;
 
-use api::import::{Attributes, Change, Changed, KeyState, Lookup, Page, Uploads, Version};
+use api::import::{Attributes, Change, Changed, KeyState, Lookup, NewVersion, Page, Upload, Uploads, Version};
 use api::kms::{KmsKey, KmsKeys};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use client::{Error, MultipartUpload, Request};
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -38,11 +40,16 @@ pub(crate) async fn look_up(job: &Job, keys: Vec<String>) -> Result<Vec<KeyState
     if !job.prepared.exists {
         return Ok(keys.into_iter().map(|key| KeyState { key, ..KeyState::default() }).collect());
     }
+    states(&job.import.target, &job.bucket, keys).await.map_err(Fault::Target)
+}
+
+/// [`look_up`] in a bucket that exists.
+pub(crate) async fn states(target: &Target, bucket: &str, keys: Vec<String>) -> Result<Vec<KeyState>, Error> {
     let lookup = Lookup { keys };
-    let page: Page = call(&job.import.target, post(job, "/lookup", &lookup)?).await.map_err(Fault::Target)?;
+    let page: Page = call(target, post(bucket, "/lookup", &lookup)?).await?;
     let matches = page.keys.iter().zip(&lookup.keys).all(|(state, key)| state.key == *key);
     if !matches || !(1..=lookup.keys.len()).contains(&page.keys.len()) {
-        return Err(Fault::Target(Error::Unexpected("a lookup returned other keys".to_owned())));
+        return Err(Error::Unexpected("a lookup returned other keys".to_owned()));
     }
     Ok(page.keys)
 }
@@ -72,8 +79,24 @@ pub(crate) async fn first_imported(target: &Target, bucket: &str, pages_max: usi
 
 /// Whether the bucket's versions can record their source.
 pub(crate) async fn records_sources(target: &Target, bucket: &str) -> Result<bool, Fault> {
+    Ok(features(target, bucket).await.map_err(Fault::Target)?.records_sources == Some(true))
+}
+
+/// A page without keys, which says what the bucket's groups accept.
+pub(crate) async fn features(target: &Target, bucket: &str) -> Result<Page, Error> {
     // The page after the last character is empty, and so costs nothing.
-    Ok(imported(target, bucket, "\u{10ffff}").await?.records_sources == Some(true))
+    call(target, get(&format!("{ROUTE}/{bucket}"), &[("after", "\u{10ffff}")])).await
+}
+
+/// The value of the header that makes a write an import.
+pub(crate) fn import_header(version: &NewVersion) -> Result<HeaderValue, Error> {
+    let json = serde_json::to_vec(version).map_err(|error| Error::Malformed(error.to_string()))?;
+    HeaderValue::try_from(BASE64.encode(json)).map_err(|error| Error::Malformed(error.to_string()))
+}
+
+/// The order key in the response to a write.
+pub(crate) fn order_in(headers: &HeaderMap) -> Option<String> {
+    headers.get("x-entangle-order")?.to_str().ok().map(str::to_owned)
 }
 
 /// Gives a version other tags and locks, or removes it if there are none. A dry run fails where the cluster would refuse.
@@ -95,37 +118,45 @@ pub(crate) async fn change(job: &Job, change: &Change) -> Result<String, Fault> 
     if job.import.options.dry_run {
         return Ok(String::new());
     }
-    let changed: Changed = call(&job.import.target, post(job, "", change)?).await.map_err(Fault::of_write)?;
-    Ok(changed.order)
+    apply(&job.import.target, &job.bucket, change).await.map_err(Fault::of_write)
+}
+
+/// Sends a change, and returns its order key.
+pub(crate) async fn apply(target: &Target, bucket: &str, change: &Change) -> Result<String, Error> {
+    call::<Changed>(target, post(bucket, "", change)?).await.map(|changed| changed.order)
+}
+
+/// The first multipart uploads that imports have begun and not finished.
+pub(crate) async fn uploads(target: &Target, bucket: &str) -> Result<Vec<Upload>, Error> {
+    call::<Uploads>(target, get(&format!("{ROUTE}/{bucket}/uploads"), &[])).await.map(|listed| listed.uploads)
 }
 
 /// Aborts the multipart uploads that an interrupted run has left.
 pub(crate) async fn abort_leftovers(job: &Job) -> Result<(), Fault> {
+    let target = &job.import.target;
     loop {
-        let request = get(&format!("{ROUTE}/{}/uploads", job.bucket), &[]);
-        let Uploads { uploads } = call(&job.import.target, request).await.map_err(Fault::Target)?;
+        let uploads = uploads(target, &job.bucket).await.map_err(Fault::Target)?;
         if uploads.is_empty() {
             return Ok(());
         }
         for upload in uploads {
-            abort(job, &MultipartUpload::new(&job.bucket, &upload.key, &upload.upload_id))
-                .await
-                .map_err(Fault::Target)?;
+            let upload = MultipartUpload::new(&job.bucket, &upload.key, &upload.upload_id);
+            abort(target, &upload).await.map_err(Fault::Target)?;
         }
     }
 }
 
 /// Aborts a multipart upload, unless it is gone already.
-pub(crate) async fn abort(job: &Job, upload: &MultipartUpload) -> Result<(), Error> {
-    match job.import.target.send(upload.abort_request()).await {
+pub(crate) async fn abort(target: &Target, upload: &MultipartUpload) -> Result<(), Error> {
+    match target.send(upload.abort_request()).await {
         Err(Error::Refused(refused)) if refused.code == "NoSuchUpload" => Ok(()),
         result => result.map(drop),
     }
 }
 
-fn post(job: &Job, route: &str, body: &impl Serialize) -> Result<Request, Fault> {
-    let body = serde_json::to_vec(body).map_err(|error| Fault::Target(Error::Malformed(error.to_string())))?;
-    let request = Request::new(Method::POST, format!("{ROUTE}/{}{route}", job.bucket));
+fn post(bucket: &str, route: &str, body: &impl Serialize) -> Result<Request, Error> {
+    let body = serde_json::to_vec(body).map_err(|error| Error::Malformed(error.to_string()))?;
+    let request = Request::new(Method::POST, format!("{ROUTE}/{bucket}{route}"));
     Ok(request.header(CONTENT_TYPE, HeaderValue::from_static("application/json")).body(body))
 }
 

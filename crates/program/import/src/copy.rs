@@ -210,10 +210,7 @@ impl Transfer<'_> {
         if version.verify_etag {
             request.payload = Payload::Unsigned;
         }
-        let malformed = |error: &dyn std::fmt::Display| Fault::Target(Error::Malformed(error.to_string()));
-        let json = serde_json::to_vec(&version).map_err(|error| malformed(&error))?;
-        let value = HeaderValue::try_from(BASE64.encode(json)).map_err(|error| malformed(&error))?;
-        request.headers.insert(IMPORT_HEADER, value);
+        request.headers.insert(IMPORT_HEADER, cluster::import_header(&version).map_err(Fault::Target)?);
         Ok(request)
     }
 
@@ -378,6 +375,5 @@ fn check_names(listed: &Listed) -> Result<(), Fault> {
 }
 
 fn order_of(headers: &HeaderMap) -> Result<String, Fault> {
-    let order = text(headers, "x-entangle-order").map(str::to_owned);
-    order.ok_or_else(|| Fault::Target(Error::Unexpected("a write returned no order key".to_owned())))
+    cluster::order_in(headers).ok_or_else(|| Fault::Target(Error::Unexpected("a write returned no order key".to_owned())))
 }

@@ -16,6 +16,7 @@
 //! | `copy`, `details`, `attributes` | the transfer of one version; its headers; its tags and locks |
 //! | `settings`, [`identities`] | bucket settings; MinIO's users |
 //! | `minio_policy` | the translation of MinIO's policies, for both |
+//! | [`restore`] | a backup as the source |
 
 mod attributes;
 mod cluster;
@@ -30,6 +31,7 @@ mod listing;
 mod minio_policy;
 mod plan;
 mod provenance;
+pub mod restore;
 mod run;
 mod settings;
 mod source;

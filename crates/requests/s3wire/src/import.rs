@@ -37,10 +37,10 @@ pub fn refuse_through_gateway(headers: &HeaderMap, forwarded: Option<&Forwarded>
 
 /// The origin and the conditions of a new version.
 pub fn imported(version: NewVersion) -> S3Result<Imported> {
-    let NewVersion { source_version_id, modified_ms, etag, verify_etag, follows, source, attributes: _ } = version;
+    let NewVersion { source_version_id, modified_ms, etag, verify_etag, follows, source, revives, .. } = version;
     let origin = Origin { version: source_version_id.filter(|id| id != "null"), modified_ms };
     let follows = follows.as_deref().map(order).transpose()?;
-    Ok(Imported { origin, etag, verify_etag, follows, source, ..Imported::default() })
+    Ok(Imported { origin, etag, verify_etag, follows, source, revives, ..Imported::default() })
 }
 
 /// Tags and locks.

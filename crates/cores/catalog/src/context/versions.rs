@@ -155,6 +155,6 @@ fn note_removal(draft: &mut Draft<'_>, name: Name<'_>, row: &ObjectRow) -> Resul
     let Some(bucket) = draft.row::<BucketRow>(&key::bucket(name.bucket))? else { return Ok(()) };
     let place = tombstone_key(&bucket, name.key);
     let before = draft.row::<TombstoneRow>(&place)?.map_or(0, |row| row.modified_ms);
-    draft.put_row(place, &TombstoneRow { modified_ms: before.max(origin.modified_ms) });
+    draft.put_row(place, &TombstoneRow { modified_ms: before.max(origin.modified_ms), is_revived: false });
     Ok(())
 }

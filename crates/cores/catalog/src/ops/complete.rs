@@ -39,7 +39,7 @@ pub(crate) fn complete(run: &mut Run<'_>, op: &CompleteUpload, fact: &mut Fact) 
     let current = versions::current(&run.draft, name)?;
     fact.detail.predecessor = current.as_ref().map(|row| row.order);
     condition::judge(&op.condition, current.as_ref()).map_err(Stop::Condition)?;
-    import::admit(&run.draft, (name, &bucket), current.as_ref(), &mut row, fact)?;
+    import::admit(&mut run.draft, (name, &bucket), current.as_ref(), &mut row, fact)?;
 
     let indexed = |part: &(u16, &PartRow)| IndexedPart {
         number: part.0,

@@ -57,7 +57,7 @@ pub(super) fn versioning(bucket: &BucketRow, row: &ObjectRow) -> Versioning {
 
 /// Decides whether `row` may be written over `current`, and brings it into its stored form. Other writes than imports pass.
 pub(super) fn admit(
-    draft: &Draft<'_>,
+    draft: &mut Draft<'_>,
     (name, bucket): (Name<'_>, &BucketRow),
     current: Option<&ObjectRow>,
     row: &mut ObjectRow,
@@ -67,7 +67,11 @@ pub(super) fn admit(
     fact.detail.import = Some(imported.origin.clone());
     let needs_versioning = row.marker || imported.origin.version.is_some();
     ensure(!needs_versioning || bucket.versioning != Versioning::Off, "the bucket has never had versioning")?;
-    expect_untouched(draft, (name, bucket), current)?;
+    if core::mem::take(&mut imported.revives) {
+        revive(draft, (name, bucket), current)?;
+    } else {
+        expect_untouched(draft, (name, bucket), current)?;
+    }
     expect(current.map(|current| current.order) == imported.follows.take())?;
     if imported.origin.version.is_none() {
         let replaced = query::named_version(draft, name, current, types::command::VersionSelector::Null)?;
@@ -100,7 +104,7 @@ pub(super) fn change(
             as_deletion(fact);
             let attributes = Attributes { imported: Some(Box::new(imported.clone())), ..Attributes::default() };
             let mut row = ObjectRow { attributes, ..rows::marker(fact.order) };
-            admit(&run.draft, (name, bucket), current.as_ref(), &mut row, fact)?;
+            admit(&mut run.draft, (name, bucket), current.as_ref(), &mut row, fact)?;
             let versioning = versioning(bucket, &row);
             fact.detail.marker = true;
             fact::tell(fact, run.command, fact::written(versioning, current.as_ref()));
@@ -186,6 +190,20 @@ fn expect_untouched(
 ) -> Result<(), Stop> {
     expect(current.is_none_or(|current| current.origin().is_some()))?;
     expect(draft.row::<TombstoneRow>(&tombstone_key(bucket, name.key))?.is_none())
+}
+
+/// Refuses a key whose current version is a client's object. The tombstone stays, because it still has to stop imports.
+fn revive(
+    draft: &mut Draft<'_>,
+    (name, bucket): (Name<'_>, &BucketRow),
+    current: Option<&ObjectRow>,
+) -> Result<(), Stop> {
+    expect(current.is_none_or(|current| current.marker || current.origin().is_some()))?;
+    let place = tombstone_key(bucket, name.key);
+    if let Some(tombstone) = draft.row::<TombstoneRow>(&place)?.filter(|row| !row.is_revived) {
+        draft.put_row(place, &TombstoneRow { is_revived: true, ..tombstone });
+    }
+    Ok(())
 }
 
 /// The current row, and the version that `order` wrote. That version must be as an import left it.

@@ -48,7 +48,7 @@ pub(crate) fn put(run: &mut Run<'_>, op: &PutObject, fact: &mut Fact) -> Result<
         encrypted: op.sealed_key.is_some(),
         sealed_key: op.sealed_key.clone(),
     };
-    import::admit(&run.draft, (name, &bucket), current.as_ref(), &mut row, fact)?;
+    import::admit(&mut run.draft, (name, &bucket), current.as_ref(), &mut row, fact)?;
     let (written, versioning) = (written(&bucket, &row), import::versioning(&bucket, &row));
     fact::tell(fact, run.command, fact::written(versioning, current.as_ref()));
     versions::write(&mut run.draft, name, versioning, current, row)?;

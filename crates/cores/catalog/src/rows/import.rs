@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 
 use super::bucket::BucketRow;
-use super::codec::Row;
+use super::codec::{Row, is_default};
 
 const TOMBSTONE: &[u8] = b"It";
 
@@ -13,6 +13,9 @@ pub(crate) struct TombstoneRow {
     /// The latest `Last-Modified` among the removed versions.
     #[n(0)]
     pub(crate) modified_ms: u64,
+    /// A restore has written to the key since the last removal.
+    #[cbor(n(1), skip_if = "is_default")]
+    pub(crate) is_revived: bool,
 }
 
 row!(TombstoneRow, "import tombstone");

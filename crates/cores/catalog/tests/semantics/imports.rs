@@ -222,3 +222,47 @@ fn the_name_of_the_source_needs_cluster_version_7() {
     assert_eq!(minicbor::decode::<Imported>(&encoded).unwrap(), named);
     assert_eq!([unnamed, named].map(|imported| catalog::logic_needed(&put_with(attributes(imported)))), [6, 7]);
 }
+
+fn revival(version: &str, follows: Option<OrderKey>) -> Imported {
+    Imported { revives: true, ..origin(Some(version), follows) }
+}
+
+#[test]
+fn a_revival_follows_a_delete_marker_of_a_client_but_never_its_object() {
+    let mut world = World::versioned();
+    let ours = world.written(put("key", "ours")).order;
+    assert_eq!(world.refused(put_with(attributes(revival("v1", Some(ours))))), CONFLICT);
+    assert_eq!(world.refused(step(ImportChange::Marker(revival("v1", Some(ours))))), CONFLICT);
+    world.delete("key", None);
+    let marker = current(&world).order;
+    assert_eq!(world.refused(import(Some("v1"), Some(marker))), CONFLICT);
+    assert_eq!(world.refused(put_with(attributes(revival("v1", None)))), CONFLICT);
+    world.written(put_with(attributes(revival("v1", Some(marker)))));
+    assert_eq!(current(&world).attributes, attributes(origin(Some("v1"), None)));
+}
+
+#[test]
+fn a_revived_tombstone_still_stops_imports_and_shows_a_later_removal() {
+    let is_revived = |world: &World| {
+        let bucket = query::bucket(&world.state, BUCKET).unwrap().unwrap();
+        let state = catalog::import::key_state(&world.state, (BUCKET, &bucket), "key", 10).unwrap();
+        state.removed_until_ms.map(|_| state.is_revived)
+    };
+    let mut world = World::versioned();
+    let first = world.written(import(Some("v1"), None)).order;
+    world.delete("key", Some(VersionSelector::Id(first)));
+    assert_eq!(is_revived(&world), Some(false));
+    let again = world.written(put_with(attributes(revival("v1", None)))).order;
+    assert_eq!(is_revived(&world), Some(true));
+    assert_eq!(world.refused(import(Some("v2"), Some(again))), CONFLICT);
+    world.delete("key", Some(VersionSelector::Id(again)));
+    assert_eq!(is_revived(&world), Some(false));
+}
+
+#[test]
+fn a_revival_needs_cluster_version_9() {
+    let revival = Imported { origin: Origin { version: None, modified_ms: 1 }, revives: true, ..Imported::default() };
+    assert_eq!(minicbor::to_vec(&revival).unwrap(), [0x88, 0x82, 0xf6, 1, 0xf6, 0xf4, 0xf4, 0xf6, 0xf4, 0xf6, 0xf5]);
+    assert_eq!(catalog::logic_needed(&put_with(attributes(revival.clone()))), 9);
+    assert_eq!(catalog::logic_needed(&step(ImportChange::Marker(revival))), 9);
+}

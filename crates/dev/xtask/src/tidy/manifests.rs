@@ -43,10 +43,11 @@ const ALLOWED_IN_LEDGER: [&str; 1] = ["time"];
 const STRANGERS: [&str; 3] = ["dace", "catalog", "ledger"];
 
 /// Libraries that stay inside certain crates.
-const CONFINED: [(&str, &[&str]); 4] = [
+const CONFINED: [(&str, &[&str]); 5] = [
     ("s3s", &["s3wire", "access", "s3", "admin", "gateway", "frontend"]),
     ("object_store", &["store"]),
     ("fjall", &["store"]),
+    ("lsm-tree", &["store"]),
     ("quinn", &["mesh"]),
 ];
 
@@ -58,8 +59,8 @@ const OFFERED: (&str, &str) = ("bench", "entangle");
 /// The upper layers, lowest first. No product crate depends on one of them, except those later in this list. So no chain of
 /// dependencies leads from a gateway to `node`, or from the request path to `recovery`.
 const LAYERS: [&str; 15] = [
-    "serving", "bodies", "s3wire", "gateway", "replica", "node", "events", "access", "import", "s3", "admin",
-    "frontend", "recovery", "server", "entangle",
+    "serving", "bodies", "s3wire", "gateway", "replica", "node", "events", "access", "s3", "admin", "frontend",
+    "recovery", "import", "server", "entangle",
 ];
 
 /// Crates, and the lower ones that they may not use: so that both compile side by side, or so that a gateway needs no part of a replica.

@@ -1,43 +1,25 @@
 //! `entangle bucket restore`: writes one bucket or prefix of a backup into a running cluster.
 //!
-//! The command decrypts the backup itself and is an ordinary S3 client of the cluster, so the cluster never sees the backup key,
-//! and rights, quotas and the ledger apply as to any write.
+//! The command finds the backup and prints the result. [`import::restore`] does the work.
 
-mod destination;
 mod groups;
-mod headers;
-mod kms_keys;
-mod listing;
-mod locks;
-mod replay;
-mod target;
-mod transfer;
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
 
-use futures::stream::{self, TryStreamExt as _};
+use import::restore::{self, Contents, Destination, Found, Observer, Options, Outcome, Reason, RestoreError, Target};
+use node::DataKeys;
 use recovery::repository::{BackupBucket, Repository};
 use serde_json::json;
-use types::attributes::CannedAcl;
-use types::kms::Envelope;
 
-use self::destination::Destination;
-use self::listing::Listing;
-use self::replay::{Outcome, Reason, Replay};
-use self::target::Target;
-use self::transfer::Transfer;
 use super::backup::{REQUEST_TIMEOUT, open};
 use crate::cli::BucketRestoreArgs;
 use crate::console::{Console, Report, bytes, columns, count, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
 use crate::remote::Remote;
-use crate::settings::Environment;
+use crate::settings::{self, Environment};
 use crate::when;
 
-/// Keys that are restored at once. The versions of one key are written in order.
-const KEYS_AT_ONCE: usize = 32;
 const DEFAULT_SUFFIX: &str = "-restored";
 const BUCKET_NAME_LEN_MAX: usize = 63;
 
@@ -50,8 +32,10 @@ pub(super) async fn run(
     crate::remote::refuse_group(&args.remote)?;
     let repository = open(&args.from, &args.repository, false, console)?;
     let remote = Remote::open_for(&args.remote, environment, REQUEST_TIMEOUT)?;
-    let target = Target::new(&remote, &into, console);
-    let found = destination::inspect(&target).await?;
+    let failure = |error| failure(&remote, &error);
+    let display = Display::new(console);
+    let target = Target::new(remote.client.clone(), &into, &display);
+    let found = Found::inspect(&target).await.map_err(failure)?;
     // A newer backup may have arrived since the interrupted run.
     let backup = args.backup.as_deref().or(found.unfinished_backup(bucket));
     let spool = super::backup::spool()?;
@@ -62,35 +46,34 @@ pub(super) async fn run(
         let others = groups::add_all(&mut source, bucket, args, console).await?;
         (source, others)
     };
-    let mut progress = Progress::new(&console);
-    let contents = Contents::of(&source, &mut progress).await?;
-    progress.hide();
+    let listed = |versions| display.progress.borrow_mut().show("listing versions", versions, 0, false);
+    let contents = Contents::of(&source, listed).await.map_err(failure)?;
+    display.progress.borrow_mut().hide();
+    display.total_bytes.set(contents.bytes);
     if contents.versions == 0 && !prefix.is_empty() {
         let sentence = format!("the backup {} has no objects under s3://{bucket}/{prefix}", source.backup.id);
         return Err(Failure::new(Exit::NotFound, sentence).into());
     }
-    let destination = Destination::choose(&target, found, (&source, bucket), args).await?;
-    let default_key = source.settings.row.kms_key.as_ref().filter(|_| destination.is_own);
-    let data_keys =
-        kms_keys::prepare(&target, (&contents.kms_keys, default_key), args.without_bodies, environment).await?;
+    let options = Options {
+        merge: args.merge,
+        with_locks: args.with_locks,
+        without_bodies: args.without_bodies,
+        location: args.location.clone(),
+    };
+    let destination = Destination::choose(&target, &found, (&source, bucket), options).await.map_err(failure)?;
+    let data_keys = data_keys(&contents, args, environment)?;
+    contents.check_kms_keys(&target, &destination, &data_keys).await.map_err(failure)?;
     let warnings = [warnings(&source, &contents, &destination, args), others.warnings].concat();
     warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
-    destination.prepare(&target, &source).await?;
+    destination.prepare(&target, &source).await.map_err(failure)?;
 
-    let progress = RefCell::new(progress);
-    let transfer = Transfer::new(&source, &target, &destination, &data_keys, (&progress, contents.bytes));
-    let replay = Replay::new(&transfer, &destination, args.without_bodies, console);
-    let copied = async {
-        replay_all(&source, Listing::new(&target, prefix), &replay).await?;
-        destination.complete(&target).await
-    };
-    if let Err(Failure { exit, sentence }) = Box::pin(copied).await {
+    let outcome = Box::pin(restore::run(&source, &target, &destination, &data_keys)).await.map_err(|error| {
+        let Failure { exit, sentence } = failure(error);
         let flag = if others.has_substitute { String::new() } else { format!(" with --backup {}", source.backup.id) };
-        let sentence = format!("{sentence}. To continue, run the command again{flag}");
-        return Err(Failure { exit, sentence }.into());
-    }
-    progress.borrow_mut().hide();
-    let (from, outcome) = (format!("s3://{bucket}/{prefix}"), replay.into_outcome());
+        Failure { exit, sentence: format!("{sentence}. To continue, run the command again{flag}") }
+    })?;
+    display.progress.borrow_mut().hide();
+    let from = format!("s3://{bucket}/{prefix}");
     let downloaded_bytes: u64 = others.repositories.iter().chain([&repository]).map(Repository::downloaded_bytes).sum();
     let json = json!({
         "backup": source.backup,
@@ -102,7 +85,7 @@ pub(super) async fn run(
         "report": outcome,
     });
     // With --merge, keys that have changed since the backup are expected.
-    let expected = if args.merge { outcome.skipped_existing + outcome.skipped_markers } else { 0 };
+    let expected = if args.merge { outcome.skipped_existing } else { 0 };
     let is_complete = outcome.skipped == expected && !others.lacks_shards;
     let head = if is_complete && outcome.skipped > 0 {
         console.style.good(&format!("{from} is merged into s3://{into}, except what is listed above."))
@@ -137,45 +120,52 @@ fn names(args: &BucketRestoreArgs) -> Result<(&str, &str, String), Failure> {
     Ok((bucket, prefix, into))
 }
 
-async fn replay_all(source: &BackupBucket, listing: Listing<'_>, replay: &Replay<'_>) -> Result<(), Failure> {
-    let keys = stream::try_unfold((source.histories(), listing), |(mut histories, mut listing)| async move {
-        let Some(history) = histories.next().await.map_err(|error| Failure::from(&error))? else { return Ok(None) };
-        let present = listing.versions_of(&history.key).await?;
-        Ok::<_, Failure>(Some(((history, present), (histories, listing))))
-    });
-    keys.try_for_each_concurrent(KEYS_AT_ONCE, |(history, present)| Box::pin(replay.key(history, present))).await
+/// The command unwraps the data keys of SSE-KMS objects itself.
+fn data_keys(contents: &Contents, args: &BucketRestoreArgs, environment: &Environment) -> Result<DataKeys, Failure> {
+    let service = if contents.needs_key_service() { settings::kms::service(environment)? } else { None };
+    if contents.needs_key_service() && service.is_none() && !args.without_bodies {
+        return Err(Failure::usage(
+            "the backup has SSE-KMS objects; give this command the members' kms settings in ENTANGLE_KMS_* or \
+             ENTANGLE_CONFIG, or skip those objects with --without-bodies",
+        ));
+    }
+    Ok(DataKeys::new(service))
 }
 
-/// What the backup holds under the prefix.
-#[derive(Default)]
-struct Contents {
-    versions: u64,
-    bytes: u64,
-    with_customer_key: u64,
-    with_acl: u64,
-    locked: u64,
-    /// One envelope for each KMS key.
-    kms_keys: BTreeMap<String, Envelope>,
+fn failure(remote: &Remote, error: &RestoreError) -> Failure {
+    match error {
+        RestoreError::Cluster(error) => remote.failure(error),
+        RestoreError::Backup(error) => error.into(),
+        RestoreError::Damaged { .. } => Failure::new(Exit::Unverified, error.to_string()),
+        RestoreError::Location(_) => Failure::usage(error.to_string()),
+        RestoreError::Kms(_) | RestoreError::Unsuitable(_) => Failure::failed(error.to_string()),
+    }
 }
 
-impl Contents {
-    async fn of(source: &BackupBucket, progress: &mut Progress) -> anyhow::Result<Self> {
-        let (mut contents, mut histories, now_ms) = (Self::default(), source.histories(), when::now_ms());
-        while let Some(history) = histories.next().await? {
-            for row in &history.versions {
-                contents.versions += 1;
-                contents.bytes += row.len;
-                contents.with_customer_key += u64::from(row.attributes.customer_key.is_some());
-                if let Some(envelope) = row.attributes.kms.as_deref() {
-                    contents.kms_keys.entry(envelope.scope.name.clone()).or_insert_with(|| envelope.clone());
-                }
-                contents.with_acl += u64::from(row.attributes.acl != CannedAcl::Private);
-                let is_retained = row.attributes.retention.is_some_and(|retention| retention.until_ms > now_ms);
-                contents.locked += u64::from(is_retained || row.attributes.legal_hold == Some(true));
-            }
-            progress.show("listing versions", contents.versions, 0, false);
-        }
-        Ok(contents)
+/// The progress bar, and the lines above it.
+struct Display {
+    console: Console,
+    progress: RefCell<Progress>,
+    done_bytes: Cell<u64>,
+    total_bytes: Cell<u64>,
+}
+
+impl Display {
+    fn new(console: Console) -> Self {
+        let progress = RefCell::new(Progress::new(&console));
+        Self { console, progress, done_bytes: Cell::new(0), total_bytes: Cell::new(0) }
+    }
+}
+
+impl Observer for Display {
+    fn advance(&self, len: u64) {
+        let total = self.total_bytes.get();
+        self.done_bytes.set(total.min(self.done_bytes.get() + len));
+        self.progress.borrow_mut().show("restoring", self.done_bytes.get(), total, true);
+    }
+
+    fn remark(&self, sentence: &str) {
+        self.progress.borrow().above(|| self.console.remark(sentence));
     }
 }
 
@@ -207,8 +197,14 @@ fn warnings(
     }
     let settings: Vec<&str> =
         source.settings.others.iter().copied().chain(destination.drops_tags.then_some("tags")).collect();
-    if destination.is_own && !settings.is_empty() {
+    if destination.is_configured && !settings.is_empty() {
         warnings.push(format!("these settings of the bucket are not restored: {}", settings.join(", ")));
+    }
+    if destination.has_lifecycle {
+        warnings.push(
+            "restored versions keep their dates, so the lifecycle rules of the target may expire them at once"
+                .to_owned(),
+        );
     }
     if source.settings.has_uploads {
         warnings.push("unfinished multipart uploads are not restored".to_owned());

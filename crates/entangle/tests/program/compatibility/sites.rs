@@ -47,6 +47,41 @@ async fn a_killed_sealed_cluster_of_0_5_0_recovers_and_upgrades_with_every_featu
 }
 
 #[tokio::test]
+async fn before_the_upgrade_a_merge_skips_only_the_keys_that_clients_have_deleted_with_a_marker() {
+    let release = Sites::unpack("0.5.0");
+    let nodes = NODES.map(|name| release.serve(name, &[]));
+    let client = client_with(&nodes[0], &release.stored["access_key"]);
+    let must = async |method: Method, path: &str, query: &[(&str, &str)], body: &'static str| {
+        let request = Request::new(method, path).body(body);
+        let request = query.iter().fold(request, |request, (name, value)| request.query(*name, *value));
+        eventually(async || client.send_ok(request.clone()).await).await.header("x-amz-version-id").to_owned()
+    };
+    must(Method::PUT, "/merged", &[], "").await;
+    let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    must(Method::PUT, "/merged", &[("versioning", "")], enabled).await;
+    must(Method::PUT, "/merged/hidden", &[], "text").await;
+    let lost = must(Method::PUT, "/merged/lost", &[], "text").await;
+    let (repository, key) = (release.path("repository"), release.path("backup.key"));
+    eventually(async || release.run_at(&nodes[0], &["backup", "--to", &repository, "--key-file", &key]).succeeded())
+        .await;
+    must(Method::DELETE, "/merged/hidden", &[], "").await;
+    must(Method::DELETE, "/merged/lost", &[("versionId", &lost)], "").await;
+
+    let merge = ["--json", "bucket", "restore", "merged", "--into", "merged", "--merge", "--from", &repository];
+    let merge = || release.run_at(&nodes[0], &[&merge[..], &["--key-file", &key]].concat());
+    let partial = merge();
+    assert_eq!(partial.code, 3, "{partial:?}");
+    let (report, skipped) = (&partial.json()["report"], &partial.json()["report"]["skipped_versions"][0]);
+    assert!(
+        report["versions"] == 1 && skipped["key"] == "hidden" && skipped["reason"] == "cluster_version",
+        "{report}"
+    );
+    eventually(async || release.run_at(&nodes[0], &["cluster", "upgrade"]).succeeded()).await;
+    eventually(async || merge().succeeded()).await;
+    assert_eq!(client.read_object("merged", "hidden", 10).await.unwrap(), "text");
+}
+
+#[tokio::test]
 async fn the_recovery_key_of_0_5_0_opens_its_cluster_without_the_key_service() {
     let release = Sites::unpack("0.5.0");
     fs::write(release.path("key-service"), "#!/bin/sh\nexit 1\n").unwrap();

@@ -148,8 +148,14 @@ async fn restore_repository(mut release: Release) {
 }
 
 #[tokio::test]
-async fn the_buckets_in_a_backup_of_0_2_0_restore_into_another_cluster() {
-    let release = Release::unpack("0.2.0", "single");
+async fn the_buckets_in_the_repository_of_each_release_restore_into_another_cluster() {
+    // Release 0.1.0 had no repositories.
+    for version in &super::VERSIONS[1..] {
+        restore_buckets(&Release::unpack(version, "single")).await;
+    }
+}
+
+async fn restore_buckets(release: &Release) {
     let (node, single) = (release.place.serve(&["--data", "other"]), &release.stored["single"]);
     let objects = &list(&single["objects"])[..usize::try_from(single["backed_up"].as_u64().unwrap()).unwrap()];
     let source = ["--from", "repository", "--key-file", "backup.key"];

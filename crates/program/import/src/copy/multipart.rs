@@ -53,7 +53,7 @@ pub(super) async fn copy(copy: Transfer<'_>) -> Result<String, Fault> {
         copy.report_changes(&headers);
     } else {
         // If this fails too, the next run aborts the upload.
-        let _ = cluster::abort(copy.job, &target).await;
+        let _ = cluster::abort(&copy.job.import.target, &target).await;
     }
     result
 }

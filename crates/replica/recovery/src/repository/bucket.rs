@@ -121,6 +121,12 @@ impl BackupBucket {
         Ok(Self { backup, settings, bucket: bucket.to_owned(), prefix: prefix.to_owned(), shards: vec![shard] })
     }
 
+    /// The prefix of the keys that are read.
+    #[must_use]
+    pub fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
     /// The groups that hold objects of the bucket, and whose backups have not been added.
     #[must_use]
     pub fn absent_groups(&self) -> Vec<GroupId> {
@@ -225,7 +231,7 @@ impl Shard {
         let mut indexes = indexes.buffered(BLOBS_AT_ONCE);
         while let Some(blobs) = indexes.try_next().await? {
             catalog.extend(blobs.iter().filter(|blob| blob.kind == Kind::Catalog));
-            inline.extend(blobs.iter().filter(|blob| blob.kind == Kind::Bodies));
+            inline.extend(blobs.iter().filter(|blob| blob.kind.has_inline_bodies()));
         }
         let cache = Arc::new(SegmentCache::new(repository.clone(), spool));
         let catalog = Arc::new(SegmentTable::new(cache.clone(), catalog));

@@ -5,10 +5,10 @@ mod shards;
 use access::limits::AUTHORIZATION_ATTEMPTS_MAX;
 use access::{Action, RequestContext, reads};
 use api::import::{
-    Attributes, Change, Changed, KEY_VERSIONS_MAX, KeyState, LOOKUP_KEYS_MAX, Lookup, Page, Retention, Upload, Uploads,
-    Version,
+    Attributes, Change, Changed, KEY_VERSIONS_MAX, KeyState, LOOKUP_KEYS_MAX, Lookup, NewVersion, Page, Retention,
+    Upload, Uploads, Version,
 };
-use catalog::import::{LOGIC_WITH_IMPORTS, LOGIC_WITH_SOURCES};
+use catalog::import::{LOGIC_WITH_IMPORTS, LOGIC_WITH_REVIVALS, LOGIC_WITH_SOURCES};
 use catalog::query::{self, ListUploads, ListVersions};
 use catalog::rows::{BucketRow, ObjectRow};
 use http::{Method, StatusCode, Uri};
@@ -53,8 +53,9 @@ impl NativeRoutes {
                 }
                 let (prefix, after) = listing_parameters(&request.uri)?;
                 let records_sources = Some(self.node.cluster_version() >= LOGIC_WITH_SOURCES);
+                let allows_revivals = Some(self.node.cluster_version() >= LOGIC_WITH_REVIVALS);
                 self.read_import(bucket, move |state, bucket| {
-                    Ok(Page { records_sources, ..list(state, bucket, &prefix, after.as_deref())? })
+                    Ok(Page { records_sources, allows_revivals, ..list(state, bucket, &prefix, after.as_deref())? })
                 })
                 .await
             }
@@ -67,7 +68,7 @@ impl NativeRoutes {
                     return json(StatusCode::OK, &shards.look_up(keys).await?);
                 }
                 self.read_import(bucket, |state, bucket| {
-                    Ok(Page { keys: look_up(state, bucket, keys)?, next: None, records_sources: None })
+                    Ok(Page { keys: look_up(state, bucket, keys)?, ..Page::default() })
                 })
                 .await
             }
@@ -168,7 +169,7 @@ fn list(
     let cut_after = keys.last().filter(|_| keys.len() < listed).map(|last| last.key.clone());
     let next = cut_after.or(page.next.map(|next| next.key));
     keys.retain(|key| key.versions.iter().any(|version| version.source_version_id.is_some()));
-    Ok(Page { keys, next, records_sources: None })
+    Ok(Page { keys, next, ..Page::default() })
 }
 
 fn look_up(state: &dyn StateRead, bucket: (&str, &BucketRow), keys: Vec<String>) -> Result<Vec<KeyState>, ReadError> {
@@ -181,6 +182,7 @@ fn look_up(state: &dyn StateRead, bucket: (&str, &BucketRow), keys: Vec<String>)
             versions: found.versions.iter().map(describe).collect(),
             truncated: found.is_truncated,
             removed_until_ms: found.removed_until_ms,
+            revived: found.is_revived,
         });
         if versions >= PAGE_VERSIONS {
             break;
@@ -191,11 +193,6 @@ fn look_up(state: &dyn StateRead, bucket: (&str, &BucketRow), keys: Vec<String>)
 
 fn describe(row: &ObjectRow) -> Version {
     let imported = row.attributes.imported.as_deref();
-    let retention = row.attributes.retention.map(|retention| Retention {
-        compliance: retention.mode == RetentionMode::Compliance,
-        until_ms: retention.until_ms,
-    });
-    let tags = row.attributes.tags.iter().cloned().collect();
     Version {
         order: row.order.to_hex(),
         version_id: row.version_text(),
@@ -207,8 +204,31 @@ fn describe(row: &ObjectRow) -> Version {
         etag: if row.marker { String::new() } else { row.etag() },
         etag_unverified: imported.is_some_and(|imported| imported.etag.is_some()),
         changed: imported.is_some_and(|imported| imported.changed),
-        attributes: Attributes { tags, retention, legal_hold: row.attributes.legal_hold },
+        attributes: tags_and_locks(&row.attributes),
     }
+}
+
+fn tags_and_locks(stored: &types::attributes::Attributes) -> Attributes {
+    let retention = stored.retention.map(|retention| Retention {
+        compliance: retention.mode == RetentionMode::Compliance,
+        until_ms: retention.until_ms,
+    });
+    Attributes { tags: stored.tags.iter().cloned().collect(), retention, legal_hold: stored.legal_hold }
+}
+
+/// What the import header said when an upload with these attributes was started. `None` for a client's upload.
+fn requested_version(stored: &types::attributes::Attributes) -> Option<NewVersion> {
+    let imported = stored.imported.as_deref()?;
+    Some(NewVersion {
+        source_version_id: imported.origin.version.clone(),
+        modified_ms: imported.origin.modified_ms,
+        etag: imported.etag.clone(),
+        verify_etag: imported.verify_etag,
+        follows: imported.follows.map(|order| order.to_hex()),
+        source: imported.source.clone(),
+        revives: imported.revives,
+        attributes: tags_and_locks(stored),
+    })
 }
 
 fn uploads(state: &dyn StateRead, bucket: &str) -> Result<Uploads, ReadError> {
@@ -217,8 +237,10 @@ fn uploads(state: &dyn StateRead, bucket: &str) -> Result<Uploads, ReadError> {
         let (key_after, upload_after) = after.as_ref().map_or((None, None), |(key, id)| (Some(key.as_str()), *id));
         let list = ListUploads { bucket, prefix: "", delimiter: "", key_after, upload_after, max: LIST_PAGE_MAX };
         let page = query::list_uploads(state, &list)?;
-        let imports = page.uploads.into_iter().filter(|entry| entry.row.attributes.imported.is_some());
-        uploads.extend(imports.map(|entry| Upload { key: entry.key, upload_id: entry.upload.to_hex() }));
+        uploads.extend(page.uploads.into_iter().filter_map(|entry| {
+            let version = Some(requested_version(&entry.row.attributes)?);
+            Some(Upload { key: entry.key, upload_id: entry.upload.to_hex(), version })
+        }));
         after = page.next;
         if after.is_none() || uploads.len() >= LIST_PAGE_MAX {
             return Ok(Uploads { uploads });

@@ -25,10 +25,11 @@ impl Shards<'_> {
         let pages: Vec<Page> = self.get_all().await?;
         let next = pages.iter().filter_map(|page| page.next.clone()).min();
         let records_sources = Some(pages.iter().all(|page| page.records_sources == Some(true)));
+        let allows_revivals = Some(pages.iter().all(|page| page.allows_revivals == Some(true)));
         let mut keys: Vec<KeyState> = pages.into_iter().flat_map(|page| page.keys).collect();
         keys.retain(|state| next.as_ref().is_none_or(|next| state.key <= *next));
         keys.sort_by(|a, b| a.key.cmp(&b.key));
-        Ok(Page { keys, next, records_sources })
+        Ok(Page { keys, next, records_sources, allows_revivals })
     }
 
     /// Like the response of one group, this has the first keys of the request, in their order.
@@ -45,7 +46,7 @@ impl Shards<'_> {
         let mut found: BTreeMap<GroupId, VecDeque<KeyState>> =
             try_join_all(owned.into_iter().map(ask)).await?.into_iter().collect();
         let keys = keys.iter().map_while(|key| found.get_mut(&self.route.owner(key))?.pop_front()).collect();
-        Ok(Page { keys, next: None, records_sources: None })
+        Ok(Page { keys, ..Page::default() })
     }
 
     pub(super) async fn uploads(&self) -> S3Result<Uploads> {

@@ -1,31 +1,52 @@
-//! The headers with which a write recreates a version.
+//! The headers, tags and locks with which a write recreates a version.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
+use api::import::{Attributes, Retention};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use catalog::rows::{ObjectRow, PartRow};
 use client::Error;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use types::attributes::{RetentionMode, StorageClass};
 use types::object::{Checksum, ChecksumKind};
 
-use crate::when;
+const DAY_MS: u64 = 86_400_000;
 
-/// A retention that ends sooner might be in the past when the write arrives, and the write would be refused.
-const RETENTION_MS_MIN: u64 = 60_000;
+/// The locks that restored versions get.
+#[derive(Clone, Copy)]
+pub(super) struct Locks {
+    /// Those of the backup.
+    pub(super) are_kept: bool,
+    /// The target's default retention, which the cluster does not apply to imports: whether it is in compliance mode, and its days.
+    pub(super) default: Option<(bool, u64)>,
+}
 
-/// Metadata, tags, storage class, encryption and, if wanted, locks. ACLs are left out.
-pub(super) fn of_version(row: &ObjectRow, keeps_locks: bool) -> Result<HeaderMap, Error> {
+pub(super) fn tags_and_locks(row: &ObjectRow, locks: Locks) -> Attributes {
+    let default = locks.default.map(|(compliance, days)| Retention { compliance, until_ms: now_ms() + days * DAY_MS });
+    Attributes {
+        tags: row.attributes.tags.iter().cloned().collect(),
+        retention: active_retention(row).filter(|_| locks.are_kept).or(default),
+        legal_hold: row.attributes.legal_hold.filter(|_| locks.are_kept),
+    }
+}
+
+/// Whether a version of the target is protected at least as well as the row.
+pub(super) fn has_locks_of(row: &ObjectRow, found: &Attributes) -> bool {
+    let is_retained = |wanted: Retention| {
+        found.retention.is_some_and(|has| has.until_ms >= wanted.until_ms && (has.compliance || !wanted.compliance))
+    };
+    (row.attributes.legal_hold != Some(true) || found.legal_hold == Some(true))
+        && active_retention(row).is_none_or(is_retained)
+}
+
+pub(super) fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Metadata, storage class and encryption. ACLs are left out.
+pub(super) fn of_version(row: &ObjectRow) -> Result<HeaderMap, Error> {
     let (metadata, attributes) = (&row.metadata, &row.attributes);
-    let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
-    let tags: Vec<_> =
-        attributes.tags.iter().map(|(key, value)| format!("{}={}", encode(key), encode(value))).collect();
-    let retention = attributes.retention.filter(|retention| keeps_locks && retention.until_ms > when::now_ms());
-    let until = |until_ms: u64| UNIX_EPOCH + Duration::from_millis(until_ms.max(when::now_ms() + RETENTION_MS_MIN));
-    let mode = |mode| if mode == RetentionMode::Compliance { "COMPLIANCE" } else { "GOVERNANCE" }.to_owned();
-    let hold = attributes.legal_hold.filter(|_| keeps_locks);
     let kms = attributes.kms_scope();
     let context = kms
         .filter(|scope| !scope.context.is_empty())
@@ -38,17 +59,10 @@ pub(super) fn of_version(row: &ObjectRow, keeps_locks: bool) -> Result<HeaderMap
         ("cache-control", metadata.cache_control.clone()),
         ("expires", metadata.expires.clone()),
         ("x-amz-website-redirect-location", metadata.website_redirect.clone()),
-        ("x-amz-tagging", (!tags.is_empty()).then(|| tags.join("&"))),
         ("x-amz-storage-class", storage_class(attributes.storage_class).map(str::to_owned)),
         ("x-amz-server-side-encryption", row.encrypted.then(|| kms.map_or("AES256", |_| "aws:kms").to_owned())),
         ("x-amz-server-side-encryption-aws-kms-key-id", kms.map(|scope| scope.name.clone())),
         ("x-amz-server-side-encryption-context", context),
-        ("x-amz-object-lock-mode", retention.map(|retention| mode(retention.mode))),
-        (
-            "x-amz-object-lock-retain-until-date",
-            retention.map(|retention| humantime::format_rfc3339_millis(until(retention.until_ms)).to_string()),
-        ),
-        ("x-amz-object-lock-legal-hold", hold.map(|is_on| if is_on { "ON" } else { "OFF" }.to_owned())),
     ];
     let standard = standard.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
     let user = metadata.user.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), encoded_word(name, value)));
@@ -70,10 +84,9 @@ pub(super) fn of_upload(checksum: &Checksum) -> Result<HeaderMap, Error> {
     to_map(headers.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())))
 }
 
-/// Lets a write succeed only while the key's current version has this ETag, or there is none.
-pub(super) fn condition(etag: Option<&str>) -> Result<HeaderMap, Error> {
-    let (name, value) = etag.map_or(("if-none-match", "*"), |etag| ("if-match", etag));
-    to_map([(name.to_owned(), value.to_owned())].into_iter())
+fn active_retention(row: &ObjectRow) -> Option<Retention> {
+    let retention = row.attributes.retention.filter(|retention| retention.until_ms > now_ms())?;
+    Some(Retention { compliance: retention.mode == RetentionMode::Compliance, until_ms: retention.until_ms })
 }
 
 fn to_map(headers: impl Iterator<Item = (String, String)>) -> Result<HeaderMap, Error> {

@@ -1,0 +1,194 @@
+//! Matches the versions of a key in the backup with those in the target, and decides what to write.
+//!
+//! A version is identified by its *name* and its date. The name is the ID that it had where it was first written: its source
+//! version ID if it has one, and otherwise its order key. An original, its restored copy and a copy of that copy all match.
+
+use std::collections::{HashMap, VecDeque};
+
+use api::import::{KeyState, Version};
+use catalog::rows::ObjectRow;
+
+use super::outcome::Reason;
+use crate::listing::NULL;
+
+/// The source name of a restored version is this and the backup's ID.
+pub(super) const SOURCE_PREFIX: &str = "backup:";
+/// Follows the order key of a row in the name of a second copy, so that the first one keeps its ID to itself.
+const AGAIN: &str = ".again";
+/// Follows the order key of a row in the name of the delete marker that stands in for it.
+const SKIPPED: &str = ".skipped";
+
+/// Which deletions by clients a run undoes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Revive {
+    Nothing,
+    /// Those that left no version and no delete marker.
+    EmptyKeys,
+    /// Also those that left a delete marker on top.
+    DeletedKeys,
+}
+
+/// What the target has of a row of the backup.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) enum Held<'a> {
+    Nothing,
+    Version(&'a Version),
+    /// A delete marker, because an earlier run could not read the row's body.
+    StandIn,
+}
+
+#[derive(PartialEq, Debug)]
+pub(super) enum Action {
+    /// Write the rows from this index on.
+    Write(usize),
+    /// The key reads as it does in the backup.
+    Done,
+    Leave(Reason),
+}
+
+pub(super) struct Plan<'a> {
+    /// One entry for each row.
+    pub(super) held: Vec<Held<'a>>,
+    /// The row that the target's current version stands for.
+    pub(super) position: Option<usize>,
+    pub(super) action: Action,
+}
+
+impl<'a> Plan<'a> {
+    /// `rows` are oldest first, and not empty. `source` is the source name of this run's writes.
+    pub(super) fn of(rows: &[ObjectRow], state: &'a KeyState, source: &str, revive: Revive) -> Self {
+        let mut plan = Self::matched(rows, state);
+        plan.action = match state.versions.first() {
+            None if state.removed_until_ms.is_some() && revive == Revive::Nothing => Action::Leave(Reason::Exists),
+            None => Action::Write(0),
+            Some(_) if plan.held.iter().all(|held| *held == Held::Nothing) && has_same_etags(rows, state) => {
+                plan.of_unnamed_copy(rows, state, revive)
+            }
+            Some(current) if current.marker => plan.under_marker(rows, state, source, revive),
+            Some(current) => plan.under_object(rows, state, current, source),
+        };
+        plan
+    }
+
+    fn matched(rows: &[ObjectRow], state: &'a KeyState) -> Self {
+        let (mut by_name, mut by_order) = (HashMap::<_, VecDeque<usize>>::new(), HashMap::new());
+        for (at, row) in rows.iter().enumerate() {
+            by_name.entry((name(row), row.modified_ms())).or_default().push_back(at);
+            by_order.insert(row.order.to_hex(), at);
+        }
+        let null = rows.iter().position(|row| row.null);
+        let mut plan = Self { held: vec![Held::Nothing; rows.len()], position: None, action: Action::Done };
+        for version in state.versions.iter().rev() {
+            let name = version.source_version_id.as_ref().filter(|id| *id != NULL).unwrap_or(&version.order);
+            let row_before = |suffix| by_order.get(name.strip_suffix(suffix)?).copied();
+            // Second copies of one version share their name, and match in their order.
+            let named = by_name.get_mut(&(name.clone(), version.modified_ms)).and_then(VecDeque::pop_front);
+            let is_same = |at: &usize| rows[*at].modified_ms() == version.modified_ms && has_etag(&rows[*at], version);
+            let candidates = [named, row_before(AGAIN), null.filter(|_| version.version_id == NULL)];
+            plan.position = candidates.into_iter().flatten().find(is_same);
+            if let Some(at) = plan.position {
+                plan.held[at] = Held::Version(version);
+            } else if let Some(at) = row_before(SKIPPED) {
+                plan.position = Some(at);
+                if plan.held[at] == Held::Nothing {
+                    plan.held[at] = Held::StandIn;
+                }
+            }
+        }
+        plan
+    }
+
+    /// An object is only ever covered by the restore that wrote it.
+    fn under_object(&mut self, rows: &[ObjectRow], state: &KeyState, current: &'a Version, source: &str) -> Action {
+        let newest = rows.len() - 1;
+        // An older row may have the same ETag as the newest.
+        let unfinished = self.position.map(|at| at + 1).filter(|next| *next <= newest);
+        let unfinished = unfinished.filter(|next| !may_have_removed(state, &rows[*next..]));
+        match (unfinished, self.restorer(rows, current)) {
+            (Some(next), Some(restorer)) if restorer == source => Action::Write(next),
+            _ if has_etag(&rows[newest], current) => {
+                self.held[newest] = Held::Version(current);
+                Action::Done
+            }
+            (Some(_), Some(_)) => Action::Leave(Reason::Unfinished),
+            _ => Action::Leave(Reason::Exists),
+        }
+    }
+
+    /// Writes what follows the newest object that the target has. If that is the newest row, it is written again.
+    fn under_marker(&self, rows: &[ObjectRow], state: &KeyState, source: &str, revive: Revive) -> Action {
+        let is_held_object = |(row, held): (&ObjectRow, &Held<'_>)| !row.marker && matches!(held, Held::Version(_));
+        let next = rows.iter().zip(&self.held).rposition(is_held_object).map_or(0, |at| at + 1).min(rows.len() - 1);
+        let is_own = state.versions.first().and_then(|current| self.restorer(rows, current)) == Some(source);
+        if is_own && !may_have_removed(state, &rows[next..]) {
+            Action::Write(next)
+        } else if rows[next..].iter().all(|row| row.marker) {
+            Action::Done
+        } else if revive == Revive::DeletedKeys {
+            Action::Write(next)
+        } else {
+            Action::Leave(Reason::Exists)
+        }
+    }
+
+    /// Restores up to release 0.5.0 recorded no names. Their ETags decide what is reported, but never allow a write over an object.
+    fn of_unnamed_copy(&mut self, rows: &[ObjectRow], state: &'a KeyState, revive: Revive) -> Action {
+        let count = state.versions.len();
+        for (held, version) in self.held.iter_mut().zip(state.versions.iter().rev()) {
+            *held = Held::Version(version);
+        }
+        self.position = Some(count - 1);
+        if count == rows.len() {
+            Action::Done
+        } else if !rows[count - 1].marker {
+            Action::Leave(Reason::Unfinished)
+        } else if revive == Revive::DeletedKeys {
+            Action::Write(count)
+        } else {
+            Action::Leave(Reason::Exists)
+        }
+    }
+
+    /// The source name of the current version, if a restore has copied it from one of the rows.
+    fn restorer<'v>(&self, rows: &[ObjectRow], current: &'v Version) -> Option<&'v str> {
+        self.position.filter(|at| rows[*at].order.to_hex() != current.order)?;
+        current.source.as_deref().filter(|source| source.starts_with(SOURCE_PREFIX))
+    }
+}
+
+/// The source version ID of a row's copy. `None` makes it the version `null`, which could replace another unless the key is empty.
+pub(super) fn copy_name(row: &ObjectRow, held: Held<'_>, is_first: bool) -> Option<String> {
+    match held {
+        Held::Version(_) => Some(format!("{}{AGAIN}", row.order.to_hex())),
+        _ => (!(row.null && is_first)).then(|| name(row)),
+    }
+}
+
+/// The source version ID of the delete marker that takes the place of a row.
+pub(super) fn stand_in_name(row: &ObjectRow) -> String {
+    format!("{}{SKIPPED}", row.order.to_hex())
+}
+
+fn name(row: &ObjectRow) -> String {
+    row.source_version().filter(|id| *id != NULL).map_or_else(|| row.order.to_hex(), str::to_owned)
+}
+
+fn has_etag(row: &ObjectRow, version: &Version) -> bool {
+    row.marker == version.marker && (row.marker || row.etag() == version.etag)
+}
+
+/// Whether the target's versions are local ones, with the ETags of the oldest rows.
+fn has_same_etags(rows: &[ObjectRow], state: &KeyState) -> bool {
+    let is_alike =
+        |(row, version): (&ObjectRow, &Version)| version.source_version_id.is_none() && has_etag(row, version);
+    state.versions.len() <= rows.len() && rows.iter().zip(state.versions.iter().rev()).all(is_alike)
+}
+
+/// Whether a client may have removed restored copies of these rows, so that their absence is no sign of an interruption.
+fn may_have_removed(state: &KeyState, rows: &[ObjectRow]) -> bool {
+    let until_ms = state.removed_until_ms.filter(|_| !state.revived);
+    until_ms.is_some_and(|until_ms| rows.iter().any(|row| row.modified_ms() <= until_ms))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+use catalog::rows::BodyAt;
+use types::attributes::Attributes;
+use types::object::Metadata;
+use types::{OrderKey, Timestamp};
+
+use super::*;
+
+const SOURCE: &str = "backup:this";
+
+fn order(ms: u64) -> OrderKey {
+    let zero = OrderKey::from_hex(&"0".repeat(56)).expect("56 digits are an order key");
+    OrderKey { timestamp: Timestamp(ms * 1_000_000), ..zero }
+}
+
+/// One row for each letter: `-` is a delete marker, and any other letter stands for the bytes.
+fn rows(letters: &str) -> Vec<ObjectRow> {
+    let row = |(letter, ms)| ObjectRow {
+        order: order(ms),
+        null: false,
+        marker: letter == b'-',
+        len: 0,
+        digest: [0; 32],
+        md5: [letter; 16],
+        parts: 0,
+        checksum: None,
+        metadata: Metadata::default(),
+        body: BodyAt::Nothing,
+        null_below: None,
+        attributes: Attributes::default(),
+        encrypted: false,
+        sealed_key: None,
+    };
+    letters.bytes().zip(1..).map(row).collect()
+}
+
+/// Words are oldest first. `oN` is the original of row N, `cN` this restore's copy, `eN` that of an earlier backup, `aN` a second
+/// copy and `sN` a stand-in. `+X` is a local write of the letter X. `!N` is a tombstone up to row N, and `?N` a revived one.
+fn state(rows: &[ObjectRow], words: &str) -> KeyState {
+    let mut state = KeyState::default();
+    for (word, ms) in words.split_whitespace().zip(100..) {
+        let (kind, rest) = word.split_at(1);
+        let row = if kind == "+" { self::rows(rest).remove(0) } else { rows[rest.parse().unwrap_or(0)].clone() };
+        let (order, modified_ms) = if kind == "+" { (order(ms), ms) } else { (row.order, row.modified_ms()) };
+        let (order, marker) = (order.to_hex(), row.marker);
+        let local = Version { order, marker, modified_ms, etag: row.etag(), ..Version::default() };
+        let copy = |name, source: &str| Version {
+            order: self::order(ms).to_hex(),
+            source_version_id: name,
+            source: Some(source.to_owned()),
+            ..local.clone()
+        };
+        let version = match kind {
+            "c" => copy(copy_name(&row, Held::Nothing, false), SOURCE),
+            "e" => copy(copy_name(&row, Held::Nothing, false), "backup:earlier"),
+            "a" => copy(copy_name(&row, Held::Version(&local), false), SOURCE),
+            "s" => Version { marker: true, ..copy(Some(stand_in_name(&row)), SOURCE) },
+            "!" | "?" => {
+                (state.removed_until_ms, state.revived) = (Some(modified_ms), kind == "?");
+                continue;
+            }
+            _ => local,
+        };
+        state.versions.insert(0, version);
+    }
+    state
+}
+
+fn action(backup: &str, target: &str, revive: Revive) -> Action {
+    let rows = rows(backup);
+    Plan::of(&rows, &state(&rows, target), SOURCE, revive).action
+}
+
+const EXISTS: Action = Action::Leave(Reason::Exists);
+const UNFINISHED: Action = Action::Leave(Reason::Unfinished);
+
+#[test]
+fn every_run_continues_its_own_writes_and_covers_no_other_object() {
+    for revive in [Revive::Nothing, Revive::EmptyKeys, Revive::DeletedKeys] {
+        for (backup, target, expected) in [
+            ("xy", "", Action::Write(0)),
+            ("xy", "c0", Action::Write(1)),
+            ("xxx", "c0 c1", Action::Write(2)),
+            ("x-y", "c0 c1", Action::Write(1)),
+            ("xy", "c0 s1", Action::Write(1)),
+            ("xy", "c0 c1", Action::Done),
+            ("xy", "o0 o1", Action::Done),
+            ("xy", "o0 o1 +- a1", Action::Done),
+            ("x-", "o0 +-", Action::Done),
+            ("xy", "+z +y", Action::Done),
+            ("xy", "c0 +z", EXISTS),
+            ("-", "+z", EXISTS),
+            // A client has removed the newer version.
+            ("xy", "o0", EXISTS),
+            ("xy", "c0 !1", EXISTS),
+            // The removal was that of an older version, or came before the restore.
+            ("xyz", "c1 !0", Action::Write(2)),
+            ("xy", "c0 ?1", Action::Write(1)),
+            ("xy", "e0", UNFINISHED),
+            // Release 0.5.0 wrote these.
+            ("xy", "+x", UNFINISHED),
+            ("x-y", "+x +- +y", Action::Done),
+        ] {
+            assert_eq!(action(backup, target, revive), expected, "{backup} over {target} with {revive:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_merge_writes_above_a_delete_marker_of_a_client() {
+    for (backup, target, from) in [
+        ("xy", "o0 o1 +-", 1),
+        ("xy", "c0 c1 +-", 1),
+        ("xy", "o0 o1 +- a1 +-", 1),
+        ("xy", "o0 o1 +z +-", 1),
+        ("xyz", "o0 +-", 1),
+        ("xy", "+-", 0),
+        ("x-y", "o0 o1", 1),
+        ("x-y", "c0 c1 !2", 1),
+        ("x-y", "+x +-", 2),
+    ] {
+        assert_eq!(action(backup, target, Revive::DeletedKeys), Action::Write(from), "{backup} over {target}");
+        assert_eq!(action(backup, target, Revive::EmptyKeys), EXISTS, "{backup} over {target}");
+    }
+}
+
+#[test]
+fn a_continued_restore_leaves_a_key_that_a_client_has_emptied() {
+    assert_eq!(action("xy", "!1", Revive::Nothing), EXISTS);
+    assert_eq!(action("xy", "!1", Revive::EmptyKeys), Action::Write(0));
+}
