@@ -189,6 +189,7 @@ pub(super) static KINDS: &[Kind] = {
         kind("restore-drill", Operator, "backups", 2, &[POINT, RUN, MS, OUTAGE]),
         kind("restore-group", CalmOperator, "backups", 2, &[NODE, RUN, MS, ("spread", "", "no yes"), ("alive", "rescues", "no yes"), ("mounted", "rescues", "yes no"), OUTAGE]),
         kind("restore-again", CalmOperator, "restores", 2, &[NODE, ("into", "", "copy merged-copy source"), ("locks", "", "no yes")]),
+        kind("restore-busy", CalmOperator, "restores", 2, &[NODE, ("into", "", "new recreated source"), ("locks", "", "yes no"), ("killed", "", "no yes"), ("imported", "import", "no yes yes"), ("kms", "kms", "no yes yes"), ("customer-key", "customer-keys", "no yes")]),
         kind("restore-old-root", CalmOperator, "restores", 1, &[("rule", "", "removed replaced")]),
         kind("restore-after-move", CalmOperator, "rescues", 3, &[NODE, ("restore", "", "source target undone unheard returned")]),
         kind("overtake-backup", CalmOperator, "rescues", 1, &[]),

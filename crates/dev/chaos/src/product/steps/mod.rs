@@ -4,6 +4,7 @@ mod advice;
 mod arbiters;
 mod backups;
 mod buckets;
+mod busy_restores;
 mod catch_up;
 mod delays;
 mod end;
@@ -202,6 +203,7 @@ fn perform(run: &mut Run, step: &Step) -> Result<()> {
         "restore-drill" => backups::drill(run, step),
         "restore-group" => backups::restore_group(run, step),
         "restore-again" => repeated_restores::restore_again(run, step),
+        "restore-busy" => busy_restores::restore_beside_client(run, step),
         "restore-old-root" => stale_backups::restore_old_root(run, step),
         "restore-after-move" => stale_backups::restore_after_move(run, step),
         "overtake-backup" => stale_backups::overtake_backup(run, step),

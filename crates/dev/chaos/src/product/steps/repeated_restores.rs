@@ -62,6 +62,8 @@ pub(super) fn restore_again(run: &mut Run, step: &Step) -> Result<()> {
     let emptied = keys.iter().filter(|(_, _, change)| *change == "x");
     let wrong = Vec::from_iter(emptied.filter(|(key, ..)| now.get(key) != backed_up.get(key)));
     run.note("", Check::Backup.that(wrong.is_empty(), "a restore leaves out a missing object", (wrong, &ran)));
+    let hidden = Vec::from_iter(backed_up.keys().filter(|key| !merge.is_empty() && !now.contains_key(*key)));
+    run.note("", Check::Backup.that(hidden.is_empty(), "a merge leaves out a deleted object", (hidden, &ran)));
     if step.has("locks") {
         let is_held = run.live.must(&get(&target.path(HELD)))?.read().is_some_and(|read| read.lock.is_held);
         run.note(HELD, Check::Backup.that(is_held || !ran.is_ok(), "a restore succeeds without its locks", &ran));
@@ -91,7 +93,7 @@ fn apply(run: &mut Run, bucket: &mut Scratch, key: &str, letters: &str) -> Resul
     Ok(())
 }
 
-fn enable_locks(live: &mut Deployment, bucket: &str) -> Result<()> {
+pub(super) fn enable_locks(live: &mut Deployment, bucket: &str) -> Result<()> {
     live.must(&setting(bucket, "object-lock", Some(nested("ObjectLockConfiguration ObjectLockEnabled", "Enabled"))))
         .map(drop)
 }
