@@ -33,10 +33,12 @@ impl Stagger {
         threshold / PARTS * (PARTS - self.steps)
     }
 
-    /// The options for this member's state. A state keeps the write buffers with which it was created.
+    /// The options for this member's state. A cache of less than the default write buffer means a small memory budget, and
+    /// shrinks the write buffers too, by up to half.
     pub fn state_options(self, cache_len: u64) -> FjallOptions {
         let default = FjallOptions::default();
-        FjallOptions { cache_len, write_buffer_len: self.amount(default.write_buffer_len), ..default }
+        let write_buffer_len = cache_len.clamp(default.write_buffer_len / 2, default.write_buffer_len);
+        FjallOptions { cache_len, write_buffer_len: self.amount(write_buffer_len), ..default }
     }
 }
 
@@ -47,8 +49,9 @@ mod tests {
     #[test]
     fn five_members_have_five_thresholds_and_none_is_raised() {
         let members = || (1..=6).map(|replica| Stagger::of(ReplicaId(replica)));
-        let buffers: Vec<u64> = members().map(|stagger| stagger.state_options(0).write_buffer_len >> 20).collect();
+        let buffers: Vec<u64> = members().map(|stagger| stagger.state_options(32 << 20).write_buffer_len >> 20).collect();
         assert_eq!(buffers, [16, 15, 14, 13, 12, 16]);
+        assert_eq!(Stagger::default().state_options(8 << 20).write_buffer_len, 8 << 20);
         let times: Vec<u64> = members().map(|stagger| stagger.time(Duration::from_secs(64)).as_secs()).collect();
         assert_eq!(times, [64, 60, 56, 52, 48, 64]);
     }

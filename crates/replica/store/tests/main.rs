@@ -15,6 +15,7 @@ mod journal_reuse;
 mod log;
 mod retention;
 mod state;
+mod state_costs;
 mod state_faults;
 mod state_packs;
 mod vault;

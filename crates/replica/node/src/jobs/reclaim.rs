@@ -1,4 +1,4 @@
-//! Returns the disk space of deleted small objects. Their bodies are rows of the state store, which compacts only while
+//! Returns the disk space of deleted rows of the state store, which compacts only while
 //! it is written to, and a full disk refuses the writes that would trigger that.
 
 use std::sync::Arc;
@@ -70,7 +70,8 @@ impl Job for Compaction {
             outcome
         };
         let (outcome, pause) = (blocking(reclaim).await?, began.elapsed() * PAUSE_FACTOR);
-        (self.has_failed, self.clean_at) = (outcome.is_err(), Instant::now());
+        // Work that an open snapshot has stopped waits like new deletions.
+        (self.has_failed, self.clean_at, self.changed_at) = (outcome.is_err(), Instant::now(), Instant::now());
         outcome.map(|_| Next::After(pause.max(CHECK_EVERY))).map_err(|error| {
             let text = format!("cannot compact the state; delete more objects or add space: {error}");
             JobError::failed(text).retry_after(pause.max(RETRY_AFTER))

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use types::state::{ReadError, StateRead, Table, Visit, VisitDigest, Write};
 
 use super::garbage::Garbage;
-use super::lsm::{FjallOptions, Lsm};
+use super::lsm::Lsm;
+use super::options::FjallOptions;
 use super::packs::{PackStats, Packs, Progress};
 use super::rows::{Change, RowStore as _, Rows, Space};
 use super::{Snapshot, State, StateBatch, StateError};

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ::fjall::{
-    self as fjall, AbstractTree as _, CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions,
-    PersistMode, Readable,
-};
+use ::fjall::{self as fjall, AbstractTree as _, Database, Keyspace, PersistMode, Readable, UserKey};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use placement::space::{Account, Class};
 use types::arena::Arena;
 use types::state::{ReadError, Table};
 
-use super::garbage::{Deleted, Garbage, compaction_len};
+use super::gaps::Gaps;
+use super::garbage::Garbage;
+use super::options::{FjallOptions, META, PACK_INDEX, SEPARATE_LEN};
+use super::reclaim::{Host, Reclaimer};
 use super::rows::{Change, Range, RowStore, Rows, Space};
 use super::{StateError, checksums, link, wal};
 
@@ -28,44 +28,13 @@ const FORMAT_KEY: &[u8] = b"format";
 /// Written by batches that would not write to `meta` otherwise.
 const TOUCHED_KEY: &[u8] = b"touched";
 const APPLIED_KEY: &[u8] = b"applied";
-/// Inline bodies from this length on lie apart from their keys, so that compaction does not copy them.
-const SEPARATE_LEN: u32 = 4096;
-/// Target size of the files of those bodies. fjall leaves up to three partly deleted files uncompacted.
-const VALUE_FILE_LEN: u64 = 16 * 1024 * 1024;
-/// Live bytes of a table up to which [`Lsm::reclaim`] writes its values again to free those files too.
-const MOVED_LEN_MAX: u64 = 64 * 1024 * 1024;
+const CATALOG: Space = Space::Table(Table::Catalog);
 /// The tables whose deleted rows [`Lsm::reclaim`] removes. The others are small and rewritten all the time.
-const RECLAIMED: [Space; 3] = [Space::BODIES, Space::Table(Table::Catalog), Space::PackIndex];
+const RECLAIMED: [Space; 3] = [Space::BODIES, CATALOG, Space::PackIndex];
 /// Table and value files that are kept open.
 const OPEN_FILES_MAX: usize = 900;
 /// With less free space than this, an unexplained write failure is attributed to the full disk.
 const FULL_LEN: u64 = 1024 * 1024;
-
-/// How much memory and how many threads the state may take.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FjallOptions {
-    /// Bytes of the block cache.
-    pub cache_len: u64,
-    /// Bytes that a table may hold in memory before they are written out: catalog and bodies this many each,
-    /// the others a quarter.
-    pub write_buffer_len: u64,
-    /// Bytes of fjall's own journals before tables are written out; at least 64 MiB.
-    pub journal_len_max: u64,
-    /// Threads that write out and compact.
-    pub workers: usize,
-}
-
-impl Default for FjallOptions {
-    fn default() -> Self {
-        Self {
-            cache_len: 64 * 1024 * 1024,
-            write_buffer_len: 16 * 1024 * 1024,
-            journal_len_max: 128 * 1024 * 1024,
-            // The first one does not compact, and spins while a compaction waits for one of the others: a whole core.
-            workers: 1 + Table::ALL.len(),
-        }
-    }
-}
 
 /// The database. Cheap to clone.
 #[derive(Clone)]
@@ -84,7 +53,9 @@ struct Shared {
     /// flush or compaction that ends during a commit advances fjall's visible sequence number past that commit.
     published: Mutex<fjall::Snapshot>,
     /// For each of [`RECLAIMED`].
-    deleted: [Deleted; 3],
+    reclaimers: [Reclaimer; 3],
+    /// Those of the catalog.
+    gaps: Gaps,
     /// For the rows of each table. A memtable keeps the buffers that it is given but counts only their lengths, and a row
     /// may be a slice of a far larger buffer. So rows are copied, into chunks that are freed with their memtable.
     arenas: Mutex<[Arena; 5]>,
@@ -111,6 +82,8 @@ impl Lsm {
 
     fn open_database(path: &Path, folder: &Arc<str>, options: FjallOptions) -> Result<Self, StateError> {
         let fail = |error| failed(folder, error);
+        // The stored options work too, and opening the database reports any damage. The next start tries again.
+        let _ = options.update_stored(path);
         let database = Database::builder(path)
             .cache_size(options.cache_len)
             .max_journaling_size(options.journal_len_max)
@@ -119,19 +92,17 @@ impl Lsm {
             .manual_journal_persist(true)
             .open()
             .map_err(fail)?;
-        let open = |table: Table| database.keyspace(table.name(), || table_options(table, options)).map_err(fail);
-        let (catalog, bodies) = (open(Table::Catalog)?, open(Table::Bodies)?);
-        let (retry, ledger) = (open(Table::Retry)?, open(Table::Ledger)?);
-        let meta_options = || KeyspaceCreateOptions::default().max_memtable_size(1024 * 1024);
-        let meta = database.keyspace("meta", meta_options).map_err(fail)?;
-        let index_options = || KeyspaceCreateOptions::default().max_memtable_size(options.write_buffer_len / 4);
-        let tables = [catalog, bodies, retry, ledger, database.keyspace("packs", index_options).map_err(fail)?];
-        let deleted = RECLAIMED.map(|space| Deleted::of(&tables[index(space)]));
+        let open = |name: &str| database.keyspace(name, || options.of_keyspace(name)).map_err(fail);
+        let (catalog, bodies) = (open(Table::Catalog.name())?, open(Table::Bodies.name())?);
+        let (retry, ledger, meta) = (open(Table::Retry.name())?, open(Table::Ledger.name())?, open(META)?);
+        let tables = [catalog, bodies, retry, ledger, open(PACK_INDEX)?];
+        let reclaimers = RECLAIMED.map(|space| Reclaimer::new(&tables[index(space)]));
         let published = Mutex::new(database.snapshot());
         let shared = Arc::new(Shared {
             writing: Mutex::new(()),
             published,
-            deleted,
+            reclaimers,
+            gaps: Gaps::default(),
             arenas: Mutex::default(),
             is_suspect: AtomicBool::new(false),
             has_packs: AtomicBool::new(false),
@@ -192,57 +163,21 @@ impl Lsm {
 
     /// The space that deleted objects still occupy.
     pub(super) fn garbage(&self) -> Garbage {
-        let tables = RECLAIMED.into_iter().zip(&self.shared.deleted);
-        tables.map(|(table, deleted)| deleted.garbage(self.table(table))).fold(Garbage::default(), |all, one| Garbage {
+        self.shared.reclaimers.iter().map(Reclaimer::garbage).fold(Garbage::default(), |all, one| Garbage {
             len: all.len + one.len,
             is_worthwhile: all.is_worthwhile || one.is_worthwhile,
         })
     }
 
-    /// Compacts deleted rows away, which fjall does by itself only when more rows are written. Blocks, and stops early
-    /// once `goes_on` returns false. Unless `is_urgent`, skips tables where little would be gained.
+    /// Frees the space of deleted rows, which fjall does by itself only when more rows are written. Blocks, and stops early
+    /// once `goes_on` returns false. Unless `is_urgent`, skips files where little would be gained.
     ///
-    /// Returns [`StateError::Full`], with the state intact, if the disk has no room for the rows to be rewritten.
+    /// Returns [`StateError::Full`], with the state intact, if the disk has no space for the copy of one file.
     pub(super) fn reclaim(&self, is_urgent: bool, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        let mut outcome = Ok(());
-        for (table, deleted) in RECLAIMED.into_iter().zip(&self.shared.deleted) {
-            let keyspace = self.table(table);
-            let garbage = deleted.garbage(keyspace);
-            if garbage.is_worthwhile || (is_urgent && garbage.len > 0) {
-                outcome = outcome.and(self.compact(keyspace, goes_on).map(|()| deleted.reclaimed(garbage.len)));
-            }
-        }
-        outcome
-    }
-
-    fn compact(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        self.compact_files(keyspace, goes_on)?;
-        // fjall never rewrites the last three stale value files. Where little else is left, moving the live values out
-        // makes those files wholly stale.
-        let stale = keyspace.fragmented_blob_bytes();
-        let live = keyspace.disk_space().saturating_sub(stale);
-        if stale > live.max(FULL_LEN) && live <= MOVED_LEN_MAX && goes_on() {
-            self.admit_compaction(2 * live)?;
-            self.move_values(keyspace)?;
-            self.compact_files(keyspace, goes_on)?;
-        }
-        Ok(())
-    }
-
-    /// Writes every separated value again, unchanged.
-    fn move_values(&self, keyspace: &Keyspace) -> Result<(), StateError> {
-        for row in keyspace.iter() {
-            let key = row.key().map_err(|error| self.failed(error))?;
-            // The lock is taken before the read, so that a concurrent deletion is not undone.
-            let writing = self.shared.writing.lock();
-            let value = keyspace.get(&key).map_err(|error| self.failed(error))?;
-            if let Some(value) = value.filter(|value| value.len() >= SEPARATE_LEN as usize) {
-                let mut batch = self.maintenance_batch();
-                batch.insert(keyspace, key, value);
-                self.publish(batch, &writing)?;
-            }
-        }
-        Ok(())
+        let host = Reclaiming { state: self, goes_on };
+        // One keyspace may free the space that another has lacked, so all get their turn.
+        let outcomes = self.shared.reclaimers.each_ref().map(|reclaimer| reclaimer.reclaim(&host, is_urgent));
+        outcomes.into_iter().collect::<Result<(), _>>().map_err(|error| self.failed(error))
     }
 
     /// A batch that changes nothing. Like every batch, it writes to `meta`.
@@ -252,53 +187,8 @@ impl Lsm {
         batch
     }
 
-    fn compact_files(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        // All keyspaces are flushed, because a write-ahead log is deleted only when none of them needs it.
-        self.admit_compaction(self.database.write_buffer_size())?;
-        self.release_replaced(goes_on)?;
-        self.tables.iter().try_for_each(|table| self.flush(table, goes_on))?;
-        self.release_replaced(goes_on)?;
-        // The first pass only marks separated values as stale. Each later one deletes or rewrites some of their files.
-        for pass in 0.. {
-            if !goes_on() {
-                break;
-            }
-            let before = keyspace.disk_space();
-            self.admit_compaction(compaction_len(keyspace))?;
-            keyspace.major_compact().map_err(|error| self.failed(error))?;
-            self.release_replaced(goes_on)?;
-            if keyspace.fragmented_blob_bytes() == 0 || (pass > 0 && keyspace.disk_space() + FULL_LEN > before) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Makes fjall delete the files that compactions replaced. It does so when it rotates a memtable after a later write.
-    fn release_replaced(&self, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        self.publish(self.maintenance_batch(), &self.shared.writing.lock())?;
-        self.flush(&self.meta, goes_on)
-    }
-
-    fn flush(&self, keyspace: &Keyspace, goes_on: &dyn Fn() -> bool) -> Result<(), StateError> {
-        keyspace.rotate_memtable().map_err(|error| self.failed(error))?;
-        while keyspace.sealed_memtable_count() > 0 && goes_on() {
-            // Fails if the flush has failed.
-            self.database.persist(PersistMode::Buffer).map_err(|error| self.failed(error))?;
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Ok(())
-    }
-
-    fn admit_compaction(&self, len: u64) -> Result<(), StateError> {
-        let free = crate::disk::free_len(Path::new(&*self.folder));
-        let free_len = free.map_err(|error| StateError::of_io(self.folder.to_string(), error))?;
-        let admitted = Account { free_len, ..Account::default() }.admit(Class::Freeing, len.saturating_add(FULL_LEN));
-        admitted.map_err(|_| StateError::Full(self.folder.to_string()))
-    }
-
-    fn publish(&self, batch: fjall::OwnedWriteBatch, _writing: &MutexGuard<'_, ()>) -> Result<(), StateError> {
-        batch.commit().map_err(|error| self.failed(error))?;
+    fn publish(&self, batch: fjall::OwnedWriteBatch, _writing: &MutexGuard<'_, ()>) -> fjall::Result<()> {
+        batch.commit()?;
         *self.shared.published.lock() = self.database.snapshot();
         Ok(())
     }
@@ -330,7 +220,7 @@ impl Lsm {
     pub(super) fn allow_packs(&self) -> Result<(), StateError> {
         let mut batch = self.maintenance_batch();
         batch.insert(&self.meta, FORMAT_KEY, FORMAT_WITH_PACKS);
-        self.publish(batch, &self.shared.writing.lock())?;
+        self.publish(batch, &self.shared.writing.lock()).map_err(|error| self.failed(error))?;
         self.sync()?;
         self.shared.has_packs.store(true, Ordering::Release);
         Ok(())
@@ -369,6 +259,14 @@ impl Lsm {
         ReadError(error.to_string())
     }
 
+    fn range_at(&self, snapshot: fjall::Snapshot, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
+        let (table, view) = (self.table(space), snapshot.seqno());
+        let open = move |start: &[u8], end: &[u8]| {
+            self.rows(bounds(start, end).map(|bounds| snapshot.range::<&[u8], _>(table, bounds)))
+        };
+        if space == CATALOG { self.shared.gaps.scan(view, start, end, open) } else { open(start, end) }
+    }
+
     fn rows(&self, rows: Option<fjall::Iter>) -> Range<'_> {
         Box::new(rows.into_iter().flatten().map(|row| {
             let (key, value) = row.into_inner().map_err(|error| self.unreadable(&error))?;
@@ -387,17 +285,66 @@ fn index(space: Space) -> usize {
     }
 }
 
-fn table_options(table: Table, options: FjallOptions) -> KeyspaceCreateOptions {
-    let common = KeyspaceCreateOptions::default();
-    match table {
-        Table::Catalog => common.max_memtable_size(options.write_buffer_len),
-        Table::Bodies => common.max_memtable_size(options.write_buffer_len).with_kv_separation(Some(
-            KvSeparationOptions::default()
-                .separation_threshold(SEPARATE_LEN)
-                .file_target_size(VALUE_FILE_LEN)
-                .compression(CompressionType::None),
-        )),
-        Table::Retry | Table::Ledger => common.max_memtable_size(options.write_buffer_len / 4),
+/// The database during [`Lsm::reclaim`].
+struct Reclaiming<'a> {
+    state: &'a Lsm,
+    goes_on: &'a dyn Fn() -> bool,
+}
+
+impl Reclaiming<'_> {
+    fn flush_one(&self, keyspace: &Keyspace) -> fjall::Result<()> {
+        keyspace.rotate_memtable()?;
+        while keyspace.sealed_memtable_count() > 0 && self.goes_on() {
+            // Fails if the flush has failed.
+            self.state.database.persist(PersistMode::Buffer)?;
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        Ok(())
+    }
+}
+
+impl Host for Reclaiming<'_> {
+    fn database(&self) -> &Database {
+        &self.state.database
+    }
+
+    fn directory(&self) -> &Path {
+        Path::new(&*self.state.folder)
+    }
+
+    fn goes_on(&self) -> bool {
+        (self.goes_on)()
+    }
+
+    fn admit(&self, len: u64) -> fjall::Result<()> {
+        let account = Account { free_len: crate::disk::free_len(self.directory())?, ..Account::default() };
+        let admitted = account.admit(Class::Freeing, len.saturating_add(FULL_LEN));
+        admitted.map_err(|_| fjall::Error::Io(std::io::ErrorKind::StorageFull.into()))
+    }
+
+    fn flush(&self) -> fjall::Result<()> {
+        // All keyspaces are flushed, because a write-ahead log is deleted only when none of them needs it.
+        self.admit(self.state.database.write_buffer_size())?;
+        self.release()?;
+        self.state.tables.iter().try_for_each(|table| self.flush_one(table))?;
+        self.release()
+    }
+
+    /// fjall removes them when it rotates a memtable after a later write.
+    fn release(&self) -> fjall::Result<()> {
+        self.state.publish(self.state.maintenance_batch(), &self.state.shared.writing.lock())?;
+        self.flush_one(&self.state.meta)
+    }
+
+    fn write_again(&self, keyspace: &Keyspace, key: UserKey) -> fjall::Result<()> {
+        // The lock is taken before the read, so that a concurrent deletion is not undone.
+        let writing = self.state.shared.writing.lock();
+        let Some(value) = keyspace.get(&key)?.filter(|value| value.len() >= SEPARATE_LEN as usize) else {
+            return Ok(());
+        };
+        let mut batch = self.state.maintenance_batch();
+        batch.insert(keyspace, key, value);
+        self.state.publish(batch, &writing)
     }
 }
 
@@ -443,7 +390,8 @@ impl Rows for Lsm {
     }
 
     fn range(&self, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
-        self.rows(bounds(start, end).map(|bounds| self.table(space).range::<&[u8], _>(bounds)))
+        let snapshot = self.shared.published.lock().clone();
+        self.range_at(snapshot, space, start, end)
     }
 }
 
@@ -458,15 +406,18 @@ impl RowStore for Lsm {
         // `Buffer`: handed to the operating system, not flushed.
         let mut batch = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), changes.len() + 1)
             .durability(Some(PersistMode::Buffer));
-        let mut arenas = self.shared.arenas.lock();
+        let (mut arenas, mut filled) = (self.shared.arenas.lock(), Vec::new());
         for change in changes {
             let (table, arena) = (self.table(change.space), &mut arenas[index(change.space)]);
             let key = arena.copy(&change.key);
             match change.value {
-                Some(value) => batch.insert(table, key, arena.copy(&value)),
+                Some(value) => {
+                    filled.extend((change.space == CATALOG).then(|| key.clone()));
+                    batch.insert(table, key, arena.copy(&value));
+                }
                 None => {
                     if let Some(at) = RECLAIMED.iter().position(|reclaimed| *reclaimed == change.space) {
-                        self.shared.deleted[at].count(table, &change.key);
+                        self.shared.reclaimers[at].count(&change.key);
                     }
                     batch.remove(table, key);
                 }
@@ -477,7 +428,10 @@ impl RowStore for Lsm {
             Some(applied) => batch.insert(&self.meta, APPLIED_KEY, applied),
             None => batch.insert(&self.meta, TOUCHED_KEY, []),
         }
-        self.publish(batch, &self.shared.writing.lock())
+        let writing = self.shared.writing.lock();
+        let last_view = self.shared.published.lock().seqno();
+        self.shared.gaps.fill(filled, last_view);
+        self.publish(batch, &writing).map_err(|error| self.failed(error))
     }
 
     fn sync(&self) -> Result<(), StateError> {
@@ -516,7 +470,6 @@ impl Rows for LsmView {
     }
 
     fn range(&self, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
-        let table = self.state.table(space);
-        self.state.rows(bounds(start, end).map(|bounds| self.snapshot.range::<&[u8], _>(table, bounds)))
+        self.state.range_at(self.snapshot.clone(), space, start, end)
     }
 }

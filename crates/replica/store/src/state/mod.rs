@@ -9,20 +9,23 @@ use types::state::{StateRead, Write};
 
 mod checksums;
 mod fjall;
+mod gaps;
 mod garbage;
 mod link;
 mod lsm;
 mod manifest;
 mod mem;
+mod options;
 mod packs;
+mod reclaim;
 mod rows;
 mod wal;
 
 pub use fjall::{FjallState, PACKS_DIRECTORY};
 pub use garbage::Garbage;
-pub use lsm::FjallOptions;
 pub use manifest::check_manifests;
 pub use mem::MemState;
+pub use options::FjallOptions;
 pub use packs::{PACKED_LEN_MIN, PackStats, Progress};
 
 /// Changes that are made together.
