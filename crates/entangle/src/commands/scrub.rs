@@ -40,7 +40,9 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
         // Only the member that runs the scrub knows its progress and its result.
         let resumed = if args.resume { resume(remote, scope.as_ref()).await? } else { None };
         if let Some((remote, running)) = resumed {
-            return Ok(report(&remote, args, follow(&remote, running, console).await?, &[], console).await);
+            return Ok(
+                report(&remote, args, follow(&remote, running, console).await?, &Searched::default(), console).await
+            );
         }
         let remote = remote.at_one_member().await?;
         let waiting = if args.accept_loss { targets_behind(&remote).await? } else { Vec::new() };
@@ -128,7 +130,7 @@ async fn repair(
         }
         total.from_backups += round.from_backups;
         total.from_groups += round.from_groups;
-        total.failed = round.failed;
+        (total.failed, total.offering) = (round.failed, round.offering);
     }
     if args.accept_loss {
         if args.from.is_some() && scrub.objects.len() >= NAMED_MAX {
@@ -140,7 +142,7 @@ async fn repair(
         }
         scrub = follow(remote, remote.request(|api| api.accept_ledger_loss()).await?, console).await?;
     }
-    let mut report = report(remote, args, scrub, &total.failed, console).await;
+    let mut report = report(remote, args, scrub, &total, console).await;
     let took = |copies: u64, place: &str| format!("Took {} from {place}.\n", counted(copies, "copy", "copies"));
     if total.from_groups > 0 {
         report.text.insert_str(0, &took(total.from_groups, "other groups"));
@@ -188,18 +190,25 @@ fn exit_of(scrub: &Scrub) -> Exit {
     }
 }
 
-/// Advises no deletion while a place that may have a copy is `unsearched`.
+/// Advises no deletion while a place that may have a copy could not be searched.
 async fn report(
     remote: &Remote,
     args: &ScrubArgs,
     scrub: Parsed<Scrub>,
-    unsearched: &[String],
+    searched: &Searched,
     console: Console,
 ) -> Report {
     let (exit, hidden) = (exit_of(&scrub), hidden_copies(remote, &scrub).await);
-    let unsearched = if scrub.objects.is_empty() { &[] } else { unsearched };
+    let unsearched = if scrub.objects.is_empty() { &[][..] } else { &searched.failed[..] };
     let mut text = describe_scrub(&scrub, hidden.as_ref().ok(), console.style) + &advice(&scrub, args.from.is_some());
     text.extend(unsearched.iter().map(|place| format!("\nNot searched for copies: {}.", escaped(place))));
+    if !searched.offering.is_empty() {
+        text += &format!(
+            "\nThese groups may have good bytes, as in a spare copy: {}. Before you delete anything, fetch them by adding \
+             --from or --accept-loss.",
+            escaped(&searched.offering.join(", "))
+        );
+    }
     text += &match &hidden {
         Ok(_) if !unsearched.is_empty() => "\nDelete nothing yet: correct this, and run the scrub again.".to_owned(),
         Ok(hidden) => advice_for_lost_objects(&scrub, hidden),
@@ -208,6 +217,9 @@ async fn report(
     let mut json = scrub.into_json();
     if !unsearched.is_empty() {
         json["not_searched"] = serde_json::json!(unsearched);
+    }
+    if !searched.offering.is_empty() {
+        json["groups_with_copies"] = serde_json::json!(searched.offering);
     }
     Report { exit, json, text }
 }

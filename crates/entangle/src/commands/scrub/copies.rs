@@ -19,6 +19,8 @@ pub(super) struct Searched {
     pub(super) from_groups: u64,
     /// The places that could not be searched, each with the reason.
     pub(super) failed: Vec<String>,
+    /// The groups that may have copies which were not fetched.
+    pub(super) offering: Vec<String>,
 }
 
 pub(super) struct Copies<'a> {
@@ -59,11 +61,21 @@ impl<'a> Copies<'a> {
         let (own, mut supplier) = (member.request(|api| api.status()).await?.group, Supplier::begin(member).await?);
         self.search_backups(&mut supplier, own, &groups, &mut searched.failed).await?;
         searched.from_backups = supplier.sent();
+        // The bytes pass through this machine, which may be outside the regions of both groups. A plain scrub moves none there.
+        let fetches = self.root.is_some() || self.args.accept_loss;
         for group in groups.iter().filter(|group| group.id != own && !buckets.is_empty()) {
-            if supplier.needs_bodies()
-                && let Err(error) = supplier.search_group(&self.cluster.for_group(group.id)?, buckets).await
-            {
-                searched.failed.push(format!("the group {}: {error}", group.name));
+            if !supplier.needs_bodies() {
+                break;
+            }
+            let other = self.cluster.for_group(group.id)?;
+            let is_offering = if fetches {
+                supplier.search_group(&other, buckets).await.map(|()| false)
+            } else {
+                supplier.may_find_in(&other, buckets).await
+            };
+            match is_offering {
+                Ok(is_offering) => searched.offering.extend(is_offering.then(|| group.name.clone())),
+                Err(error) => searched.failed.push(format!("the group {}: {error}", group.name)),
             }
         }
         searched.from_groups = supplier.sent() - searched.from_backups;

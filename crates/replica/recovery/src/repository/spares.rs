@@ -80,10 +80,8 @@ impl<'a> Supplier<'a> {
     /// Searches what another group has of these buckets: a spare copy, an orphan, or the objects that it serves.
     #[boxed(?Send)]
     pub async fn search_group(&mut self, other: &dyn Source, buckets: &[String]) -> Result<(), RepositoryError> {
-        let wanted: Vec<WireChunk> = self.needs.chunks.iter().take(LOCATED_MAX).copied().collect();
-        let digests: Vec<u8> = wanted.iter().flat_map(|chunk| chunk.chunk.digest).collect();
-        let located = call(other, &Request::Lend(Loan::Locate(buckets.to_vec(), digests.into()))).await?;
-        let Some(located) = decode::<Located>(&located).ok_or_else(malformed)? else { return Ok(()) };
+        let Some(located) = self.locate(other, buckets).await? else { return Ok(()) };
+        let wanted = self.needs.chunks.clone();
         for (found, bucket) in located {
             let bytes = call(other, &Request::Lend(Loan::Chunk(found, bucket))).await?;
             for chunk in wanted.iter().filter(|chunk| chunk.chunk == found.chunk && !bytes.is_empty()) {
@@ -99,6 +97,19 @@ impl<'a> Supplier<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether [`Supplier::search_group`] may find something. Reads no body.
+    pub async fn may_find_in(&self, other: &dyn Source, buckets: &[String]) -> Result<bool, RepositoryError> {
+        let located = self.locate(other, buckets).await?;
+        Ok(located.is_some_and(|chunks| !chunks.is_empty() || !self.needs.bodies.is_empty()))
+    }
+
+    async fn locate(&self, other: &dyn Source, buckets: &[String]) -> Result<Located, RepositoryError> {
+        let digests: Vec<u8> =
+            self.needs.chunks.iter().take(LOCATED_MAX).flat_map(|chunk| chunk.chunk.digest).collect();
+        let located = call(other, &Request::Lend(Loan::Locate(buckets.to_vec(), digests.into()))).await?;
+        decode(&located).ok_or_else(malformed)
     }
 
     async fn send_chunk(&mut self, chunk: WireChunk, bytes: &[u8]) -> Result<(), RepositoryError> {

@@ -4,6 +4,7 @@ use testkit::wait::blocking;
 
 use super::{back_up, body, check, done, filled, words};
 use crate::groups::Groups;
+use crate::support::Ended;
 
 /// Backs the cluster up, and moves `plain` from the root to `eu`.
 async fn moved() -> Groups {
@@ -41,7 +42,9 @@ async fn a_scrub_finds_a_moved_body_in_the_spare_copy_and_advises_no_deletion_wi
     assert!(cut_off.code != 0 && !cut_off.out.contains("delete-object"), "{cut_off:?}");
 
     cluster.restart("root-1", &[]).await;
-    let scrubbed = blocking(|| cluster.run("root-1", &words("--json scrub --group eu")).succeeded());
+    let is_offered = |ended: &Ended| ended.code == 3 && ended.out.contains("in a spare copy");
+    blocking(|| cluster.run("root-1", &words("scrub --group eu")).provided(is_offered));
+    let scrubbed = blocking(|| cluster.run("root-1", &words("--json scrub --group eu --accept-loss")).succeeded());
     assert_eq!(scrubbed.json()["from_groups"], 1, "{scrubbed:?}");
     check(&cluster.client("root-1"), "plain", "plain").await;
 }
