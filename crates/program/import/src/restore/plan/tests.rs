@@ -14,7 +14,7 @@ fn order(ms: u64) -> OrderKey {
 
 /// One row for each letter: `-` is a delete marker, and any other letter stands for the bytes.
 fn rows(letters: &str) -> Vec<ObjectRow> {
-    let row = |(letter, ms)| ObjectRow {
+    let row = |(letter, ms): (u8, u64)| ObjectRow {
         order: order(ms),
         null: false,
         marker: letter == b'-',
@@ -39,7 +39,8 @@ fn state(rows: &[ObjectRow], words: &str) -> KeyState {
     let mut state = KeyState::default();
     for (word, ms) in words.split_whitespace().zip(100..) {
         let (kind, rest) = word.split_at(1);
-        let row = if kind == "+" { self::rows(rest).remove(0) } else { rows[rest.parse().unwrap_or(0)].clone() };
+        let row =
+            if kind == "+" { self::rows(rest).remove(0) } else { rows[rest.parse::<usize>().unwrap_or(0)].clone() };
         let (order, modified_ms) = if kind == "+" { (order(ms), ms) } else { (row.order, row.modified_ms()) };
         let (order, marker) = (order.to_hex(), row.marker);
         let local = Version { order, marker, modified_ms, etag: row.etag(), ..Version::default() };
