@@ -103,7 +103,9 @@ fn revocation(site: &Site, buckets: &[(String, BucketRow)], ended: &Revocation) 
 }
 
 fn bucket(sites: &Sites, site: &Site, clients: &Clients, (name, row): (&str, &BucketRow)) -> Checked {
-    if !read(history::snapshots(&site.state, name)).is_empty() && row.history.is_none() {
+    // The snapshots of an earlier bucket are among the hidden rows of a restored root.
+    let hides = row.gate().is_some_and(|gate| gate.hides);
+    if !read(history::snapshots(&site.state, name)).is_empty() && row.history.is_none() && !hides {
         return Err(format!("{SNAPSHOTS} of {name}"));
     }
     if row.admits(None).is_err() {

@@ -236,6 +236,9 @@ impl World {
     }
 
     fn overflow(&mut self) {
+        if self.sites.root().is_recovering() {
+            return;
+        }
         self.may_overflow = false;
         self.log.count("overflow");
         let role = Role { name: "busy".to_owned(), session_s_max: 900, ..Role::default() };

@@ -101,7 +101,8 @@ async fn a_drill_changes_nothing_in_the_live_cluster_and_a_released_copy_takes_o
     let eu = restore(&cluster, "copy-eu", "--group eu --region eu-region --join @token");
     for bucket in ["plain", "placed", "root-cold", "eu-cold"] {
         check(&copy, bucket, bucket).await;
-        copy.delete_object(bucket, "key-3").await.unwrap();
+        // The copy is read-only until its groups have found each other.
+        eventually(async || copy.delete_object(bucket, "key-3").await).await;
         copy.put_object(bucket, "drill", vec![7; 200_000]).await.unwrap();
     }
     assert!(is_quarantined(&cluster, &root).await && is_quarantined(&cluster, &eu).await);

@@ -34,7 +34,7 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
     eventually(async || cluster.place.run(&words(&backup)).succeeded()).await;
     run("bucket restore s3://plain --orphan --location europe --from later --key-file backup.key");
     assert_eq!(client.read_object("plain-restored", "changed", 10).await.unwrap(), "old");
-    // Only the bucket's group knows that versioning was enabled after the root's backup.
+    // Versioning was enabled after the root's backup.
     run("bucket restore s3://placed --from later --key-file backup.key");
     let versioning = client.send_ok(Request::new(Method::GET, "/placed-restored").query("versioning", "")).await;
     assert!(String::from_utf8_lossy(&versioning.unwrap().bytes(1000).await.unwrap()).contains("Enabled"));
@@ -188,7 +188,7 @@ async fn a_restored_target_does_not_pass_for_an_empty_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_root_takes_no_write_while_the_bucket_may_be_in_a_silent_group() {
+async fn a_restored_root_serves_nothing_while_the_bucket_may_be_in_a_silent_group() {
     let mut cluster = filled(&[("root", 1), ("eu", 1), ("us", 1)]).await;
     done(&back_up(&cluster, ""));
     cluster.json("root-1", &words("bucket move plain --location europe"));
@@ -198,11 +198,12 @@ async fn a_restored_root_takes_no_write_while_the_bucket_may_be_in_a_silent_grou
     save_token(&cluster, "us-1");
     let root = restore(&cluster, "new-root", "--join @token");
     let client = client_of(&root, &cluster.credentials());
-    check(&client, "plain", "plain").await;
-    let refused = refusal(client.put_object("plain", "changed", "lost").await);
-    assert!(refused.status == 503 && refused.message.contains("moved to the group eu"), "{refused:?}");
-    client.create_bucket("later").await.unwrap();
-    client.put_object("later", "key", "body").await.unwrap();
+    eventually(async || {
+        let refused = refusal(client.put_object("plain", "changed", "lost").await);
+        ensure(refused.status == 503 && refused.message.contains("group skip eu"), refused)
+    })
+    .await;
+    assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).status, 503);
     let line = "--json backup --group root --to later --key-file backup.key --keys new-root-keys --endpoint";
     let lacking = cluster.place.run(&words(&format!("{line} {}", root.endpoint())));
     assert!(lacking.code == 3 && lacking.out.contains("the report of the group eu"), "{lacking:?}");
@@ -236,7 +237,7 @@ async fn a_locked_orphan_beside_an_older_root_resists_a_purge_and_replaces_the_b
     let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
     let client = client_of(&root, &cluster.credentials());
     eventually(async || client.put_object("placed", "ready", "").await).await;
-    client.send_ok(held("/locked/meanwhile")).await.unwrap();
+    eventually(async || client.send_ok(held("/locked/meanwhile")).await).await;
 
     let run = |line: &str| {
         cluster.place.run(&words(&format!("--json {line} --keys new-root-keys --endpoint {}", root.endpoint())))
