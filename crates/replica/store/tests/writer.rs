@@ -105,6 +105,13 @@ fn only_a_journal_that_has_used_up_a_segment_with_small_records_fills_its_spare(
         support::append(&mut journal, count, 40_000 / count as usize);
         support::append(&mut journal, count, 40_000 / count as usize);
     }
+    for _ in 0..2 {
+        support::append(&mut journal, 1, 100);
+        journal.renew().unwrap();
+        let before = disk.counts().written_len;
+        assert!(journal.prepare());
+        assert_eq!(disk.counts().written_len, before, "an erasure does not cost a segment of zeros");
+    }
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub struct Journal {
     pub(super) used: Vec<UsedFile>,
     /// The bytes of small records since zeros were last written ahead.
     pub(super) fill_credit: u64,
-    /// Whether the next spare gets zeros, because small records made up most of the previous segment.
+    /// Whether the next spare gets zeros, because small records have filled the previous segment.
     pub(super) fills_spare: bool,
     pub(super) buffer: Vec<u8>,
     pub(super) poisoned: bool,
@@ -317,7 +317,9 @@ impl Journal {
         made.map_err(|source| self.poison(source))?;
         let (segment, current) = open_segment(self.disk.as_ref(), file, &header, bytes.len() as u64);
         self.shelf.segments.write().push_back(segment);
-        self.fills_spare = self.options.fill_spare && self.current.large_len <= self.current.offset / 8;
+        // A segment that an erasure has ended early says nothing about the next ones.
+        let Current { offset, large_len, len, .. } = self.current;
+        self.fills_spare = self.options.fill_spare && offset >= len / 2 && large_len <= offset / 8;
         self.current = current;
         if is_filled {
             self.current.filled = self.current.len;

@@ -103,7 +103,7 @@ impl Journal {
             reuses: false,
             used: Vec::new(),
             fill_credit: FILL_LEN as u64,
-            fills_spare: options.fill_spare,
+            fills_spare: false,
             buffer: Vec::new(),
             poisoned: false,
             retain: None,

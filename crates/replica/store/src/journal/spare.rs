@@ -84,8 +84,7 @@ impl Journal {
             return None;
         }
         self.spare = Spare::Making;
-        // A new journal may never need its second segment, and filling that would slow down the node's first requests.
-        let (len, fill) = (self.options.segment_len, self.fills_spare && self.current.sequence > 1);
+        let (len, fill) = (self.options.segment_len, self.fills_spare);
         Some(SpareTask { disk: Arc::clone(&self.disk), len, fill })
     }
 
