@@ -99,6 +99,7 @@ fn the_backup_of_an_undone_move_becomes_an_orphan() {
     cluster.move_to("us");
     let after = cluster.state(US).clone();
     before.into_iter().for_each(|(group, backup)| cluster.restore(group, backup));
+    cluster.done(ROOT, GroupOp::Skip(US));
     cluster.sync(EU);
     cluster.at(EU).written(ops::put("new", "body"));
     cluster.restore(US, after);

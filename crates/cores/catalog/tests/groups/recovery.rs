@@ -115,7 +115,8 @@ fn a_deleted_bucket_stays_deleted_and_its_name_may_belong_to_another_group() {
         let backup = cluster.state(ROOT).clone();
         assert_eq!(cluster.finish(ops::delete_bucket(BUCKET)), Outcome::Done);
         if is_reused {
-            cluster.done(ROOT, create(BUCKET, "us"));
+            // This has no principal, and so may take the name out of its retained location.
+            cluster.bulk(ROOT, [create(BUCKET, "us")]);
             cluster.sync(US);
         }
         // This makes `eu` newer than `us`, although it knows nothing of the new bucket.
