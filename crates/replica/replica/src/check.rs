@@ -13,7 +13,7 @@ use super::log::check_row;
 use super::seal::SealMarker;
 
 /// Damaged inline bodies that a check names. The next check finds the others.
-const BODIES_NAMED_MAX: usize = 10_000;
+pub const BODIES_NAMED_MAX: usize = 10_000;
 
 /// Gets the bytes read since its last call, and ends a check by returning false.
 pub type Progress<'a> = dyn FnMut(u64) -> bool + 'a;
@@ -61,7 +61,7 @@ pub fn check_state(state: &FjallState, progress: &mut Progress<'_>) -> StateDama
         files: files.map(|error| error.to_string()),
         ..StateDamage::default()
     };
-    let rows = state.frozen().map_err(|error| ReadError(error.to_string())).and_then(|(view, marker)| {
+    let rows = state.frozen_rows().map_err(|error| ReadError(error.to_string())).and_then(|(view, marker)| {
         let Some(marker) = marker else { return Ok(()) };
         let marker = SealMarker::from_bytes(&marker).map_err(|error| ReadError(error.to_string()))?;
         let retries = scan(view.as_ref(), Table::Retry, progress, |_, _| {});
@@ -72,11 +72,16 @@ pub fn check_state(state: &FjallState, progress: &mut Progress<'_>) -> StateDama
         {
             return Err(ReadError("its rows do not match the digest that they were sealed with".to_owned()));
         }
-        damage.bodies = damaged_bodies(view.as_ref(), progress)?;
+        // The bodies are read from the present state, so that the packs of deleted ones can be removed during a long check.
+        let read = |body: InlineBody| match inline_body(state, body)? {
+            None => Ok(has_body(view.as_ref(), &body.key)?.then_some(0)),
+            Some(bytes) => Ok(Some(bytes.len())),
+        };
+        damage.bodies = damaged_by(view.as_ref(), &read, progress)?;
         damage.bodies.retain_mut(|damaged| {
             damaged.read_failure = state.read_failure(Table::Bodies, &damaged.body.key).map(|error| error.to_string());
             // The first read may have met an error that has passed.
-            !matches!(inline_body(view.as_ref(), damaged.body), Ok(Some(_)))
+            !matches!(read(damaged.body), Ok(Some(_)))
         });
         Ok(())
     });
@@ -86,10 +91,28 @@ pub fn check_state(state: &FjallState, progress: &mut Progress<'_>) -> StateDama
 
 /// The inline bodies that do not match their digests.
 pub fn damaged_bodies(view: &dyn StateRead, progress: &mut Progress<'_>) -> Result<Vec<DamagedBody>, ReadError> {
+    damaged_by(view, &|body| Ok(inline_body(view, body)?.map(|bytes| bytes.len())), progress)
+}
+
+fn has_body(view: &dyn StateRead, key: &[u8]) -> Result<bool, ReadError> {
+    let mut is_found = false;
+    view.scan_digests(key, &[key, &[0]].concat(), &mut |_, _| {
+        is_found = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(is_found)
+}
+
+/// `read` checks a body and returns the bytes that it has read, or `None` if the body is missing.
+fn damaged_by(
+    view: &dyn StateRead,
+    read: &dyn Fn(InlineBody) -> Result<Option<usize>, ReadError>,
+    progress: &mut Progress<'_>,
+) -> Result<Vec<DamagedBody>, ReadError> {
     let mut damaged = Vec::new();
     query::each_inline_body(view, |owner, body| {
-        let len = match inline_body(view, body) {
-            Ok(Some(bytes)) => bytes.len(),
+        let len = match read(body) {
+            Ok(Some(len)) => len,
             read => {
                 damaged.push(DamagedBody { owner: owner.clone(), body, is_missing: read.is_ok(), read_failure: None });
                 0

@@ -115,3 +115,20 @@ fn a_wipe_destroys_a_deleted_body_in_its_file() {
     assert_eq!(ends(), [false, false]);
     assert_has(&state, (0..7).chain(8..20));
 }
+
+#[test]
+fn a_pack_is_not_compacted_while_another_state_shares_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, other) = (folder.path().join("state"), folder.path().join("other"));
+    let state = open(&path);
+    state.enable_packs().unwrap();
+    apply(&state, 1..10, true);
+    state.link_into(&other).unwrap();
+    apply(&state, 1..5, false);
+    assert_eq!((state.collect_packs(true).unwrap(), state.pack_stats().files), (Progress::WaitsForReaders, 1));
+    std::fs::remove_dir_all(other).unwrap();
+    // A check of all rows does not hold it up.
+    let _rows = state.frozen_rows().unwrap();
+    assert_eq!(state.collect_packs(true).unwrap(), Progress::Worked);
+    assert_eq!(len(&path, "packs"), 5 * BODY_LEN as u64);
+}

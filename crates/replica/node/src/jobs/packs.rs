@@ -16,8 +16,12 @@ use crate::host::lifetime::blocking;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// One step works for about this long, and then pauses for as long as it has worked, unless the disk is full.
 const WORK_FOR: Duration = Duration::from_millis(250);
+const WAITS_FOR: &str =
+    "it needs space that is not free yet; a backup, an erasure or a state transfer keeps deleted bodies";
 /// Most readers end within milliseconds.
 const READERS_PAUSE: Duration = Duration::from_millis(100);
+/// An upper bound for what one step of the migration writes.
+const MIGRATION_STEP_LEN: u64 = 8 << 20;
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) fn spawn(group: &Arc<Group>) {
@@ -32,7 +36,13 @@ async fn migrate(group: AtWork) -> Step {
     }
     let step = |group: &Group, state: &FjallState, _| {
         state.enable_packs()?;
-        state.migrate(&|| group.host.advance().is_ok())
+        // The old rows are freed some steps later, or later still if a reader or another state keeps their files.
+        group.host.space.measure();
+        let has_space = group.host.space.account().admit_before_freeing(MIGRATION_STEP_LEN).is_ok();
+        if has_space {
+            return state.migrate(&|| group.host.advance().is_ok());
+        }
+        state.reclaim(true, &|| group.host.advance().is_ok()).map(|()| Progress::WaitsForReaders)
     };
     work(&group, "cannot move small objects into pack files", step).await
 }
@@ -69,7 +79,7 @@ async fn work(
         Ok(Progress::Worked) if is_full => Ok(Next::AT_ONCE),
         Ok(Progress::Worked) => Ok(Next::After(began.elapsed())),
         Ok(Progress::WaitsForReaders) => {
-            Err(JobError::waiting("a backup or another reader still uses deleted bodies").retry_after(READERS_PAUSE))
+            Err(JobError::waiting(WAITS_FOR).retry_after(READERS_PAUSE.max(began.elapsed())))
         }
         Err(error) => Err(JobError::failed(format!("{failure}: {error}")).retry_after(RETRY_AFTER)),
     }

@@ -103,16 +103,19 @@ pub(super) async fn rewrite(group: &Arc<Group>, first: impl Fill) -> Result<u32,
 
 fn copy(group: &Group, folder: &StateFolder, first: &impl Fill) -> Result<FjallState, RewriteError> {
     folder.clear()?;
-    let len = group.state.stored().rows_len()?;
-    group.host.space.measure();
-    let admitted = group.host.space.account().admit(Class::Client, len);
-    admitted.map_err(|error| RewriteError::NoSpace(format!("{len} bytes are needed, {error}")))?;
+    admit(group, group.state.stored().rows_len()?)?;
     let copied = fill(group, folder, first);
     if copied.is_err() {
         // The next one needs the room.
         folder.clear()?;
     }
     copied
+}
+
+fn admit(group: &Group, len: u64) -> Result<(), RewriteError> {
+    group.host.space.measure();
+    let admitted = group.host.space.account().admit(Class::Client, len);
+    admitted.map_err(|error| RewriteError::NoSpace(format!("{len} bytes are needed, {error}")))
 }
 
 fn fill(group: &Group, folder: &StateFolder, first: &impl Fill) -> Result<FjallState, RewriteError> {
@@ -176,7 +179,8 @@ impl<'a> Batch<'a> {
 
     pub(super) fn flush(&mut self) -> Result<(), RewriteError> {
         self.group.host.advance().map_err(|_| RewriteError::Stopping)?;
-        self.len = 0;
+        // A copy that cannot share the packs, because their index is damaged, is larger than it was expected to be.
+        admit(self.group, std::mem::take(&mut self.len) as u64)?;
         // No marker yet: a state without one stands nowhere.
         Ok(self.copy.apply(StateBatch { writes: core::mem::take(&mut self.writes), applied: Vec::new() })?)
     }

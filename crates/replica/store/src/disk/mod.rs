@@ -65,6 +65,10 @@ pub trait DiskFile: Send + Sync {
     }
     /// Asks the operating system to drop its cached pages, so that the next read comes from the device.
     fn evict(&self) {}
+    /// Whether the file has another name too, so that its removal frees nothing.
+    fn is_shared(&self) -> bool {
+        false
+    }
     /// The device and inode, where the disk has them.
     fn identity(&self) -> Option<(u64, u64)> {
         None

@@ -186,6 +186,10 @@ impl DiskFile for RealFile {
         evict(&self.0);
     }
 
+    fn is_shared(&self) -> bool {
+        self.0.metadata().is_ok_and(|metadata| metadata.nlink() > 1)
+    }
+
     fn identity(&self) -> Option<(u64, u64)> {
         self.0.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))
     }

@@ -66,6 +66,14 @@ impl FjallState {
         Ok((Arc::new(view), applied))
     }
 
+    /// Like [`FjallState::frozen`], for a reader that takes hours. The view does not hold up the removal of packs, so it has
+    /// only the digests of packed bodies for certain, and not their bytes.
+    pub fn frozen_rows(&self) -> Result<(Snapshot, Option<Vec<u8>>), StateError> {
+        let view = self.0.packs.view_of_rows();
+        let applied = view.rows.applied()?;
+        Ok((Arc::new(view), applied))
+    }
+
     /// The rows of a table, deleted and replaced ones included, and its bytes on disk and in memory.
     #[must_use]
     pub fn size_of(&self, table: Table) -> (u64, u64) {
@@ -178,7 +186,7 @@ impl FjallState {
     }
 
     /// Durably destroys the bytes of all deleted bodies in the packs. No other state may share the files. Returns false if an
-    /// older view outlasts `timeout`, or `goes_on` has ended the work.
+    /// older view outlasts `timeout`, or `goes_on` has ended the work. The next call then continues with the same bodies.
     pub fn wipe_packs(&self, timeout: Duration, goes_on: &dyn Fn() -> bool) -> Result<bool, StateError> {
         self.0.packs.wipe(timeout, goes_on)
     }

@@ -16,18 +16,18 @@ use crate::group::handle::Group;
 use crate::host::lifetime::{Stopping, blocking};
 use crate::jobs::rewrite::{self, Batch, RewriteError, copy_table};
 use crate::net::repair::inline_loss;
-use crate::replica::check::{DamagedBody, StateDamage, check_state, inline_body};
+use crate::replica::check::{BODIES_NAMED_MAX, DamagedBody, StateDamage, check_state, inline_body};
 use crate::replica::seal::CopyView;
 
 pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
     let mut damage = check(pass).await?;
-    let found = places(&damage);
+    let mut found = places(&damage);
     pass.report.lost_bodies = Some(Vec::new());
     if found == 0 {
         return Ok(());
     }
     pass.report.damaged += found;
-    damage = repair_packed(pass, damage).await?;
+    damage = repair_all_packed(pass, damage, &mut found).await?;
     let (group, supplied) = (pass.group.clone(), pass.supplied.clone());
     let is_single = is_single_node(&group);
     // If the list cannot be read, every loss is reported and nothing more is dropped.
@@ -58,7 +58,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
         Some(Ok(_)) => {
             rewrite::start_removal(&group);
             damage = check(pass).await?;
-            damage = repair_packed(pass, damage).await?;
+            damage = repair_all_packed(pass, damage, &mut found).await?;
         }
         Some(Err(error)) => pass.report.problems.push(format!("the state was not repaired: {error}")),
         None => {}
@@ -88,6 +88,23 @@ async fn check(pass: &mut Pass) -> Result<StateDamage, Stopping> {
     let (damage, bytes) = blocking(check).await?;
     pass.report.bytes += bytes;
     Ok(damage)
+}
+
+/// A check ends at its limit, so it is repeated for as long as it reaches that and a repair makes space for more. Adds the
+/// further damage to `found`.
+async fn repair_all_packed(pass: &mut Pass, mut damage: StateDamage, found: &mut u64) -> Result<StateDamage, Stopping> {
+    loop {
+        let named = damage.bodies.len();
+        damage = repair_packed(pass, damage).await?;
+        if named < BODIES_NAMED_MAX || damage.bodies.len() == named {
+            return Ok(damage);
+        }
+        let left = places(&damage);
+        damage = check(pass).await?;
+        let further = places(&damage).saturating_sub(left);
+        *found += further;
+        pass.report.damaged += further;
+    }
 }
 
 /// Replaces the packed bodies of which there is a good copy. Returns the damage that remains.

@@ -20,32 +20,54 @@ const DEAD_RATIO: u64 = 4;
 const URGENT_DEAD_RATIO: u64 = 64;
 /// A pack that still grows is left alone until it has this share of a full pack in dead bytes.
 const OPEN_PACK_SHARE: u64 = 32;
+/// One step passes over at most this many packs that another state shares.
+const SHARED_PACKS_MAX: usize = 16;
 
 /// The state of collection. Its lock is taken before the lock of the index.
-#[derive(Default)]
-pub(super) struct Collector {
+pub(super) struct Collector<S: RowStore> {
     /// For the bodies that survive a compaction, so that batches do not wait for their copies.
     survivors: Appender,
     /// Empty packs that wait for their readers.
     retired: Vec<(BTreeSet<u64>, Fence)>,
-    /// Packs that could not be read. They are tried again when no other is due.
+    /// Packs that could not be read, or that another state shares. They are tried again when no other is due.
     skipped: BTreeSet<u64>,
+    wipe: Option<Wipe<S::View>>,
 }
 
-impl Collector {
+/// A wipe that has begun. It outlasts its attempts, so that it never waits for a view that began after the first.
+struct Wipe<V> {
+    rows: V,
+    /// The packs that are left, with their lengths.
+    packs: Vec<(u64, u64)>,
+    readers: Fence,
+}
+
+impl<S: RowStore> Collector<S> {
+    pub(super) fn new() -> Self {
+        Self { survivors: Appender::default(), retired: Vec::new(), skipped: BTreeSet::new(), wipe: None }
+    }
+
     /// Compacts at most one pack, and removes those that are empty.
-    pub(super) fn step<S: RowStore>(&mut self, state: &Shared<S>, is_urgent: bool) -> Result<Progress, StateError> {
+    pub(super) fn step(&mut self, state: &Shared<S>, is_urgent: bool) -> Result<Progress, StateError> {
         let mut has_worked = self.remove_retired(state)?;
-        // While a long reader keeps the old packs, copies would only take more space.
-        let due = if self.retired.is_empty() { self.choose(state, is_urgent) } else { None };
+        // While a long reader or another state keeps the old packs, copies would only take more space.
+        let (mut due, mut is_shared) = (None, false);
+        for _ in 0..if self.retired.is_empty() { SHARED_PACKS_MAX } else { 0 } {
+            due = self.choose(state, is_urgent);
+            let Some(shared) = due.take_if(|pack| state.files.open(*pack).is_ok_and(|file| file.is_shared())) else {
+                break;
+            };
+            self.skipped.insert(shared);
+            is_shared = true;
+        }
         let compacted = due.map_or(Ok(()), |pack| self.compact(state, pack));
         self.retire_empty(state)?;
         has_worked |= self.remove_retired(state)? || due.is_some();
         compacted?;
-        Ok(match (has_worked, self.retired.is_empty()) {
+        Ok(match (has_worked, is_shared || !self.retired.is_empty()) {
             (true, _) => Progress::Worked,
-            (false, false) => Progress::WaitsForReaders,
-            (false, true) => Progress::Idle,
+            (false, true) => Progress::WaitsForReaders,
+            (false, false) => Progress::Idle,
         })
     }
 
@@ -55,7 +77,7 @@ impl Collector {
     }
 
     /// The due pack with the largest share of dead bytes.
-    fn choose<S: RowStore>(&mut self, state: &Shared<S>, is_urgent: bool) -> Option<u64> {
+    fn choose(&mut self, state: &Shared<S>, is_urgent: bool) -> Option<u64> {
         let ratio = if is_urgent { URGENT_DEAD_RATIO } else { DEAD_RATIO };
         let is_due = |usage: Usage| usage.dead_len() > 0 && usage.dead_len() * ratio >= usage.len;
         let open_dead_len_min = state.files.pack_len / OPEN_PACK_SHARE;
@@ -73,7 +95,7 @@ impl Collector {
         chosen
     }
 
-    fn close_if<S>(&mut self, state: &Shared<S>, appender: &mut Appender, is_due: impl Fn(Usage) -> bool) {
+    fn close_if(&mut self, state: &Shared<S>, appender: &mut Appender, is_due: impl Fn(Usage) -> bool) {
         let usage = state.files.usage.lock();
         for appender in [appender, &mut self.survivors] {
             if appender.pack().and_then(|pack| usage.get(&pack)).is_some_and(|usage| is_due(*usage)) {
@@ -83,7 +105,7 @@ impl Collector {
     }
 
     /// Moves the live bodies of a pack. A damaged body keeps its old checksum, so the scrub still finds it.
-    fn compact<S: RowStore>(&mut self, state: &Shared<S>, pack: u64) -> Result<(), StateError> {
+    fn compact(&mut self, state: &Shared<S>, pack: u64) -> Result<(), StateError> {
         let files = state.files.as_ref();
         self.skipped.insert(pack);
         let extents = index::extents(&state.rows.view(), pack).map_err(|error| files.unreadable_index(error))?;
@@ -118,7 +140,7 @@ impl Collector {
         outcome
     }
 
-    fn retire_empty<S: RowStore>(&mut self, state: &Shared<S>) -> Result<(), StateError> {
+    fn retire_empty(&mut self, state: &Shared<S>) -> Result<(), StateError> {
         let empty: BTreeSet<u64> = {
             let appender = state.writing.lock();
             let open = [appender.pack(), self.survivors.pack()];
@@ -146,23 +168,45 @@ impl Collector {
     }
 
     /// Returns whether it removed any.
-    fn remove_retired<S>(&mut self, state: &Shared<S>) -> Result<bool, StateError> {
+    fn remove_retired(&mut self, state: &Shared<S>) -> Result<bool, StateError> {
         let passed = self.retired.iter().take_while(|(_, fence)| fence.has_passed()).count();
         self.retired[..passed].iter().flat_map(|(packs, _)| packs).try_for_each(|pack| state.files.remove(*pack))?;
         self.retired.drain(..passed);
         Ok(passed > 0)
     }
 
-    /// Durably destroys all bytes that are dead now. It touches only those bytes, and only in packs that got more of them
-    /// since the last wipe. Returns false if a view outlasts `timeout`, or `goes_on` has ended the work.
-    pub(super) fn wipe<S: RowStore>(
+    /// Durably destroys all bytes that were dead at its first attempt. It touches only those bytes, and only in packs that got
+    /// more of them since the last wipe. Returns false if a view outlasts `timeout`, or `goes_on` has ended the attempt.
+    pub(super) fn wipe(
         &mut self,
         state: &Shared<S>,
         timeout: Duration,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<bool, StateError> {
+        let mut wipe = self.wipe.take().map_or_else(|| self.begin_wipe(state), Ok)?;
+        let began = Instant::now();
+        while !wipe.readers.has_passed() && began.elapsed() < timeout && goes_on() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        if wipe.readers.has_passed() {
+            self.remove_retired(state)?;
+            state.files.disk.sync_dir().map_err(|error| state.files.failed_directory(error))?;
+            while let Some((pack, len)) = wipe.packs.pop_if(|_| goes_on()) {
+                if state.files.usage.lock().contains_key(&pack) {
+                    wipe_pack(state, &wipe.rows, pack, len)?;
+                }
+            }
+            if wipe.packs.is_empty() {
+                return Ok(true);
+            }
+        }
+        self.wipe = Some(wipe);
+        Ok(false)
+    }
+
+    fn begin_wipe(&mut self, state: &Shared<S>) -> Result<Wipe<S::View>, StateError> {
         let is_due = |usage: Usage| usage.dead_len() > usage.wiped_len;
-        let (view, due): (S::View, Vec<(u64, u64)>) = {
+        let (rows, packs) = {
             let mut appender = state.writing.lock();
             self.close_if(state, &mut appender, is_due);
             let usage = state.files.usage.lock();
@@ -171,24 +215,7 @@ impl Collector {
         };
         self.retire_empty(state)?;
         state.rows.sync()?;
-        let (fence, began) = (state.readers.fence(), Instant::now());
-        while !fence.has_passed() {
-            if began.elapsed() >= timeout || !goes_on() {
-                return Ok(false);
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        self.remove_retired(state)?;
-        state.files.disk.sync_dir().map_err(|error| state.files.failed_directory(error))?;
-        for (pack, len) in due {
-            if !goes_on() {
-                return Ok(false);
-            }
-            if state.files.usage.lock().contains_key(&pack) {
-                wipe_pack(state, &view, pack, len)?;
-            }
-        }
-        Ok(true)
+        Ok(Wipe { rows, packs, readers: state.readers.fence() })
     }
 }
 

@@ -27,7 +27,7 @@ mod write;
 use collector::Collector;
 use files::{Appender, PackFiles};
 use migration::Migration;
-use readers::Readers;
+use readers::{Pin, Readers};
 pub(super) use view::View;
 use write::Batch;
 
@@ -59,12 +59,12 @@ pub struct PackStats {
 }
 
 /// A database of rows together with its pack files.
-pub(super) struct Packs<S> {
+pub(super) struct Packs<S: RowStore> {
     shared: Shared<S>,
     /// Whether long bodies go into packs. Changes only under `writing`.
     is_enabled: AtomicBool,
     is_migrated: AtomicBool,
-    collector: Mutex<Collector>,
+    collector: Mutex<Collector<S>>,
     migration: Mutex<Migration>,
 }
 
@@ -94,7 +94,7 @@ impl<S: RowStore> Packs<S> {
             shared: Shared { rows, files, readers: Readers::default(), writing: Mutex::default() },
             is_enabled: AtomicBool::new(is_enabled),
             is_migrated: AtomicBool::new(migration.is_done()),
-            collector: Mutex::default(),
+            collector: Mutex::new(Collector::new()),
             migration: Mutex::new(migration),
         };
         packs.reload().map(|()| packs)
@@ -112,6 +112,11 @@ impl<S: RowStore> Packs<S> {
 
     pub(super) fn view(&self) -> View<S::View> {
         View::new(self.shared.readers.pin(), self.shared.rows.view(), self.shared.files.clone())
+    }
+
+    /// A view that keeps no pack, so it must not be asked for packed bytes.
+    pub(super) fn view_of_rows(&self) -> View<S::View> {
+        View::new(Pin::default(), self.shared.rows.view(), self.shared.files.clone())
     }
 
     pub(super) fn enable(&self) {

@@ -187,7 +187,8 @@ fn run(disk: &MemDisk, packs: &Packs<Database>, seed: u64, models: &mut Vec<Mode
             5 | 6 => packs.migrate().map(drop)?,
             7..=9 => packs.collect(random.random()).map(drop)?,
             10 => {
-                if packs.wipe(Duration::ZERO, &|| true)? {
+                // The first may complete a wipe that began earlier.
+                if packs.wipe(Duration::ZERO, &|| true)? && packs.wipe(Duration::ZERO, &|| true)? {
                     assert_wiped(disk, packs);
                 }
             }
@@ -298,4 +299,16 @@ fn rot_is_found_in_every_pack_also_after_compaction_and_is_repaired_for_all_keys
     packs.apply(vec![write(99, Some(found[0]))], vec![0]).unwrap();
     assert!(found[1..names.len()].iter().all(|key| packs.repair(&body(*key)).unwrap()));
     assert_eq!((damaged(), packs.repair(&body(201)).unwrap()), (Vec::new(), false));
+}
+
+#[test]
+fn a_wipe_waits_only_for_the_views_from_before_its_first_attempt() {
+    let (disk, packs) = filled(20);
+    let early = packs.view();
+    packs.apply(vec![write(3, None)], vec![0]).unwrap();
+    assert!(!packs.wipe(Duration::ZERO, &|| true).unwrap());
+    let _late = packs.view();
+    drop(early);
+    assert!(packs.wipe(Duration::ZERO, &|| true).unwrap());
+    assert_wiped(&disk, &packs);
 }
