@@ -115,7 +115,8 @@ fn bucket(sites: &Sites, site: &Site, clients: &Clients, (name, row): (&str, &Bu
         return Err(format!("{DELETED}: {name}"));
     }
     for key in OBJECTS {
-        let object = read(query::stored_object(&site.state, name, key, None));
+        // Only the writes of objects are recorded.
+        let object = read(query::stored_object(&site.state, name, key, None)).filter(|object| !object.marker);
         if object.is_some_and(|object| clients.written.get(&object.order) != Some(&row.created)) {
             return Err(format!("{OLD_OBJECT}: {name}/{key}"));
         }
