@@ -45,7 +45,7 @@ enum Undo {
 }
 
 /// The tables that the state machine writes.
-const TABLES: [Table; 3] = [Table::Catalog, Table::Bodies, Table::Retry];
+const TABLES: [Table; 4] = [Table::Catalog, Table::Bodies, Table::Retry, Table::Links];
 
 /// Where the changes of a table are kept. The ledger's table is not the state machine's.
 fn place(table: Table) -> usize {
@@ -53,6 +53,7 @@ fn place(table: Table) -> usize {
         Table::Catalog => 0,
         Table::Bodies => 1,
         Table::Retry | Table::Ledger => 2,
+        Table::Links | Table::Linked => 3,
     }
 }
 
@@ -103,9 +104,22 @@ impl<'a> Draft<'a> {
         self.get(Table::Catalog, key)?.map(|value| R::from_value(&value)).transpose()
     }
 
-    /// How many rows are changed so far.
+    /// Gives the key `to` the inline body of `from`, by its link if it has one. A body that is missing on this member is then
+    /// missing for both keys.
+    pub(crate) fn share_body(&mut self, from: &[u8], to: &[u8]) -> Result<(), ReadError> {
+        if let Some(link) = self.get(Table::Links, from)? {
+            self.put(Table::Links, to, link);
+            self.put(Table::Bodies, to, Bytes::new());
+        } else {
+            let bytes = self.get(Table::Bodies, from)?;
+            self.change(Table::Bodies, to, bytes);
+        }
+        Ok(())
+    }
+
+    /// How many rows are changed so far. Outcomes depend on this, so it does not count links.
     pub(crate) fn changed(&self) -> usize {
-        self.pending.iter().map(BTreeMap::len).sum()
+        self.pending[..place(Table::Links)].iter().map(BTreeMap::len).sum()
     }
 
     /// The keys of the rows that are changed so far, in order, and whether each exists.
@@ -179,10 +193,7 @@ impl<'a> Draft<'a> {
 
 impl StateRead for Draft<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        match self.pending[place(table)].get(key) {
-            Some(change) => Ok(change.clone()),
-            None => self.state.get(table, key),
-        }
+        types::state::get_through(|table| self.pending[place(table)].get(key).cloned(), self.state, table, key)
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {

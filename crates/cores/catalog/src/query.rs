@@ -30,11 +30,11 @@ pub use objects::{has_version_before, object, stored_object, visit_versions};
 pub(crate) use past::{first_after, inherited, is_marked, row_at};
 pub(crate) use rewrite::{Rewrite, is_same};
 pub(crate) use scan::{row, visit_prefix, visit_range};
-pub use storage::{accepted_losses, takeover};
 pub use storage::{
     BodyOwner, InlineBody, body_in_row, body_of_reference, each_body, each_inline_body, newest_reference, rule, rules,
     storage,
 };
+pub use storage::{accepted_losses, takeover};
 pub(crate) use versions::list_stored_versions;
 pub use versions::{
     ListVersions, VersionEntry, VersionMarker, VersionsPage, list_routed_versions, list_settled_versions, list_versions,

@@ -15,10 +15,16 @@ pub enum Table {
     Retry,
     /// The tail of the ledger and what the sealer needs. Not touched by the state machine.
     Ledger,
+    /// Not a stored table. For a key of [`Table::Bodies`] whose body a member can share without reading it, this has an opaque
+    /// *link*. A command shares the body by writing the link under another key, together with an empty row of bodies. Members
+    /// differ in which bodies have links, so no outcome may depend on that.
+    Links,
+    /// Not a stored table, and never written: the body of each link.
+    Linked,
 }
 
 impl Table {
-    /// All tables.
+    /// All stored tables.
     pub const ALL: [Self; 4] = [Self::Catalog, Self::Bodies, Self::Retry, Self::Ledger];
 
     /// Its name on disk.
@@ -29,6 +35,8 @@ impl Table {
             Self::Bodies => "bodies",
             Self::Retry => "retry",
             Self::Ledger => "ledger",
+            Self::Links => "links",
+            Self::Linked => "linked",
         }
     }
 }
@@ -85,5 +93,28 @@ pub trait StateRead {
     /// the digest with which a body was stored, even if the bytes are damaged.
     fn scan_digests(&self, start: &[u8], end: &[u8], visit: &mut VisitDigest<'_>) -> Result<(), ReadError> {
         self.scan(Table::Bodies, start, end, &mut |key, value| visit(key, BodyDigest::of(value)))
+    }
+}
+
+/// Reads a row through changes that `state` does not have yet, and follows their links. `changed` returns `None` for a row
+/// without a change.
+pub fn get_through<S: StateRead + ?Sized>(
+    changed: impl Fn(Table) -> Option<Option<Bytes>>,
+    state: &S,
+    table: Table,
+    key: &[u8],
+) -> Result<Option<Bytes>, ReadError> {
+    match (table, changed(if table == Table::Links { Table::Bodies } else { table })) {
+        (_, None) => state.get(table, key),
+        (Table::Bodies | Table::Links, Some(Some(empty))) if empty.is_empty() => {
+            match changed(Table::Links).flatten() {
+                Some(link) if table == Table::Bodies => state.get(Table::Linked, &link),
+                Some(link) => Ok(Some(link)),
+                // Both rows have reached `state` since the first was read.
+                None => state.get(table, key),
+            }
+        }
+        (Table::Links, Some(_)) => Ok(None),
+        (_, Some(value)) => Ok(value),
     }
 }

@@ -375,5 +375,6 @@ fn check_names(listed: &Listed) -> Result<(), Fault> {
 }
 
 fn order_of(headers: &HeaderMap) -> Result<String, Fault> {
-    cluster::order_in(headers).ok_or_else(|| Fault::Target(Error::Unexpected("a write returned no order key".to_owned())))
+    cluster::order_in(headers)
+        .ok_or_else(|| Fault::Target(Error::Unexpected("a write returned no order key".to_owned())))
 }

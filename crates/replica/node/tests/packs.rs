@@ -10,7 +10,7 @@ use testkit::disk::{files, find};
 use testkit::requests::{bytes, config, create_bucket, delete, put, read, write};
 use testkit::wait::{until, within};
 use types::command::{Condition, CopyObject, Erase, Source};
-use types::{Op, Outcome};
+use types::{Op, OrderKey, Outcome};
 
 const BUCKET: &str = "photos";
 const BODY_LEN: usize = 100_000;
@@ -23,6 +23,15 @@ async fn fill(node: &Node) {
         put(node, BUCKET, &number.to_string(), &bytes(number, BODY_LEN)).await;
     }
     until(async || node.pack_stats().len == STORED_LEN).await;
+}
+
+async fn copy(node: &Node, from: &str, to: &str) -> OrderKey {
+    let (bucket, condition) = (BUCKET.to_owned(), Condition::default());
+    let source = Source { bucket: bucket.clone(), key: from.to_owned(), version: None, condition };
+    let copy = CopyObject { source, bucket, key: to.to_owned(), ..CopyObject::default() };
+    let written = write(node, Op::CopyObject(copy)).await;
+    assert!(matches!(written.outcome, Outcome::Written(_)), "{:?}", written.outcome);
+    written.order
 }
 
 fn packs(data: &Path) -> Vec<PathBuf> {
@@ -45,12 +54,9 @@ async fn copies_take_no_space_and_deletions_return_it() {
     let node = Node::start(config(&folder)).unwrap();
     fill(&node).await;
     for number in 0..COUNT {
-        let (bucket, condition) = (BUCKET.to_owned(), Condition::default());
-        let source = Source { bucket: bucket.clone(), key: number.to_string(), version: None, condition };
-        let copy = CopyObject { source, bucket, key: format!("copy {number}"), ..CopyObject::default() };
-        let written = write(&node, Op::CopyObject(copy)).await;
-        assert!(matches!(written.outcome, Outcome::Written(_)), "{:?}", written.outcome);
-        node.included(written.order).await;
+        let order = copy(&node, &number.to_string(), &format!("copy {number}")).await;
+        assert!(read(&node, BUCKET, &format!("copy {number}")).await == Some(bytes(number, BODY_LEN)));
+        node.included(order).await;
     }
     assert_eq!(node.pack_stats().len, STORED_LEN);
     for number in 0..COUNT {
@@ -88,15 +94,19 @@ async fn an_erasure_destroys_present_and_earlier_bodies_and_copies_no_pack() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_scrub_repairs_rot_in_a_pack_without_rewriting_the_state() {
     let group = Group::start(3, 1, Duration::from_millis(1)).await;
+    crate::storage::change(&group, node::Change::Upgrade).await;
     fill(group.node(1)).await;
     group.have_one_ledger().await;
     let data = group.folder().join("1");
     let pack = std::fs::OpenOptions::new().write(true).open(&packs(&data)[0]).unwrap();
     pack.write_all_at(b"rot in the second body", BODY_LEN as u64 + 10).unwrap();
+    // The command does not read the body, so the damage cannot stop the member that executes it.
+    let order = copy(group.node(2), "1", "copy").await;
+    group.node(1).included(order).await;
 
     let found = crate::storage::scrub(group.node(1)).await.findings;
     let metadata = found.metadata.unwrap();
-    assert_eq!((metadata.damaged, metadata.repaired), (1, 1));
+    assert_eq!((metadata.damaged, metadata.repaired), (2, 2));
     assert_eq!(group.node(1).pack_stats().len, STORED_LEN + BODY_LEN as u64);
     assert!(packs(&data).iter().all(|path| path.starts_with(data.join("state"))));
     assert_eq!(crate::storage::scrub(group.node(1)).await.findings.metadata.unwrap().damaged, 0);

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
-use types::state::{ReadError, StateRead, Table, Visit, Write};
+use types::state::{ReadError, StateRead, Table, Visit, Write, get_through};
 use types::{Slot, SlotSet, Timestamp};
 
 use super::backlog::Backlog;
@@ -25,12 +25,15 @@ use super::usage::Meter;
 /// The rows of the overlay that a scan copies first. Each further page is four times as long.
 const FIRST_PAGE_ROWS: usize = 16;
 
+/// The stored tables, and the links.
+const TABLES: usize = Table::ALL.len() + 1;
+
 /// Values of one row, oldest first; `None` is a removal.
 type Versions = SmallVec<[(Timestamp, Option<Bytes>); 1]>;
 
 #[derive(Default)]
 struct Rows {
-    tables: [BTreeMap<Bytes, Versions>; Table::ALL.len()],
+    tables: [BTreeMap<Bytes, Versions>; TABLES],
     len: usize,
     /// Of the commands that were executed.
     newest: Timestamp,
@@ -69,6 +72,7 @@ fn index(table: Table) -> usize {
         Table::Bodies => 1,
         Table::Retry => 2,
         Table::Ledger => 3,
+        Table::Links | Table::Linked => 4,
     }
 }
 
@@ -220,10 +224,7 @@ pub struct Layered<'a, S: ?Sized> {
 
 impl<S: StateRead + ?Sized> StateRead for Layered<'_, S> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        match self.overlay.newest(table, key) {
-            Some(value) => Ok(value),
-            None => self.state.get(table, key),
-        }
+        get_through(|table| self.overlay.newest(table, key), self.state, table, key)
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {
@@ -243,7 +244,7 @@ impl<S: StateRead + ?Sized> StateRead for Layered<'_, S> {
 
 /// A view of one instant: a snapshot of the stored state and a copy of the overlay's rows, taken together.
 pub struct View {
-    rows: [BTreeMap<Bytes, Option<Bytes>>; Table::ALL.len()],
+    rows: [BTreeMap<Bytes, Option<Bytes>>; TABLES],
     state: std::sync::Arc<dyn StateRead + Send + Sync>,
 }
 
@@ -257,16 +258,13 @@ impl View {
                 .filter_map(|(key, versions)| versions.last().map(|(_, value)| (key.clone(), value.clone())))
                 .collect()
         };
-        Self { rows: [0, 1, 2, 3].map(|table: usize| copy(&rows.tables[table])), state: snapshot() }
+        Self { rows: rows.tables.each_ref().map(copy), state: snapshot() }
     }
 }
 
 impl StateRead for View {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        match self.rows[index(table)].get(key) {
-            Some(value) => Ok(value.clone()),
-            None => self.state.get(table, key),
-        }
+        get_through(|table| self.rows[index(table)].get(key).cloned(), self.state.as_ref(), table, key)
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {

@@ -357,7 +357,10 @@ impl<S: State + ?Sized> Sealer<S> {
 
     fn note_changes(&mut self, writes: &[Write]) {
         let Some(changed) = &mut self.changed else { return };
-        changed.extend(writes.iter().map(|write| (write.table, write.key.clone())));
+        // A link comes with a row of bodies, which the copy reads through it.
+        changed.extend(
+            writes.iter().filter(|write| write.table != Table::Links).map(|write| (write.table, write.key.clone())),
+        );
         if changed.len() > COPY_CHANGES_MAX {
             self.changed = None;
         }

@@ -49,7 +49,8 @@ mod tests {
     #[test]
     fn five_members_have_five_thresholds_and_none_is_raised() {
         let members = || (1..=6).map(|replica| Stagger::of(ReplicaId(replica)));
-        let buffers: Vec<u64> = members().map(|stagger| stagger.state_options(32 << 20).write_buffer_len >> 20).collect();
+        let buffers: Vec<u64> =
+            members().map(|stagger| stagger.state_options(32 << 20).write_buffer_len >> 20).collect();
         assert_eq!(buffers, [16, 15, 14, 13, 12, 16]);
         assert_eq!(Stagger::default().state_options(8 << 20).write_buffer_len, 8 << 20);
         let times: Vec<u64> = members().map(|stagger| stagger.time(Duration::from_secs(64)).as_secs()).collect();

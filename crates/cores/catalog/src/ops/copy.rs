@@ -1,5 +1,5 @@
 //! Copying objects. The chunks of a body are never copied: the new version refers to the same placement, and
-//! has a reference row of its own. Inline bytes are copied. Only a copy that has to be encrypted, of a source that is
+//! has a reference row of its own. Inline bytes are shared or copied. Only a copy that has to be encrypted, of a source that is
 //! not or that has another KMS key, brings a body of its own.
 
 use types::command::{CopyObject, Source};
@@ -7,7 +7,7 @@ use types::fact::Fact;
 use types::limits::PUT_LEN_MAX;
 use types::object::EncryptedBody;
 use types::outcome::Written;
-use types::state::{ReadError, StateRead, Table};
+use types::state::{ReadError, Table};
 use types::{OrderKey, Refusal};
 
 use super::attributes::named_attributes;
@@ -150,10 +150,7 @@ fn share_one(
     to: (OrderKey, u16),
 ) -> Result<BodyAt, ReadError> {
     match body {
-        BodyAt::Inline => {
-            let bytes = draft.get(Table::Bodies, &body_key(from.0, from.1))?.ok_or_else(|| lost("body"))?;
-            draft.put(Table::Bodies, body_key(to.0, to.1), bytes);
-        }
+        BodyAt::Inline => draft.share_body(&body_key(from.0, from.1), &body_key(to.0, to.1))?,
         BodyAt::Placed(placement) => {
             draft.put(Table::Catalog, key::reference(placement.id, to.0, to.1), bytes::Bytes::new());
         }

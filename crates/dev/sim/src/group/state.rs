@@ -29,7 +29,7 @@ fn place(table: Table) -> usize {
         Table::Catalog => 0,
         Table::Bodies => 1,
         // The state machine writes no rows of the ledger; the image holds its frontier instead.
-        Table::Retry | Table::Ledger => 2,
+        Table::Retry | Table::Ledger | Table::Links | Table::Linked => 2,
     }
 }
 
@@ -52,7 +52,7 @@ impl Rows {
 
 impl StateRead for Rows {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        Ok(self.tables[place(table)].get(key).cloned())
+        Ok(self.tables[place(table)].get(key).filter(|_| table != Table::Links).cloned())
     }
 
     fn scan(&self, table: Table, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> Result<(), ReadError> {

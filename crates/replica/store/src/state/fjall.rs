@@ -207,14 +207,15 @@ impl FjallState {
         source: &Self,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<Result<(), ReadError>, StateError> {
-        if source.has_packs() {
-            self.enable_packs()?;
-        }
+        let follow_format = || if source.has_packs() { self.enable_packs() } else { Ok(()) };
+        follow_format()?;
         // Half of an index is of no use.
         if let Some(error) = source.rows().range(Space::PackIndex, b"", b"").find_map(Result::err) {
             return Ok(Err(error));
         }
         let view = source.link_packs(&self.0.directory, |rows| Ok(rows.view()))?;
+        // The source may have got its first packs meanwhile.
+        follow_format()?;
         let index = self.copy_rows(&view, Space::PackIndex, goes_on, |rows| {
             let change = |(key, value)| Change { space: Space::PackIndex, key, value: Some(value) };
             self.rows().commit(rows.into_iter().map(change).collect(), None)
@@ -280,6 +281,9 @@ fn failed_at(path: &Path) -> impl Fn(std::io::Error) -> StateError {
 
 impl StateRead for FjallState {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        if matches!(table, Table::Links | Table::Linked) {
+            return self.0.packs.view().get(table, key);
+        }
         match self.rows().get(Space::Table(table), key)? {
             // A packed body takes several reads, which need one view.
             None if table == Table::Bodies => self.0.packs.view().get(table, key),

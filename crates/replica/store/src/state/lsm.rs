@@ -281,7 +281,7 @@ fn index(space: Space) -> usize {
         Space::Table(Table::Bodies) => 1,
         Space::Table(Table::Retry) => 2,
         Space::Table(Table::Ledger) => 3,
-        Space::PackIndex => 4,
+        Space::PackIndex | Space::Table(Table::Links | Table::Linked) => 4,
     }
 }
 

@@ -17,6 +17,7 @@ const RUNNING: u8 = 0;
 const DONE: u8 = 1;
 
 /// How far the migration has come.
+#[derive(Default)]
 pub(super) struct Migration {
     /// The key at which it continues; `None` once it is done.
     next: Option<Bytes>,

@@ -3,10 +3,12 @@
 //! Packs are local to a member: the table of bodies reads the same with or without them. Their index is part of the
 //! database, so it changes atomically with the other rows. Layout: `docs/formats/state.md`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use types::state::{Table, Write};
 
@@ -89,20 +91,23 @@ impl<S: RowStore> Packs<S> {
     /// Changes no file.
     pub(super) fn open(rows: S, disk: Arc<dyn Disk>, pack_len: u64, is_enabled: bool) -> Result<Self, StateError> {
         let files = Arc::new(PackFiles::new(disk, pack_len));
-        let migration = Migration::load(&rows).map_err(|error| files.unreadable_index(error))?;
+
         let packs = Self {
             shared: Shared { rows, files, readers: Readers::default(), writing: Mutex::default() },
             is_enabled: AtomicBool::new(is_enabled),
-            is_migrated: AtomicBool::new(migration.is_done()),
+            is_migrated: AtomicBool::new(false),
             collector: Mutex::new(Collector::new()),
-            migration: Mutex::new(migration),
+            migration: Mutex::default(),
         };
         packs.reload().map(|()| packs)
     }
 
-    /// Reads the usage of all packs, at the start or after the files and the index of another state were added.
+    /// Reads the usage of all packs and the position of the migration, at the start or after the files and the index of another state were added.
     pub(super) fn reload(&self) -> Result<(), StateError> {
         let files = &self.shared.files;
+        let migration = Migration::load(&self.shared.rows).map_err(|error| files.unreadable_index(error))?;
+        self.is_migrated.store(migration.is_done(), Ordering::Relaxed);
+        *self.migration.lock() = migration;
         files.load(index::usages(&self.shared.rows).map_err(|error| files.unreadable_index(error))?)
     }
 
@@ -147,7 +152,17 @@ impl<S: RowStore> Packs<S> {
         let uses_index =
             self.is_enabled.load(Ordering::Relaxed) && (!files.usage.lock().is_empty() || writes.iter().any(is_long));
         let (mut batch, mut changes) = (Batch::new(rows, files, &mut appender), Vec::with_capacity(writes.len()));
-        for Write { table, key, value } in writes {
+        let links = writes.iter().filter(|write| write.table == Table::Links);
+        let links: BTreeMap<Bytes, Bytes> =
+            links.filter_map(|link| Some((link.key.clone(), link.value.clone()?))).collect();
+        // Links come first, because the same batch may delete the last other key of their body.
+        let (linked, writes): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(|write| {
+            write.table == Table::Bodies
+                && write.value.as_ref().is_some_and(Bytes::is_empty)
+                && links.contains_key(&write.key)
+        });
+        linked.into_iter().try_for_each(|write| batch.link(write.key.clone(), &links[&write.key]))?;
+        for Write { table, key, value } in writes.into_iter().filter(|write| write.table != Table::Links) {
             if uses_index && table == Table::Bodies {
                 batch.write(key, value)?;
             } else {

@@ -312,3 +312,23 @@ fn a_wipe_waits_only_for_the_views_from_before_its_first_attempt() {
     assert!(packs.wipe(Duration::ZERO, &|| true).unwrap());
     assert_wiped(&disk, &packs);
 }
+
+#[test]
+fn a_link_shares_a_body_without_reading_it_even_if_its_source_goes_in_the_same_batch() {
+    let (disk, packs) = filled(4);
+    assert!(disk.flip(&pack_names(&disk)[0], 10, 1));
+    let link = |from: u8, to: u8| {
+        let link = Write {
+            table: Table::Links,
+            key: vec![to].into(),
+            value: packs.view().get(Table::Links, &[from]).unwrap(),
+        };
+        [Write { value: Some(Bytes::new()), ..write(to, None) }, link]
+    };
+    let writes = [write(1, None), write(2, None)].into_iter().chain(link(1, 11)).chain(link(2, 12));
+    packs.apply(writes.collect(), vec![0]).unwrap();
+    assert_eq!((packs.view().get(Table::Bodies, &[12]).unwrap(), packs.stats().dead_len), (Some(body(2)), 0));
+    assert!(packs.view().get(Table::Bodies, &[11]).is_err() && packs.repair(&body(1)).unwrap());
+    assert_eq!(packs.view().get(Table::Bodies, &[11]).unwrap(), Some(body(1)));
+    assert_eq!(packs.view().get(Table::Links, &[0]).unwrap(), None, "a short body has no link");
+}

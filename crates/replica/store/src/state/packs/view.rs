@@ -6,7 +6,7 @@ use bytes::Bytes;
 use types::state::{BodyDigest, ReadError, StateRead, Table, Visit, VisitDigest};
 
 use super::files::PackFiles;
-use super::index::{self, POINTER};
+use super::index::{self, Content, POINTER};
 use super::readers::Pin;
 use crate::state::StateError;
 use crate::state::rows::{Rows, Space};
@@ -35,7 +35,10 @@ impl<R: Rows> View<R> {
     }
 
     fn read(&self, digest: BodyDigest) -> Result<Bytes, ReadError> {
-        let content = index::referenced(index::content(&self.rows, &digest.hash)?)?;
+        self.read_content(index::referenced(index::content(&self.rows, &digest.hash)?)?)
+    }
+
+    fn read_content(&self, content: Content) -> Result<Bytes, ReadError> {
         self.files.read(content).map(Bytes::from).map_err(|error| {
             self.rows.suspect();
             // The text of `Damaged` advises a restore, which one body does not need.
@@ -77,9 +80,16 @@ impl<R: Rows> View<R> {
 
 impl<R: Rows> StateRead for View<R> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        match self.rows.get(Space::Table(table), key)? {
-            None if table == Table::Bodies => index::pointer(&self.rows, key)?.map(|at| self.read(at)).transpose(),
-            found => Ok(found),
+        match table {
+            Table::Links => self.rows.get(Space::PackIndex, &index::key(POINTER, key)),
+            Table::Linked => {
+                let content = index::content(&self.rows, &index::decode_digest(key)?.hash)?;
+                content.map(|content| self.read_content(content)).transpose()
+            }
+            _ => match self.rows.get(Space::Table(table), key)? {
+                None if table == Table::Bodies => index::pointer(&self.rows, key)?.map(|at| self.read(at)).transpose(),
+                found => Ok(found),
+            },
         }
     }
 

@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::PACKED_LEN_MIN;
 use super::files::{Appender, PackFiles};
-use super::index::{Content, Edit, Usage};
+use super::index::{self, Content, Edit, Usage};
 use crate::state::StateError;
 use crate::state::rows::{Change, RowStore, Space};
 
@@ -34,6 +34,21 @@ impl<'a, S: RowStore> Batch<'a, S> {
         let digest = BodyDigest::of(bytes);
         let old = self.edit.content(&digest.hash).map_err(self.unreadable())?;
         self.store(digest.hash, bytes, old, 1)?;
+        self.point(key, digest)
+    }
+
+    /// Gives a key the body of a link, without reading it. If an accepted loss has removed that body, the key has none.
+    pub(super) fn link(&mut self, key: Bytes, link: &[u8]) -> Result<(), StateError> {
+        let digest = index::decode_digest(link).map_err(self.unreadable())?;
+        let Some(old) = self.edit.content(&digest.hash).map_err(self.unreadable())? else {
+            return self.write(key, None);
+        };
+        self.edit.replace_content(digest.hash, Some(old), Some(Content { references: old.references + 1, ..old }));
+        self.point(key, digest)
+    }
+
+    /// Makes a body that already counts the key replace its old one.
+    fn point(&mut self, key: Bytes, digest: BodyDigest) -> Result<(), StateError> {
         let was_packed = self.edit.point(&key, Some(digest)).map_err(self.unreadable())?;
         if !was_packed && !matches!(self.edit.get(Space::BODIES, key.clone()), Ok(None)) {
             self.edit.set(Space::BODIES, key, None);
