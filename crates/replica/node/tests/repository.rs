@@ -254,7 +254,7 @@ impl Source for BodyReads<'_> {
                     panic!("an older node does not know this request");
                 }
                 Request::Continue(_, Step::Segments(kind, _)) if kind.has_inline_bodies() => {
-                    self.scans.update(|count| count + 1)
+                    self.scans.update(|count| count + 1);
                 }
                 Request::Continue(_, Step::Rows(kind, ..)) if kind.has_inline_bodies() => {
                     self.segments.update(|count| count + 1);

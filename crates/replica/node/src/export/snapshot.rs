@@ -85,7 +85,7 @@ impl Reference {
             let kind = *Kind::ALL.get(usize::from(*kind))?;
             Some(Self { kind, len: u32::from_be_bytes(*len), digest: digest.try_into().ok()? })
         };
-        parsed().ok_or_else(|| unverified("a reference to a blob is malformed"))
+        parsed().ok_or_else(|| unverified("a reference to a blob is malformed, or from a later release"))
     }
 
     /// Parses concatenated references.

@@ -59,6 +59,8 @@ struct Shared {
     /// For the rows of each table. A memtable keeps the buffers that it is given but counts only their lengths, and a row
     /// may be a slice of a far larger buffer. So rows are copied, into chunks that are freed with their memtable.
     arenas: Mutex<[Arena; 5]>,
+    /// For the keys that `gaps` keeps. In the arena of their table they would keep whole chunks of rows in memory.
+    filled_keys: Mutex<Arena>,
     /// A read has failed, or returned wrong bytes.
     is_suspect: AtomicBool,
     /// The format is [`FORMAT_WITH_PACKS`].
@@ -104,6 +106,7 @@ impl Lsm {
             reclaimers,
             gaps: Gaps::default(),
             arenas: Mutex::default(),
+            filled_keys: Mutex::default(),
             is_suspect: AtomicBool::new(false),
             has_packs: AtomicBool::new(false),
         });
@@ -407,12 +410,13 @@ impl RowStore for Lsm {
         let mut batch = fjall::OwnedWriteBatch::with_capacity(self.database.clone(), changes.len() + 1)
             .durability(Some(PersistMode::Buffer));
         let (mut arenas, mut filled) = (self.shared.arenas.lock(), Vec::new());
+        let mut filled_keys = self.shared.filled_keys.lock();
         for change in changes {
             let (table, arena) = (self.table(change.space), &mut arenas[index(change.space)]);
             let key = arena.copy(&change.key);
             match change.value {
                 Some(value) => {
-                    filled.extend((change.space == CATALOG).then(|| key.clone()));
+                    filled.extend((change.space == CATALOG).then(|| filled_keys.copy(&change.key)));
                     batch.insert(table, key, arena.copy(&value));
                 }
                 None => {
@@ -423,7 +427,7 @@ impl RowStore for Lsm {
                 }
             }
         }
-        drop(arenas);
+        drop((arenas, filled_keys));
         match applied {
             Some(applied) => batch.insert(&self.meta, APPLIED_KEY, applied),
             None => batch.insert(&self.meta, TOUCHED_KEY, []),

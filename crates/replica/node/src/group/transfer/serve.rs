@@ -97,8 +97,9 @@ impl Snapshots {
         let frontier = SealMarker::from_bytes(&marker)?.frontier;
         let size = Frontier::from_bytes(&frontier).map_err(|error| ServeError::Frontier(error.to_string()))?.size();
         let number = self.hold(state, size)?;
+        // The digest of a body that is still a row costs a read, and requests are sized for digests that cost none.
+        let has_digests = Some(logic >= LOGIC_WITH_PACKS && stored.is_migrated());
         let tables = blocking(move || TABLES.map(|table| stored.size_of(table)).to_vec()).await?;
-        let has_digests = Some(logic >= LOGIC_WITH_PACKS);
         Ok(Offer { number, marker: marker.into(), has_piece_indices: Some(true), tables: Some(tables), has_digests })
     }
 
