@@ -140,6 +140,17 @@ async fn repair(
                  Repair or delete the lost objects and try again, or run `entangle scrub --accept-loss` without --from",
             ));
         }
+        let has_lost_bodies = scrub.report.lost > 0 && scrub.objects.iter().any(|object| !object.bucket.is_empty());
+        if has_lost_bodies && !total.failed.is_empty() {
+            let failed = total.failed.join("; ");
+            return Err(Failure::new(
+                Exit::Unavailable,
+                format!(
+                    "no loss was accepted, because these were not searched: {failed}. Try again when they respond, \
+                     remove a group that is gone with `entangle group remove --lost`, or leave out --from if a repository is gone"
+                ),
+            ));
+        }
         scrub = follow(remote, remote.request(|api| api.accept_ledger_loss()).await?, console).await?;
     }
     let mut report = report(remote, args, scrub, &total, console).await;

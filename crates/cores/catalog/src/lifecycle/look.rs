@@ -163,8 +163,10 @@ impl Walk {
         let stage = match (entry.is_latest, self.next_newer) {
             (true, _) if row.marker => Stage::LoneMarker { written },
             (true, _) => Stage::Current { written },
-            (false, Some(_)) => {
-                Stage::Noncurrent { replaced: self.replaced, newer: self.newer.len(), marker: row.marker }
+            (false, Some(above)) => {
+                // A restored version can be older than the one below it, which it replaced only when it was written here.
+                let replaced = if self.replaced < written { above.timestamp.max(written) } else { self.replaced };
+                Stage::Noncurrent { replaced, newer: self.newer.len(), marker: row.marker }
             }
             // It was the current one when the page before was read, or what was above it is gone. Next time.
             (false, None) => return,

@@ -266,3 +266,20 @@ fn a_revival_needs_cluster_version_9() {
     assert_eq!(catalog::logic_needed(&put_with(attributes(revival.clone()))), 9);
     assert_eq!(catalog::logic_needed(&step(ImportChange::Marker(revival))), 9);
 }
+
+#[test]
+fn the_old_date_of_a_revival_does_not_expire_the_newer_versions_below_it() {
+    let mut world = World::versioned();
+    world.written(put("key", "ours"));
+    world.delete("key", None);
+    let marker = current(&world).order;
+    world.written(put_with(attributes(revival("v1", Some(marker)))));
+    let noncurrent = Some(NoncurrentExpiration { days: 30, keep: None });
+    let rule = LifecycleRule { id: "old".to_owned(), enabled: true, noncurrent, ..LifecycleRule::default() };
+    let lifecycle = Lifecycle { rules: vec![rule] };
+    let due = |days: u64| {
+        let now = world.now.plus_ns(days * 86_400_000_000_000);
+        look(&world.state, BUCKET, &lifecycle, Place::default(), now).unwrap().items.len()
+    };
+    assert_eq!([due(0), due(29), due(32)], [0, 0, 2]);
+}

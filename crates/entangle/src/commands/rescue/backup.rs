@@ -73,7 +73,9 @@ impl NewestBackup {
         let id = &self.id;
         let beyond = match compared {
             Ok(beyond) if beyond.is_contained => {
-                return format!("\nThe new node has everything that the newest backup, {id}, has.\n");
+                return format!(
+                    "\nThe new ledger has every write of the newest backup, {id}. Missing bytes are not compared.\n"
+                );
             }
             Ok(beyond) => beyond,
             Err(failure) => {
@@ -97,7 +99,9 @@ impl NewestBackup {
         let url = quoted(&self.url.display().to_string());
         text + &format!(
             "Either restore that backup instead, or merge its objects once the node serves:\n\n  entangle bucket restore \
-             s3://BUCKET --into BUCKET --merge --from {url} --backup {id} --key-file FILE\n"
+             s3://BUCKET --into BUCKET --merge --from {url} --backup {id} --key-file FILE\n\nA merge adds only \
+             missing keys. For each key that it lists as having other contents, restore into a new bucket and copy the \
+             object from there, before you delete that backup.\n"
         )
     }
 }
