@@ -48,10 +48,12 @@ pub fn is_root_only(op: &Op) -> bool {
     }
 }
 
-/// Whether an operation changes rows that groups copy. A restored root refuses it until it has recovered those rows.
+/// Whether a restored root refuses an operation until it has recovered the rows that groups copy.
+///
+/// A node's own key, which has no principal, is the exception: an operator who has no key of the backup needs it to skip a group.
 #[must_use]
-pub fn changes_copied_rows(op: &Op) -> bool {
-    subject::changed_by(op).is_some()
+pub fn needs_recovered_rows(op: &Op, principal: &str) -> bool {
+    subject::changed_by(op).is_some() && !(principal.is_empty() && matches!(op, Op::PutAccessKey(_)))
 }
 
 /// Whether a restored root has given the number of the group that `added` began to another group.

@@ -189,6 +189,20 @@ fn the_root_sends_and_changes_nothing_while_a_group_is_silent_even_after_a_secon
 }
 
 #[test]
+fn a_waiting_root_keeps_a_key_that_its_own_node_adds() {
+    let mut cluster = Cluster::new();
+    let backup = cluster.state(ROOT).clone();
+    cluster.done(ROOT, ops::put_key("newer"));
+    cluster.sync_all();
+
+    cluster.restore(ROOT, backup);
+    // This has no principal.
+    cluster.bulk(ROOT, [ops::put_key("recovered")]);
+    cluster.sync_all();
+    assert_eq!((cluster.holders_of("recovered"), cluster.holders_of("newer")), ([true; 3], [true; 3]));
+}
+
+#[test]
 fn a_skipped_group_brings_its_buckets_and_settings_but_undoes_no_later_change() {
     let mut cluster = Cluster::with_bucket("us");
     cluster.done(ROOT, create("changed", "us"));

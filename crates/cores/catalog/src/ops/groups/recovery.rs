@@ -84,8 +84,14 @@ pub(super) fn stop_waiting(run: &mut Run<'_>, group: GroupId) -> Result<(), Read
 /// Precedes a client's change of a subject.
 pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), Stop> {
     let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
+    let stamp = Stamp { generation: groups::generation(&run.draft)?, change: run.order(0) };
     if !progress.awaited.is_empty() {
-        return Err(GroupRefusal::Stale.into());
+        if groups::needs_recovered_rows(&run.command.op, &run.command.principal) {
+            return Err(GroupRefusal::Stale.into());
+        }
+        // Without the mark, the next offer would delete the key.
+        marks::set(run, subject, stamp, Vec::new());
+        return Ok(());
     }
     if !progress.has_continued || !matches!(subject, Subject::Bucket(_)) {
         return Ok(());
@@ -94,7 +100,6 @@ pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), 
     if progress.marks > MARKS_MAX {
         return Ok(end(run)?);
     }
-    let stamp = Stamp { generation: groups::generation(&run.draft)?, change: run.order(0) };
     marks::set(run, subject, stamp, Vec::new());
     run.draft.put_row(place::RECOVERY, &progress);
     Ok(())

@@ -54,7 +54,7 @@ impl Writes {
         if !matches!(&request.op, Op::Group(op) if matches!(**op, GroupOp::Rejoin { .. })) {
             self.cluster.await_rejoin().await?;
         }
-        if catalog::groups::changes_copied_rows(&request.op) {
+        if catalog::groups::needs_recovered_rows(&request.op, &request.principal) {
             self.cluster.await_recovery().await?;
         }
         if let Op::DeleteBucket(delete) = &request.op {
