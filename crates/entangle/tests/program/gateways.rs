@@ -12,7 +12,7 @@ use testkit::wait::{eventually, until};
 
 use crate::support::{Place, Serving};
 
-fn token(place: &Place, role: &str, file: &str) -> String {
+pub(crate) fn token(place: &Place, role: &str, file: &str) -> String {
     let made = place.run(&["--json", "cluster", "token", "--data", "data", role]).json();
     std::fs::write(place.path(file), made["token"].as_str().unwrap()).unwrap();
     made["id"].as_str().unwrap().to_owned()
@@ -33,7 +33,7 @@ pub(crate) async fn cluster(place: &Place) -> Vec<Serving> {
     nodes
 }
 
-fn gateway(place: &Place, flags: &[&str]) -> (Serving, Client) {
+pub(crate) fn gateway(place: &Place, flags: &[&str]) -> (Serving, Client) {
     let mut command =
         place.command(&["--json", "gateway", "--join", "@pass", "--s3", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);
     command.args(flags);

@@ -1,5 +1,7 @@
 //! `entangle bucket restore`
 
+mod plain;
+
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,9 +30,13 @@ struct Setup {
 
 impl Setup {
     fn new() -> Self {
+        Self::serving(&[])
+    }
+
+    fn serving(flags: &[&str]) -> Self {
         let place = Place::new();
         fs::write(place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
-        let node = place.serve(&[]);
+        let node = place.serve(flags);
         Self { client: node.client(), node, place }
     }
 
@@ -465,18 +471,6 @@ async fn a_merge_applies_the_default_retention_of_its_target_and_warns_of_lifecy
     let retention = setup.text("/vault/key?retention").await;
     let until = humantime::parse_rfc3339(elements(&retention, "RetainUntilDate")[0]).unwrap();
     assert!(retention.contains("GOVERNANCE") && until >= began + Duration::from_secs(365 * 86_400), "{retention}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_may_not_import_is_refused_before_the_bucket_is_created() {
-    let setup = Setup::new();
-    setup.put("/docs", &[], b"").await;
-    setup.back_up();
-    let relay = Relay::to(setup.node.endpoint());
-    relay.plan(|line, _| if line.contains("/imports/") { Fault::Forbidden("AccessDenied") } else { Fault::None });
-    let refused = setup.restore_at(&relay.endpoint, &["s3://docs"]);
-    assert!(refused.code == 1 && refused.err.contains("administrator's access key"), "{refused:?}");
-    assert!(!setup.client.has_bucket("docs-restored").await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

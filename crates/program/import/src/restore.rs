@@ -4,10 +4,14 @@
 //! version that it must follow. So the target shows exactly how far an earlier run came, and no write covers a client's object.
 //! The backup is decrypted here, and the cluster never sees its key.
 //!
+//! Only an administrator may import. Any other caller runs the same plans with *plain* writes: conditional S3 requests, which the
+//! cluster authorizes like those of any client. They record no origin, so such a run covers only objects that it has written itself.
+//!
 //! | module | job |
 //! | --- | --- |
 //! | `contents` | what the backup holds, and the KMS keys that it needs |
 //! | `destination` | whether the bucket may be used; its creation and its tag |
+//! | `listing` | the target's keys, for plain writes |
 //! | `plan` | what a key needs; no IO |
 //! | `replay`, `outcome` | carries out the plans; their results |
 //! | `transfer`, `headers` | the write of one version |
@@ -17,6 +21,7 @@ mod contents;
 mod destination;
 mod error;
 mod headers;
+mod listing;
 mod outcome;
 mod plan;
 mod replay;

@@ -60,12 +60,12 @@ pub(super) async fn run(
         without_bodies: args.without_bodies,
         location: args.location.clone(),
     };
-    let destination = Destination::choose(&target, &found, (&source, bucket), options).await.map_err(failure)?;
+    let mut destination = Destination::choose(&target, &found, (&source, bucket), options).await.map_err(failure)?;
     let data_keys = data_keys(&contents, args, environment)?;
     contents.check_kms_keys(&target, &destination, &data_keys).await.map_err(failure)?;
+    destination.prepare(&target, &source).await.map_err(failure)?;
     let warnings = [warnings(&source, &contents, &destination, args), others.warnings].concat();
     warnings.iter().for_each(|warning| console.remark(&format!("warning: {warning}")));
-    destination.prepare(&target, &source).await.map_err(failure)?;
 
     let outcome = Box::pin(restore::run(&source, &target, &destination, &data_keys)).await.map_err(|error| {
         let Failure { exit, sentence } = failure(error);
@@ -84,11 +84,12 @@ pub(super) async fn run(
         "warnings": warnings,
         "report": outcome,
     });
-    // With --merge, keys that have changed since the backup are expected.
-    let expected = if args.merge { outcome.skipped_existing } else { 0 };
+    // With --merge, keys that have changed since the backup are expected. A marker that hides nothing changes no read.
+    let expected = outcome.skipped_markers + if args.merge { outcome.skipped_existing } else { 0 };
     let is_complete = outcome.skipped == expected && !others.lacks_shards;
     let head = if is_complete && outcome.skipped > 0 {
-        console.style.good(&format!("{from} is merged into s3://{into}, except what is listed above."))
+        let done = if args.merge { "merged" } else { "restored" };
+        console.style.good(&format!("{from} is {done} into s3://{into}, except what is listed above."))
     } else if is_complete {
         console.style.good(&format!("{from} is restored into s3://{into}."))
     } else {
@@ -199,6 +200,11 @@ fn warnings(
         source.settings.others.iter().copied().chain(destination.drops_tags.then_some("tags")).collect();
     if destination.is_configured && !settings.is_empty() {
         warnings.push(format!("these settings of the bucket are not restored: {}", settings.join(", ")));
+    }
+    if let Some(needed) = destination.imports_need {
+        warnings.push(format!(
+            "restored versions get today's dates, and their old IDs will not work; keeping both needs {needed}"
+        ));
     }
     if destination.has_lifecycle {
         warnings.push(

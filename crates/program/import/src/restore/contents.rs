@@ -75,7 +75,11 @@ impl Contents {
         if needed.is_empty() {
             return Ok(());
         }
-        let (registered, bucket) = (target.retry(|| cluster::kms_keys(&target.cluster)).await?, target.bucket);
+        let (registered, bucket) = match target.retry(|| cluster::kms_keys(&target.cluster)).await {
+            // A caller that may not list the keys learns of a refusal from the write.
+            Err(client::Error::Refused(refused)) if refused.status == 403 => return Ok(()),
+            registered => (registered?, target.bucket),
+        };
         needed.retain(|name| !registered.iter().any(|key| key.name == **name && covers(&key.buckets, bucket)));
         needed.first().map_or(Ok(()), |name| {
             Err(RestoreError::Unsuitable(format!(

@@ -2,7 +2,6 @@
 //!
 //! A bucket that the command has created carries a tag with its backup and source, by which a later run recognizes it.
 
-use catalog::import::LOGIC_WITH_SOURCES;
 use client::Error;
 use http::{HeaderName, HeaderValue, Method};
 use quick_xml::escape::escape;
@@ -24,6 +23,8 @@ const IMPORTING: &str = "importing";
 const RUNNING: &str = "running";
 const COMPLETE: &str = "complete";
 const BUCKET_TAGS_MAX: usize = 50;
+const NEEDS_ADMINISTRATOR: &str = "an administrator's access key, and a member or a gateway with --allow-admin";
+const NEEDS_UPGRADE: &str = "a newer cluster version; see `entangle cluster upgrade`";
 
 /// The flags of a restore.
 #[derive(Clone, Debug, Default)]
@@ -42,26 +43,26 @@ pub struct Options {
 pub struct Found {
     exists: bool,
     tags: Vec<Tag>,
+    imports_need: Option<&'static str>,
 }
 
 impl Found {
     /// Reads the target's tags. This is the first request, so a wrong endpoint or access key fails here, without retries.
     pub async fn inspect(target: &Target<'_>) -> Result<Self, RestoreError> {
-        let found = match target.send_once(target.request(Method::GET, "").query("tagging", "")).await {
-            Ok(document) => Self { exists: true, tags: parse::<Tagging>(&document)?.tag_set.tag },
+        let (exists, tags) = match target.send_once(target.request(Method::GET, "").query("tagging", "")).await {
+            Ok(document) => (true, parse::<Tagging>(&document)?.tag_set.tag),
             Err(Error::Refused(refused)) if ["NoSuchBucket", "NoSuchTagSet"].contains(&refused.code.as_str()) => {
-                Self { exists: refused.code == "NoSuchTagSet", tags: Vec::new() }
+                (refused.code == "NoSuchTagSet", Vec::new())
             }
             Err(error) => return Err(error.into()),
         };
-        match cluster::probe(&target.cluster).await {
-            Err(Error::Refused(refused)) if refused.status == 403 => Err(RestoreError::Unsuitable(format!(
-                "a restore sets the dates of objects, so it needs an administrator's access key, and a member or a \
-                 gateway with --allow-admin: {refused}"
-            ))),
-            Err(Error::Refused(refused)) if [404, 501].contains(&refused.status) => Err(outdated()),
-            probed => Ok(probed.map(|()| found)?),
-        }
+        let imports_need = match cluster::probe(&target.cluster).await {
+            Ok(()) => None,
+            Err(Error::Refused(refused)) if refused.status == 403 => Some(NEEDS_ADMINISTRATOR),
+            Err(Error::Refused(refused)) if [404, 501].contains(&refused.status) => Some(NEEDS_UPGRADE),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Self { exists, tags, imports_need })
     }
 
     /// The backup of an interrupted restore of this source.
@@ -87,6 +88,10 @@ pub struct Destination {
     pub drops_tags: bool,
     /// It has lifecycle rules, which count from the dates that the versions keep.
     pub has_lifecycle: bool,
+    /// What the run lacks to write imports, so that it makes plain writes. Final after [`Destination::prepare`].
+    pub imports_need: Option<&'static str>,
+    /// The bucket's groups can import to keys that clients have deleted.
+    pub(super) allows_revivals: bool,
     pub(super) options: Options,
     /// The source has versions and delete markers.
     pub(super) is_versioned: bool,
@@ -137,8 +142,11 @@ impl Destination {
                 "s3://{bucket} has versions, so the bucket {name} needs versioning; enable it, or restore into a new bucket"
             ));
         }
-        let lock = if found.exists { target.setting::<ObjectLock>("object-lock").await? } else { None };
+        // An ordinary key may not be allowed to read the settings that only matter to imports.
+        let imports_into_existing = found.exists && found.imports_need.is_none();
         let are_kept = options.with_locks && row.lock.is_some();
+        let needs_lock = imports_into_existing || found.exists && are_kept;
+        let lock = if needs_lock { target.setting::<ObjectLock>("object-lock").await? } else { None };
         if found.exists && are_kept && lock.is_none() {
             return unsuitable(format!(
                 "--with-locks needs object lock in the bucket {name}; enable it, or restore into a new bucket"
@@ -167,7 +175,9 @@ impl Destination {
             is_new: !found.exists,
             is_configured,
             drops_tags,
-            has_lifecycle: found.exists && target.setting::<IgnoredAny>("lifecycle").await?.is_some(),
+            has_lifecycle: imports_into_existing && target.setting::<IgnoredAny>("lifecycle").await?.is_some(),
+            imports_need: found.imports_need,
+            allows_revivals: false,
             options,
             is_versioned,
             locks: Locks { are_kept, default: lock.and_then(ObjectLock::default_retention) },
@@ -180,8 +190,31 @@ impl Destination {
         })
     }
 
+    /// Makes the bucket ready, and asks what its groups accept.
+    pub async fn prepare(&mut self, target: &Target<'_>, source: &BackupBucket) -> Result<(), RestoreError> {
+        self.configure(target, source).await?;
+        if !self.is_plain() {
+            let page = target.retry(|| cluster::features(&target.cluster, target.bucket)).await?;
+            self.allows_revivals = page.allows_revivals == Some(true);
+            // Plain writes can refill deleted keys at any cluster version.
+            let is_enough =
+                page.records_sources == Some(true) && (self.allows_revivals || self.revive == Revive::Nothing);
+            self.imports_need = (!is_enough).then_some(NEEDS_UPGRADE);
+        }
+        if self.is_plain() {
+            // The cluster applies the default retention to plain writes, and its lifecycle rules count from today.
+            (self.locks.default, self.has_lifecycle) = (None, false);
+        }
+        Ok(())
+    }
+
+    /// Whether the run writes with ordinary S3 requests.
+    pub(super) fn is_plain(&self) -> bool {
+        self.imports_need.is_some()
+    }
+
     /// Creates and configures a bucket of the restore's own. An interrupted run may have done part of that.
-    pub async fn prepare(&self, target: &Target<'_>, source: &BackupBucket) -> Result<(), RestoreError> {
+    async fn configure(&self, target: &Target<'_>, source: &BackupBucket) -> Result<(), RestoreError> {
         if self.is_new {
             let tags = self.tag_elements(&self.tags, IMPORTING);
             let constraint = |name: &String| format!("<LocationConstraint>{}</LocationConstraint>", escape(name));
@@ -227,12 +260,6 @@ impl Destination {
     /// The source name of the versions that this restore writes.
     pub(super) fn source_name(&self) -> String {
         format!("{SOURCE_PREFIX}{}", self.backup)
-    }
-
-    /// Whether the bucket's groups can write to keys that clients have deleted. Fails if they cannot record the source of a version.
-    pub(super) async fn allows_revivals(&self, target: &Target<'_>) -> Result<bool, RestoreError> {
-        let page = target.retry(|| cluster::features(&target.cluster, target.bucket)).await?;
-        if page.records_sources == Some(true) { Ok(page.allows_revivals == Some(true)) } else { Err(outdated()) }
     }
 
     /// Marks a bucket of the restore's own as complete. Clients may have changed its other tags meanwhile.
@@ -331,10 +358,4 @@ async fn refuse_ignored_location(target: &Target<'_>, location: &str) -> Result<
         )));
     }
     Ok(())
-}
-
-fn outdated() -> RestoreError {
-    RestoreError::Unsuitable(format!(
-        "a restore needs cluster version {LOGIC_WITH_SOURCES}; finish the upgrade, or use the command of the cluster's release"
-    ))
 }

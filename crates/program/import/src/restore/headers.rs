@@ -1,6 +1,6 @@
 //! The headers, tags and locks with which a write recreates a version.
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::import::{Attributes, Retention};
 use base64::Engine as _;
@@ -8,10 +8,13 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use catalog::rows::{ObjectRow, PartRow};
 use client::Error;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use types::attributes::{RetentionMode, StorageClass};
 use types::object::{Checksum, ChecksumKind};
 
 const DAY_MS: u64 = 86_400_000;
+/// A retention that ends sooner might be in the past when a plain write arrives, and the write would be refused.
+const RETENTION_MS_MIN: u64 = 60_000;
 
 /// The locks that restored versions get.
 #[derive(Clone, Copy)]
@@ -41,7 +44,35 @@ pub(super) fn has_locks_of(row: &ObjectRow, found: &Attributes) -> bool {
 }
 
 pub(super) fn now_ms() -> u64 {
-    UNIX_EPOCH.elapsed().map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+    unix_ms(SystemTime::now())
+}
+
+pub(super) fn unix_ms(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// The tags and locks of a plain write.
+pub(super) fn of_attributes(Attributes { tags, retention, legal_hold }: &Attributes) -> Result<HeaderMap, Error> {
+    let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+    let tags: Vec<_> = tags.iter().map(|(key, value)| format!("{}={}", encode(key), encode(value))).collect();
+    let mode = |retention: Retention| if retention.compliance { "COMPLIANCE" } else { "GOVERNANCE" }.to_owned();
+    let until = |retention: Retention| {
+        let since_epoch = Duration::from_millis(retention.until_ms.max(now_ms() + RETENTION_MS_MIN));
+        humantime::format_rfc3339_millis(UNIX_EPOCH + since_epoch).to_string()
+    };
+    let headers = [
+        ("x-amz-tagging", (!tags.is_empty()).then(|| tags.join("&"))),
+        ("x-amz-object-lock-mode", retention.map(mode)),
+        ("x-amz-object-lock-retain-until-date", retention.map(until)),
+        ("x-amz-object-lock-legal-hold", legal_hold.map(|is_on| if is_on { "ON" } else { "OFF" }.to_owned())),
+    ];
+    to_map(headers.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))))
+}
+
+/// Lets a plain write succeed only while the key's current object has this ETag, or there is none.
+pub(super) fn condition(etag: Option<&str>) -> Result<HeaderMap, Error> {
+    let (name, value) = etag.map_or(("if-none-match", "*".to_owned()), |etag| ("if-match", format!("\"{etag}\"")));
+    to_map(std::iter::once((name.to_owned(), value)))
 }
 
 /// Metadata, storage class and encryption. ACLs are left out.
@@ -84,7 +115,7 @@ pub(super) fn of_upload(checksum: &Checksum) -> Result<HeaderMap, Error> {
     to_map(headers.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())))
 }
 
-fn active_retention(row: &ObjectRow) -> Option<Retention> {
+pub(super) fn active_retention(row: &ObjectRow) -> Option<Retention> {
     let retention = row.attributes.retention.filter(|retention| retention.until_ms > now_ms())?;
     Some(Retention { compliance: retention.mode == RetentionMode::Compliance, until_ms: retention.until_ms })
 }

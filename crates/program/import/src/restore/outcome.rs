@@ -25,8 +25,8 @@ pub struct Outcome {
     pub skipped: u64,
     /// Those among them with [`Reason::Exists`].
     pub skipped_existing: u64,
-    /// Always 0. Programs that were written for release 0.5.0 read it.
-    skipped_markers: u64,
+    /// Those among them with [`Reason::HidesNothing`].
+    pub skipped_markers: u64,
     skipped_versions: Vec<Skipped>,
 }
 
@@ -43,6 +43,7 @@ impl Outcome {
     pub(super) fn skip(&mut self, key: &str, version: String, reason: &Reason) {
         self.skipped += 1;
         self.skipped_existing += u64::from(*reason == Reason::Exists);
+        self.skipped_markers += u64::from(*reason == Reason::HidesNothing);
         if self.skipped_versions.len() < NAMED_MAX {
             let skipped = Skipped { key: key.to_owned(), version, reason: reason.code(), message: reason.to_string() };
             self.skipped_versions.push(skipped);
@@ -61,9 +62,11 @@ pub enum Reason {
     Damaged,
     /// A client has changed the key.
     Exists,
+    /// It is a delete marker with no object directly below it, which a plain write cannot make conditional.
+    HidesNothing,
     /// The cluster did not accept the write.
     Refused(String),
-    /// The target's current version is an older one of the backup, and another restore wrote it.
+    /// The target's current version is an older one of the backup, and another run may have written it.
     Unfinished,
     /// The target has the version with a weaker lock, or none.
     Unlocked,
@@ -80,6 +83,7 @@ impl Reason {
             Self::KmsKey(_) => "kms_key",
             Self::Damaged => "damaged",
             Self::Exists => "exists",
+            Self::HidesNothing => "hides_nothing",
             Self::Refused(_) => "refused",
             Self::Unfinished => "unfinished",
             Self::Unlocked => "unlocked",
@@ -96,10 +100,11 @@ impl fmt::Display for Reason {
             Self::KmsKey(error) => f.write_str(error),
             Self::Damaged => f.write_str("its body is missing or damaged in the repository"),
             Self::Exists => f.write_str("the key has other contents in the target"),
+            Self::HidesNothing => f.write_str("this delete marker hides nothing, and could cover another client's write"),
             Self::Refused(error) => write!(f, "this or an older version of the key was refused: {error}"),
             Self::Unfinished => f.write_str(
-                "another restore has left an older version current; repeat an interrupted merge with its --backup ID, \
-                 or restore the key into a new bucket and copy it from there",
+                "another run may have left an older version current; repeat an administrator's merge with its --backup \
+                 ID, or else delete the key and run the command with --into and --merge",
             ),
             Self::Unlocked => f.write_str(
                 "the target has this version without its retention or legal hold; set them, or restore into a new bucket",

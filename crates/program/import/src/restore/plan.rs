@@ -70,6 +70,56 @@ impl<'a> Plan<'a> {
         plan
     }
 
+    /// The plan for plain writes, from a listing that has no names. ETags decide what is reported, and where a merge continues
+    /// above a delete marker. They never allow a write over an object.
+    pub(super) fn of_listing(rows: &[ObjectRow], state: &'a KeyState, revive: Revive) -> Self {
+        let (mut plan, newest) = (Self::aligned(rows, state), rows.len() - 1);
+        let Some(current) = state.versions.first() else { return Self { action: Action::Write(0), ..plan } };
+        let is_older_copy = |at: usize| at < newest && rows[at].version_text() != current.version_id;
+        let may_be_unfinished = !state.truncated && plan.position.is_some_and(is_older_copy);
+        plan.action = if current.marker {
+            match plan.under_marker(rows, state, "", revive) {
+                Action::Leave(_) if may_be_unfinished => Action::Leave(Reason::Unfinished),
+                action => action,
+            }
+        } else if may_be_unfinished {
+            Action::Leave(Reason::Unfinished)
+        } else if !rows[newest].marker && [rows[newest].etag(), plain_etag(&rows[newest])].contains(&current.etag) {
+            plan.held[newest] = Held::Version(current);
+            Action::Done
+        } else {
+            Action::Leave(Reason::Exists)
+        };
+        plan
+    }
+
+    /// Matches originals by their IDs, and any other version with the next row that looks like it.
+    fn aligned(rows: &[ObjectRow], state: &'a KeyState) -> Self {
+        let (mut by_id, mut by_etag) = (HashMap::new(), HashMap::<_, Vec<usize>>::new());
+        for (at, row) in rows.iter().enumerate() {
+            by_id.insert(row.version_text(), at);
+            for etag in [row.etag(), plain_etag(row)].into_iter().filter(|_| !row.marker) {
+                by_etag.entry(etag).or_default().push(at);
+            }
+        }
+        let mut plan = Self { held: vec![Held::Nothing; rows.len()], position: None, action: Action::Done };
+        let mut next = 0;
+        for version in state.versions.iter().rev() {
+            let original = by_id.get(&version.version_id).copied().filter(|at| has_etag(&rows[*at], version));
+            let copy = if version.marker {
+                rows.get(next).filter(|row| row.marker || row.attributes.customer_key.is_some()).map(|_| next)
+            } else {
+                by_etag.get(&version.etag).and_then(|all| all.get(all.partition_point(|at| *at < next))).copied()
+            };
+            plan.position = original.or(copy);
+            if let Some(at) = plan.position {
+                plan.held[at] = if version.marker == rows[at].marker { Held::Version(version) } else { Held::StandIn };
+                next = next.max(at + 1);
+            }
+        }
+        plan
+    }
+
     fn matched(rows: &[ObjectRow], state: &'a KeyState) -> Self {
         let (mut by_name, mut by_order) = (HashMap::<_, VecDeque<usize>>::new(), HashMap::new());
         for (at, row) in rows.iter().enumerate() {
@@ -167,6 +217,12 @@ pub(super) fn copy_name(row: &ObjectRow, held: Held<'_>, is_first: bool) -> Opti
 /// The source version ID of the delete marker that takes the place of a row.
 pub(super) fn stand_in_name(row: &ObjectRow) -> String {
     format!("{}{SKIPPED}", row.order.to_hex())
+}
+
+/// The ETag that a plain write of the row's bytes gets. An imported row may have another.
+pub(super) fn plain_etag(row: &ObjectRow) -> String {
+    let hash = format!("{:032x}", u128::from_be_bytes(row.md5));
+    if row.parts == 0 { hash } else { format!("{hash}-{}", row.parts) }
 }
 
 fn name(row: &ObjectRow) -> String {

@@ -13,6 +13,7 @@ use recovery::repository::{BackupBucket, Histories, History, RepositoryError};
 use super::destination::Destination;
 use super::error::RestoreError;
 use super::headers;
+use super::listing::{self, Listing};
 use super::outcome::{Outcome, Reason};
 use super::plan::{self, Action, Held, Plan, Revive};
 use super::target::Target;
@@ -36,16 +37,16 @@ pub async fn run(
     let replay = Replay {
         target,
         destination,
-        transfer: Transfer::new(source, target, data_keys, &destination.source_name()).await?,
-        allows_revivals: destination.allows_revivals(target).await?,
+        transfer: Transfer::new(source, target, data_keys, destination).await?,
         source_name: destination.source_name(),
         outcome: RefCell::default(),
     };
-    let batches = stream::try_unfold(source.histories(), |mut histories| async move {
-        let batch = next_batch(&mut histories, target).await?;
+    let listing = destination.is_plain().then(|| Listing::new(target, source.prefix()));
+    let batches = stream::try_unfold((source.histories(), listing), |(mut histories, mut listing)| async move {
+        let batch = next_batch(&mut histories, target, listing.as_mut()).await?;
         let is_end = batch.is_empty();
         Ok::<_, RestoreError>(
-            (!is_end).then(|| (stream::iter(batch.into_iter().map(Ok::<_, RestoreError>)), histories)),
+            (!is_end).then(|| (stream::iter(batch.into_iter().map(Ok::<_, RestoreError>)), (histories, listing))),
         )
     });
     let keys = batches.try_flatten();
@@ -61,6 +62,7 @@ pub async fn run(
 async fn next_batch(
     histories: &mut Histories<'_>,
     target: &Target<'_>,
+    listing: Option<&mut Listing<'_>>,
 ) -> Result<Vec<(History, KeyState)>, RestoreError> {
     let (mut batch, mut versions, mut states) = (Vec::new(), 0, Vec::new());
     while versions < LOOKUP_VERSIONS
@@ -68,6 +70,11 @@ async fn next_batch(
     {
         versions += history.versions.len();
         batch.push(history);
+    }
+    if let Some(listing) = listing {
+        for history in &batch {
+            states.push(listing.state(&history.key).await?);
+        }
     }
     while states.len() < batch.len() {
         let keys: Vec<String> = batch[states.len()..].iter().map(|history| history.key.clone()).collect();
@@ -80,7 +87,6 @@ struct Replay<'a> {
     target: &'a Target<'a>,
     destination: &'a Destination,
     transfer: Transfer<'a>,
-    allows_revivals: bool,
     source_name: String,
     outcome: RefCell<Outcome>,
 }
@@ -97,8 +103,10 @@ type Fates = BTreeMap<usize, Fate>;
 
 /// The current version of a key in the target.
 struct Top {
-    order: String,
-    is_marker: bool,
+    /// Unknown after some plain writes, which do not need it.
+    order: Option<String>,
+    /// The condition of a plain write above it; `None` for a delete marker.
+    etag: Option<String>,
     is_imported: bool,
 }
 
@@ -114,9 +122,16 @@ impl Replay<'_> {
     async fn key(&self, history: History, mut state: KeyState) -> Result<(), RestoreError> {
         let (target, rows) = (self.target, &history.versions);
         let (mut fates, mut revive, mut conflicts) = (Fates::new(), self.destination.revive, 0);
-        let mut attempted = None::<usize>;
+        let (mut attempted, is_plain) = (None::<usize>, self.destination.is_plain());
+        if is_plain && self.destination.locks.are_kept {
+            listing::read_locks(target, &history, &mut state).await?;
+        }
         loop {
-            let mut plan = Plan::of(rows, &state, &self.source_name, revive);
+            let mut plan = if is_plain {
+                Plan::of_listing(rows, &state, revive)
+            } else {
+                Plan::of(rows, &state, &self.source_name, revive)
+            };
             // The write has succeeded, and its response was lost.
             if let Some(at) = attempted.filter(|at| plan.position == Some(*at) && plan.held[*at] != Held::StandIn)
                 && state.versions.first().is_some_and(|current| current.source.as_ref() == Some(&self.source_name))
@@ -131,6 +146,8 @@ impl Replay<'_> {
                 Ok(()) => {}
                 Err(Halt::Failed(error)) => return Err(error),
                 Err(Halt::Leave(reason)) => plan.action = Action::Leave(reason),
+                // A client has changed the key, and a listing would not tell its writes from those of this run.
+                Err(Halt::Conflict(_)) if is_plain => plan.action = Action::Leave(Reason::Exists),
                 Err(Halt::Conflict(_)) if conflicts >= CONFLICTS_MAX => {
                     plan.action = Action::Leave(Reason::Refused("the key keeps changing in the target".to_owned()));
                 }
@@ -159,31 +176,34 @@ impl Replay<'_> {
         from: usize,
         fates: &mut Fates,
     ) -> Result<(), Halt> {
+        let is_plain = self.destination.is_plain();
         let mut top = state.versions.first().map(|current| Top {
-            order: current.order.clone(),
-            is_marker: current.marker,
+            order: Some(current.order.clone()),
+            etag: (!current.marker).then(|| current.etag.clone()),
             is_imported: current.source_version_id.is_some(),
         });
         for (at, row) in rows.iter().enumerate().skip(from) {
             let held = plan.held[at];
-            let needs_no_marker = held != Held::Nothing && top.as_ref().is_some_and(|top| top.is_marker);
+            let current = top.as_ref().and_then(|top| top.etag.as_deref());
+            // S3 has no condition for a delete marker that hides no object.
+            let needs_no_marker = current.is_none() && (is_plain || held != Held::Nothing && top.is_some());
             if fates.contains_key(&at) || row.marker && needs_no_marker {
                 continue;
             }
             let revives = state.removed_until_ms.is_some() || top.as_ref().is_some_and(|top| !top.is_imported);
-            if revives && !self.allows_revivals {
+            if revives && !is_plain && !self.destination.allows_revivals {
                 return Err(Halt::Leave(Reason::ClusterVersion));
             }
             let marker = NewVersion {
                 source_version_id: plan::copy_name(row, held, top.is_none()),
                 modified_ms: row.modified_ms(),
-                follows: top.as_ref().map(|top| top.order.clone()),
+                follows: top.as_ref().and_then(|top| top.order.clone()),
                 source: Some(self.source_name.clone()),
                 revives,
                 ..NewVersion::default()
             };
-            let halt = |error| Halt::of(error, at, key, row);
-            let (order, fate) = match self.copy(key, row, marker.clone()).await.map_err(halt)? {
+            let halt = |error| Halt::of(error, at, (key, row), is_plain);
+            let (order, fate) = match self.copy(key, row, marker.clone(), current).await.map_err(halt)? {
                 Ok(order) => (order, Fate::Written),
                 Err(reason) if needs_no_marker || !self.destination.is_versioned => {
                     fates.insert(at, Fate::Skipped(reason));
@@ -192,11 +212,14 @@ impl Replay<'_> {
                 // A delete marker takes its place, so that an older version does not pass for the current one.
                 Err(reason) => {
                     let stand_in = NewVersion { source_version_id: Some(plan::stand_in_name(row)), ..marker };
-                    (Some(self.transfer.marker(key, stand_in).await.map_err(halt)?), Fate::Skipped(reason))
+                    (self.transfer.marker(key, stand_in, current).await.map_err(halt)?, Fate::Skipped(reason))
                 }
             };
-            let is_marker = row.marker || fate != Fate::Written;
-            top = Some(Top { order: order.ok_or(Halt::Conflict(at))?, is_marker, is_imported: true });
+            if order.is_none() && !is_plain {
+                return Err(Halt::Conflict(at));
+            }
+            let etag = (!row.marker && fate == Fate::Written).then(|| plan::plain_etag(row));
+            top = Some(Top { order, etag, is_imported: true });
             fates.insert(at, fate);
         }
         Ok(())
@@ -208,9 +231,10 @@ impl Replay<'_> {
         key: &str,
         row: &ObjectRow,
         version: NewVersion,
+        current: Option<&str>,
     ) -> Result<Result<Option<String>, Reason>, RestoreError> {
         if row.marker {
-            return Ok(Ok(Some(self.transfer.marker(key, version).await?)));
+            return Ok(Ok(self.transfer.marker(key, version, current).await?));
         }
         if row.attributes.customer_key.is_some() {
             return Ok(Err(Reason::CustomerKey));
@@ -218,7 +242,7 @@ impl Replay<'_> {
         let attributes = headers::tags_and_locks(row, self.destination.locks);
         let version = NewVersion { etag: Some(row.etag()), attributes, ..version };
         let may_skip = self.destination.options.without_bodies;
-        match Box::pin(self.transfer.version(key, row, &version)).await {
+        match Box::pin(self.transfer.version(key, row, &version, current)).await {
             Err(RestoreError::Backup(RepositoryError::Damaged(_))) if may_skip => Ok(Err(Reason::Damaged)),
             Err(RestoreError::Kms(error)) if may_skip => Ok(Err(Reason::KmsKey(error.to_string()))),
             written => written.map(Ok),
@@ -228,6 +252,7 @@ impl Replay<'_> {
     /// Counts every row of a key once.
     fn record(&self, history: &History, (plan, state): (&Plan<'_>, &KeyState), fates: &Fates) {
         let (mut outcome, observer) = (self.outcome.borrow_mut(), self.target.observer);
+        let is_plain = self.destination.is_plain();
         for (at, row) in history.versions.iter().enumerate() {
             let is_covered_newest = at + 1 == history.versions.len() && plan.position != Some(at);
             let reason = match (fates.get(&at), plan.held[at], &plan.action) {
@@ -241,6 +266,10 @@ impl Replay<'_> {
                 (None, Held::StandIn, _) if row.attributes.customer_key.is_some() => Some(Reason::CustomerKey),
                 (None, Held::StandIn, _) => Some(Reason::Damaged),
                 (None, Held::Nothing, Action::Leave(reason)) => Some(reason.clone()),
+                (None, Held::Nothing, _) if is_plain && row.marker => Some(Reason::HidesNothing),
+                (None, Held::Nothing, _) if is_plain && row.attributes.customer_key.is_some() => {
+                    Some(Reason::CustomerKey)
+                }
                 (None, Held::Nothing, _) => Some(if state.truncated { Reason::Unchecked } else { Reason::Exists }),
                 (None, Held::Version(_), Action::Leave(reason)) if is_covered_newest => Some(reason.clone()),
                 (None, Held::Version(version), _) => {
@@ -262,12 +291,17 @@ impl Replay<'_> {
 
 impl Halt {
     /// Classifies the error of writing the row with the index `at`.
-    fn of(error: RestoreError, at: usize, key: &str, row: &ObjectRow) -> Self {
+    fn of(error: RestoreError, at: usize, (key, row): (&str, &ObjectRow), is_plain: bool) -> Self {
         match &error {
-            // An import or another restore may have aborted the upload.
-            RestoreError::Cluster(Error::Refused(refused))
-                if refused.status == 412 || refused.code == "NoSuchUpload" =>
-            {
+            // An import or another restore may have aborted the upload. A plain run makes no second plan.
+            RestoreError::Cluster(Error::Refused(refused)) if refused.code == "NoSuchUpload" => {
+                if is_plain {
+                    Self::Failed(error)
+                } else {
+                    Self::Conflict(at)
+                }
+            }
+            RestoreError::Cluster(Error::Refused(refused)) if refused.status == 412 || refused.code == "NoSuchKey" => {
                 Self::Conflict(at)
             }
             RestoreError::Cluster(Error::Refused(refused)) if refused.status != 400 => Self::Failed(error),

@@ -36,7 +36,7 @@ pub struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// The client must sign with an administrator's key.
+    /// Versions keep their dates only if the client signs with an administrator's key.
     #[must_use]
     pub fn new(client: Client, bucket: &'a str, observer: &'a dyn Observer) -> Self {
         Self { cluster: crate::store::Target::new(client), bucket, observer, noticed: Cell::new(None) }

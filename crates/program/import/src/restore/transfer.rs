@@ -7,13 +7,14 @@ use api::import::{Change, IMPORT_HEADER, NewVersion, Upload};
 use catalog::rows::ObjectRow;
 use client::{Cursor, Error, List, MultipartUpload, Refused, Request, Response};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use http::Method;
+use http::{HeaderMap, Method};
 use node::DataKeys;
 use recovery::repository::{BackupBucket, Part, RepositoryError};
 use tokio::sync::Semaphore;
 use types::kms::CACHE_S_DEFAULT;
 use types::object::{Checksum, ChecksumKind};
 
+use super::destination::Destination;
 use super::error::RestoreError;
 use super::headers;
 use super::target::{DOCUMENT_LEN_MAX, Target, with_id};
@@ -29,6 +30,7 @@ pub(super) struct Transfer<'a> {
     source: &'a BackupBucket,
     target: &'a Target<'a>,
     data_keys: &'a DataKeys,
+    is_plain: bool,
     streams: Semaphore,
     /// The multipart uploads that earlier runs of this restore have left, and this one has not continued.
     leftovers: RefCell<Vec<Upload>>,
@@ -41,23 +43,31 @@ impl<'a> Transfer<'a> {
         source: &'a BackupBucket,
         target: &'a Target<'a>,
         data_keys: &'a DataKeys,
-        source_name: &str,
+        destination: &Destination,
     ) -> Result<Self, RestoreError> {
-        let mut leftovers = target.retry(|| cluster::uploads(&target.cluster, target.bucket)).await?;
+        let (is_plain, source_name) = (destination.is_plain(), destination.source_name());
+        // Nothing tells a plain upload from that of a client.
+        let mut leftovers = if is_plain {
+            Vec::new()
+        } else {
+            target.retry(|| cluster::uploads(&target.cluster, target.bucket)).await?
+        };
         leftovers.retain(|upload| {
             let name = upload.version.as_ref().and_then(|version| version.source.as_deref());
-            name == Some(source_name) && upload.key.starts_with(source.prefix())
+            name == Some(source_name.as_str()) && upload.key.starts_with(source.prefix())
         });
         let (streams, leftovers) = (Semaphore::new(STREAMS_MAX), RefCell::new(leftovers));
-        Ok(Self { source, target, data_keys, streams, leftovers, without_checksum: Cell::new(0) })
+        Ok(Self { source, target, data_keys, is_plain, streams, leftovers, without_checksum: Cell::new(0) })
     }
 
     /// Writes a version, and returns the order key of the write. The response to a slow completion has none.
+    /// A plain write takes only the tags and locks from `version`, and expects `current` as the ETag of the key's object.
     pub(super) async fn version(
         &self,
         key: &str,
         row: &ObjectRow,
         version: &NewVersion,
+        current: Option<&str>,
     ) -> Result<Option<String>, RestoreError> {
         let mut parts = self.source.parts(key, row).await?;
         if let Some(envelope) = &row.attributes.kms {
@@ -67,10 +77,17 @@ impl<'a> Transfer<'a> {
             }
         }
         let mut headers = headers::of_version(row)?;
-        headers.insert(IMPORT_HEADER, cluster::import_header(version)?);
+        let condition = if self.is_plain {
+            headers.extend(headers::of_attributes(&version.attributes)?);
+            headers::condition(current)?
+        } else {
+            headers.insert(IMPORT_HEADER, cluster::import_header(version)?);
+            HeaderMap::new()
+        };
         if let [whole @ Part { number: 0, .. }] = parts.as_slice() {
             let mut put = self.target.request(Method::PUT, key);
             put.headers.extend(headers);
+            put.headers.extend(condition);
             return self.body(put, whole).await;
         }
         let checksum = row.checksum.as_ref().filter(|checksum| follows_from_parts(checksum, &parts));
@@ -87,25 +104,37 @@ impl<'a> Transfer<'a> {
                 (MultipartUpload::parse_created(self.target.bucket, key, &created)?, HashMap::new())
             }
         };
-        let written = self.parts(&upload, &parts, &stored).await;
+        let written = self.parts(&upload, &parts, &stored, condition).await;
         match &written {
             Ok(_) if row.checksum.is_some() && checksum.is_none() => {
                 self.without_checksum.set(self.without_checksum.get() + 1);
             }
             Ok(_) => {}
-            // The next run continues the upload.
-            Err(error) if error.is_transient() => {}
-            Err(RestoreError::Backup(error)) if !matches!(error, RepositoryError::Damaged(_)) => {}
-            // The first error is the one to report, and the next run aborts the upload if this fails.
+            // The next run continues the upload of an import.
+            Err(error) if !self.is_plain && error.is_transient() => {}
+            Err(RestoreError::Backup(error)) if !self.is_plain && !matches!(error, RepositoryError::Damaged(_)) => {}
+            // The first error is the one to report. If this fails, the next run aborts the upload of an import.
             Err(_) => drop(self.target.send_once(with_id(upload.abort_request())).await),
         }
         written
     }
 
-    /// Writes a delete marker, and returns its order key.
-    pub(super) async fn marker(&self, key: &str, version: NewVersion) -> Result<String, RestoreError> {
+    /// Writes a delete marker, and returns the order key of an import. A plain one needs `current`, the ETag of the object that it hides.
+    pub(super) async fn marker(
+        &self,
+        key: &str,
+        version: NewVersion,
+        current: Option<&str>,
+    ) -> Result<Option<String>, RestoreError> {
+        if self.is_plain {
+            let etag = current.ok_or_else(|| Error::Malformed("a delete marker would hide no object".to_owned()))?;
+            let mut delete = self.target.request(Method::DELETE, key);
+            delete.headers.extend(headers::condition(Some(etag))?);
+            self.target.send(delete).await?;
+            return Ok(None);
+        }
         let (target, change) = (self.target, Change::Marker { key: key.to_owned(), version });
-        Ok(target.retry(|| cluster::apply(&target.cluster, target.bucket, &change)).await?)
+        Ok(Some(target.retry(|| cluster::apply(&target.cluster, target.bucket, &change)).await?))
     }
 
     /// Aborts the uploads of earlier runs that this one had no use for.
@@ -142,6 +171,7 @@ impl<'a> Transfer<'a> {
         upload: &MultipartUpload,
         parts: &[Part],
         stored: &HashMap<u16, String>,
+        condition: HeaderMap,
     ) -> Result<Option<String>, RestoreError> {
         let send = async |part: &Part| {
             let Part { number, row, .. } = part;
@@ -153,7 +183,8 @@ impl<'a> Transfer<'a> {
         };
         let _: Vec<()> = stream::iter(parts).map(&send).buffer_unordered(STREAMS_MAX).try_collect().await?;
         let parts: Vec<_> = parts.iter().map(|part| client::Part::new(part.number, part.row.etag())).collect();
-        let request = with_id(upload.complete_request(&parts));
+        let mut request = with_id(upload.complete_request(&parts));
+        request.headers.extend(condition);
         Ok(self.target.retry(|| self.complete(request.clone())).await?)
     }
 
@@ -163,8 +194,11 @@ impl<'a> Transfer<'a> {
         match MultipartUpload::parse_completed(&response.bytes(DOCUMENT_LEN_MAX).await?) {
             // A slow completion sends status 200 first, and may then fail.
             Err(Error::Refused(late)) => {
-                let status =
-                    if ["PreconditionFailed", "NoSuchUpload"].contains(&late.code.as_str()) { 412 } else { 503 };
+                let status = if ["PreconditionFailed", "NoSuchKey", "NoSuchUpload"].contains(&late.code.as_str()) {
+                    412
+                } else {
+                    503
+                };
                 Err(Refused { status, ..late }.into())
             }
             completed => completed.map(|_| order),

@@ -129,3 +129,44 @@ fn a_continued_restore_leaves_a_key_that_a_client_has_emptied() {
     assert_eq!(action("xy", "!1", Revive::Nothing), EXISTS);
     assert_eq!(action("xy", "!1", Revive::EmptyKeys), Action::Write(0));
 }
+
+fn listed_action(backup: &str, target: &str, revive: Revive) -> Action {
+    let rows = rows(backup);
+    let mut state = state(&rows, target);
+    for version in &mut state.versions {
+        version.version_id.clone_from(&version.order);
+    }
+    Plan::of_listing(&rows, &state, revive).action
+}
+
+#[test]
+fn a_listing_never_allows_a_write_over_an_object() {
+    for revive in [Revive::Nothing, Revive::EmptyKeys, Revive::DeletedKeys] {
+        for (backup, target, expected) in [
+            ("xy", "", Action::Write(0)),
+            ("xy", "o0 o1", Action::Done),
+            ("-x--y", "+x +- +y", Action::Done),
+            ("x--", "+x +-", Action::Done),
+            ("xy", "o0 o1 +- +y", Action::Done),
+            ("xy", "o0", EXISTS),
+            ("xy", "+x +z", EXISTS),
+            ("xy", "+x +y +x", EXISTS),
+            ("-", "+z", EXISTS),
+            ("xy", "+x", UNFINISHED),
+            ("xyx", "+x", UNFINISHED),
+            ("x-", "+x", UNFINISHED),
+        ] {
+            assert_eq!(listed_action(backup, target, revive), expected, "{backup} over {target} with {revive:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_merge_writes_above_a_listed_delete_marker() {
+    for (backup, target, from, otherwise) in
+        [("xy", "o0 o1 +-", 1, EXISTS), ("xyz", "+x +-", 1, EXISTS), ("x-y", "+x +-", 1, UNFINISHED)]
+    {
+        assert_eq!(listed_action(backup, target, Revive::DeletedKeys), Action::Write(from), "{backup} over {target}");
+        assert_eq!(listed_action(backup, target, Revive::Nothing), otherwise, "{backup} over {target}");
+    }
+}
