@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use catalog::usage::keys::Needs;
 use node::kms::KeyService;
@@ -146,7 +146,7 @@ impl<'a> Retention<'a> {
                 "{id} is from release 0.3.0, and a backup of all groups may need it; if none does, delete backups/{id}"
             )
         }));
-        main.left.extend(self.last_of_history.iter().map(|id| describe_last(id)));
+        main.left.extend(self.last_of_history.iter().map(|id| describe_last(&self.args.to, id)));
         // This includes what interrupted runs have left. A run that begins now writes only newer parts.
         let mut is_unneeded = |part: &Summary| match oldest_needed.get(&part.group) {
             _ if pinned.contains(&(part.group, part.id.clone())) => false,
@@ -157,10 +157,10 @@ impl<'a> Retention<'a> {
         };
         for other in others.iter_mut() {
             // A group can be restored or rescued by itself, so its history may fork where the root's does not.
-            let (mut of_complete, left) = (Ancestors::default(), &mut other.left);
+            let (mut of_complete, left, url) = (Ancestors::default(), &mut other.left, &other.url);
             let mut is_expired = |part: &Summary| {
                 let (is_continued, is_unneeded) = (of_complete.visit(part, !part.lacks_data), is_unneeded(part));
-                left.extend((is_unneeded && !is_continued).then(|| describe_last(&part.id)));
+                left.extend((is_unneeded && !is_continued).then(|| describe_last(url, &part.id)));
                 is_unneeded && is_continued
             };
             other.deleted = Some(repository::prune(&other.repository, &mut is_expired).await.into());
@@ -188,8 +188,20 @@ impl<'a> Retention<'a> {
             return Err("no flag names that repository; delete it once no kept backup needs it".to_owned());
         }
         let repository = open(&self.parts.recorded_url(record), &self.args.repository, false, self.console);
-        let pruned = repository::prune(&repository.map_err(|failure| failure.sentence)?, is_unneeded).await;
-        pruned.map(drop).map_err(|error| error.to_string())
+        // The group's last part ends its history. Any other part that no newer one continues belongs to another history.
+        let (mut of_newer, mut is_newest, mut kept) = (Ancestors::default(), true, Vec::new());
+        let mut is_expired = |part: &Summary| {
+            let is_continued = of_newer.visit(part, true) | std::mem::take(&mut is_newest);
+            let is_unneeded = is_unneeded(part);
+            kept.extend((is_unneeded && !is_continued).then(|| part.id.clone()));
+            is_unneeded && is_continued
+        };
+        let pruned = repository::prune(&repository.map_err(|failure| failure.sentence)?, &mut is_expired).await;
+        pruned.map_err(|error| error.to_string())?;
+        if kept.is_empty() {
+            return Ok(());
+        }
+        Err(format!("no newer backup continues {}; delete them once you need none of their writes", kept.join(", ")))
     }
 
     fn expired_parts(&self) -> impl Iterator<Item = &GroupBackup> {
@@ -249,8 +261,12 @@ impl<'a> Retention<'a> {
     }
 }
 
-fn describe_last(id: &str) -> String {
-    format!("{id} is the last backup of another history; once you need none of its writes, delete backups/{id}")
+fn describe_last(url: &Path, id: &str) -> String {
+    format!(
+        "{id} is the last backup of another history; read it with --from {} --backup {id}, and once you need none of its \
+         writes, delete backups/{id} there",
+        url.display()
+    )
 }
 
 async fn check(
