@@ -3,7 +3,9 @@
 use catalog::groups::backups::{self, Coverage};
 use catalog::groups::moves::{self, PageLimits, Work};
 use catalog::rows::Holding;
+use types::attributes::BucketChange;
 use types::groups::{Bookmark, Destination, MoveStep, Pulled, Span};
+use types::lifecycle::{Expiration, Lifecycle, LifecycleRule};
 use types::storage::ConfigureStorage;
 
 use super::*;
@@ -110,6 +112,28 @@ fn the_backup_of_an_undone_move_becomes_an_orphan() {
     cluster.done(US, GroupOp::Purge(BUCKET.to_owned()));
     cluster.settle();
     assert!(cluster.row(US).orphans.is_empty() && cluster.bucket(US, BUCKET).is_none());
+}
+
+#[test]
+fn a_lifecycle_rule_of_the_backup_does_not_follow_a_bucket_into_a_skipped_group() {
+    let (id, expiration) = ("rule".to_owned(), Some(Expiration::Days(1)));
+    let rules = vec![LifecycleRule { id, enabled: true, expiration, ..LifecycleRule::default() }];
+    let mut cluster = Cluster::with_object();
+    cluster.done(ROOT, ops::configure(BucketChange::Lifecycle(Some(Lifecycle { rules }))));
+    cluster.sync_all();
+    let before = [ROOT, EU].map(|group| (group, cluster.state(group).clone()));
+    cluster.move_to("us");
+    cluster.done(ROOT, ops::configure(BucketChange::Lifecycle(None)));
+    cluster.sync_all();
+
+    before.into_iter().for_each(|(group, backup)| cluster.restore(group, backup));
+    cluster.done(ROOT, GroupOp::Skip(US));
+    cluster.sync(EU);
+    cluster.done(ROOT, ops::configure(BucketChange::Encrypted(true)));
+    cluster.settle();
+    assert_eq!(cluster.owners(), [US]);
+    assert!(cluster.bucket(US, BUCKET).unwrap().encrypted);
+    assert!(query::lifecycle(cluster.state(US), BUCKET).unwrap().is_none());
 }
 
 #[test]

@@ -203,7 +203,7 @@ fn a_waiting_root_keeps_a_key_that_its_own_node_adds() {
 }
 
 #[test]
-fn a_skipped_group_brings_its_buckets_and_settings_but_undoes_no_later_change() {
+fn a_skipped_group_brings_its_buckets_and_their_settings_but_no_key() {
     let mut cluster = Cluster::with_bucket("us");
     cluster.done(ROOT, create("changed", "us"));
     let backup = cluster.state(ROOT).clone();
@@ -223,16 +223,32 @@ fn a_skipped_group_brings_its_buckets_and_settings_but_undoes_no_later_change() 
     cluster.done(ROOT, GroupOp::Skip(US));
     assert!(cluster.waits_for().is_empty() && cluster.sync(EU) > 0);
     assert_eq!(cluster.awaited(&ops::delete_key("any")), (vec!["us".to_owned()], true));
-    cluster.done(ROOT, limit("changed", 3000));
+    assert_eq!(cluster.refused(ROOT, limit("changed", 3000)), because(GroupRefusal::Stale));
 
     cluster.sync_all();
     for group in [ROOT, US] {
         let [kept, changed] = [BUCKET, "changed"].map(|name| cluster.bucket(group, name).unwrap());
-        assert_eq!((kept.inline_limit, changed.inline_limit), (Some(2000), Some(3000)));
+        assert_eq!((kept.inline_limit, changed.inline_limit), (Some(2000), Some(2000)));
         assert_eq!(changed.versioning, types::command::Versioning::Enabled);
         assert!(cluster.bucket(group, "newer").is_some() && !cluster.has_marks(group));
     }
     assert_eq!(cluster.holders_of("unknown"), [false; 3]);
+}
+
+#[test]
+fn the_settings_of_a_skipped_group_outlive_a_second_restore() {
+    let mut cluster = Cluster::with_bucket("us");
+    let backup = cluster.state(ROOT).clone();
+    cluster.done(ROOT, ops::configure(BucketChange::Encrypted(true)));
+    cluster.sync_all();
+    cluster.restore(ROOT, backup);
+    cluster.sync(EU);
+    cluster.done(ROOT, GroupOp::Skip(US));
+    cluster.sync(EU);
+
+    cluster.done(ROOT, GroupOp::Restored { founder: ReplicaId(300) });
+    cluster.sync_all();
+    assert!([ROOT, US].into_iter().all(|group| cluster.bucket(group, BUCKET).unwrap().encrypted));
 }
 
 #[test]

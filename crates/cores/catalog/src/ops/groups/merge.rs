@@ -138,6 +138,10 @@ impl Merger<'_, '_> {
         } else {
             legacy::keep_protection(&mut own, &offered);
             self.run.draft.put_row(key::bucket(name), &own);
+            let has_moved_here = hosting.route.has(self.group) && own.route().is_none_or(|own| !own.has(self.group));
+            if self.is_late && has_moved_here && !hosting.is_stale {
+                self.replace_restored_lifecycle(name, item)?;
+            }
         }
         // The route of a restored group may be that of a move which other restores have undone.
         if !hosting.is_stale {
@@ -145,6 +149,17 @@ impl Merger<'_, '_> {
         }
         outbox::publish_bucket(self.run, name)?;
         Ok(touch_map(self.run)?)
+    }
+
+    /// The backup's lifecycle rules may have been withdrawn, and would then delete live objects. Later rules of the root stay.
+    fn replace_restored_lifecycle(&mut self, name: &str, item: &Item) -> Result<(), Stop> {
+        let restored = groups::generation(&self.run.draft)?.map(|generation| generation.since);
+        let is_restored =
+            query::lifecycle(&self.run.draft, name)?.is_some_and(|row| Some(row.order.timestamp) < restored);
+        if let ([.., lifecycle, _], true) = (&item.rows[..], is_restored) {
+            subject::store(&mut self.run.draft, key::lifecycle(name), lifecycle)?;
+        }
+        Ok(())
     }
 
     fn take_route(&mut self, name: &str, offered: &Hosting) -> Result<(), Stop> {

@@ -1,10 +1,10 @@
 //! `*` The stages of a restored root's recovery. `merge` decides which rows it takes.
 //!
 //! The root first *waits*: it sends nothing and refuses changes until every group has offered its rows or was skipped. A skipped
-//! group still owes its rows. Until they arrive, the root marks the buckets that clients change, so that those changes stay.
+//! group still owes its rows. Until they arrive, the root refuses changes to its buckets, and marks the others that clients change.
 
 use types::GroupId;
-use types::groups::{GroupRefusal, Stamp, Subject};
+use types::groups::{GroupRefusal, Route, Stamp, Subject};
 use types::state::{ReadError, Table};
 
 use super::{marks, outbox};
@@ -13,8 +13,9 @@ use crate::context::{Run, Stop};
 use crate::groups::{self, recovery};
 use crate::logic::LOGIC_WITH_ROOT_RECOVERY;
 use crate::ops::standing::{load_group, touch_map};
+use crate::query;
 use crate::rows::key::groups as place;
-use crate::rows::{GroupRow, RecoveryRow};
+use crate::rows::{GroupRow, RecoveryRow, StampRow};
 
 /// The buckets that clients may change while a skipped group owes its rows. After that, the root's settings win for all buckets.
 const MARKS_MAX: u32 = 50_000;
@@ -38,13 +39,29 @@ pub(super) fn begin(run: &mut Run<'_>) -> Result<(), ReadError> {
 /// in quarantine may pass for a change that the groups have seen.
 pub(super) fn keep_floor(run: &mut Run<'_>) -> Result<(), ReadError> {
     let rows = groups::groups(&run.draft)?;
-    let is_kept = recovery::progress(&run.draft)?.is_some_and(|progress| !progress.has_continued);
+    let earlier = recovery::progress(&run.draft)?;
+    let is_kept = earlier.as_ref().is_some_and(|progress| !progress.has_continued);
     if run.command.logic < LOGIC_WITH_ROOT_RECOVERY || is_kept || !rows.iter().any(GroupRow::is_following) {
         return Ok(());
     }
     let floor = rows.iter().filter_map(|row| row.outbox.stamp).max().unwrap_or_default();
     run.draft.put_row(place::RECOVERY, &RecoveryRow { floor, ..RecoveryRow::default() });
-    marks::clear(run)
+    // The buckets of skipped groups are still as old as they were after the earlier restore.
+    let mut kept = Vec::new();
+    if let Some(earlier) = earlier {
+        for (name, row) in query::buckets(&run.draft)? {
+            if row.route().is_some_and(|route| is_owed(route, &rows)) {
+                let subject = Subject::Bucket(name);
+                let mark = marks::get(run, &subject)?;
+                kept.push(mark.unwrap_or(StampRow { subject, stamp: earlier.floor, groups: Vec::new() }));
+            }
+        }
+    }
+    marks::clear(run)?;
+    for StampRow { subject, stamp, groups } in kept {
+        marks::set(run, &subject, stamp, groups);
+    }
+    Ok(())
 }
 
 /// Also waits for a group of which the root has only now learned, unless the root no longer waits for any.
@@ -93,8 +110,11 @@ pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), 
         marks::set(run, subject, stamp, Vec::new());
         return Ok(());
     }
-    if !progress.has_continued || !matches!(subject, Subject::Bucket(_)) {
-        return Ok(());
+    let (Subject::Bucket(name), true) = (subject, progress.has_continued) else { return Ok(()) };
+    // The mark would make all the settings of the backup newer than those of the bucket's groups.
+    let rows = groups::groups(&run.draft)?;
+    if groups::route(&run.draft, name)?.is_some_and(|route| is_owed(&route, &rows)) {
+        return Err(GroupRefusal::Stale.into());
     }
     progress.marks += u32::from(marks::get(run, subject)?.is_none());
     if progress.marks > MARKS_MAX {
@@ -103,6 +123,12 @@ pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), 
     marks::set(run, subject, stamp, Vec::new());
     run.draft.put_row(place::RECOVERY, &progress);
     Ok(())
+}
+
+/// Whether a bucket has owners beside the root, and all of them owe their rows.
+fn is_owed(route: &Route, rows: &[GroupRow]) -> bool {
+    let mut owners = rows.iter().filter(|row| row.is_following() && route.has(row.profile.group)).peekable();
+    owners.peek().is_some() && owners.all(|row| row.owes_rows.is_some())
 }
 
 fn end(run: &mut Run<'_>) -> Result<(), ReadError> {
