@@ -7,8 +7,7 @@ use sim::exchange::{COVERAGE, MOVE_COVERAGE, Mutant, Options, catch, run};
 #[test]
 fn seeds_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    // In the last two, a fork that is no orphan reads from an orphan.
-    for seed in (0..30).chain([1235, 1762]) {
+    for seed in 0..30 {
         let report = run(Options::new(seed)).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason));
         reached.extend(report.counts.into_keys());
     }
@@ -42,9 +41,7 @@ fn every_mutant_is_caught() {
         // Few seeds show these, so the search begins where it has found them before.
         let first = match mutant {
             Mutant::IgnoreOverflow => 91,
-            Mutant::KeepTerm => 120,
             Mutant::NoFence => 62,
-            Mutant::IgnoreGeneration => 32,
             _ => 0,
         };
         assert!(catch(*mutant, first..first + 300).is_some(), "{}: its check is silent in 300 seeds", mutant.name());

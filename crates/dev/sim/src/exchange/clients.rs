@@ -202,7 +202,7 @@ impl Clients {
     }
 }
 
-fn put(bucket: String, key: &str) -> Op {
+pub(super) fn put(bucket: String, key: &str) -> Op {
     let (key, body, digest) = (key.to_owned(), Body::Inline(Bytes::new()), *blake3::hash(b"").as_bytes());
     Op::PutObject(PutObject { bucket, key, body, digest, ..PutObject::default() })
 }

@@ -23,7 +23,7 @@ pub use mutant::Mutant;
 use crate::Failure;
 
 /// Situations that a batch of seeds must reach. A run in which nothing happens passes every check.
-pub const COVERAGE: [&str; 28] = [
+pub const COVERAGE: [&str; 29] = [
     "object written",
     "wrong group",
     "closed shard",
@@ -44,6 +44,7 @@ pub const COVERAGE: [&str; 28] = [
     "old member dismissed",
     "old root superseded",
     "orphan purged",
+    "fork of an orphan detached",
     "group adopted",
     "bucket adopted",
     "root rescued",

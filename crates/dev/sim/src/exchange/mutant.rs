@@ -58,10 +58,10 @@ mutants! {
     NoFence = "no-fence", REVOKED;
     /// A restored group serves before it has copied the root's rows.
     ServeStale = "serve-stale", REVOKED;
-    /// A restored root keeps its term.
-    KeepTerm = "keep-term", REVOKED;
+    /// A restored root keeps its term and its generation, and so recovers nothing.
+    KeepTerm = "keep-term", WENT_BACK;
     /// A group returns to a root of an earlier generation.
-    IgnoreGeneration = "ignore-generation", REVOKED;
+    IgnoreGeneration = "ignore-generation", WENT_BACK;
     /// A restored root does not wait for a silent group.
     ForgetGroup = "forget-group", WENT_BACK;
     /// A restored root keeps the rows of its backup.

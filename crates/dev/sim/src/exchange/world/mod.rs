@@ -1,5 +1,7 @@
 //! One run: the cluster, the choice of each step, the faults, and their repair.
 
+mod scenes;
+
 use catalog::groups::{moves, recovery};
 use catalog::testing::recovery_deletion;
 use catalog::{groups, history};
@@ -46,7 +48,8 @@ impl Log {
 
 pub(super) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut world = World::new(options);
-    match (0..options.steps).try_for_each(|_| world.step()).and_then(|()| world.repair()) {
+    let repaired = (0..options.steps).try_for_each(|_| world.step()).and_then(|()| world.repair());
+    match repaired.and_then(|()| world.play_scenes()) {
         Ok(()) => Ok(world.log.report),
         Err(reason) => Err(Box::new(Failure { seed: options.seed, reason, lines: world.log.report.lines })),
     }
@@ -145,7 +148,10 @@ impl World {
                 done(&mut self.sites.all[root], GroupOp::Resync(other));
             }
             6 => self.purge(other),
-            7 => self.backups.push((self.sites.of(*self.random.pick(&GROUPS)).clone(), self.clients.told.clone())),
+            7 => {
+                let group = *self.random.pick(&GROUPS);
+                self.backups.push(self.backup(group));
+            }
             8 if self.backups.is_empty() => {}
             8 => {
                 let backup = self.random.pick(&self.backups).clone();
@@ -173,11 +179,15 @@ impl World {
         self.rows.check(&self.sites)
     }
 
+    fn backup(&self, group: GroupId) -> (Site, Told) {
+        (self.sites.of(group).clone(), self.clients.told.clone())
+    }
+
     /// The surviving member has everything, or has been down since the root's last backup.
     fn rescue(&mut self) {
         let is_known = |site: &Site| site.group == GroupId::ROOT && !read(groups::locations(&site.state)).is_empty();
         let earlier = self.backups.iter().rfind(|(site, _)| is_known(site)).filter(|_| !self.random.one_in(3));
-        let survivor = earlier.cloned().unwrap_or_else(|| (self.sites.root().clone(), self.clients.told.clone()));
+        let survivor = earlier.cloned().unwrap_or_else(|| self.backup(GroupId::ROOT));
         self.log.count("root rescued");
         self.restore(&survivor, true);
     }
@@ -277,6 +287,7 @@ impl World {
         for orphan in read(groups::orphans(&site.state)) {
             for (fork, _) in read(history::forks(&site.state, &orphan)) {
                 let outcome = site.execute(Change::Drop.of(&fork));
+                self.log.count("fork of an orphan detached");
                 self.log.note(|| format!("detaching {fork} from the orphan {orphan} gives {outcome:?}"));
             }
         }
