@@ -40,8 +40,8 @@ fn every_mutant_is_caught() {
         assert_eq!(mutant.name().parse(), Ok(*mutant));
         // Few seeds show these, so the search begins where it has found them before.
         let first = match mutant {
-            Mutant::IgnoreOverflow => 91,
-            Mutant::NoFence => 62,
+            Mutant::IgnoreOverflow => 37,
+            Mutant::ServeStale => 28,
             _ => 0,
         };
         assert!(catch(*mutant, first..first + 300).is_some(), "{}: its check is silent in 300 seeds", mutant.name());

@@ -2,10 +2,10 @@
 
 use types::command::{CreateBucket, DeleteBucket, DeleteItem, DeleteObjects};
 use types::history::{Change, Point};
-use types::{GroupId, Op};
+use types::{GroupId, Op, Outcome};
 
 use super::super::check::Checked;
-use super::super::clients::put;
+use super::super::clients::{OBJECTS, put};
 use super::super::rows;
 use super::World;
 
@@ -13,7 +13,7 @@ use super::World;
 const HOLDER: (GroupId, &str) = (GroupId(3), "third");
 const BUCKET: &str = "brief";
 const FORK: &str = "brief-fork";
-const KEY: &str = "only";
+const KEY: &str = OBJECTS[0];
 const SNAPSHOT: &str = "snapshot";
 
 impl World {
@@ -27,9 +27,8 @@ impl World {
 
     /// The root must recover the bucket, even if it continues without the bucket's group.
     fn restore_across_creation(&mut self) -> Checked {
-        let (backup, region) = (self.backup(GroupId::ROOT), Some(HOLDER.1.to_owned()));
-        let create = CreateBucket { bucket: BUCKET.to_owned(), region, ..CreateBucket::default() };
-        self.change_at_root(Op::CreateBucket(create))?;
+        let backup = self.backup(GroupId::ROOT);
+        self.create_bucket()?;
         let is_rescue = self.random.one_in(2);
         self.restore(&backup, is_rescue);
         if self.random.one_in(2) {
@@ -39,8 +38,12 @@ impl World {
     }
 
     /// A restored root must drop the bucket. In a restored group it becomes an orphan, from which its fork may still read.
+    /// Its name may belong to a new bucket by then.
     fn restore_across_deletion(&mut self) -> Checked {
-        self.sites.of_mut(HOLDER.0).execute(put(BUCKET.to_owned(), KEY));
+        let holder = self.sites.of_mut(HOLDER.0);
+        if let Outcome::Written(written) = holder.execute(put(BUCKET.to_owned(), KEY)) {
+            self.clients.written.extend(holder.bucket(BUCKET).map(|row| (written.order, row.created)));
+        }
         if self.random.one_in(2) {
             let snapshot = Change::Create { name: SNAPSHOT.to_owned(), retain_until_ms: None };
             self.sites.of_mut(HOLDER.0).execute(snapshot.of(BUCKET));
@@ -59,8 +62,16 @@ impl World {
         }
         self.change_at_root(Op::DeleteBucket(DeleteBucket { bucket: BUCKET.to_owned() }))?;
         let (backup, is_rescue) = (self.random.pick(&backups), self.random.one_in(2));
+        if self.random.one_in(3) {
+            self.create_bucket()?;
+        }
         self.restore(backup, is_rescue);
         self.repair()
+    }
+
+    fn create_bucket(&mut self) -> Checked {
+        let (bucket, region) = (BUCKET.to_owned(), Some(HOLDER.1.to_owned()));
+        self.change_at_root(Op::CreateBucket(CreateBucket { bucket, region, ..CreateBucket::default() }))
     }
 
     fn change_at_root(&mut self, op: Op) -> Checked {
