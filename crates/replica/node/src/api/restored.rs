@@ -3,11 +3,11 @@
 use async_recursion::async_recursion as boxed;
 use catalog::query;
 use catalog::rows::{GroupRow, TakeoverRow};
+use types::ReplicaId;
 use types::groups::{GroupInfo, GroupState};
 use types::limits::{MEMBERS_MAX, MESH_WELCOME_LEN_MAX};
 use types::state::ReadError;
 use types::takeover::StateSource;
-use types::{GroupId, ReplicaId};
 
 use super::Node;
 use crate::error::WriteError;
@@ -68,17 +68,13 @@ impl Node {
 
     /// Outside the root: the encoded groups that have nodes, for a restored root. Each has as many members as fit.
     pub fn running_groups(&self) -> Result<Vec<u8>, ReadError> {
-        let (map, own, membership) = (self.map(), self.group_id(), self.membership());
+        let (own, membership) = (self.group_id(), self.membership());
         // This group may have moved since the root was lost.
         let nodes = self.nodes()?.into_iter().map(|row| row.node);
         let members = nodes.filter(|node| membership.has(node.member.replica)).collect();
         let profile = self.standing()?.and_then(|standing| standing.profile);
         let name = profile.map_or_else(|| format!("group-{own}"), |profile| profile.name);
-        let others = map
-            .groups
-            .iter()
-            .filter(|info| ![GroupId::ROOT, own].contains(&info.id) && info.state != GroupState::Waiting);
-        let mut groups: Vec<GroupInfo> = others.map(|info| GroupInfo { regions: Vec::new(), ..info.clone() }).collect();
+        let mut groups = self.group().cluster.other_groups();
         groups.push(GroupInfo { id: own, name, regions: Vec::new(), state: GroupState::Complete, members });
         let mut encoded = Vec::new();
         for members_max in (0..=MEMBERS_MAX).rev() {

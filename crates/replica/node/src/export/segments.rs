@@ -58,7 +58,8 @@ impl Sections {
             .names
             .extend(incomplete.iter().map(|bucket| format!("the objects of {bucket} that had moved to this group")));
         // The routes of a restored root may name groups that no longer have the objects.
-        let unheard = catalog::groups::moves::unheard_groups(self.state.as_ref())?;
+        let mut unheard = catalog::groups::moves::unheard_groups(self.state.as_ref())?;
+        unheard.extend(catalog::groups::recovery::skipped(self.state.as_ref())?.into_iter().map(|group| group.name));
         losses.names.extend(unheard.iter().map(|name| format!("the report of the group {name} to the restored root")));
         let accepted = query::accepted_losses(self.state.as_ref())?;
         let damaged = if has_bodies { damaged_bodies(self.state.as_ref(), &mut |_| true)? } else { Vec::new() };

@@ -75,9 +75,10 @@ pub(crate) enum Call {
     /// To the root: the secret of a key rotation, for a member that has signed the request.
     #[n(4)]
     RotationSecret(#[n(0)] SecretRequest),
-    /// To a root that has replied [`Reply::Unknown`], with the group's founding if the sender knows it: [`Outcome`].
+    /// To a root that has replied [`Reply::Unknown`] or [`Reply::Recover`], with the group's founding if the sender knows it: [`Outcome`].
+    /// The first page of an offer also names the other groups that have nodes.
     #[n(5)]
-    Adopt(#[n(0)] Box<Adoption>, #[n(1)] Option<Box<Founding>>),
+    Adopt(#[n(0)] Box<Adoption>, #[n(1)] Option<Box<Founding>>, #[n(2)] Option<Vec<GroupInfo>>),
     /// From the root: its members, the recipient's current term, and whether the sender was rescued: [`Heard`].
     #[n(10)]
     Announce(#[n(0)] Box<GroupInfo>, #[n(1)] Term, #[n(2)] Option<bool>),

@@ -4,7 +4,7 @@ use testkit::ports::free_address;
 use testkit::wait::{eventually, until};
 
 use super::rejoin::run_at;
-use super::{check, client_of, done, filled, is_refused, words};
+use super::{check, client_of, done, fill, filled, is_refused, words};
 use crate::groups::Groups;
 use crate::support::Serving;
 
@@ -43,6 +43,26 @@ async fn groups_follow_a_rescued_root_only_once_their_own_has_no_quorum() {
     let newcomer = client::Credentials::new("newcomer", added["secret_key"].as_str().unwrap());
     check(&cluster.client_with("eu-1", newcomer), "placed", "placed").await;
     assert!(done(&run_at(&cluster, &root, "status"))["status"]["quarantined"].is_null());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rescued_root_waits_for_a_group_that_its_survivor_did_not_know() {
+    let mut cluster = filled(&[("root", 3), ("eu", 1)]).await;
+    check(&cluster.client("root-3"), "plain", "plain").await;
+    cluster.stop("root-3");
+    cluster.add_group("us", 1).await;
+    cluster.location("america", &["us"], 1);
+    cluster.bucket("later", "america").await;
+    fill(&cluster.client("root-1"), "later").await;
+    for name in ["root-1", "root-2", "us-1"] {
+        cluster.kill(name);
+    }
+
+    let root = rescue(&cluster, "root", "new-root");
+    eventually(async || run_at(&cluster, &root, "status").provided(|it| it.out.contains("entangle group skip us")))
+        .await;
+    cluster.spawn("us-1", &[]);
+    check(&client_of(&root, &cluster.credentials()), "later", "later").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -60,8 +60,16 @@ async fn a_restored_root_waits_for_a_silent_group_until_it_is_skipped() {
     })
     .await;
 
-    done(&run_at(&cluster, &root, "group skip eu"));
+    // An operator who has no key of the backup can still skip the group.
+    done(&cluster.place.run(&words("--json keys recover --keys new-root-keys")));
+    let skip = format!("--json group skip eu --keys new-root-keys --endpoint {}", root.endpoint());
+    eventually(async || cluster.place.run(&words(&skip)).succeeded()).await;
     eventually(async || admin.put_object("plain", "after", "kept").await).await;
+    // The bucket may have moved to the skipped group.
+    for command in ["erase s3://plain/key-1", "backup --group root --to skipped --key-file backup.key"] {
+        let ended = run_at(&cluster, &root, command);
+        assert!(ended.code != 0 && ended.out.contains("the group eu"), "{ended:?}");
+    }
     cluster.spawn("eu-1", &[]);
     check(&admin, "later", "later").await;
     assert_eq!(admin.read_object("plain", "after", 100).await.unwrap(), "kept");

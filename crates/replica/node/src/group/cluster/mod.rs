@@ -26,7 +26,7 @@ use catalog::query;
 use catalog::rows::BucketRow;
 use minicbor::Decode;
 use types::command::PutNode;
-use types::groups::{GroupInfo, GroupRefusal, Map};
+use types::groups::{GroupInfo, GroupRefusal, GroupState, Map};
 use types::{GroupId, Refusal, ReplicaId};
 
 use crate::error::WriteError;
@@ -172,6 +172,13 @@ impl Cluster {
         } else {
             self.maps.get()
         }
+    }
+
+    /// The groups in the map that have nodes, except for the root and this one, and without their regions.
+    pub(crate) fn other_groups(&self) -> Vec<GroupInfo> {
+        let (map, excluded) = (self.map(), [GroupId::ROOT, GroupId::of(self.replica)]);
+        let others = map.groups.iter().filter(|info| !excluded.contains(&info.id) && info.state != GroupState::Waiting);
+        others.map(|info| GroupInfo { regions: Vec::new(), ..info.clone() }).collect()
     }
 
     /// A map that has every change that was acknowledged before the call.

@@ -147,8 +147,9 @@ impl Standing {
         let names: Vec<String> = awaited.into_iter().map(|profile| profile.name).collect();
         let Some(first) = names.first() else { return Ok(()) };
         Err(WriteError::NotReady(format!(
-            "the root group was restored, and waits for the newer keys and buckets in: {}; start or restore each of these \
-             groups, or continue without it with `entangle group skip {first}`",
+            "the root group was restored, and waits for the newer keys and buckets in: {}; start, upgrade or restore each of \
+             these groups, remove one that is gone with `entangle group remove {first} --lost`, or continue without it with \
+             `entangle group skip {first}`",
             names.join(", ")
         )))
     }

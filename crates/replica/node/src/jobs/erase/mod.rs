@@ -18,6 +18,7 @@ use std::time::Duration;
 use catalog::{groups, query};
 use futures::future::join_all;
 use parking_lot::Mutex;
+use types::groups::Profile;
 use types::state::{ReadError, StateRead};
 use types::{GroupId, OrderKey, ReplicaId, Timestamp};
 
@@ -88,6 +89,13 @@ pub(crate) fn spawn(group: &Arc<Group>, erasure: &Arc<Mutex<Progress>>) {
 /// In the root: the groups whose ledgers may name objects of a bucket with this name, by the local state.
 pub(crate) async fn groups_of(group: &Group, bucket: &str) -> Result<Vec<GroupId>, WriteError> {
     group.cluster.ensure_unmoved(bucket)?;
+    let skipped = group.state.read_shared(|rows| groups::recovery::skipped(rows)).map_err(WriteError::unreadable)?;
+    if let Some(Profile { name, .. }) = skipped.first() {
+        return Err(WriteError::NotReady(format!(
+            "the restored root has continued without the group {name}, which may have the object; start or restore \
+             that group, or give it up with `entangle group remove {name} --lost`"
+        )));
+    }
     let recorded = group.state.read_shared(|rows| groups::erasure_groups(rows, bucket));
     let mut owners = recorded.map_err(WriteError::unreadable)?;
     let rows = group.state.read_shared(|rows| groups::groups(rows)).map_err(WriteError::unreadable)?;

@@ -77,7 +77,8 @@ async fn dispatch(group: &Group, peer: ReplicaId, request: &[u8]) -> Result<Byte
         {
             ok(Box::pin(found(group, *founding, added, is_rescued == Some(true))).await?)
         }
-        Call::Adopt(page, founding) if at_root && page.report.group == from => {
+        Call::Adopt(page, founding, others) if at_root && page.report.group == from => {
+            Box::pin(adopt::await_unknown(group, &page, others.unwrap_or_default())).await?;
             ok(Box::pin(adopt::serve(group, page, founding)).await?)
         }
         Call::ErasureGroups(bucket) if at_root => {

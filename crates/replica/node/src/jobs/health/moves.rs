@@ -41,8 +41,8 @@ pub(super) fn problems(rows: &dyn StateRead) -> Result<Vec<Problem>, ReadError> 
     let awaited: Vec<String> = recovery::awaited(rows)?.into_iter().map(|profile| profile.name).collect();
     for name in &awaited {
         let problem = format!(
-            "the restored root waits for the keys and buckets of the group {name}; start, upgrade or restore it, or \
-             continue without it with `entangle group skip {name}`"
+            "the restored root waits for the keys and buckets of the group {name}; start, upgrade or restore it, remove \
+             it with `entangle group remove {name} --lost` if it is gone, or continue without it with `entangle group skip {name}`"
         );
         // A quarantined copy serves reads meanwhile.
         let state = if catalog::query::storage(rows)?.quarantine.is_some() { Degraded } else { Unavailable };
