@@ -156,11 +156,11 @@ fn a_state_of_another_version_is_refused() {
     {
         let database = fjall::Database::builder(&path).open().unwrap();
         let meta = database.keyspace("meta", fjall::KeyspaceCreateOptions::default).unwrap();
-        meta.insert("format", "2").unwrap();
+        meta.insert("format", "3").unwrap();
         database.persist(fjall::PersistMode::SyncAll).unwrap();
     }
     let error = FjallState::open(&path, options()).err().unwrap();
-    assert!(matches!(&error, StateError::Version { found, .. } if found == "2"), "{error}");
+    assert!(matches!(&error, StateError::Version { found, .. } if found == "3"), "{error}");
     std::fs::write(path.join("version"), [0; 4]).unwrap();
     let error = FjallState::open(&path, options()).err().unwrap();
     assert!(matches!(&error, StateError::Version { .. } | StateError::Damaged { .. }), "{error}");

@@ -253,6 +253,13 @@ impl Replay<'_> {
     fn record(&self, history: &History, (plan, state): (&Plan<'_>, &KeyState), fates: &Fates) {
         let (mut outcome, observer) = (self.outcome.borrow_mut(), self.target.observer);
         let is_plain = self.destination.is_plain();
+        let is_unknown =
+            |version: &&_| !plan.held.iter().any(|held| matches!(held, Held::Version(known) if known == version));
+        let covered = state.versions.iter().find(|version| !version.marker).filter(is_unknown);
+        if let Some(covered) = covered.filter(|_| fates.values().any(|fate| matches!(fate, Fate::Written))) {
+            let (key, version) = (&history.key, &covered.version_id);
+            observer.remark(&format!("{key:?} now has the backup's contents; its deleted version {version} is not in the backup, and stays below"));
+        }
         for (at, row) in history.versions.iter().enumerate() {
             let is_covered_newest = at + 1 == history.versions.len() && plan.position != Some(at);
             let reason = match (fates.get(&at), plan.held[at], &plan.action) {

@@ -15,7 +15,7 @@ use types::{GroupId, Op, OrderKey, Outcome, Refusal, Timestamp};
 
 use super::Node;
 use crate::error::{HistoryError, WriteError};
-use crate::group::read::{CachedObject, ReadView};
+use crate::group::read::{CachedObject, Needs, ReadView};
 use crate::group::write::accept::{Wait, WriteRequest};
 use crate::group::write::ack::Written;
 use crate::host::lifetime::blocking;
@@ -147,7 +147,7 @@ impl Node {
         bucket: &str,
         key: &str,
         point: &Point,
-        needs: &crate::Needs<'_>,
+        needs: &Needs<'_>,
     ) -> Result<Option<Arc<CachedObject>>, HistoryError> {
         self.group().reads.object_at(bucket, key, point, needs)
     }

@@ -58,7 +58,7 @@ use crate::group::ledger::receipts::inclusion_receipt;
 use crate::group::read::body::Segments;
 use crate::group::read::buckets::{BucketCache, Kept};
 use crate::group::read::cache::CachedObject;
-use crate::group::read::{AsOf, BodyStream, Position, ReadView};
+use crate::group::read::{AsOf, BodyStream, Detail, Needs, Position, ReadView};
 use crate::group::runtime;
 use crate::group::watch::{Watch, WatchError, WatchFrom};
 use crate::group::write::accept::{Deadline, WriteRequest};
@@ -296,7 +296,7 @@ impl Node {
         key: &str,
         version: Option<VersionSelector>,
     ) -> Result<Option<Arc<CachedObject>>, ReadError> {
-        self.object_with(bucket, key, version, &|_| crate::Detail::Bytes)
+        self.object_with(bucket, key, version, &|_| Detail::Bytes)
     }
 
     /// The same for a caller that needs only the row. It reads no body and no parts.
@@ -306,7 +306,7 @@ impl Node {
         key: &str,
         version: Option<VersionSelector>,
     ) -> Result<Option<Arc<CachedObject>>, ReadError> {
-        self.object_with(bucket, key, version, &|_| crate::Detail::Row)
+        self.object_with(bucket, key, version, &|_| Detail::Row)
     }
 
     /// The same with as much as `needs` asks for, once it has seen the row.
@@ -315,7 +315,7 @@ impl Node {
         bucket: &str,
         key: &str,
         version: Option<VersionSelector>,
-        needs: &crate::Needs<'_>,
+        needs: &Needs<'_>,
     ) -> Result<Option<Arc<CachedObject>>, ReadError> {
         self.group().reads.object(bucket, key, version, needs)
     }

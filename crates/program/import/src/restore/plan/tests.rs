@@ -1,3 +1,5 @@
+//! What a restore plans for a key, by what the target already has.
+
 use catalog::rows::BodyAt;
 use types::attributes::Attributes;
 use types::object::Metadata;
