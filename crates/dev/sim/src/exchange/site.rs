@@ -59,6 +59,11 @@ impl Site {
     }
 
     pub(super) fn execute(&mut self, op: impl Into<Op>) -> Outcome {
+        self.execute_at(LOGIC_VERSION, op)
+    }
+
+    /// Executes a command by the rules of a cluster version.
+    fn execute_at(&mut self, logic: u32, op: impl Into<Op>) -> Outcome {
         (self.now, self.counter) = (self.now.plus_ns(SECOND_NS / 1000), self.counter + 1);
         let order = self.last_order();
         let command = Command {
@@ -66,7 +71,7 @@ impl Site {
             principal: String::new(),
             request: None,
             op: op.into(),
-            logic: LOGIC_VERSION,
+            logic,
             judged: Vec::new(),
             forwarded: None,
             deadline: None,
@@ -182,11 +187,11 @@ impl Sites {
     }
 
     /// Executes what a takeover of the root does. Only a restore has a token, with which it learns of the running groups.
-    pub(super) fn take_over(&self, root: &mut Site, is_rescue: bool) {
+    pub(super) fn take_over(&self, root: &mut Site, is_rescue: bool, logic: u32) {
         let (founder, groups) = (root.replica, GROUPS[1..].iter().map(|group| self.of(*group).info()).collect());
         let rejoin = (!is_rescue).then_some(GroupOp::Rejoin { founder, groups });
         for op in [GroupOp::Restored { founder }].into_iter().chain(rejoin) {
-            assert_eq!(root.execute(op), Outcome::Done, "the root refuses its takeover");
+            assert_eq!(root.execute_at(logic, op), Outcome::Done, "the root refuses its takeover");
         }
     }
 

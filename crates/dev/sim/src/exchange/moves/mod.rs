@@ -11,6 +11,7 @@ mod oracle;
 use catalog::groups::{self, moves};
 use catalog::rows::{GroupRow, Holding, StandingRow};
 use catalog::testing::{group_write, holding_write, standing_write};
+use catalog::{LOGIC_VERSION, LOGIC_WITH_KEPT_COPIES};
 use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
 use types::groups::{Destination, GroupOp, Location, MoveStep, Route, Span};
 use types::{ClusterId, GroupId, Op, OrderKey, Outcome};
@@ -93,6 +94,8 @@ struct World {
     backups: Vec<(Site, Bodies, Floors)>,
     /// Half of the runs restore nothing, and may then lose nothing.
     restores: bool,
+    /// The cluster version at which the root is restored.
+    takeover_logic: u32,
     /// The last command and the large bodies of each group at the last check.
     observed: [(OrderKey, Bodies); GROUPS.len()],
 }
@@ -113,6 +116,7 @@ impl World {
             log: Log::new(options.trace),
             backups: Vec::new(),
             restores: random.one_in(2),
+            takeover_logic: LOGIC_VERSION,
             observed: Default::default(),
             random,
         };
@@ -253,6 +257,10 @@ impl World {
         self.repair()?;
         [target, root].into_iter().for_each(|group| self.back_up(group));
         let is_silent = self.random.one_in(2);
+        // A root that recovers no rows sends deliveries while the target is silent. The source must still take no write.
+        if is_silent && self.random.one_in(2) {
+            self.takeover_logic = LOGIC_WITH_KEPT_COPIES;
+        }
         (first + usize::from(is_silent)..first + 3).for_each(|backup| self.restore_from(backup));
         if !is_silent {
             self.repair()?;
@@ -383,7 +391,9 @@ impl World {
         let (node, founding) = (site.node(), site.founding());
         let founder = node.member.replica;
         if group == GroupId::ROOT {
-            self.sites.take_over(&mut site, self.random.one_in(2));
+            // Below cluster version 9, a rescued root does not wait for reports.
+            let is_rescue = self.random.one_in(2) && self.takeover_logic == LOGIC_VERSION;
+            self.sites.take_over(&mut site, is_rescue, self.takeover_logic);
         } else {
             done(&mut site, GroupOp::Restored { founder });
         }

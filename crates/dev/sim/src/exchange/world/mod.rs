@@ -4,7 +4,7 @@ mod scenes;
 
 use catalog::groups::{moves, recovery};
 use catalog::testing::recovery_deletion;
-use catalog::{groups, history};
+use catalog::{LOGIC_VERSION, groups, history};
 use types::command::{Genesis, PutAccessKey};
 use types::groups::{GroupOp, Location, MoveStep, OUTBOX_MAX, Phase};
 use types::history::Change;
@@ -215,10 +215,10 @@ impl World {
         if group != GroupId::ROOT {
             done(&mut site, GroupOp::Restored { founder });
         } else if read(groups::locations(&site.state)).is_empty() {
-            self.sites.take_over(&mut site, false);
+            self.sites.take_over(&mut site, false, LOGIC_VERSION);
             add_locations(&mut site);
         } else if self.mutant != Some(Mutant::KeepTerm) {
-            self.sites.take_over(&mut site, is_rescue);
+            self.sites.take_over(&mut site, is_rescue, LOGIC_VERSION);
         }
         let node = site.node();
         done(&mut site, Op::PutNode(node));
