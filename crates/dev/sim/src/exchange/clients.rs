@@ -139,7 +139,9 @@ impl Clients {
             Outcome::Refused(Refusal::Group(GroupRefusal::Stale)) => log.count("stale group"),
             _ => {}
         }
-        if let Some(right) = right {
+        // A root that has skipped the bucket's group refuses the change, and the client gets an error.
+        let is_refused = outcome == Outcome::Refused(GroupRefusal::Stale.into());
+        if let Some(right) = right.filter(|_| !is_refused) {
             self.wait(sites, Revocation { right, serial: self.serial }, &op, outcome != Outcome::Done);
         }
     }
