@@ -214,8 +214,8 @@ async fn a_restored_root_serves_nothing_while_the_bucket_may_be_in_a_silent_grou
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_locked_orphan_beside_an_older_root_resists_a_purge_and_replaces_the_bucket() {
-    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+async fn a_locked_write_during_a_skip_becomes_an_orphan_that_resists_a_purge() {
+    let mut cluster = filled(&[("root", 1), ("eu", 1), ("us", 1)]).await;
     let put = |path: &str, name: &'static str, value: &'static str| {
         Request::new(Method::PUT, path).header(HeaderName::from_static(name), HeaderValue::from_static(value))
     };
@@ -229,28 +229,26 @@ async fn a_locked_orphan_beside_an_older_root_resists_a_purge_and_replaces_the_b
     admin.send_ok(held("/locked/moved")).await.unwrap();
     // The new group has the spare copy's locked version and its retained snapshot.
     cluster.json("root-1", &words("group purge root locked"));
-    done(&back_up(&cluster, ""));
     cluster.kill("root-1");
-    cluster.kill("eu-1");
-    let root = restore(&cluster, "new-root", &format!("--backup {}", before["report"]["id"].as_str().unwrap()));
-    save_token(&cluster, "new-root");
-    let _eu = restore(&cluster, "new-eu", "--group eu --region eu-region --join @token");
+    cluster.stop("eu-1");
+    save_token(&cluster, "us-1");
+    let backup = before["report"]["id"].as_str().unwrap();
+    let root = restore(&cluster, "new-root", &format!("--backup {backup} --join @token"));
     let client = client_of(&root, &cluster.credentials());
-    eventually(async || client.put_object("placed", "ready", "").await).await;
+    let skip = format!("--json group skip eu --keys new-root-keys --endpoint {}", root.endpoint());
+    eventually(async || cluster.place.run(&words(&skip)).succeeded()).await;
     eventually(async || client.send_ok(held("/locked/meanwhile")).await).await;
+    cluster.spawn("eu-1", &[]);
+    assert_eq!(eventually(async || client.read_object("locked", "moved", 10).await).await, "held");
 
     let run = |line: &str| {
         cluster.place.run(&words(&format!("--json {line} --keys new-root-keys --endpoint {}", root.endpoint())))
     };
-    let is_refused = |line: &str, reason: &str| {
-        let ended = run(line);
-        assert!(ended.code != 0 && format!("{ended:?}").contains(reason), "{ended:?}");
-    };
-    is_refused("group purge eu locked", "moved");
-    is_refused("group adopt eu locked", "--replace");
-    done(&run("group adopt eu locked --replace"));
-    assert_eq!(eventually(async || client.read_object("locked", "moved", 10).await).await, "held");
-    is_refused("group purge root locked", "meanwhile");
+    eventually(async || {
+        let ended = run("group purge root locked");
+        ensure(ended.code != 0 && format!("{ended:?}").contains("meanwhile"), ended)
+    })
+    .await;
     done(&run("group purge root locked --bypass-locks"));
     assert_eq!(done(&run("group list"))["groups"][0]["orphans"], serde_json::json!([]));
 }
