@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures::StreamExt as _;
 use serde_json::Value;
 use testkit::grown::{CHUNK_BUCKET, Cluster, Recipe, STATE_BUCKET};
 use testkit::wait::{ensure, eventually};
@@ -35,6 +36,12 @@ async fn await_status(cluster: &Cluster, expected: &str) -> String {
 fn json(cluster: &Cluster, line: &str) -> Value {
     let arguments: Vec<&str> = line.split(' ').chain(["--json"]).collect();
     serde_json::from_str(&cluster.run(1, &arguments).unwrap()).unwrap()
+}
+
+/// The objects of a rollback that needs space. Their bodies must be too short for a pack, which it would share.
+async fn each_key(visit: impl AsyncFn(String)) {
+    let keys = futures::stream::iter(0..2500);
+    keys.for_each_concurrent(32, |number| visit(format!("small/{number}"))).await;
 }
 
 fn large() -> Vec<u8> {
@@ -123,27 +130,20 @@ async fn a_rollback_stops_earlier_than_clients() {
 async fn a_rollback_that_waits_for_space_is_reported_and_ends_once_its_keys_are_deleted() {
     let cluster = start(1, &[]).await;
     let (client, bucket) = (cluster.client(1), format!("s3://{STATE_BUCKET}"));
-    let keys: Vec<String> = (0..300).map(|number| format!("small/{number}")).collect();
-    for key in &keys {
-        client.put_object(STATE_BUCKET, key, vec![1; 120_000]).await.unwrap();
-    }
+    each_key(async |key| client.put_object(STATE_BUCKET, &key, vec![1; 4000]).await.map(drop).unwrap()).await;
     cluster.run(1, &["snapshot", "create", &bucket, "v1"]).unwrap();
-    for key in &keys {
-        client.delete_object(STATE_BUCKET, key).await.unwrap();
-    }
+    each_key(async |key| client.delete_object(STATE_BUCKET, &key).await.map(drop).unwrap()).await;
     // The rollback is admitted, and can copy only a part of the bodies.
     eventually(async || {
-        cluster.leave_free(1, 70 * MIB);
+        cluster.leave_free(1, 67 * MIB);
         let free = client.api().status().await.unwrap().space.disk_free;
-        ensure(free < RECIPE.reserve_len + 80 * MIB, free)?;
+        ensure(free < RECIPE.reserve_len + 70 * MIB, free)?;
         cluster.run(1, &["snapshot", "rollback", &bucket, "v1", "--yes"]).map_err(|_| free)
     })
     .await;
     cluster.leave_free(1, 48 * MIB);
     await_status(&cluster, "a rollback or detach waits for space").await;
-    for key in &keys {
-        client.delete_object(STATE_BUCKET, key).await.unwrap();
-    }
+    each_key(async |key| client.delete_object(STATE_BUCKET, &key).await.map(drop).unwrap()).await;
     eventually(async || cluster.run(1, &["snapshot", "delete", &bucket, "v1"])).await;
 }
 
@@ -151,28 +151,21 @@ async fn a_rollback_that_waits_for_space_is_reported_and_ends_once_its_keys_are_
 async fn a_rollback_that_waits_for_space_removes_newer_objects_once_its_undo_snapshot_is_deleted() {
     let cluster = start(1, &[]).await;
     let (client, bucket) = (cluster.client(1), format!("s3://{STATE_BUCKET}"));
-    let keys: Vec<String> = (0..300).map(|number| format!("small/{number}")).collect();
-    for key in &keys {
-        client.put_object(STATE_BUCKET, key, vec![1; 120_000]).await.unwrap();
-    }
+    each_key(async |key| client.put_object(STATE_BUCKET, &key, vec![1; 4000]).await.map(drop).unwrap()).await;
     cluster.run(1, &["snapshot", "create", &bucket, "v1"]).unwrap();
-    for key in &keys {
-        client.delete_object(STATE_BUCKET, key).await.unwrap();
-    }
+    each_key(async |key| client.delete_object(STATE_BUCKET, &key).await.map(drop).unwrap()).await;
     // The job reaches this key last, and no listing shows it during the rollback.
     client.put_object(STATE_BUCKET, "younger", vec![2; 1000]).await.unwrap();
     eventually(async || {
-        cluster.leave_free(1, 70 * MIB);
+        cluster.leave_free(1, 67 * MIB);
         let free = client.api().status().await.unwrap().space.disk_free;
-        ensure(free < RECIPE.reserve_len + 80 * MIB, free)?;
+        ensure(free < RECIPE.reserve_len + 70 * MIB, free)?;
         cluster.run(1, &["snapshot", "rollback", &bucket, "v1", "--yes"]).map_err(|_| free)
     })
     .await;
     cluster.leave_free(1, 16 * MIB);
     await_status(&cluster, "a rollback or detach waits for space").await;
-    for key in &keys {
-        client.delete_object(STATE_BUCKET, key).await.unwrap();
-    }
+    each_key(async |key| client.delete_object(STATE_BUCKET, &key).await.map(drop).unwrap()).await;
     let listing = cluster.run(1, &["snapshot", "list", &bucket]).unwrap();
     let undo = listing.split_whitespace().find(|word| word.starts_with("undo-")).unwrap();
     cluster.run(1, &["snapshot", "delete", &bucket, undo]).unwrap();
