@@ -47,7 +47,7 @@ async fn a_killed_sealed_cluster_of_0_5_0_recovers_and_upgrades_with_every_featu
 }
 
 #[tokio::test]
-async fn before_the_upgrade_a_merge_skips_only_the_keys_that_clients_have_deleted_with_a_marker() {
+async fn before_the_upgrade_a_merge_restores_deleted_keys_with_plain_writes() {
     let release = Sites::unpack("0.5.0");
     let nodes = NODES.map(|name| release.serve(name, &[]));
     let client = client_with(&nodes[0], &release.stored["access_key"]);
@@ -68,17 +68,12 @@ async fn before_the_upgrade_a_merge_skips_only_the_keys_that_clients_have_delete
     must(Method::DELETE, "/merged/lost", &[("versionId", &lost)], "").await;
 
     let merge = ["--json", "bucket", "restore", "merged", "--into", "merged", "--merge", "--from", &repository];
-    let merge = || release.run_at(&nodes[0], &[&merge[..], &["--key-file", &key]].concat());
-    let partial = merge();
-    assert_eq!(partial.code, 3, "{partial:?}");
-    let (report, skipped) = (&partial.json()["report"], &partial.json()["report"]["skipped_versions"][0]);
-    assert!(
-        report["versions"] == 1 && skipped["key"] == "hidden" && skipped["reason"] == "cluster_version",
-        "{report}"
-    );
-    eventually(async || release.run_at(&nodes[0], &["cluster", "upgrade"]).succeeded()).await;
-    eventually(async || merge().succeeded()).await;
-    assert_eq!(client.read_object("merged", "hidden", 10).await.unwrap(), "text");
+    let merged = release.run_at(&nodes[0], &[&merge[..], &["--key-file", &key]].concat());
+    assert_eq!(merged.code, 0, "{merged:?}");
+    assert!(merged.json()["report"]["versions"] == 2 && merged.out.contains("cluster upgrade"), "{merged:?}");
+    for key in ["hidden", "lost"] {
+        assert_eq!(client.read_object("merged", key, 10).await.unwrap(), "text");
+    }
 }
 
 #[tokio::test]
