@@ -80,7 +80,10 @@ async fn a_missing_field_is_an_error_and_an_unknown_one_is_passed_on() {
         json!([{ "bucket": "b", "key": "k", "version": "null", "upload": false, "condition": "frozen", "tier": 2 }]);
     let ended = run_against(&place, "scrub", &newer);
     assert!(ended.code == 3 && ended.out.contains("frozen s3://b/k"), "{ended:?}");
-    assert_eq!(without_ok(run_against(&place, "scrub --json", &newer).json()), newer);
+    let mut printed = without_ok(run_against(&place, "scrub --json", &newer).json());
+    // The stub has gone by the time that the command looks for copies of the lost object.
+    printed.as_object_mut().unwrap().remove("not_searched");
+    assert_eq!(printed, newer);
 }
 
 #[test]
