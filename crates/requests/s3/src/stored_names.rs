@@ -8,6 +8,7 @@ use access::{Granted, Permission, RequestContext, leading_slash, old_versions, r
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Uri};
+use node::Detail;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use s3s::{S3Result, s3_error};
 use s3wire::alias::{Alias, SNAPSHOT_HEADER};
@@ -90,9 +91,12 @@ impl S3Api {
         } else {
             reads::catch_up(&self.node, bucket, &key).await?;
         }
-        // The read needs this barrier and this row anyway, and does not repeat the barrier.
+        // The read needs this barrier and this lookup anyway. It repeats only the lookup, if its conditions turn out to need the body.
+        let is_conditional = head.headers.keys().any(|name| name == "range" || name.as_str().starts_with("if-"));
+        let detail = if head.method == Method::GET && !is_conditional { Detail::Bytes } else { Detail::Row };
         if reads_object
-            && let Some(object) = self.node.object_row(bucket, &key, version).map_err(|error| error::read(&error))?
+            && let Some(object) =
+                self.node.object_with(bucket, &key, version, &|_| detail).map_err(|error| error::read(&error))?
         {
             if !object.row.marker {
                 context.set_shown(&object);
