@@ -232,7 +232,10 @@ def single(cluster):
             flip(path, path.read_bytes().index(needle))
     code, text = exit_code(cluster, "scrub")
     assert code == 3 and all(name in text for name in ["s3://box/medium3 ", "s3://box/large0 ", "ledger entry"]), text
+    # The repository has the small object already, so only a backup that reads all of them meets the damage.
     code, text = exit_code(cluster, "backup", "--to", *REPOSITORY)
+    assert code == 3 and "ledger entry" in text and "box/medium3 " not in text, text
+    code, text = exit_code(cluster, "backup", "--to", *REPOSITORY, "--verify")
     assert code == 3 and "box/medium3 " in text, text
     code, text = exit_code(cluster, "restore", "--from", *REPOSITORY, "--data", "partial")
     assert code == 3 and "box/medium3 " in text, text

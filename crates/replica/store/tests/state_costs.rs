@@ -38,10 +38,10 @@ fn write(state: &FjallState, table: Table, numbers: impl Iterator<Item = u32>, l
     }
 }
 
-/// Writes all rows to files. The deletion that this needs lies next to a row, so that the files do not overlap.
-fn flush(state: &FjallState, beside: u32) {
-    let absent = Write { table: Table::Catalog, key: [&key(beside)[..], b"+"].concat().into(), value: None };
-    state.apply(StateBatch { writes: vec![absent], applied: Vec::new() }).unwrap();
+/// Writes all rows of a table to files. The deletion that this needs goes to another table.
+fn flush(state: &FjallState, table: Table) {
+    let other = if table == Table::Catalog { Table::Bodies } else { Table::Catalog };
+    write(state, other, [u32::MAX].into_iter(), None);
     state.reclaim(true, &|| true).unwrap();
 }
 
@@ -50,7 +50,7 @@ fn fill_files(state: &FjallState, table: Table, rows: u32, len: usize) {
     let rows_per_file = 1_000_000 / len;
     for first in (0..rows).step_by(rows_per_file) {
         write(state, table, (first..rows).take(rows_per_file), Some(len));
-        flush(state, first);
+        flush(state, table);
     }
 }
 
@@ -292,7 +292,7 @@ fn a_lookup_reads_little_whatever_the_size_of_a_file_also_in_a_state_of_an_earli
 
     // The files that fjall writes from now on are partitioned too.
     write(&state, Table::Catalog, 200_000..400_000, Some(8));
-    flush(&state, 200_000);
+    flush(&state, Table::Catalog);
     drop(state);
     let state = open(folder.path(), 64 * MIB);
     assert!(!state.garbage().is_worthwhile);
