@@ -427,7 +427,7 @@ async fn an_interrupted_merge_continues_a_key_that_a_client_had_emptied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_that_0_5_0_began_is_refused_and_a_merge_names_its_unfinished_keys() {
+async fn a_restore_that_0_5_0_began_is_continued_and_names_the_commands_for_its_unfinished_keys() {
     let setup = Setup::new();
     setup.create_versioned("/docs").await;
     setup.create_versioned("/docs-restored").await;
@@ -438,18 +438,30 @@ async fn a_restore_that_0_5_0_began_is_refused_and_a_merge_names_its_unfinished_
     for (key, text) in [("begun", "old"), ("done", "old"), ("done", "new")] {
         setup.put(&format!("/docs-restored/{key}"), &[], text.as_bytes()).await;
     }
-    let tag =
-        format!("<Key>entangle:restore</Key><Value>running {} docs</Value>", setup.back_up()["id"].as_str().unwrap());
+    let backup = setup.back_up()["id"].as_str().unwrap().to_owned();
+    let tag = format!("<Key>entangle:restore</Key><Value>running {backup} docs</Value>");
     let tagging = format!("<Tagging><TagSet><Tag>{tag}</Tag></TagSet></Tagging>");
     setup.put("/docs-restored?tagging", &[], tagging.as_bytes()).await;
 
-    let refused = setup.restore(1, &["s3://docs"]);
-    assert!(refused["error"]["message"].as_str().unwrap().contains("release 0.5.0"), "{refused}");
-    assert_eq!(setup.contents("/docs-restored", "").await.len(), 3);
-    let report = setup.restore(3, &["s3://docs", "--into", "docs-restored", "--merge"])["report"].clone();
+    // The tag names the backup, although there is a newer one.
+    setup.back_up();
+    let report = setup.restore(3, &["s3://docs"])["report"].clone();
     assert!(report["versions"] == 1 && report["present"] == 3 && report["skipped"] == 1, "{report}");
     let skipped = &report["skipped_versions"][0];
     assert!(skipped["key"] == "begun" && skipped["reason"] == "unfinished", "{report}");
+    let (message, merge) =
+        (skipped["message"].as_str().unwrap(), format!("--into docs-restored --merge --backup {backup}"));
+    assert!(message.contains(&format!("'s3://docs/begun' with `{merge}`")), "{message}");
+    assert!(message.contains("delete-object --bucket docs-restored --key='begun'"), "{message}");
+    assert_eq!(setup.text("/docs-restored/begun").await, "old");
+
+    let etag = message.split_once("--if-match '").unwrap().1.split_once('\'').unwrap().0;
+    setup.send(Method::DELETE, "/docs-restored/begun", &[("if-match", etag)], b"").await;
+    let arguments: Vec<&str> = std::iter::once("s3://docs/begun").chain(merge.split(' ')).collect();
+    assert_eq!(setup.restore(0, &arguments)["report"]["versions"], 1);
+    for key in ["begun", "done", "missing"] {
+        assert_eq!(setup.text(&format!("/docs-restored/{key}")).await, "new");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

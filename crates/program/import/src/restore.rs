@@ -13,7 +13,7 @@
 //! | `destination` | whether the bucket may be used; its creation and its tag |
 //! | `listing` | the target's keys, for plain writes |
 //! | `plan` | what a key needs; no IO |
-//! | `replay`, `outcome` | carries out the plans; their results |
+//! | `replay`, `outcome`, `remedy` | carries out the plans; their results; the commands that finish a key |
 //! | `transfer`, `headers` | the write of one version |
 //! | `target`, `error` | requests to the cluster; why a run stops |
 
@@ -24,6 +24,7 @@ mod headers;
 mod listing;
 mod outcome;
 mod plan;
+mod remedy;
 mod replay;
 mod target;
 mod transfer;

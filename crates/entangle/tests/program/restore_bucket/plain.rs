@@ -1,5 +1,6 @@
 //! Restores that may not import: with an ordinary key, through a gateway, and at an older cluster version.
 
+use std::collections::HashSet;
 use std::fs;
 
 use api::import::IMPORT_HEADER;
@@ -182,6 +183,61 @@ async fn plain_writes_cover_neither_a_clients_object_nor_one_that_they_find() {
     setup.delete("/copy/begun").await;
     app.restore(&setup, setup.node.endpoint(), 0, &merge);
     assert_eq!([setup.text("/copy/begun").await, setup.text("/copy/raced").await], ["new", "client"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_administrators_merge_reports_every_key_that_plain_writes_have_left_unfinished() {
+    let setup = Setup::new();
+    setup.create_versioned("/docs").await;
+    setup.delete("/docs/marked").await;
+    let origin = BASE64.encode(json!({ "source_version_id": "v1", "modified_ms": 1000, "etag": "other" }).to_string());
+    setup.put("/docs/imported", &[(IMPORT_HEADER, &origin)], b"old").await;
+    for (key, text) in [("marked", "old"), ("marked", "new"), ("imported", "new"), ("merged", "old"), ("merged", "new")]
+    {
+        setup.put(&format!("/docs/{key}"), &[], text.as_bytes()).await;
+    }
+    setup.back_up();
+    setup.create_versioned("/copy").await;
+    setup.put("/copy/merged", &[], b"client").await;
+    setup.delete("/copy/merged").await;
+
+    // Each key gets its first object, and no second one.
+    let (app, relay) = (App::add(&setup, "copy", &[]), Relay::to(setup.node.endpoint()));
+    let mut seen = HashSet::new();
+    relay.plan(move |line, _| {
+        if line.starts_with("PUT /copy/") && !seen.insert(line.to_owned()) { Fault::Status(403) } else { Fault::None }
+    });
+    let (merge, keys) = (["s3://docs", "--into", "copy", "--merge"], ["imported", "marked", "merged"]);
+    for key in keys {
+        app.restore(&setup, &relay.endpoint, 1, &[&format!("s3://docs/{key}"), "--into", "copy", "--merge"]);
+    }
+    let report = setup.restore(3, &merge)["report"].clone();
+    assert!(report["versions"] == 0 && report["skipped_existing"] == 0, "{report}");
+    for key in keys {
+        assert_eq!(setup.text(&format!("/copy/{key}")).await, "old");
+        setup.delete(&format!("/copy/{key}")).await;
+    }
+    assert_eq!(setup.restore(0, &merge)["report"]["versions"], 3);
+    for key in keys {
+        assert_eq!(setup.text(&format!("/copy/{key}")).await, "new");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_failure_of_one_plain_write_leaves_no_other_key_unfinished() {
+    let setup = Setup::new();
+    setup.create_versioned("/docs").await;
+    for number in 0..20 {
+        setup.put("/docs/long", &[], number.to_string().as_bytes()).await;
+    }
+    setup.put("/docs/refused", &[], b"text").await;
+    setup.back_up();
+    let (app, relay) = (App::add(&setup, "copy", &[]), Relay::to(setup.node.endpoint()));
+    relay.plan(|line, _| if line.starts_with("PUT /copy/refused") { Fault::Status(403) } else { Fault::None });
+    let arguments = ["s3://docs", "--into", "copy"];
+    app.restore(&setup, &relay.endpoint, 1, &arguments);
+    assert_eq!(setup.text("/copy/long").await, "19");
+    assert_eq!(app.restore(&setup, setup.node.endpoint(), 0, &arguments)["report"]["versions"], 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

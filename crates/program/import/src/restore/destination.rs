@@ -18,9 +18,8 @@ use super::target::{Target, parse};
 use crate::cluster;
 
 const TAG: &str = "entangle:restore";
+/// Releases up to 0.5.0 wrote `running`, so every state but [`COMPLETE`] is that of an interrupted run.
 const IMPORTING: &str = "importing";
-/// What releases up to 0.5.0 wrote instead of [`IMPORTING`]. Their versions do not record which version of the backup they are.
-const RUNNING: &str = "running";
 const COMPLETE: &str = "complete";
 const BUCKET_TAGS_MAX: usize = 50;
 const NEEDS_ADMINISTRATOR: &str = "an administrator's access key, and a member or a gateway with --allow-admin";
@@ -126,13 +125,6 @@ impl Destination {
             );
             return unsuitable(format!(
                 "the bucket {name} {what}; name a new bucket with --into, or add the missing objects to it with --merge"
-            ));
-        }
-        if state == Some(RUNNING) && !options.merge {
-            return unsuitable(format!(
-                "release 0.5.0 or an earlier one began the restore into {name}, and did not record which versions it \
-                 wrote; finish it with that release, name a new bucket with --into, or add the missing objects with \
-                 --into {name} --merge"
             ));
         }
         let is_configured = !found.exists || state.is_some_and(|state| state != COMPLETE);
@@ -255,6 +247,11 @@ impl Destination {
             target.send(target.request(Method::PUT, "").query("encryption", "").body(document)).await?;
         }
         Ok(())
+    }
+
+    /// The source bucket, and the ID of the backup.
+    pub(super) fn origin(&self) -> (&str, &str) {
+        (&self.source_bucket, &self.backup)
     }
 
     /// The source name of the versions that this restore writes.

@@ -40,13 +40,12 @@ struct Skipped {
 }
 
 impl Outcome {
-    pub(super) fn skip(&mut self, key: &str, version: String, reason: &Reason) {
+    pub(super) fn skip(&mut self, key: &str, version: String, reason: &Reason, message: String) {
         self.skipped += 1;
         self.skipped_existing += u64::from(*reason == Reason::Exists);
         self.skipped_markers += u64::from(*reason == Reason::HidesNothing);
         if self.skipped_versions.len() < NAMED_MAX {
-            let skipped = Skipped { key: key.to_owned(), version, reason: reason.code(), message: reason.to_string() };
-            self.skipped_versions.push(skipped);
+            self.skipped_versions.push(Skipped { key: key.to_owned(), version, reason: reason.code(), message });
         }
     }
 }
@@ -102,10 +101,7 @@ impl fmt::Display for Reason {
             Self::Exists => f.write_str("the key has other contents in the target"),
             Self::HidesNothing => f.write_str("this delete marker hides nothing, and could cover another client's write"),
             Self::Refused(error) => write!(f, "this or an older version of the key was refused: {error}"),
-            Self::Unfinished => f.write_str(
-                "another run may have left an older version current; repeat an administrator's merge with its --backup \
-                 ID, or else delete the key and run the command with --into and --merge",
-            ),
+            Self::Unfinished => f.write_str("another run may have stopped at an older version of the key"),
             Self::Unlocked => f.write_str(
                 "the target has this version without its retention or legal hold; set them, or restore into a new bucket",
             ),

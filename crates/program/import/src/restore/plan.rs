@@ -2,6 +2,9 @@
 //!
 //! A version is identified by its *name* and its date. The name is the ID that it had where it was first written: its source
 //! version ID if it has one, and otherwise its order key. An original, its restored copy and a copy of that copy all match.
+//!
+//! Plain writes, and the restores of releases up to 0.5.0, record no name. Such a version only *looks like* a row, and a client may
+//! have written it. So it decides what is reported, and where a merge continues above a delete marker, but is never covered.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -51,75 +54,63 @@ pub(super) struct Plan<'a> {
     pub(super) held: Vec<Held<'a>>,
     /// The row that the target's current version stands for.
     pub(super) position: Option<usize>,
+    /// The current version only looks like that row.
+    is_lookalike: bool,
     pub(super) action: Action,
 }
 
 impl<'a> Plan<'a> {
     /// `rows` are oldest first, and not empty. `source` is the source name of this run's writes.
     pub(super) fn of(rows: &[ObjectRow], state: &'a KeyState, source: &str, revive: Revive) -> Self {
-        let mut plan = Self::matched(rows, state);
-        plan.action = match state.versions.first() {
+        Self::matched(rows, state).decide(rows, state, source, revive)
+    }
+
+    /// The plan for plain writes, from a listing that has no names.
+    pub(super) fn of_listing(rows: &[ObjectRow], state: &'a KeyState, revive: Revive) -> Self {
+        Self::listed(rows, state).decide(rows, state, "", revive)
+    }
+
+    fn empty(rows: &[ObjectRow]) -> Self {
+        Self { held: vec![Held::Nothing; rows.len()], position: None, is_lookalike: false, action: Action::Done }
+    }
+
+    fn decide(mut self, rows: &[ObjectRow], state: &'a KeyState, source: &str, revive: Revive) -> Self {
+        let newest = rows.len() - 1;
+        let may_be_unfinished = self.is_lookalike && self.position.is_some_and(|at| at < newest);
+        self.action = match state.versions.first() {
             None if state.removed_until_ms.is_some() && revive == Revive::Nothing => Action::Leave(Reason::Exists),
             None => Action::Write(0),
-            Some(_) if plan.held.iter().all(|held| *held == Held::Nothing) && has_same_etags(rows, state) => {
-                plan.of_unnamed_copy(rows, state, revive)
-            }
-            Some(current) if current.marker => plan.under_marker(rows, state, source, revive),
-            Some(current) => plan.under_object(rows, state, current, source),
-        };
-        plan
-    }
-
-    /// The plan for plain writes, from a listing that has no names. ETags decide what is reported, and where a merge continues
-    /// above a delete marker. They never allow a write over an object.
-    pub(super) fn of_listing(rows: &[ObjectRow], state: &'a KeyState, revive: Revive) -> Self {
-        let (mut plan, newest) = (Self::aligned(rows, state), rows.len() - 1);
-        let Some(current) = state.versions.first() else { return Self { action: Action::Write(0), ..plan } };
-        let is_older_copy = |at: usize| at < newest && rows[at].version_text() != current.version_id;
-        let may_be_unfinished = !state.truncated && plan.position.is_some_and(is_older_copy);
-        plan.action = if current.marker {
-            match plan.under_marker(rows, state, "", revive) {
+            Some(current) if current.marker => match self.under_marker(rows, state, source, revive) {
                 Action::Leave(_) if may_be_unfinished => Action::Leave(Reason::Unfinished),
                 action => action,
+            },
+            // Without the oldest versions, repeated ETags match rows that are too old.
+            Some(current) if may_be_unfinished && !(state.truncated && has_bytes_of(&rows[newest], current)) => {
+                Action::Leave(Reason::Unfinished)
             }
-        } else if may_be_unfinished {
-            Action::Leave(Reason::Unfinished)
-        } else if !rows[newest].marker && [rows[newest].etag(), plain_etag(&rows[newest])].contains(&current.etag) {
-            plan.held[newest] = Held::Version(current);
-            Action::Done
-        } else {
-            Action::Leave(Reason::Exists)
+            Some(current) => self.under_object(rows, state, current, source),
         };
-        plan
+        self
     }
 
-    /// Matches originals by their IDs, and any other version with the next row that looks like it.
-    fn aligned(rows: &[ObjectRow], state: &'a KeyState) -> Self {
-        let (mut by_id, mut by_etag) = (HashMap::new(), HashMap::<_, Vec<usize>>::new());
-        for (at, row) in rows.iter().enumerate() {
-            by_id.insert(row.version_text(), at);
-            for etag in [row.etag(), plain_etag(row)].into_iter().filter(|_| !row.marker) {
-                by_etag.entry(etag).or_default().push(at);
-            }
-        }
-        let mut plan = Self { held: vec![Held::Nothing; rows.len()], position: None, action: Action::Done };
-        let mut next = 0;
+    /// Matches originals by their IDs.
+    fn listed(rows: &[ObjectRow], state: &'a KeyState) -> Self {
+        let by_id: HashMap<_, _> = rows.iter().enumerate().map(|(at, row)| (row.version_text(), at)).collect();
+        let (mut plan, mut lookalikes) = (Self::empty(rows), Lookalikes::new(rows));
         for version in state.versions.iter().rev() {
             let original = by_id.get(&version.version_id).copied().filter(|at| has_etag(&rows[*at], version));
-            let copy = if version.marker {
-                rows.get(next).filter(|row| row.marker || row.attributes.customer_key.is_some()).map(|_| next)
-            } else {
-                by_etag.get(&version.etag).and_then(|all| all.get(all.partition_point(|at| *at < next))).copied()
-            };
-            plan.position = original.or(copy);
+            // An imported copy of the version `null` has that ID too.
+            plan.is_lookalike = original.is_none() || version.version_id == NULL;
+            plan.position = original.or_else(|| lookalikes.find(version));
             if let Some(at) = plan.position {
                 plan.held[at] = if version.marker == rows[at].marker { Held::Version(version) } else { Held::StandIn };
-                next = next.max(at + 1);
+                lookalikes.pass(at, version);
             }
         }
         plan
     }
 
+    /// Matches originals and imported copies by their names.
     fn matched(rows: &[ObjectRow], state: &'a KeyState) -> Self {
         let (mut by_name, mut by_order) = (HashMap::<_, VecDeque<usize>>::new(), HashMap::new());
         for (at, row) in rows.iter().enumerate() {
@@ -127,7 +118,7 @@ impl<'a> Plan<'a> {
             by_order.insert(row.order.to_hex(), at);
         }
         let null = rows.iter().position(|row| row.null);
-        let mut plan = Self { held: vec![Held::Nothing; rows.len()], position: None, action: Action::Done };
+        let (mut plan, mut lookalikes) = (Self::empty(rows), Lookalikes::new(rows));
         for version in state.versions.iter().rev() {
             let name = version.source_version_id.as_ref().filter(|id| *id != NULL).unwrap_or(&version.order);
             let row_before = |suffix| by_order.get(name.strip_suffix(suffix)?).copied();
@@ -135,15 +126,16 @@ impl<'a> Plan<'a> {
             let named = by_name.get_mut(&(name.clone(), version.modified_ms)).and_then(VecDeque::pop_front);
             let is_same = |at: &usize| rows[*at].modified_ms() == version.modified_ms && has_etag(&rows[*at], version);
             let candidates = [named, row_before(AGAIN), null.filter(|_| version.version_id == NULL)];
-            plan.position = candidates.into_iter().flatten().find(is_same);
-            if let Some(at) = plan.position {
+            let same = candidates.into_iter().flatten().find(is_same).or_else(|| row_before(SKIPPED));
+            plan.is_lookalike = same.is_none() && version.source_version_id.is_none();
+            plan.position = if plan.is_lookalike { lookalikes.find(version) } else { same };
+            let Some(at) = plan.position else { continue };
+            if version.marker == rows[at].marker {
                 plan.held[at] = Held::Version(version);
-            } else if let Some(at) = row_before(SKIPPED) {
-                plan.position = Some(at);
-                if plan.held[at] == Held::Nothing {
-                    plan.held[at] = Held::StandIn;
-                }
+            } else if plan.held[at] == Held::Nothing {
+                plan.held[at] = Held::StandIn;
             }
+            lookalikes.pass(at, version);
         }
         plan
     }
@@ -156,7 +148,7 @@ impl<'a> Plan<'a> {
         let unfinished = unfinished.filter(|next| !may_have_removed(state, &rows[*next..]));
         match (unfinished, self.restorer(rows, current)) {
             (Some(next), Some(restorer)) if restorer == source => Action::Write(next),
-            _ if has_etag(&rows[newest], current) => {
+            _ if has_bytes_of(&rows[newest], current) => {
                 self.held[newest] = Held::Version(current);
                 Action::Done
             }
@@ -181,28 +173,49 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Restores up to release 0.5.0 recorded no names. Their ETags decide what is reported, but never allow a write over an object.
-    fn of_unnamed_copy(&mut self, rows: &[ObjectRow], state: &'a KeyState, revive: Revive) -> Action {
-        let count = state.versions.len();
-        for (held, version) in self.held.iter_mut().zip(state.versions.iter().rev()) {
-            *held = Held::Version(version);
-        }
-        self.position = Some(count - 1);
-        if count == rows.len() {
-            Action::Done
-        } else if !rows[count - 1].marker {
-            Action::Leave(Reason::Unfinished)
-        } else if revive == Revive::DeletedKeys {
-            Action::Write(count)
-        } else {
-            Action::Leave(Reason::Exists)
-        }
-    }
-
     /// The source name of the current version, if a restore has copied it from one of the rows.
     fn restorer<'v>(&self, rows: &[ObjectRow], current: &'v Version) -> Option<&'v str> {
         self.position.filter(|at| rows[*at].order.to_hex() != current.order)?;
         current.source.as_deref().filter(|source| source.starts_with(SOURCE_PREFIX))
+    }
+}
+
+/// Finds the rows that versions without a name look like, from the oldest version on, in the order in which a run writes rows.
+struct Lookalikes<'r> {
+    rows: &'r [ObjectRow],
+    by_etag: HashMap<String, Vec<usize>>,
+    /// The row after that of the last match.
+    next: usize,
+    /// The row after the newest matched object, where a merge continues.
+    next_object: usize,
+}
+
+impl<'r> Lookalikes<'r> {
+    fn new(rows: &'r [ObjectRow]) -> Self {
+        let mut by_etag = HashMap::<String, Vec<usize>>::new();
+        for (at, row) in rows.iter().enumerate().filter(|(_, row)| !row.marker) {
+            for etag in [row.etag(), plain_etag(row)] {
+                by_etag.entry(etag).or_default().push(at);
+            }
+        }
+        Self { rows, by_etag, next: 0, next_object: 0 }
+    }
+
+    fn find(&self, version: &Version) -> Option<usize> {
+        if version.marker {
+            let row = self.rows.get(self.next)?;
+            return (row.marker || row.attributes.customer_key.is_some()).then_some(self.next);
+        }
+        let all = self.by_etag.get(&version.etag)?;
+        all.get(all.partition_point(|at| *at < self.next_object)).copied()
+    }
+
+    /// Records that a version stands for the row with this index.
+    fn pass(&mut self, at: usize, version: &Version) {
+        self.next = at + 1;
+        if !version.marker {
+            self.next_object = self.next_object.max(at + 1);
+        }
     }
 }
 
@@ -233,11 +246,9 @@ fn has_etag(row: &ObjectRow, version: &Version) -> bool {
     row.marker == version.marker && (row.marker || row.etag() == version.etag)
 }
 
-/// Whether the target's versions are local ones, with the ETags of the oldest rows.
-fn has_same_etags(rows: &[ObjectRow], state: &KeyState) -> bool {
-    let is_alike =
-        |(row, version): (&ObjectRow, &Version)| version.source_version_id.is_none() && has_etag(row, version);
-    state.versions.len() <= rows.len() && rows.iter().zip(state.versions.iter().rev()).all(is_alike)
+/// Whether an object has the ETag of a row, or that of its plain copy.
+fn has_bytes_of(row: &ObjectRow, object: &Version) -> bool {
+    !row.marker && (row.etag() == object.etag || plain_etag(row) == object.etag)
 }
 
 /// Whether a client may have removed restored copies of these rows, so that their absence is no sign of an interruption.

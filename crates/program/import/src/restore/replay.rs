@@ -2,11 +2,12 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::future::ready;
 
 use api::import::{KeyState, NewVersion};
 use catalog::rows::ObjectRow;
 use client::Error;
-use futures::stream::{self, TryStreamExt as _};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use node::DataKeys;
 use recovery::repository::{BackupBucket, Histories, History, RepositoryError};
 
@@ -16,6 +17,7 @@ use super::headers;
 use super::listing::{self, Listing};
 use super::outcome::{Outcome, Reason};
 use super::plan::{self, Action, Held, Plan, Revive};
+use super::remedy;
 use super::target::Target;
 use super::transfer::Transfer;
 use crate::cluster;
@@ -40,6 +42,7 @@ pub async fn run(
         transfer: Transfer::new(source, target, data_keys, destination).await?,
         source_name: destination.source_name(),
         outcome: RefCell::default(),
+        failure: RefCell::default(),
     };
     let listing = destination.is_plain().then(|| Listing::new(target, source.prefix()));
     let batches = stream::try_unfold((source.histories(), listing), |(mut histories, mut listing)| async move {
@@ -49,8 +52,11 @@ pub async fn run(
             (!is_end).then(|| (stream::iter(batch.into_iter().map(Ok::<_, RestoreError>)), (histories, listing))),
         )
     });
-    let keys = batches.try_flatten();
-    keys.try_for_each_concurrent(KEYS_AT_ONCE, |(history, state)| Box::pin(replay.key(history, state))).await?;
+    let keys = batches.try_flatten().take_while(|_| ready(replay.failure.borrow().is_none()));
+    keys.map(Ok::<_, RestoreError>).try_for_each_concurrent(KEYS_AT_ONCE, |next| Box::pin(replay.step(next))).await?;
+    if let Some(error) = replay.failure.take() {
+        return Err(error);
+    }
     replay.transfer.abort_leftovers().await?;
     destination.complete(target).await?;
     let mut outcome = replay.outcome.into_inner();
@@ -89,6 +95,8 @@ struct Replay<'a> {
     transfer: Transfer<'a>,
     source_name: String,
     outcome: RefCell<Outcome>,
+    /// The first error of a run with plain writes, after which it begins no further key.
+    failure: RefCell<Option<RestoreError>>,
 }
 
 /// What this run has done with a row.
@@ -119,6 +127,22 @@ enum Halt {
 }
 
 impl Replay<'_> {
+    /// No later run can continue a key of plain writes, so an error does not cancel the other keys that have begun.
+    async fn step(&self, next: Result<(History, KeyState), RestoreError>) -> Result<(), RestoreError> {
+        let ended = match next {
+            Ok((history, state)) => Box::pin(self.key(history, state)).await,
+            Err(error) => Err(error),
+        };
+        match ended {
+            Err(error) if self.destination.is_plain() => {
+                let first = self.failure.take().unwrap_or(error);
+                self.failure.replace(Some(first));
+                Ok(())
+            }
+            ended => ended,
+        }
+    }
+
     async fn key(&self, history: History, mut state: KeyState) -> Result<(), RestoreError> {
         let (target, rows) = (self.target, &history.versions);
         let (mut fates, mut revive, mut conflicts) = (Fates::new(), self.destination.revive, 0);
@@ -262,6 +286,7 @@ impl Replay<'_> {
         }
         for (at, row) in history.versions.iter().enumerate() {
             let is_covered_newest = at + 1 == history.versions.len() && plan.position != Some(at);
+            let hides_nothing = row.marker && (is_plain || at == 0 || history.versions[at - 1].marker);
             let reason = match (fates.get(&at), plan.held[at], &plan.action) {
                 (Some(Fate::Written), ..) => {
                     outcome.delete_markers += u64::from(row.marker);
@@ -273,7 +298,7 @@ impl Replay<'_> {
                 (None, Held::StandIn, _) if row.attributes.customer_key.is_some() => Some(Reason::CustomerKey),
                 (None, Held::StandIn, _) => Some(Reason::Damaged),
                 (None, Held::Nothing, Action::Leave(reason)) => Some(reason.clone()),
-                (None, Held::Nothing, _) if is_plain && row.marker => Some(Reason::HidesNothing),
+                (None, Held::Nothing, _) if hides_nothing => Some(Reason::HidesNothing),
                 (None, Held::Nothing, _) if is_plain && row.attributes.customer_key.is_some() => {
                     Some(Reason::CustomerKey)
                 }
@@ -288,8 +313,15 @@ impl Replay<'_> {
             match reason {
                 None => outcome.present += 1,
                 Some(reason) => {
-                    observer.remark(&format!("skipped {:?} (version {}): {reason}", history.key, row.version_text()));
-                    outcome.skip(&history.key, row.version_text(), &reason);
+                    let message = match state.versions.first().filter(|_| reason == Reason::Unfinished) {
+                        Some(current) => {
+                            let place = (self.target.bucket, history.key.as_str());
+                            format!("{reason}; {}", remedy::of(self.destination.origin(), place, current))
+                        }
+                        None => reason.to_string(),
+                    };
+                    observer.remark(&format!("skipped {:?} (version {}): {message}", history.key, row.version_text()));
+                    outcome.skip(&history.key, row.version_text(), &reason, message);
                 }
             }
         }

@@ -1,5 +1,7 @@
 //! What a restore plans for a key, by what the target already has.
 
+use std::mem::discriminant;
+
 use catalog::rows::BodyAt;
 use types::attributes::Attributes;
 use types::object::Metadata;
@@ -119,7 +121,6 @@ fn only_a_merge_writes_above_a_delete_marker_of_a_client() {
         ("xy", "+-", 0),
         ("x-y", "o0 o1", 1),
         ("x-y", "c0 c1 !2", 1),
-        ("x-y", "+x +-", 2),
     ] {
         assert_eq!(action(backup, target, Revive::DeletedKeys), Action::Write(from), "{backup} over {target}");
         assert_eq!(action(backup, target, Revive::EmptyKeys), EXISTS, "{backup} over {target}");
@@ -161,6 +162,41 @@ fn a_listing_never_allows_a_write_over_an_object() {
             assert_eq!(listed_action(backup, target, revive), expected, "{backup} over {target} with {revive:?}");
         }
     }
+}
+
+#[test]
+fn no_run_takes_the_last_plain_write_of_an_interrupted_one_for_a_clients_object() {
+    for (backup, target) in [
+        // Plain writes leave out markers that hide nothing.
+        ("-xy", "+x"),
+        ("x--yz", "+x +- +y"),
+        ("-x-", "+x"),
+        // A merge has begun above a client's marker.
+        ("xy", "+z +- +x"),
+        ("xyz", "o0 +- +y"),
+        ("xyz", "c0 +- +y !2"),
+        ("x-y", "o1 +x"),
+    ] {
+        let (rows, merge) = (rows(backup), Revive::DeletedKeys);
+        assert_eq!(action(backup, target, merge), UNFINISHED, "{backup} over {target}");
+        assert_eq!(listed_action(backup, target, merge), UNFINISHED, "{backup} over {target}");
+
+        let deleted = state(&rows, &format!("{target} +-"));
+        let next = if backup.ends_with('-') { Action::Done } else { Action::Write(0) };
+        let planned = Plan::of(&rows, &deleted, SOURCE, merge).action;
+        assert_eq!(discriminant(&planned), discriminant(&next), "{backup} over {target} and a marker");
+    }
+    assert_eq!(action("x-y", "+x +-", Revive::Nothing), UNFINISHED);
+    assert_eq!(action("x-y", "+x +-", Revive::DeletedKeys), Action::Write(1));
+}
+
+#[test]
+fn a_listed_null_version_may_be_the_copy_of_an_interrupted_import() {
+    let mut rows = rows("xy");
+    rows[0].null = true;
+    let mut state = state(&rows, "c0");
+    NULL.clone_into(&mut state.versions[0].version_id);
+    assert_eq!(Plan::of_listing(&rows, &state, Revive::DeletedKeys).action, UNFINISHED);
 }
 
 #[test]
