@@ -40,13 +40,12 @@ pub(super) async fn run(args: &ScrubArgs, console: Console, environment: &Enviro
         // Only the member that runs the scrub knows its progress and its result.
         let resumed = if args.resume { resume(remote, scope.as_ref()).await? } else { None };
         if let Some((remote, running)) = resumed {
-            return Ok(
-                report(&remote, args, follow(&remote, running, console).await?, &Searched::default(), console).await
-            );
+            let scrub = follow(&remote, running, console).await?;
+            return Box::pin(repair(&remote, args, (scope.as_ref(), Some(scrub)), &copies, console)).await;
         }
         let remote = remote.at_one_member().await?;
         let waiting = if args.accept_loss { targets_behind(&remote).await? } else { Vec::new() };
-        let mut report = Box::pin(repair(&remote, args, scope.as_ref(), &copies, console)).await?;
+        let mut report = Box::pin(repair(&remote, args, (scope.as_ref(), None), &copies, console)).await?;
         if args.resume {
             report.text =
                 format!("No interrupted scrub was found, so this one started from the beginning.\n{}", report.text);
@@ -109,16 +108,20 @@ async fn targets_behind(remote: &Remote) -> Result<Vec<String>, Failure> {
         .collect())
 }
 
-/// Scrubs, supplies what other places have of the losses, and only then accepts the rest.
+/// Scrubs, supplies what other places have of the losses, and only then accepts the rest. `resumed` takes the place of the first scrub.
 async fn repair(
     remote: &Remote,
     args: &ScrubArgs,
-    scope: Option<&ScrubScope>,
+    (scope, resumed): (Option<&ScrubScope>, Option<Parsed<Scrub>>),
     copies: &Copies<'_>,
     console: Console,
 ) -> Result<Report, Failure> {
     let run = async || follow(remote, remote.request(|api| api.start_scrub(scope)).await?, console).await;
-    let (mut scrub, mut total, mut before) = (run().await?, Searched::default(), None);
+    let mut scrub = match resumed {
+        Some(scrub) => scrub,
+        None => run().await?,
+    };
+    let (mut total, mut before) = (Searched::default(), None);
     // A scrub names a limited number of losses, so a large one takes several rounds.
     while (exit_of(&scrub) != Exit::Done || !scrub.objects.is_empty()) && before.as_ref() != Some(&losses(&scrub)) {
         before = Some(losses(&scrub));
@@ -215,13 +218,14 @@ async fn report(
     text.extend(unsearched.iter().map(|place| format!("\nNot searched for copies: {}.", escaped(place))));
     if !searched.offering.is_empty() {
         text += &format!(
-            "\nThese groups may have good bytes, as in a spare copy: {}. Before you delete anything, fetch them by adding \
-             --from or --accept-loss.",
+            "\nThese groups may have good bytes, as in a spare copy: {}. They would pass through this machine, and might \
+             leave a strict location. Delete nothing yet: run the scrub in the bucket's region with --from or --accept-loss.",
             escaped(&searched.offering.join(", "))
         );
     }
     text += &match &hidden {
         Ok(_) if !unsearched.is_empty() => "\nDelete nothing yet: correct this, and run the scrub again.".to_owned(),
+        Ok(_) if !searched.offering.is_empty() => String::new(),
         Ok(hidden) => advice_for_lost_objects(&scrub, hidden),
         Err(failure) => format!("\nDelete nothing yet: another group may serve these objects ({}).", failure.sentence),
     };

@@ -5,7 +5,8 @@ use http::{HeaderName, HeaderValue, Method};
 use testkit::wait::{ensure, eventually};
 
 use super::{KEYS, back_up, check, client_of, done, filled, restore, save_token, words};
-use crate::groups::refusal;
+use crate::groups::{Groups, refusal};
+use crate::support::{Ended, Serving};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_root_learns_where_its_bucket_has_gone() {
@@ -213,8 +214,8 @@ async fn a_restored_root_serves_nothing_while_the_bucket_may_be_in_a_silent_grou
     eventually(async || client.put_object("plain", "changed", "newer").await).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_locked_write_during_a_skip_becomes_an_orphan_that_resists_a_purge() {
+/// Leaves `locked/meanwhile` in an orphan of a restored root, and `locked/moved` in `eu`, both with a legal hold.
+async fn with_a_locked_orphan() -> (Groups, Serving) {
     let mut cluster = filled(&[("root", 1), ("eu", 1), ("us", 1)]).await;
     let put = |path: &str, name: &'static str, value: &'static str| {
         Request::new(Method::PUT, path).header(HeaderName::from_static(name), HeaderValue::from_static(value))
@@ -240,17 +241,41 @@ async fn a_locked_write_during_a_skip_becomes_an_orphan_that_resists_a_purge() {
     eventually(async || client.send_ok(held("/locked/meanwhile")).await).await;
     cluster.spawn("eu-1", &[]);
     assert_eq!(eventually(async || client.read_object("locked", "moved", 10).await).await, "held");
+    await_refusal(&cluster, &root, "group purge root locked", "meanwhile").await;
+    (cluster, root)
+}
 
-    let run = |line: &str| {
-        cluster.place.run(&words(&format!("--json {line} --keys new-root-keys --endpoint {}", root.endpoint())))
-    };
+fn at_new_root(cluster: &Groups, root: &Serving, line: &str) -> Ended {
+    cluster.place.run(&words(&format!("--json {line} --keys new-root-keys --endpoint {}", root.endpoint())))
+}
+
+async fn await_refusal(cluster: &Groups, root: &Serving, line: &str, reason: &str) {
     eventually(async || {
-        let ended = run("group purge root locked");
-        ensure(ended.code != 0 && format!("{ended:?}").contains("meanwhile"), ended)
+        let ended = at_new_root(cluster, root, line);
+        ensure(ended.code != 0 && format!("{ended:?}").contains(reason), ended)
     })
     .await;
-    done(&run("group purge root locked --bypass-locks"));
-    assert_eq!(done(&run("group list"))["groups"][0]["orphans"], serde_json::json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_write_during_a_skip_becomes_an_orphan_that_resists_a_purge() {
+    let (cluster, root) = Box::pin(with_a_locked_orphan()).await;
+    done(&at_new_root(&cluster, &root, "group purge root locked --bypass-locks"));
+    assert_eq!(done(&at_new_root(&cluster, &root, "group list"))["groups"][0]["orphans"], serde_json::json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_orphan_replaces_the_bucket_whose_locked_versions_then_resist_a_purge() {
+    let (cluster, root) = Box::pin(with_a_locked_orphan()).await;
+    await_refusal(&cluster, &root, "group adopt root locked", "--replace").await;
+    eventually(async || at_new_root(&cluster, &root, "group adopt root locked --replace").succeeded()).await;
+    let client = client_of(&root, &cluster.credentials());
+    for key in ["earlier", "meanwhile"] {
+        assert_eq!(eventually(async || client.read_object("locked", key, 10).await).await, "held");
+    }
+    await_refusal(&cluster, &root, "group purge eu locked", "moved").await;
+    done(&at_new_root(&cluster, &root, "group purge eu locked --bypass-locks"));
+    assert_eq!(client.read_object("locked", "meanwhile", 10).await.unwrap(), "held");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -307,7 +332,7 @@ async fn the_only_copy_of_a_retained_snapshot_is_not_purged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scrub_tells_a_lost_object_from_a_loss_in_the_spare_copy_of_a_split() {
-    let cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
     cluster.location("both", &["root", "eu"], 2);
     let (client, keys) = (cluster.client("root-1"), (0..8).map(|number| format!("large-{number}")));
     for key in keys.clone() {
@@ -317,7 +342,10 @@ async fn a_scrub_tells_a_lost_object_from_a_loss_in_the_spare_copy_of_a_split() 
     cluster.json("root-1", &words("bucket split plain --location both --yes"));
     keys.clone().for_each(|key| crate::scrub::flip_text(&cluster.place.path("root-1/vault"), &key));
 
+    // Otherwise the scrub repairs the hidden copy from that group.
+    cluster.stop("eu-1");
     let scrub = cluster.run("root-1", &words("scrub --group root"));
+    cluster.restart("eu-1", &[]).await;
     let (hidden, lost): (Vec<_>, Vec<_>) = keys.partition(|key| scrub.out.contains(&format!("{key} in a hidden copy")));
     assert!(!hidden.is_empty() && !lost.is_empty(), "{scrub:?}");
     for key in hidden {
