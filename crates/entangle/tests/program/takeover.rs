@@ -93,6 +93,29 @@ async fn two_clusters_in_one_repository_keep_each_others_last_backup() {
 }
 
 #[tokio::test]
+async fn a_copy_from_a_file_keeps_the_last_backup_of_its_source_although_it_has_the_same_key_and_epoch() {
+    let place = with_key();
+    let source = place.serve(&[]);
+    source.client().create_bucket("photos").await.unwrap();
+    source.stop();
+    offline(&place, "backup --data data --to file");
+    let source = place.serve(&[]);
+    source.client().put_object("photos", "cat", "only in the source").await.unwrap();
+    let last_of_source = back_up(&place, &source, "")["report"]["id"].take();
+    source.stop();
+
+    offline(&place, "restore --from file --data copy --keys data-keys");
+    let copy = place.serve(&["--data", "copy", "--keys", "data-keys"]);
+    succeeds(&place, &copy, "cluster release");
+    for number in 0..20 {
+        copy.client().put_object("photos", &number.to_string(), "only in the copy").await.unwrap();
+    }
+    let taken = back_up(&place, &copy, "--keep 1");
+    assert_eq!(taken["report"]["not_continued"], json!([last_of_source]));
+    assert_eq!(listed(&place), [last_of_source, taken["report"]["id"].clone()]);
+}
+
+#[tokio::test]
 async fn a_rescue_names_what_only_the_backup_has_and_that_backup_stays() {
     let place = with_key();
     let first = founded(&place);

@@ -48,7 +48,7 @@ pub(crate) async fn release(group: &Group, principal: &str) -> Result<bool, Writ
         return Ok(false);
     }
     if first_start::is_isolated(data) {
-        // The restore of a file executes no command, so the root still has the generation of its source.
+        // The restore of a file begins no generation, so the root still has the generation of its source.
         execute(group, principal, GroupOp::Restored { founder: group.identity.replica }).await?;
         remove(group, ISOLATED)?;
     }

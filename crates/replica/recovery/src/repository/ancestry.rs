@@ -74,7 +74,7 @@ async fn continues(session: &Session<'_>, newer: &Snapshot, older: &Snapshot) ->
     if older.size >= newer.size {
         return older.root == newer.root;
     }
-    // A member of an earlier release serves no proof. Its restores and rescues change the members' keys.
+    // A member of an earlier release serves no proof. Its rescues and its restores from a repository change the members' keys.
     if newer.logic < LOGIC_WITH_TAKEOVER_RECORDS {
         return older.policy == newer.policy;
     }

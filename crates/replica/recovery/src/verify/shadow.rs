@@ -210,8 +210,8 @@ pub(crate) struct ShadowState {
 }
 
 impl ShadowState {
-    /// Copies the state of a data folder to a folder inside it, beside the real one. Tables and packs never change
-    /// once they are written, so they are linked and cost no space.
+    /// Copies the state of a data directory to a directory inside it, beside the real one. Tables and packs never
+    /// change once they are written, so they are linked and cost no space.
     pub(crate) fn make(folder: &DataFolder) -> io::Result<Self> {
         let shadow = Self { path: folder.shadow() };
         shadow.remove()?;
