@@ -315,3 +315,56 @@ fn the_write_buffer_of_an_existing_state_follows_the_options() {
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
 }
+
+/// fjall keeps a manifest for each version of a keyspace that it keeps, and each version keeps its write buffers in memory.
+fn manifests(path: &Path) -> usize {
+    let names = walkdir::WalkDir::new(path.join("keyspaces")).into_iter().flatten();
+    names.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"v")).count()
+}
+
+#[test]
+fn an_old_view_keeps_its_rows_but_no_later_write_buffers() {
+    for is_migrated in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let state = open(folder.path(), MIB);
+        if is_migrated {
+            // The value file of these bodies outlasts their migration.
+            write(&state, Table::Bodies, 500..502, Some(5000));
+            flush(&state, Table::Bodies);
+            state.enable_packs().unwrap();
+            while state.migrate(&|| true).unwrap() != store::state::Progress::Idle {}
+        }
+        write(&state, Table::Catalog, 0..2000, Some(ROW_LEN));
+        flush(&state, Table::Catalog);
+        write(&state, Table::Catalog, 1000..3000, Some(ROW_LEN + 1));
+        write(&state, Table::Bodies, 0..100, Some(100));
+        state.apply(StateBatch { writes: Vec::new(), applied: b"cut".to_vec() }).unwrap();
+        let expected = [Table::Catalog, Table::Bodies].map(|table| (table, rows_of(&state, table)));
+        let ((view, applied), before) = (state.frozen().unwrap(), manifests(folder.path()));
+        assert_eq!(applied.as_deref(), Some(&b"cut"[..]));
+
+        write(&state, Table::Bodies, 0..600, None);
+        for round in 0..30 {
+            write(&state, Table::Catalog, 0..4000, Some(ROW_LEN + 2 + round));
+            flush(&state, Table::Catalog);
+        }
+        let after = manifests(folder.path());
+        assert!(after < before + 20, "{before} versions have become {after}");
+        for (table, rows) in expected {
+            assert!(rows_of(&*view, table) == rows);
+            assert!(rows.iter().all(|(key, value)| view.get(table, key).unwrap().as_ref() == Some(value)));
+            assert_eq!(view.get(table, &key(3500)).unwrap(), None);
+        }
+    }
+}
+
+#[test]
+fn an_old_view_reads_the_value_files_of_a_state_without_packs() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = open(folder.path(), MIB);
+    fill_files(&state, Table::Bodies, 100, 5000);
+    let (expected, view) = (rows_of(&state, Table::Bodies), state.snapshot());
+    write(&state, Table::Bodies, 0..100, Some(6000));
+    flush(&state, Table::Bodies);
+    assert!(rows_of(&*view, Table::Bodies) == expected);
+}

@@ -132,3 +132,33 @@ fn a_pack_is_not_compacted_while_another_state_shares_it() {
     assert_eq!(state.collect_packs(true).unwrap(), Progress::Worked);
     assert_eq!(len(&path, "packs"), 5 * BODY_LEN as u64);
 }
+
+#[test]
+fn sharing_a_damaged_row_leaves_the_new_key_without_a_body() {
+    let folder = tempfile::tempdir().unwrap();
+    let (from, to) = (Bytes::from(10_u32.to_be_bytes().to_vec()), Bytes::from_static(b"copy"));
+    let state = open(folder.path());
+    apply(&state, [10, 20].into_iter(), true);
+    assert_eq!(state.get(Table::Links, &from).unwrap(), None);
+    apply(&state, [20].into_iter(), false);
+    state.reclaim(true, &|| true).unwrap();
+    drop(state);
+
+    let files = WalkDir::new(folder.path().join("keyspaces")).into_iter().flatten();
+    for file in files.filter(|file| file.file_type().is_file()) {
+        let mut bytes = std::fs::read(file.path()).unwrap();
+        if let Some(at) = bytes.windows(32).position(|window| window == &body(10)[100..132]) {
+            bytes[at] ^= 1;
+            std::fs::write(file.path(), bytes).unwrap();
+        }
+    }
+    let state = open(folder.path());
+    assert!(state.get(Table::Bodies, &from).is_err() && state.take_suspicion());
+
+    let link = state.get(Table::Links, &from).unwrap();
+    assert!(link.is_some() && state.take_suspicion());
+    let write = |table, value| Write { table, key: to.clone(), value };
+    let writes = vec![write(Table::Links, link), write(Table::Bodies, Some(Bytes::new()))];
+    state.apply(StateBatch { writes, applied: b"cut".to_vec() }).unwrap();
+    assert_eq!(state.get(Table::Bodies, &to).unwrap(), None);
+}

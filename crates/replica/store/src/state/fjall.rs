@@ -13,7 +13,7 @@ use types::state::{ReadError, StateRead, Table, Visit, VisitDigest, Write};
 use super::garbage::Garbage;
 use super::lsm::Lsm;
 use super::options::FjallOptions;
-use super::packs::{PackStats, Packs, Progress};
+use super::packs::{PackStats, Packs, Progress, link_to_nothing};
 use super::rows::{Change, RowStore as _, Rows, Space};
 use super::{Snapshot, State, StateBatch, StateError};
 use crate::disk::RealDisk;
@@ -46,6 +46,9 @@ impl FjallState {
         let disk = RealDisk::open(&directory).map_err(failed_at(&directory))?;
         let has_packs = rows.has_packs();
         let packs = Packs::open(rows, Arc::new(disk), PACK_LEN, has_packs)?;
+        if packs.is_migrated() {
+            packs.rows().note_migrated();
+        }
         Ok(Self(Arc::new(Inner { packs, directory, reclaiming: Mutex::new(0) })))
     }
 
@@ -177,6 +180,9 @@ impl FjallState {
         }
         let (progress, len) = self.0.packs.migrate()?;
         *moved_len += len;
+        if self.is_migrated() {
+            self.rows().note_migrated();
+        }
         Ok(progress)
     }
 
@@ -282,7 +288,13 @@ fn failed_at(path: &Path) -> impl Fn(std::io::Error) -> StateError {
 impl StateRead for FjallState {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         if matches!(table, Table::Links | Table::Linked) {
-            return self.0.packs.view().get(table, key);
+            let found = self.0.packs.view().get(table, key)?;
+            // A command that shares a damaged row must not stop the member. The new key lacks its body until the scrub repairs both.
+            if found.is_none() && table == Table::Links && self.rows().is_damaged(Space::BODIES, key) {
+                self.suspect();
+                return Ok(Some(link_to_nothing()));
+            }
+            return Ok(found);
         }
         match self.rows().get(Space::Table(table), key)? {
             // A packed body takes several reads, which need one view.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ::fjall::{self as fjall, AbstractTree as _, Database, Keyspace, PersistMode, Readable, UserKey};
+use ::fjall::{self as fjall, AbstractTree as _, Database, Keyspace, PersistMode, UserKey};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use placement::space::{Account, Class};
@@ -16,6 +16,7 @@ use types::state::{ReadError, Table};
 
 use super::gaps::Gaps;
 use super::garbage::Garbage;
+use super::moments::{Bounds, Moment, Moments, Pairs};
 use super::options::{FjallOptions, META, PACK_INDEX, SEPARATE_LEN};
 use super::reclaim::{Host, Reclaimer};
 use super::rows::{Change, Range, RowStore, Rows, Space};
@@ -31,6 +32,8 @@ const APPLIED_KEY: &[u8] = b"applied";
 const CATALOG: Space = Space::Table(Table::Catalog);
 /// The tables whose deleted rows [`Lsm::reclaim`] removes. The others are small and rewritten all the time.
 const RECLAIMED: [Space; 3] = [Space::BODIES, CATALOG, Space::PackIndex];
+/// What a row takes in a write buffer beside its bytes, about.
+const ROW_OVERHEAD: usize = 64;
 /// Table and value files that are kept open.
 const OPEN_FILES_MAX: usize = 900;
 /// With less free space than this, an unexplained write failure is attributed to the full disk.
@@ -49,9 +52,8 @@ pub(super) struct Lsm {
 struct Shared {
     /// Held while a batch is committed and published.
     writing: Mutex<()>,
-    /// The state after the last complete batch. A snapshot taken at any other time can see half of a batch, because a
-    /// flush or compaction that ends during a commit advances fjall's visible sequence number past that commit.
-    published: Mutex<fjall::Snapshot>,
+    /// Of `tables`, followed by `meta`.
+    moments: Moments,
     /// For each of [`RECLAIMED`].
     reclaimers: [Reclaimer; 3],
     /// Those of the catalog.
@@ -99,10 +101,11 @@ impl Lsm {
         let (retry, ledger, meta) = (open(Table::Retry.name())?, open(Table::Ledger.name())?, open(META)?);
         let tables = [catalog, bodies, retry, ledger, open(PACK_INDEX)?];
         let reclaimers = RECLAIMED.map(|space| Reclaimer::new(&tables[index(space)]));
-        let published = Mutex::new(database.snapshot());
+        let keyspaces = tables.iter().chain([&meta]).cloned().collect();
+        let moments = Moments::new(&database, keyspaces, path, options.write_buffer_len / 4);
         let shared = Arc::new(Shared {
             writing: Mutex::new(()),
-            published,
+            moments,
             reclaimers,
             gaps: Gaps::default(),
             arenas: Mutex::default(),
@@ -190,9 +193,9 @@ impl Lsm {
         batch
     }
 
-    fn publish(&self, batch: fjall::OwnedWriteBatch, _writing: &MutexGuard<'_, ()>) -> fjall::Result<()> {
+    fn publish(&self, batch: fjall::OwnedWriteBatch, len: u64, _writing: &MutexGuard<'_, ()>) -> fjall::Result<()> {
         batch.commit()?;
-        *self.shared.published.lock() = self.database.snapshot();
+        self.shared.moments.publish(&self.database, len);
         Ok(())
     }
 
@@ -223,10 +226,15 @@ impl Lsm {
     pub(super) fn allow_packs(&self) -> Result<(), StateError> {
         let mut batch = self.maintenance_batch();
         batch.insert(&self.meta, FORMAT_KEY, FORMAT_WITH_PACKS);
-        self.publish(batch, &self.shared.writing.lock()).map_err(|error| self.failed(error))?;
+        self.publish(batch, 0, &self.shared.writing.lock()).map_err(|error| self.failed(error))?;
         self.sync()?;
         self.shared.has_packs.store(true, Ordering::Release);
         Ok(())
+    }
+
+    /// Records that all long bodies are in packs.
+    pub(super) fn note_migrated(&self) {
+        self.shared.moments.note_unseparated();
     }
 
     pub(super) fn applied(&self) -> Result<Option<Vec<u8>>, StateError> {
@@ -257,22 +265,27 @@ impl Lsm {
         }
     }
 
-    fn unreadable(&self, error: &fjall::Error) -> ReadError {
-        self.suspect();
-        ReadError(error.to_string())
+    /// Whether a row cannot be read because its file is damaged, and not because the operating system refuses.
+    pub(super) fn is_damaged(&self, table: Space, key: &[u8]) -> bool {
+        self.table(table).get(key).is_err_and(|error| matches!(self.failed(error), StateError::Damaged { .. }))
     }
 
-    fn range_at(&self, snapshot: fjall::Snapshot, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
-        let (table, view) = (self.table(space), snapshot.seqno());
+    fn unreadable(&self, error: impl Into<fjall::Error>) -> ReadError {
+        self.suspect();
+        ReadError(error.into().to_string())
+    }
+
+    fn range_at(&self, moment: Arc<Moment>, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
+        let view = moment.seqno;
         let open = move |start: &[u8], end: &[u8]| {
-            self.rows(bounds(start, end).map(|bounds| snapshot.range::<&[u8], _>(table, bounds)))
+            self.rows(bounds(start, end).map(|bounds| moment.range(index(space), bounds)))
         };
         if space == CATALOG { self.shared.gaps.scan(view, start, end, open) } else { open(start, end) }
     }
 
-    fn rows(&self, rows: Option<fjall::Iter>) -> Range<'_> {
+    fn rows(&self, rows: Option<Pairs>) -> Range<'_> {
         Box::new(rows.into_iter().flatten().map(|row| {
-            let (key, value) = row.into_inner().map_err(|error| self.unreadable(&error))?;
+            let (key, value) = row.map_err(|error| self.unreadable(error))?;
             Ok((key.into(), value.into()))
         }))
     }
@@ -335,7 +348,7 @@ impl Host for Reclaiming<'_> {
 
     /// fjall removes them when it rotates a memtable after a later write.
     fn release(&self) -> fjall::Result<()> {
-        self.state.publish(self.state.maintenance_batch(), &self.state.shared.writing.lock())?;
+        self.state.publish(self.state.maintenance_batch(), 0, &self.state.shared.writing.lock())?;
         self.flush_one(&self.state.meta)
     }
 
@@ -345,9 +358,9 @@ impl Host for Reclaiming<'_> {
         let Some(value) = keyspace.get(&key)?.filter(|value| value.len() >= SEPARATE_LEN as usize) else {
             return Ok(());
         };
-        let mut batch = self.state.maintenance_batch();
+        let (mut batch, len) = (self.state.maintenance_batch(), value.len() as u64);
         batch.insert(keyspace, key, value);
-        self.state.publish(batch, &writing)
+        self.state.publish(batch, len, &writing)
     }
 }
 
@@ -372,8 +385,6 @@ fn failed(folder: &str, error: fjall::Error) -> StateError {
     }
 }
 
-type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
-
 /// The range of a scan; `None` when it is empty.
 fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> Option<Bounds<'a>> {
     match end {
@@ -389,12 +400,11 @@ impl Rows for Lsm {
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        Ok(self.table(space).get(key).map_err(|error| self.unreadable(&error))?.map(Bytes::from))
+        Ok(self.table(space).get(key).map_err(|error| self.unreadable(error))?.map(Bytes::from))
     }
 
     fn range(&self, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
-        let snapshot = self.shared.published.lock().clone();
-        self.range_at(snapshot, space, start, end)
+        self.range_at(self.shared.moments.newest(), space, start, end)
     }
 }
 
@@ -402,7 +412,7 @@ impl RowStore for Lsm {
     type View = LsmView;
 
     fn view(&self) -> LsmView {
-        LsmView { state: self.clone(), snapshot: self.shared.published.lock().clone() }
+        LsmView { moment: self.shared.moments.newest(), state: self.clone() }
     }
 
     fn commit(&self, changes: Vec<Change>, applied: Option<Vec<u8>>) -> Result<(), StateError> {
@@ -411,7 +421,9 @@ impl RowStore for Lsm {
             .durability(Some(PersistMode::Buffer));
         let (mut arenas, mut filled) = (self.shared.arenas.lock(), Vec::new());
         let mut filled_keys = self.shared.filled_keys.lock();
+        let mut len = 0;
         for change in changes {
+            len += ROW_OVERHEAD + change.key.len() + change.value.as_ref().map_or(0, Bytes::len);
             let (table, arena) = (self.table(change.space), &mut arenas[index(change.space)]);
             let key = arena.copy(&change.key);
             match change.value {
@@ -433,9 +445,8 @@ impl RowStore for Lsm {
             None => batch.insert(&self.meta, TOUCHED_KEY, []),
         }
         let writing = self.shared.writing.lock();
-        let last_view = self.shared.published.lock().seqno();
-        self.shared.gaps.fill(filled, last_view);
-        self.publish(batch, &writing).map_err(|error| self.failed(error))
+        self.shared.gaps.fill(filled, self.shared.moments.newest().seqno);
+        self.publish(batch, len as u64, &writing).map_err(|error| self.failed(error))
     }
 
     fn sync(&self) -> Result<(), StateError> {
@@ -451,14 +462,16 @@ impl RowStore for Lsm {
 
 /// A view of an [`Lsm`].
 pub(super) struct LsmView {
+    /// Dropped first, because it may remove files, which needs the database's lock.
+    moment: Arc<Moment>,
     state: Lsm,
-    snapshot: fjall::Snapshot,
 }
 
 impl LsmView {
     /// The `applied` of the last batch that this view has.
     pub(super) fn applied(&self) -> Result<Option<Vec<u8>>, StateError> {
-        let applied = self.snapshot.get(&self.state.meta, APPLIED_KEY).map_err(|error| self.state.failed(error))?;
+        let applied =
+            self.moment.get(self.state.tables.len(), APPLIED_KEY).map_err(|error| self.state.failed(error.into()))?;
         Ok(applied.map(|applied| applied.to_vec()))
     }
 }
@@ -469,11 +482,11 @@ impl Rows for LsmView {
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        let found = self.snapshot.get(self.state.table(space), key).map_err(|error| self.state.unreadable(&error))?;
+        let found = self.moment.get(index(space), key).map_err(|error| self.state.unreadable(error))?;
         Ok(found.map(Bytes::from))
     }
 
     fn range(&self, space: Space, start: &[u8], end: &[u8]) -> Range<'_> {
-        self.state.range_at(self.snapshot.clone(), space, start, end)
+        self.state.range_at(self.moment.clone(), space, start, end)
     }
 }

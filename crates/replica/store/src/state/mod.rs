@@ -15,6 +15,7 @@ mod link;
 mod lsm;
 mod manifest;
 mod mem;
+mod moments;
 mod options;
 mod packs;
 mod reclaim;

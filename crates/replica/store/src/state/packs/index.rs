@@ -103,6 +103,11 @@ pub(super) fn decode_digest(mut value: &[u8]) -> Result<BodyDigest, ReadError> {
     Ok(BodyDigest { hash: take(&mut value)?, len: u32::from_be_bytes(take(&mut value)?) })
 }
 
+/// A link that no body has.
+pub(in crate::state) fn link_to_nothing() -> Bytes {
+    encode_digest(BodyDigest { len: 0, hash: [0; 32] })
+}
+
 fn encode_digest(digest: BodyDigest) -> Bytes {
     [&digest.hash[..], &digest.len.to_be_bytes()].concat().into()
 }

@@ -28,6 +28,7 @@ mod write;
 
 use collector::Collector;
 use files::{Appender, PackFiles};
+pub(super) use index::link_to_nothing;
 use migration::Migration;
 use readers::{Pin, Readers};
 pub(super) use view::View;
