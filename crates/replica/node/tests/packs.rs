@@ -4,6 +4,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use node::Node;
 use testkit::cluster::Group;
 use testkit::disk::{files, find};
@@ -111,5 +112,28 @@ async fn the_scrub_repairs_rot_in_a_pack_without_rewriting_the_state() {
     assert!(packs(&data).iter().all(|path| path.starts_with(data.join("state"))));
     assert_eq!(crate::storage::scrub(group.node(1)).await.findings.metadata.unwrap().damaged, 0);
     assert_reads(group.node(1), 0..COUNT).await;
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_repairs_more_bodies_than_one_check_names() {
+    const NAMED_MAX: usize = 10_000;
+    let group = Group::start(3, 1, Duration::from_millis(1)).await;
+    crate::storage::change(&group, node::Change::Upgrade).await;
+    let node = group.node(1);
+    create_bucket(node, BUCKET).await;
+    put(node, BUCKET, "a", &bytes(1, 5000)).await;
+    put(node, BUCKET, "z", &bytes(2, 5000)).await;
+    until(async || node.pack_stats().len == 10_000).await;
+    let copies =
+        futures::stream::iter(0..NAMED_MAX).map(|number| async move { copy(node, "a", &format!("b{number}")).await });
+    copies.buffer_unordered(64).count().await;
+    group.have_one_ledger().await;
+    let pack = std::fs::OpenOptions::new().write(true).open(&packs(&group.folder().join("1"))[0]).unwrap();
+    pack.write_all_at(b"rot in both bodies", 4990).unwrap();
+
+    let found = crate::storage::scrub(node).await.findings.metadata.unwrap();
+    assert_eq!(found.damaged, found.repaired);
+    assert_eq!(crate::storage::scrub(node).await.findings.metadata.unwrap().damaged, 0);
     group.stop().await;
 }

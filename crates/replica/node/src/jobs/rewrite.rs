@@ -260,9 +260,11 @@ pub(super) async fn wipe_packs(group: &Arc<Group>) -> Result<(), RewriteError> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use store::state::{FjallOptions, FjallState};
     use testkit::wait::until;
+    use types::state::{StateRead as _, Table, Write};
 
-    use super::{RewriteError, remove_others, start_removal};
+    use super::{Batch, RewriteError, remove_others, start_removal};
     use crate::{Node, NodeConfig};
 
     #[tokio::test(flavor = "multi_thread")]
@@ -273,6 +275,19 @@ mod tests {
         std::fs::write(folder.path().join("data/state-9"), "not a directory").unwrap();
         start_removal(node.group());
         until(async || node.jobs().iter().any(|job| job.name == "heal" && job.failures > 0)).await;
+        node.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_copy_does_not_grow_into_the_reserve() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig { reserve_len: 0, ..NodeConfig::new(folder.path().join("data")) }).unwrap();
+        let copy = FjallState::open(folder.path().join("copy"), FjallOptions::default()).unwrap();
+        let mut batch = Batch::new(node.group(), &copy);
+        batch.push(Write { table: Table::Bodies, key: "key".into(), value: Some("body".into()) }).unwrap();
+        batch.len = usize::MAX / 2;
+        assert!(matches!(batch.flush(), Err(RewriteError::NoSpace(_))));
+        assert_eq!(copy.get(Table::Bodies, b"key").unwrap(), None);
         node.shutdown().await;
     }
 
