@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use node::Node;
+use store::state::{FjallOptions, FjallState, State as _, StateBatch};
 use testkit::cluster::Group;
 use testkit::disk::{files, find};
 use testkit::requests::{bytes, config, create_bucket, delete, put, read, write};
 use testkit::wait::{until, within};
 use types::command::{Condition, CopyObject, Erase, Source};
+use types::state::{Table, Write};
 use types::{Op, OrderKey, Outcome};
 
 const BUCKET: &str = "photos";
@@ -136,4 +138,62 @@ async fn the_scrub_repairs_more_bodies_than_one_check_names() {
     assert_eq!(found.damaged, found.repaired);
     assert_eq!(crate::storage::scrub(node).await.findings.metadata.unwrap().damaged, 0);
     group.stop().await;
+}
+
+/// A stopped single node with 300 packed objects, whose index is in a file with a damaged block.
+async fn with_damaged_index(folder: &tempfile::TempDir) {
+    let node = Node::start(config(folder)).unwrap();
+    create_bucket(&node, BUCKET).await;
+    for number in 0..300 {
+        node.included(put(&node, BUCKET, &number.to_string(), &bytes(number, 4100)).await.order).await;
+    }
+    until(async || node.pack_stats().len == 300 * 4100).await;
+    node.shutdown().await;
+    let path = folder.path().join("data/state");
+    let state = until(async || FjallState::open(&path, FjallOptions::default()).ok()).await;
+    let absent = Write { table: Table::Catalog, key: "absent".into(), value: None };
+    state.apply(StateBatch { writes: vec![absent], applied: state.applied().unwrap().unwrap() }).unwrap();
+    state.reclaim(true, &|| true).unwrap();
+    drop(state);
+    // The first row with this hash is the pointer of the object.
+    let hash = *blake3::hash(&bytes(7, 4100)).as_bytes();
+    let index = files(&path.join("keyspaces/6/tables")).pop().unwrap();
+    let mut stored = std::fs::read(&index).unwrap();
+    let at = stored.windows(16).position(|window| window == &hash[8..24]).unwrap();
+    stored[at] ^= 1;
+    std::fs::write(&index, stored).unwrap();
+}
+
+async fn assert_has_all_but_the_seventh(node: &Node) {
+    for number in (0..300).filter(|number| *number != 7) {
+        assert!(read(node, BUCKET, &number.to_string()).await == Some(bytes(number, 4100)), "object {number}");
+    }
+    assert_eq!(crate::storage::scrub(node).await.findings.metadata.unwrap().damaged, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_repairs_its_index_without_a_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    with_damaged_index(&folder).await;
+    let node = Node::start(config(&folder)).unwrap();
+    let found = crate::storage::scrub(&node).await.findings.metadata.unwrap();
+    assert_eq!(found.damaged, found.repaired);
+    assert!(read(&node, BUCKET, "7").await == Some(bytes(7, 4100)));
+    assert_has_all_but_the_seventh(&node).await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_that_a_damaged_index_has_stopped_starts_again() {
+    let folder = tempfile::tempdir().unwrap();
+    with_damaged_index(&folder).await;
+    let node = Node::start(config(&folder)).unwrap();
+    delete(&node, BUCKET, "7").await;
+    node.failed().await;
+    node.shutdown().await;
+
+    let node = Node::start(config(&folder)).unwrap();
+    assert_eq!(read(&node, BUCKET, "7").await, None);
+    assert_has_all_but_the_seventh(&node).await;
+    node.shutdown().await;
 }

@@ -7,7 +7,7 @@ use catalog::digest::StateDigest;
 use catalog::query::{self, BodyOwner, InlineBody};
 use store::log::{LogError, LogFiles};
 use store::state::{FjallState, StateError};
-use types::state::{ReadError, StateRead, Table};
+use types::state::{BodyDigest, ReadError, StateRead, Table, VisitDigest};
 
 use super::log::check_row;
 use super::seal::SealMarker;
@@ -92,6 +92,15 @@ pub fn check_state(state: &FjallState, progress: &mut Progress<'_>) -> StateDama
 /// The inline bodies that do not match their digests.
 pub fn damaged_bodies(view: &dyn StateRead, progress: &mut Progress<'_>) -> Result<Vec<DamagedBody>, ReadError> {
     damaged_by(view, &|body| Ok(inline_body(view, body)?.map(|bytes| bytes.len())), progress)
+}
+
+/// The keys and digests of the inline bodies in the catalog of a view.
+pub fn named_bodies(view: &dyn StateRead) -> impl Fn(&mut VisitDigest<'_>) -> Result<(), ReadError> {
+    move |visit| {
+        query::each_inline_body(view, |_, body| {
+            visit(&body.key, BodyDigest { len: u32::try_from(body.len).unwrap_or(u32::MAX), hash: body.digest })
+        })
+    }
 }
 
 fn has_body(view: &dyn StateRead, key: &[u8]) -> Result<bool, ReadError> {

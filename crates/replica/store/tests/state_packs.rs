@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use store::state::{FjallOptions, FjallState, Progress, State as _, StateBatch};
-use types::state::{StateRead as _, Table, Write};
+use types::state::{BodyDigest, StateRead as _, Table, Write};
 use walkdir::WalkDir;
 
 const BODY_LEN: usize = 100_000;
@@ -82,7 +82,7 @@ fn a_copy_and_a_link_share_the_packs_and_change_independently() {
     source.enable_packs().unwrap();
     apply(&source, 0..100, true);
     let copy = open(&paths[1]);
-    copy.copy_bodies_from(&source, &|| true).unwrap().unwrap();
+    copy.copy_bodies_from(&source, &|_| Ok(()), &|| true).unwrap().unwrap();
     source.link_into(&paths[2]).unwrap();
     let (link, shared) = (open(&paths[2]), files(&paths[0], "packs"));
 
@@ -161,4 +161,72 @@ fn sharing_a_damaged_row_leaves_the_new_key_without_a_body() {
     let writes = vec![write(Table::Links, link), write(Table::Bodies, Some(Bytes::new()))];
     state.apply(StateBatch { writes, applied: b"cut".to_vec() }).unwrap();
     assert_eq!(state.get(Table::Bodies, &to).unwrap(), None);
+}
+
+#[test]
+fn a_copy_rebuilds_a_damaged_index() {
+    const COUNT: u32 = 600;
+    let folder = tempfile::tempdir().unwrap();
+    // Two keys share each body.
+    let body = |number: u32| body(10 * (number / 2) + 1).slice(..4100);
+    let write = |number: u32, value| Write { table: Table::Bodies, key: number.to_be_bytes().to_vec().into(), value };
+    let batch = |writes: Vec<Write>| StateBatch { writes, applied: b"cut".to_vec() };
+    let bodies: Vec<Bytes> = (0..COUNT + 2).map(body).collect();
+    let source = folder.path().join("source");
+    let state = open(&source);
+    state.enable_packs().unwrap();
+    state.apply(batch((0..).zip(&bodies).map(|(number, body)| write(number, Some(body.clone()))).collect())).unwrap();
+    state.apply(batch((COUNT..COUNT + 2).map(|number| write(number, None)).collect())).unwrap();
+    state.reclaim(true, &|| true).unwrap();
+    drop(state);
+    let kept = || (0..COUNT).zip(&bodies);
+    let named = |visit: &mut types::state::VisitDigest<'_>| {
+        kept().for_each(|(number, body)| drop(visit(&number.to_be_bytes(), BodyDigest::of(body))));
+        Ok(())
+    };
+
+    let tables =
+        WalkDir::new(&source).into_iter().flatten().filter(|file| file.path().parent().unwrap().ends_with("tables"));
+    let index = tables.max_by_key(|file| file.metadata().unwrap().len()).unwrap().into_path();
+    let intact = std::fs::read(&index).unwrap();
+    let mut incomplete = 0;
+    for at in (100..intact.len() * 9 / 10).step_by(4000) {
+        let mut damaged = intact.clone();
+        damaged[at] ^= 1;
+        std::fs::write(&index, damaged).unwrap();
+        let (state, copy) = (open(&source), open(&folder.path().join(at.to_string())));
+        assert!(state.has_damaged_index(), "byte {at}");
+        let copied = copy.copy_bodies_from(&state, &named, &|| true).unwrap();
+        let found = |(number, body): (u32, &Bytes)| {
+            copy.get(Table::Bodies, &number.to_be_bytes()).unwrap().inspect(|found| assert!(found == body)).is_some()
+        };
+        assert_eq!(kept().all(found), copied.is_ok(), "byte {at}");
+        // One block has both the last rows of bodies and the first rows of extents.
+        incomplete += usize::from(copied.is_err());
+        if copied.is_err() {
+            continue;
+        }
+        assert_eq!(files(&source, "packs"), files(&folder.path().join(at.to_string()), "packs"));
+
+        copy.apply(batch((0..COUNT).step_by(2).map(|number| write(number, None)).collect())).unwrap();
+        assert!(kept().skip(1).step_by(2).all(found));
+        copy.apply(batch((1..COUNT).step_by(2).map(|number| write(number, None)).collect())).unwrap();
+        assert_eq!(copy.pack_stats().dead_len, copy.pack_stats().len);
+    }
+    assert!(intact.len() > 40_000 && incomplete <= 1, "{incomplete} copies of {} bytes", intact.len());
+}
+
+#[test]
+fn the_migration_waits_for_a_reader_of_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = open(folder.path());
+    apply(&state, 0..2800, true);
+    state.enable_packs().unwrap();
+    let (reader, _) = state.frozen_rows().unwrap();
+    let migrate = || std::iter::repeat_with(|| state.migrate(&|| true).unwrap()).find(|step| *step != Progress::Worked);
+    assert_eq!(migrate(), Some(Progress::WaitsForReaders));
+    assert!(state.pack_stats().len < 210 << 20, "{} bytes are moved", state.pack_stats().len);
+    drop(reader);
+    assert_eq!(migrate(), Some(Progress::Idle));
+    assert_has(&state, 0..2800);
 }

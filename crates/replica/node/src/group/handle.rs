@@ -232,9 +232,8 @@ impl Group {
     /// Records why the node stopped, and ends the watches. Only the first reason is kept.
     pub(crate) fn fail(&self, reason: StopReason) {
         use StopReason::{Ledger, Panicked, State};
-        if matches!(reason, State(_) | Ledger(_) | Panicked)
-            && self.members.current().members != [self.identity.replica]
-        {
+        let has_peers = self.members.current().members != [self.identity.replica];
+        if matches!(reason, State(_)) || (has_peers && matches!(reason, Ledger(_) | Panicked)) {
             // Without the marker, the node meets the damage again, and has another chance to write it.
             let _ = std::fs::write(self.host.config.data.join(SUSPECT), b"");
         }

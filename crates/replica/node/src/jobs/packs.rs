@@ -17,7 +17,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// One step works for about this long, and then pauses for as long as it has worked, unless the disk is full.
 const WORK_FOR: Duration = Duration::from_millis(250);
 const WAITS_FOR: &str =
-    "it needs space that is not free yet; a backup, an erasure or a state transfer keeps deleted bodies";
+    "it needs space that is not free yet; a backup, a scrub, an erasure or a state transfer keeps deleted bodies";
 /// Most readers end within milliseconds.
 const READERS_PAUSE: Duration = Duration::from_millis(100);
 /// An upper bound for what one step of the migration writes.

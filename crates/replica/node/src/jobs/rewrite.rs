@@ -24,6 +24,7 @@ use crate::group::state::Copied;
 use crate::host::folder::StateFolder;
 use crate::host::lifetime::blocking;
 use crate::host::progress;
+use crate::replica::check::named_bodies;
 use crate::replica::rows;
 use crate::replica::seal::{CopyView, SealMarker};
 use crate::replica::stagger::Stagger;
@@ -179,7 +180,7 @@ impl<'a> Batch<'a> {
 
     pub(super) fn flush(&mut self) -> Result<(), RewriteError> {
         self.group.host.advance().map_err(|_| RewriteError::Stopping)?;
-        // A copy that cannot share the packs, because their index is damaged, is larger than it was expected to be.
+        // Bodies that replace damaged ones make the copy larger than it was expected to be.
         admit(self.group, std::mem::take(&mut self.len) as u64)?;
         // No marker yet: a state without one stands nowhere.
         Ok(self.copy.apply(StateBatch { writes: core::mem::take(&mut self.writes), applied: Vec::new() })?)
@@ -190,7 +191,8 @@ impl<'a> Batch<'a> {
 pub(super) fn copy_table(group: &Group, from: &CopyView, table: Table, copy: &FjallState) -> Result<(), RewriteError> {
     if table == Table::Bodies {
         // These are the bodies of a later moment. The keys that have changed since `from` are copied again in any case.
-        let copied = copy.copy_bodies_from(&group.state.stored_owned(), &|| group.host.advance().is_ok());
+        let (source, named) = (group.state.stored_owned(), named_bodies(from.view.as_ref()));
+        let copied = copy.copy_bodies_from(&source, &named, &|| group.host.advance().is_ok());
         group.host.running().map_err(|_| RewriteError::Stopping)?;
         return Ok(copied??);
     }

@@ -13,7 +13,7 @@ use types::state::{ReadError, StateRead, Table, Visit, VisitDigest, Write};
 use super::garbage::Garbage;
 use super::lsm::Lsm;
 use super::options::FjallOptions;
-use super::packs::{PackStats, Packs, Progress, link_to_nothing};
+use super::packs::{NamedBodies, PackStats, Packs, Progress, link_to_nothing};
 use super::rows::{Change, RowStore as _, Rows, Space};
 use super::{Snapshot, State, StateBatch, StateError};
 use crate::disk::RealDisk;
@@ -176,6 +176,9 @@ impl FjallState {
         // This comes first, so that no more is moved while the old rows cannot be freed.
         if *moved_len >= MIGRATED_LEN_MAX {
             self.rows().reclaim(false, goes_on)?;
+            if self.rows().is_held_up() {
+                return Ok(Progress::WaitsForReaders);
+            }
             *moved_len = 0;
         }
         let (progress, len) = self.0.packs.migrate()?;
@@ -207,34 +210,48 @@ impl FjallState {
 
     /// Gives a state that has no bodies yet the present bodies of `source`. It shares the packs, and copies only live rows.
     ///
-    /// The inner error means that `source` is damaged. The bodies that were copied until then are complete.
+    /// If the index of the packs is damaged, a new one is built for `bodies`. The inner error means that `source` is damaged,
+    /// and that the copy lacks some bodies. Those that it has are complete.
     pub fn copy_bodies_from(
         &self,
         source: &Self,
+        bodies: &NamedBodies<'_>,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<Result<(), ReadError>, StateError> {
         let follow_format = || if source.has_packs() { self.enable_packs() } else { Ok(()) };
         follow_format()?;
-        // Half of an index is of no use.
-        if let Some(error) = source.rows().range(Space::PackIndex, b"", b"").find_map(Result::err) {
-            return Ok(Err(error));
-        }
         let view = source.link_packs(&self.0.directory, |rows| Ok(rows.view()))?;
         // The source may have got its first packs meanwhile.
         follow_format()?;
-        let index = self.copy_rows(&view, Space::PackIndex, goes_on, |rows| {
-            let change = |(key, value)| Change { space: Space::PackIndex, key, value: Some(value) };
-            self.rows().commit(rows.into_iter().map(change).collect(), None)
-        })?;
-        index.map_err(|error| StateError::Damaged {
-            folder: source.0.directory.display().to_string(),
-            reason: error.0,
-        })?;
+        let packed = if is_damaged(&view, Space::PackIndex) {
+            self.0.packs.rebuild(&view, bodies, goes_on)?
+        } else {
+            let index = self.copy_rows(&view, Space::PackIndex, goes_on, |rows| {
+                let change = |(key, value)| Change { space: Space::PackIndex, key, value: Some(value) };
+                self.rows().commit(rows.into_iter().map(change).collect(), None)
+            })?;
+            // Half of an index is of no use.
+            let folder = source.0.directory.display().to_string();
+            Ok(index.map_err(|error| StateError::Damaged { folder, reason: error.0 })?)
+        };
         self.0.packs.reload()?;
-        self.copy_rows(&view, Space::BODIES, goes_on, |rows| {
+        let rows = self.copy_rows(&view, Space::BODIES, goes_on, |rows| {
             let write = |(key, value)| Write { table: Table::Bodies, key, value: Some(value) };
             self.0.packs.apply(rows.into_iter().map(write).collect(), Vec::new())
-        })
+        })?;
+        Ok(packed.and(rows))
+    }
+
+    /// Whether a part of the index of the packs cannot be read. Reads all of it.
+    #[must_use]
+    pub fn has_damaged_index(&self) -> bool {
+        is_damaged(self.rows(), Space::PackIndex)
+    }
+
+    /// The same for the bodies outside the packs.
+    #[must_use]
+    pub fn has_damaged_rows_of_bodies(&self) -> bool {
+        is_damaged(self.rows(), Space::BODIES)
     }
 
     fn copy_rows(
@@ -279,6 +296,10 @@ impl FjallState {
         File::open(to).and_then(|directory| directory.sync_all()).map_err(failed_at(to))?;
         Ok(captured)
     }
+}
+
+fn is_damaged(rows: &dyn Rows, space: Space) -> bool {
+    rows.range(space, b"", b"").any(|row| row.is_err())
 }
 
 fn failed_at(path: &Path) -> impl Fn(std::io::Error) -> StateError {

@@ -186,6 +186,11 @@ impl Lsm {
         outcomes.into_iter().collect::<Result<(), _>>().map_err(|error| self.failed(error))
     }
 
+    /// Whether views keep so many replaced files on the disk that [`Lsm::reclaim`] pauses.
+    pub(super) fn is_held_up(&self) -> bool {
+        self.shared.reclaimers.iter().any(Reclaimer::is_held_up)
+    }
+
     /// A batch that changes nothing. Like every batch, it writes to `meta`.
     fn maintenance_batch(&self) -> fjall::OwnedWriteBatch {
         let mut batch = self.database.batch().durability(Some(PersistMode::Buffer));

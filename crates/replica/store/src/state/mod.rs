@@ -27,7 +27,7 @@ pub use garbage::Garbage;
 pub use manifest::check_manifests;
 pub use mem::MemState;
 pub use options::FjallOptions;
-pub use packs::{PACKED_LEN_MIN, PackStats, Progress};
+pub use packs::{NamedBodies, PACKED_LEN_MIN, PackStats, Progress};
 
 /// Changes that are made together.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

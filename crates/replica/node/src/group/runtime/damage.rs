@@ -18,8 +18,8 @@ use types::archive::TILE_ENTRIES;
 use types::state::{StateRead as _, Table};
 use types::{GroupId, ReplicaId};
 
-use super::spare_hashes;
 use super::start::open_disk;
+use super::{pack_index, spare_hashes};
 use crate::config::{GroupConfig, NodeConfig};
 use crate::error::StartError;
 use crate::group::state::stored_membership;
@@ -41,6 +41,7 @@ pub(super) fn check_if_suspect(config: &NodeConfig) -> Result<bool, StartError> 
     if !marker.exists() {
         return Ok(false);
     }
+    rebuild_pack_index(config);
     if let Some(damage) = find(config, false) {
         return Err(StartError::Damaged(damage));
     }
@@ -55,6 +56,22 @@ pub(super) fn find(config: &NodeConfig, has_failed: bool) -> Option<String> {
     let folder = DataFolder::open_for(&config.data, group.group()).ok().filter(|folder| has_peers(folder, group))?;
     let found = catch_unwind(AssertUnwindSafe(|| in_files(&folder, has_failed)));
     found.unwrap_or_else(|_| Some("the files of the state cannot be parsed".to_owned()))
+}
+
+/// Builds a damaged index of the pack files again. Returns whether another start may succeed.
+pub(super) fn rebuild_pack_index(config: &NodeConfig) -> bool {
+    let rebuild = || {
+        let group = config.group.as_ref().map_or(GroupId::ROOT, GroupConfig::group);
+        let folder = DataFolder::open_for(&config.data, group).ok()?;
+        pack_index::rebuild(&folder, &open_state(&folder).ok()?)
+            .inspect_err(|error| tracing::error!(%error, "the damaged index of the pack files was not rebuilt"))
+            .ok()
+    };
+    let is_rebuilt = catch_unwind(AssertUnwindSafe(rebuild)).is_ok_and(|rebuilt| rebuilt == Some(true));
+    if is_rebuilt {
+        tracing::warn!("rebuilt the damaged index of the pack files; run `entangle scrub`, and check the disk");
+    }
+    is_rebuilt
 }
 
 /// Writes the damaged ledger files of a node without peers again. Returns whether another start may succeed.

@@ -12,6 +12,7 @@ mod effects;
 mod following;
 mod install;
 mod journals;
+mod pack_index;
 pub(crate) mod recover;
 mod report;
 mod retention;

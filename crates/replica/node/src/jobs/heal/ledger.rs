@@ -67,7 +67,7 @@ pub(super) async fn heal(pass: &mut Pass) -> Result<(), Stopping> {
 
 fn check_and_repair(group: &Group, supplied: &Supplied, outcome: &mut Outcome) -> Result<(), LogError> {
     let log = &group.ledger.log;
-    let (view, marker) = group.state.stored().frozen().map_err(unreadable)?;
+    let (view, marker) = group.state.stored().frozen_rows().map_err(unreadable)?;
     let Some(marker) = marker else { return Ok(()) };
     let sealed =
         Frontier::from_bytes(&SealMarker::from_bytes(&marker).map_err(unreadable)?.frontier).map_err(unreadable)?;

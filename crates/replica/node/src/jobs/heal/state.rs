@@ -112,16 +112,19 @@ async fn repair_packed(pass: &mut Pass, mut damage: StateDamage) -> Result<State
     let (group, supplied) = (pass.group.clone(), pass.supplied.clone());
     let repair = move || {
         let (state, mut failure) = (group.state.stored_owned(), None);
+        if !state.has_packs() || damage.bodies.is_empty() || state.has_damaged_index() {
+            return (damage, failure);
+        }
         let is_intact = |body| matches!(inline_body(state.as_ref(), body), Ok(Some(_)));
         damage.bodies.retain(|DamagedBody { body, is_missing, .. }| {
-            if *is_missing || !state.has_packs() || failure.is_some() || group.host.advance().is_err() {
+            if *is_missing || failure.is_some() || group.host.advance().is_err() {
                 return true;
             }
             // The repair of another key with the same bytes may have repaired this one.
             if !is_intact(*body)
                 && let Some(bytes) = spare(&group, &supplied, *body)
             {
-                failure = state.repair_packed(&bytes).and_then(|_| state.sync()).err();
+                failure = replace_packed(&group, &state, &bytes).err();
             }
             !is_intact(*body)
         });
@@ -130,6 +133,13 @@ async fn repair_packed(pass: &mut Pass, mut damage: StateDamage) -> Result<State
     let (damage, failure) = blocking(repair).await?;
     pass.report.problems.extend(failure.map(|error| format!("a pack file was not repaired: {error}")));
     Ok(damage)
+}
+
+fn replace_packed(group: &Group, state: &FjallState, bytes: &[u8]) -> Result<(), RewriteError> {
+    group.host.space.measure();
+    let admitted = group.host.space.account().admit_before_freeing(bytes.len() as u64);
+    admitted.map_err(|error| RewriteError::Source(error.to_string()))?;
+    Ok(state.repair_packed(bytes).and_then(|_| state.sync())?)
 }
 
 /// A damaged file counts by itself only if no damaged row explains it.
@@ -178,6 +188,10 @@ fn spare(group: &Group, supplied: &Supplied, body: InlineBody) -> Option<bytes::
 
 /// Whether a local copy would have less damage, and lose nothing unasked.
 fn is_copy_useful(group: &Group, supplied: &Supplied, damage: &StateDamage, droppable: &BTreeSet<Vec<u8>>) -> bool {
+    // The copy finds the bodies that only a damaged index hides. It fails if another one would be lost.
+    if damage.catalog.is_none() && group.state.stored().has_damaged_index() {
+        return true;
+    }
     let mut gains = damage.files.is_some() || damage.retries.is_some();
     for damaged in &damage.bodies {
         if spare(group, supplied, damaged.body).is_some() {

@@ -44,8 +44,7 @@ impl PackFiles {
 
     /// Joins the stored usage with the files. A crash can leave bytes that the index does not know, in a pack that was not full.
     pub(super) fn load(&self, mut usage: BTreeMap<u64, Usage>) -> Result<(), StateError> {
-        let names = self.disk.list().map_err(|error| self.failed_directory(error))?;
-        for pack in names.iter().filter_map(|name| u64::from_str_radix(name.strip_suffix(SUFFIX)?, 16).ok()) {
+        for pack in self.list()? {
             let usage = usage.entry(pack).or_default();
             if usage.len < self.pack_len {
                 // A file that cannot be opened must not prevent the start. Its bodies are read from other members.
@@ -56,6 +55,12 @@ impl PackFiles {
         self.next.store(usage.last_key_value().map_or(1, |(last, _)| last.saturating_add(1)), Ordering::Relaxed);
         *self.usage.lock() = usage;
         Ok(())
+    }
+
+    /// The numbers of the packs in the directory.
+    pub(super) fn list(&self) -> Result<Vec<u64>, StateError> {
+        let names = self.disk.list().map_err(|error| self.failed_directory(error))?;
+        Ok(names.iter().filter_map(|name| u64::from_str_radix(name.strip_suffix(SUFFIX)?, 16).ok()).collect())
     }
 
     pub(super) fn open(&self, pack: u64) -> io::Result<Arc<dyn DiskFile>> {

@@ -79,14 +79,24 @@ pub(super) fn referenced(content: Option<Content>) -> Result<Content, ReadError>
     content.ok_or_else(|| ReadError("the index of the pack files lacks a body".to_owned()))
 }
 
+pub(super) type Extents = Vec<(Extent, [u8; 32])>;
+
 /// The live bodies of a pack with their hashes, by offset.
-pub(super) fn extents(rows: &dyn Rows, pack: u64) -> Result<Vec<(Extent, [u8; 32])>, ReadError> {
+pub(super) fn extents(rows: &dyn Rows, pack: u64) -> Result<Extents, ReadError> {
+    let (extents, error) = readable_extents(rows, pack);
+    error.map_or(Ok(extents), Err)
+}
+
+/// The same up to the first row that cannot be read, and that row's error.
+pub(super) fn readable_extents(rows: &dyn Rows, pack: u64) -> (Extents, Option<ReadError>) {
     let decode = |(key, value): (Bytes, Bytes)| {
         let offset = u32::from_be_bytes(*key.last_chunk().ok_or_else(malformed)?);
         decode_digest(&value).map(|digest| (Extent { pack, offset, len: digest.len }, digest.hash))
     };
     let found = rows.range(Space::PackIndex, &extent_key(pack, 0), &extent_key(pack, u32::MAX));
-    found.map(|row| row.and_then(decode)).collect()
+    let mut error = None;
+    let extents = found.map_while(|row| row.and_then(decode).map_err(|met| error = Some(met)).ok()).collect();
+    (extents, error)
 }
 
 /// The stored usage of all packs.

@@ -1,7 +1,6 @@
 //! Moves the long bodies that older releases stored as rows into packs, in one pass over their keys.
 
 use bytes::Bytes;
-use types::state::ReadError;
 
 use super::index::MIGRATION;
 use super::readers::Fence;
@@ -27,12 +26,13 @@ pub(super) struct Migration {
 }
 
 impl Migration {
-    pub(super) fn load(rows: &dyn Rows) -> Result<Self, ReadError> {
-        let next = match rows.get(Space::PackIndex, MIGRATION)? {
-            Some(stored) => (stored.first() == Some(&RUNNING)).then(|| stored.slice(1..)),
-            None => Some(Bytes::new()),
+    /// If the position cannot be read, the migration begins again.
+    pub(super) fn load(rows: &dyn Rows) -> Self {
+        let next = match rows.get(Space::PackIndex, MIGRATION) {
+            Ok(Some(stored)) => (stored.first() == Some(&RUNNING)).then(|| stored.slice(1..)),
+            Ok(None) | Err(_) => Some(Bytes::new()),
         };
-        Ok(Self { next, readers: Fence::default(), moved_len: 0 })
+        Self { next, readers: Fence::default(), moved_len: 0 }
     }
 
     pub(super) fn is_done(&self) -> bool {

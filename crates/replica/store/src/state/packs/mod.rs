@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use types::state::{Table, Write};
+use types::state::{ReadError, Table, Write};
 
 use super::StateError;
-use super::rows::{Change, RowStore, Space};
+use super::rows::{Change, RowStore, Rows, Space};
 use crate::disk::Disk;
 
 mod collector;
@@ -21,6 +21,7 @@ mod files;
 mod index;
 mod migration;
 mod readers;
+mod rebuild;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -31,6 +32,7 @@ use files::{Appender, PackFiles};
 pub(super) use index::link_to_nothing;
 use migration::Migration;
 use readers::{Pin, Readers};
+pub use rebuild::NamedBodies;
 pub(super) use view::View;
 use write::Batch;
 
@@ -106,10 +108,21 @@ impl<S: RowStore> Packs<S> {
     /// Reads the usage of all packs and the position of the migration, at the start or after the files and the index of another state were added.
     pub(super) fn reload(&self) -> Result<(), StateError> {
         let files = &self.shared.files;
-        let migration = Migration::load(&self.shared.rows).map_err(|error| files.unreadable_index(error))?;
+        let migration = Migration::load(&self.shared.rows);
         self.is_migrated.store(migration.is_done(), Ordering::Relaxed);
         *self.migration.lock() = migration;
-        files.load(index::usages(&self.shared.rows).map_err(|error| files.unreadable_index(error))?)
+        files.load(index::usages(&self.shared.rows).or_else(|_| rebuild::count_usage(&self.shared.rows, files))?)
+    }
+
+    /// See [`rebuild::rebuild`].
+    pub(super) fn rebuild(
+        &self,
+        old: &dyn Rows,
+        bodies: &NamedBodies<'_>,
+        goes_on: &dyn Fn() -> bool,
+    ) -> Result<Result<(), ReadError>, StateError> {
+        self.reload()?;
+        rebuild::rebuild(&self.shared, old, bodies, goes_on)
     }
 
     pub(super) fn rows(&self) -> &S {

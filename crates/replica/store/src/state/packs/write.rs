@@ -47,6 +47,14 @@ impl<'a, S: RowStore> Batch<'a, S> {
         self.point(key, digest)
     }
 
+    /// Gives a key a body that is in the packs already, although the index may not know it yet.
+    pub(super) fn adopt(&mut self, key: Bytes, hash: [u8; 32], found: Content) -> Result<(), StateError> {
+        let old = self.edit.content(&hash).map_err(self.unreadable())?;
+        let new = Content { references: old.map_or(0, |old| old.references) + 1, ..old.unwrap_or(found) };
+        self.edit.replace_content(hash, old, Some(new));
+        self.point(key, BodyDigest { len: found.at.len, hash })
+    }
+
     /// Makes a body that already counts the key replace its old one.
     fn point(&mut self, key: Bytes, digest: BodyDigest) -> Result<(), StateError> {
         let was_packed = self.edit.point(&key, Some(digest)).map_err(self.unreadable())?;

@@ -112,6 +112,10 @@ impl Reclaimer {
         Garbage { len: deleted.len + held_len, is_worthwhile: self.is_due(false) || held_len > 0 }
     }
 
+    pub(super) fn is_held_up(&self) -> bool {
+        self.held_len.load(Ordering::Relaxed) >= HELD_LEN_MAX
+    }
+
     /// Rewrites the files in which enough is dead. Work that has to stop early stays due.
     pub(super) fn reclaim(&self, host: &dyn Host, is_urgent: bool) -> fjall::Result<()> {
         let mut progress = self.progress.lock();
