@@ -29,6 +29,7 @@ round-trips         wan             PUTs, copies, parts and remote objects, in r
 plan                wan             the latencies of entangle cluster plan against measurements in three layouts
 listings            wan             listings while all regions write
 residency           wan             a bucket in a one-region group against a global bucket
+lifecycle           wan             the rate at which a lifecycle rule expires objects across regions
 transfer            wan             state transfer to a distant new member
 ledger              wan             the ledger's cost, and the delay until an inclusion proof exists
 saturation          etcd,garage     throughput of three local nodes, with CPU time by stage
