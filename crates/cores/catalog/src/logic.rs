@@ -178,7 +178,11 @@ fn uses_kms(op: &Op) -> bool {
 fn recovers_root(op: &GroupOp) -> bool {
     match op {
         GroupOp::Adopt(adoption) => adoption.offer.is_some(),
-        GroupOp::Deliver { delivery, .. } => delivery.stamp.is_some(),
+        GroupOp::Deliver { delivery, .. } => {
+            let is_secret =
+                |item: &types::groups::Item| matches!(item.subject, types::groups::Subject::RetiredSecret(..));
+            delivery.stamp.is_some() || delivery.items.iter().any(is_secret)
+        }
         op => matches!(op, GroupOp::Pledge(_) | GroupOp::Skip(_)),
     }
 }

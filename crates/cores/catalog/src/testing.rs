@@ -73,6 +73,41 @@ pub fn recovery_deletion() -> Write {
     Write { table: Table::Catalog, key: Bytes::from_static(key::groups::RECOVERY), value: None }
 }
 
+/// The write that brings a root's recovery back to what it is now.
+pub fn recovery_write(state: &dyn StateRead) -> Result<Write, ReadError> {
+    Ok(Write { value: state.get(Table::Catalog, key::groups::RECOVERY)?, ..recovery_deletion() })
+}
+
+/// A part of a root's recovery.
+#[derive(Clone, Copy, Debug)]
+pub enum RecoveryPart {
+    /// That the root has continued without a group.
+    Continued,
+    /// The floors of the groups that it has heard.
+    Heard,
+    /// That those groups have all their buckets.
+    HeardBuckets,
+}
+
+/// The write with which a root forgets a part of its recovery.
+pub fn recovery_without(state: &dyn StateRead, part: RecoveryPart) -> Result<Write, ReadError> {
+    let value = crate::groups::recovery::progress(state)?.map(|mut row| {
+        match part {
+            RecoveryPart::Continued => row.has_continued = false,
+            RecoveryPart::Heard => row.heard.clear(),
+            RecoveryPart::HeardBuckets => row.heard.iter_mut().for_each(|heard| heard.has_all_buckets = false),
+        }
+        row.to_value()
+    });
+    Ok(Write { value, ..recovery_deletion() })
+}
+
+/// The write that deletes the mark of a subject.
+#[must_use]
+pub fn mark_deletion(subject: &Subject) -> Write {
+    Write { table: Table::Catalog, key: crate::groups::recovery::mark_key(subject).into(), value: None }
+}
+
 /// The rows of a subject in the state of a group.
 pub fn copied(state: &dyn StateRead, subject: Subject, group: types::GroupId) -> Result<Item, ReadError> {
     crate::groups::subject::read(state, subject, group)

@@ -23,7 +23,8 @@ pub(crate) enum GroupCommand {
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),
     /// Let a restored root continue without the newer keys and buckets of a silent group
-    #[command(after_help = "Unless another group has reported, keys that were revoked since the backup work again.")]
+    #[command(after_help = "Unless another group has reported, keys that were revoked since the backup work again, \
+                            and this command needs a key from `entangle keys recover`.")]
     Skip(NamedArgs),
     /// Serve a bucket's missing objects from the orphan or spare copy in a group
     Adopt(GroupAdoptArgs),

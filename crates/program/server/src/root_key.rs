@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use catalog::groups::recovery::RetiredSecrets;
 use client::Credentials;
 use node::{Node, Secret, WriteError};
 use tokio::task::JoinSet;
+use types::groups::GroupRefusal;
 use types::identity::{IdentityChange, PutKey, Rights};
 use types::{GroupId, Outcome, Refusal};
 
@@ -55,9 +57,11 @@ pub(crate) async fn provide(
     let is_member = node.membership().has(node.replica());
     // Outside the root, access keys arrive from the root, and are never generated.
     let is_shared = node.membership().members.len() > 1 || node.group_id() != GroupId::ROOT;
+    // A restored root may have yet to record the groups that its backup predates.
+    let has_groups = node.has_groups() || node.check_root_contact().is_err();
     match given {
         // The node must start even if it lags or the cluster has no quorum, so the key is stored in the background.
-        Some(given) if !is_member || is_shared || node.has_groups() => {
+        Some(given) if !is_member || is_shared || has_groups => {
             // The greeting can only go by this node's state. The job logs the result, and any error.
             let expected = match plan(node, &given) {
                 Ok(Plan::Ignore(reason)) => RootKey::Ignored(given.access_key().to_owned(), reason),
@@ -124,6 +128,9 @@ async fn give_root_key(node: Node, given: Credentials) {
             match put_given(&node, &given).await {
                 Ok(_) => return,
                 Err(ServerError::RootKeyRefused(Refusal::AccessChanged)) => node.job_waits(&"the key has just changed"),
+                Err(ServerError::RootKeyRefused(Refusal::Group(GroupRefusal::Stale))) => {
+                    node.job_waits(&"the restored root has yet to learn from a group which secrets were revoked");
+                }
                 Err(error) => node.job_failed(&error),
             }
         } else {
@@ -142,6 +149,8 @@ enum Plan {
     Keep,
     Store(Box<PutKey>),
     Ignore(&'static str),
+    /// A restored root has yet to recover the keys and the retired secrets.
+    Wait,
 }
 
 /// The environment adds a key or replaces its secret, but never with a secret that the key has had. That secret may have leaked
@@ -149,6 +158,11 @@ enum Plan {
 fn plan(node: &Node, given: &Credentials) -> Result<Plan, ServerError> {
     let id = given.access_key();
     let is_given = |sealed: &[u8]| node.open_secret(id, sealed).map(|secret| secret.expose() == given.secret_key());
+    // This comes first: rows that were read before the end of a recovery may be those of the backup.
+    let retired = node.retired_secrets_state()?;
+    if retired == RetiredSecrets::Awaited {
+        return Ok(Plan::Wait);
+    }
     let row = node.access_key(id)?;
     match &row {
         Some(row) if !row.is_permanent_administrator() => return Ok(Plan::Ignore("the key is limited or disabled")),
@@ -162,6 +176,9 @@ fn plan(node: &Node, given: &Credentials) -> Result<Plan, ServerError> {
         if is_given(&sealed)? {
             return Ok(Plan::Ignore("this secret has been replaced, or its key removed"));
         }
+    }
+    if retired == RetiredSecrets::Incomplete {
+        return Ok(Plan::Ignore("the root group was restored, and cannot tell whether this secret had been revoked"));
     }
     Ok(Plan::Store(Box::new(PutKey {
         access_key: id.to_owned(),
@@ -180,6 +197,7 @@ async fn put_given(node: &Node, given: &Credentials) -> Result<RootKey, ServerEr
     let access_key = given.access_key();
     match plan(node, given)? {
         Plan::Keep => {}
+        Plan::Wait => return Err(ServerError::RootKeyRefused(GroupRefusal::Stale.into())),
         // This command is refused if the key has changed since it was read.
         Plan::Store(key) if node.has_identities() => {
             let put = node.change_identity("", Vec::new(), IdentityChange::PutKey(*key)).await;

@@ -135,7 +135,9 @@ fn admit(
         known.into_iter().filter(|node| !node.mesh.is_empty() && !past_members.contains(&node.member.replica));
     let puts = waiting.map(|node| PutNode { mesh: String::new(), ..node }).chain([node]);
     let mut ops: Vec<Op> = puts.map(Op::PutNode).collect();
-    ops.extend(has_groups.then(|| GroupOp::Restored { founder: replica }.into()));
+    // A survivor may have been down since before the cluster's first group was added.
+    let may_have_groups = has_groups || matches!(source, StateSource::Survivor(_));
+    ops.extend(may_have_groups.then(|| GroupOp::Restored { founder: replica }.into()));
 
     let logic = match bodies {
         Some(_) => catalog::LOGIC_VERSION,

@@ -125,11 +125,11 @@ pub fn reply(state: &dyn StateRead, report: &Report, logic: u32) -> Result<Reply
             (sequence, None, items)
         }
         Phase::After(after) if subject::check_name(after).is_ok() => {
-            let (page, items) = page(state, report.group, Some(after))?;
+            let (page, items) = page(state, (report.group, logic), Some(after))?;
             (position.sequence, Some(page), items)
         }
         _ => {
-            let (page, items) = page(state, report.group, None)?;
+            let (page, items) = page(state, (report.group, logic), None)?;
             (outbox.head, Some(page), items)
         }
     };
@@ -169,7 +169,7 @@ pub fn proposal(state: &dyn StateRead, reply: Reply, ledger_end: Cursor) -> Resu
 /// The page of a group's response to [`Reply::Unknown`] that follows the bucket `after`. Only below cluster version 9.
 pub fn adoption(state: &dyn StateRead, report: &Report, after: Option<&Subject>) -> Result<Adoption, ReadError> {
     let before_buckets = Subject::Bucket(String::new());
-    let (_, items) = page(state, report.group, Some(after.unwrap_or(&before_buckets)))?;
+    let (_, items) = page(state, (report.group, report.logic), Some(after.unwrap_or(&before_buckets)))?;
     let profile = lookup::standing(state)?.and_then(|standing| standing.profile);
     let report = Report { verdicts: Vec::new(), claims: Vec::new(), ..report.clone() };
     Ok(Adoption { report, profile, items, offer: None })
@@ -187,7 +187,7 @@ pub(crate) fn is_adoptable(state: &dyn StateRead, report: &Report) -> Result<boo
 
 /// Whether the group follows a later generation than this root's.
 fn is_replaced(state: &dyn StateRead, report: &Report) -> Result<bool, ReadError> {
-    Ok(report.position.term.generation > lookup::generation(state)?)
+    Ok(report.position.term.generation > recovery::generation(state)?)
 }
 
 /// Whether the group is ahead of the root in a way that only a restore of this root explains. Any other root must not outbid a
@@ -244,6 +244,10 @@ fn changes(state: &dyn StateRead, group: GroupId, after: u64, head: u64) -> Resu
     Ok((head, load.items))
 }
 
-fn page(state: &dyn StateRead, group: GroupId, after: Option<&Subject>) -> Result<(Page, Vec<Item>), ReadError> {
-    subject::page(state, group, after, subject::list(state, group, after, DELIVERY_ITEMS_MAX + 1)?)
+fn page(
+    state: &dyn StateRead,
+    (group, logic): (GroupId, u32),
+    after: Option<&Subject>,
+) -> Result<(Page, Vec<Item>), ReadError> {
+    subject::page(state, group, after, subject::list(state, (group, logic), after, DELIVERY_ITEMS_MAX + 1)?)
 }

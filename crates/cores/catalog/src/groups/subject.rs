@@ -16,10 +16,12 @@ use types::{GroupId, Op, OrderKey, Refusal};
 
 use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::draft::Draft;
+use crate::logic::LOGIC_WITH_ROOT_RECOVERY;
 use crate::query;
 use crate::rows::notify::{self, RulesRow, TargetRow};
 use crate::rows::{
-    AccessKeyRow, BucketRow, DocumentRow, KmsKeyRow, LifecycleRow, RevokedTokenRow, RoleRow, RotationRow, Row, key,
+    AccessKeyRow, BucketRow, DocumentRow, KmsKeyRow, LifecycleRow, RetiredSecretRow, RevokedTokenRow, RoleRow,
+    RotationRow, Row, key,
 };
 
 /// The subject that a command changes. Only the root executes such a command.
@@ -62,6 +64,7 @@ pub(crate) fn places(subject: &Subject) -> Vec<Vec<u8>> {
         Subject::Role(name) => vec![key::role(name)],
         Subject::Token(id) => vec![key::revoked_token(*id)],
         Subject::KmsKey(name) => vec![key::kms_key(name)],
+        Subject::RetiredSecret(id, order) => vec![key::retired_secret(id, *order)],
         Subject::Target(name) => vec![notify::target_key(name)],
         Subject::Bucket(name) => {
             let documents = DocumentKind::ALL.map(|kind| key::document(name, kind));
@@ -95,10 +98,10 @@ pub(crate) fn read(state: &dyn StateRead, subject: Subject, group: GroupId) -> R
     Ok(Item { subject, rows })
 }
 
-/// The first `max` subjects above `after` that exist, in order. Buckets count only if the group copies them.
+/// The first `max` subjects above `after` that exist, in order. Only those count that the group copies at the cluster version `logic`.
 pub(crate) fn list(
     state: &dyn StateRead,
-    group: GroupId,
+    (group, logic): (GroupId, u32),
     after: Option<&Subject>,
     max: usize,
 ) -> Result<Vec<Subject>, ReadError> {
@@ -118,9 +121,14 @@ pub(crate) fn list(
         (key::kms_key(""), |name| text(name).map(Subject::KmsKey)),
         (key::all_buckets().to_vec(), |name| text(name).map(Subject::Bucket)),
     ];
+    let retired_secret: Parse = |rest| {
+        let (id, order) = rest.split_last_chunk()?;
+        Some(Subject::RetiredSecret(text(id.strip_suffix(&[0])?)?, OrderKey::from_bytes(order)))
+    };
+    let secrets = (logic >= LOGIC_WITH_ROOT_RECOVERY).then(|| (key::all_retired_secrets(), retired_secret));
     let resumes = after.map(places).unwrap_or_default();
     let mut found = BTreeSet::new();
-    for (prefix, parse) in kinds {
+    for (prefix, parse) in kinds.into_iter().chain(secrets) {
         let start = resumes.iter().find(|place| place.starts_with(&prefix)).unwrap_or(&prefix);
         let mut count = 0;
         query::visit_range(state, (start, &key::successor(&prefix)), |place, value| {
@@ -184,7 +192,7 @@ fn is_copied(row: &BucketRow, group: GroupId) -> bool {
 pub(crate) fn check_name(subject: &Subject) -> Result<(), Refusal> {
     let is_valid = match subject {
         Subject::Rotation | Subject::Token(_) => true,
-        Subject::Key(id) => is_access_key(id),
+        Subject::Key(id) | Subject::RetiredSecret(id, _) => is_access_key(id),
         Subject::Role(name) => (1..=ROLE_NAME_LEN_MAX).contains(&name.len()),
         Subject::KmsKey(name) => is_key_name(name),
         Subject::Target(name) => is_target_name(name),
@@ -208,6 +216,7 @@ pub(crate) fn check(item: &Item, group: GroupId) -> Result<(), Refusal> {
         (Subject::Role(_), rows) => rows.iter().all(decodes::<RoleRow>),
         (Subject::Token(_), rows) => rows.iter().all(decodes::<RevokedTokenRow>),
         (Subject::KmsKey(_), rows) => rows.iter().all(decodes::<KmsKeyRow>),
+        (Subject::RetiredSecret(..), rows) => rows.iter().all(decodes::<RetiredSecretRow>),
         (Subject::Target(_), rows) => rows.iter().all(decodes::<TargetRow>),
         (Subject::Bucket(_), _) if item.rows_len() == 0 => true,
         (Subject::Bucket(_), [bucket, documents @ .., lifecycle, rules]) => {

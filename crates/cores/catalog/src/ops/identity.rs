@@ -4,6 +4,7 @@
 //! predates rights reads only the first, so it can never take a limited key for an administrator. Disabled keys have a
 //! third prefix, for the same reason.
 
+use types::groups::Subject;
 use types::identity::{ClusterRight, IdentityChange, PutKey, Rights, Role, Rotation, RotationStage};
 use types::kms::{self, KmsKey};
 use types::limits::{
@@ -11,12 +12,13 @@ use types::limits::{
     ROLES_MAX, SEALED_LEN_MAX, SESSION_S_MAX, SESSION_S_MIN, TEXT_LEN_MAX, TRUSTED_CLAIMS_MAX, TRUSTED_MAX,
 };
 use types::state::{ReadError, Table};
-use types::{Outcome, Refusal};
+use types::{OrderKey, Outcome, Refusal};
 
+use super::groups;
 use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::context::{Run, Stop};
 use crate::draft::Draft;
-use crate::logic::{LOGIC_WITH_RETIRED_SECRETS, LOGIC_WITH_SEALED_KEYS};
+use crate::logic::{LOGIC_WITH_RETIRED_SECRETS, LOGIC_WITH_ROOT_RECOVERY, LOGIC_WITH_SEALED_KEYS};
 use crate::query;
 use crate::rows::{AccessKeyRow, KmsKeyRow, RetiredSecretRow, RoleRow, RotationRow, key};
 
@@ -57,7 +59,7 @@ pub(super) fn remove_key(draft: &mut Draft<'_>, id: &str) -> Result<(), Stop> {
 }
 
 /// Keeps the secret that a key is about to lose, so that a node's environment cannot bring it back. `next` is its new secret.
-pub(super) fn retire_secret(run: &mut Run<'_>, id: &str, next: Option<&[u8]>) -> Result<(), ReadError> {
+pub(super) fn retire_secret(run: &mut Run<'_>, id: &str, next: Option<&[u8]>) -> Result<(), Stop> {
     if run.command.logic < LOGIC_WITH_RETIRED_SECRETS {
         return Ok(());
     }
@@ -66,11 +68,19 @@ pub(super) fn retire_secret(run: &mut Run<'_>, id: &str, next: Option<&[u8]>) ->
     if let Some(previous) = previous
         && !query::retired_secrets(&run.draft, id)?.contains(&previous.sealed)
     {
-        run.draft.put_row(key::retired_secret(id, order), &RetiredSecretRow { sealed: previous.sealed });
+        put_retired(run, id, order, &RetiredSecretRow { sealed: previous.sealed })?;
     }
     if next != Some(&sealed[..]) {
-        let place = key::retired_secret(id, run.order(0));
-        run.draft.put_row(place, &RetiredSecretRow { sealed });
+        put_retired(run, id, run.order(0), &RetiredSecretRow { sealed })?;
+    }
+    Ok(())
+}
+
+/// The groups get the row before the change of its key, so that a restored root recovers it with every acknowledged revocation.
+fn put_retired(run: &mut Run<'_>, id: &str, order: OrderKey, row: &RetiredSecretRow) -> Result<(), Stop> {
+    run.draft.put_row(key::retired_secret(id, order), row);
+    if run.command.logic >= LOGIC_WITH_ROOT_RECOVERY {
+        groups::publish(run, &Subject::RetiredSecret(id.to_owned(), order))?;
     }
     Ok(())
 }

@@ -319,6 +319,9 @@ pub(crate) struct DirectoryRow {
     /// Whether the root has recorded every backup for as long as this row exists.
     #[cbor(n(7), skip_if = "is_default")]
     pub(crate) records_backups: bool,
+    /// Whether a restore may have lost retired secrets that no group had copied.
+    #[cbor(n(8), skip_if = "is_default")]
+    pub(crate) lacks_retired_secrets: bool,
 }
 
 /// Exists in the root once a backup has begun (`Xb`).

@@ -200,6 +200,10 @@ pub(crate) const fn all_disabled_keys() -> [u8; 1] {
     [DISABLED_KEY]
 }
 
+pub(crate) fn all_retired_secrets() -> Vec<u8> {
+    vec![RETIRED_SECRET]
+}
+
 /// The prefix of the secrets that an access key no longer has. An ID holds no NUL.
 pub(crate) fn retired_secrets(id: &str) -> Vec<u8> {
     in_bucket(RETIRED_SECRET, id, OrderKey::LEN)

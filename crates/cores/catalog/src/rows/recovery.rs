@@ -1,7 +1,7 @@
 //! The rows that say how new a copy of the root's rows is (`docs/formats/groups-recovery.md`).
 
 use minicbor::{Decode, Encode};
-use types::groups::{Stamp, Subject};
+use types::groups::{Generation, Stamp, Subject};
 use types::{GroupId, Timestamp};
 
 use super::codec::Row;
@@ -33,7 +33,7 @@ pub(crate) struct StampRow {
     pub(crate) groups: Vec<GroupId>,
 }
 
-/// Exists in a restored root until every group has offered its rows (`Xr`).
+/// Exists in a restored root until every group has offered its rows, and stays in one that knew no group (`Xr`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct RecoveryRow {
     /// How new the rows of the backup are.
@@ -51,6 +51,12 @@ pub(crate) struct RecoveryRow {
     /// The marks that clients' changes have added since.
     #[n(4)]
     pub(crate) marks: u32,
+    /// Whether a group that was not restored has offered all its rows. The root then has every acknowledged revocation.
+    #[n(5)]
+    pub(crate) has_revocations: bool,
+    /// The generation of a root that knew no group to wait for. It marks every change, in case a newer group reports.
+    #[n(6)]
+    pub(crate) alone: Option<Generation>,
 }
 
 /// What the pages of one group say of the subjects that were not in them.

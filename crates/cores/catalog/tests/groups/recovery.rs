@@ -1,5 +1,6 @@
 //! A restored root that recovers its rows from the running groups.
 
+use catalog::groups::recovery::RetiredSecrets;
 use types::attributes::{BucketChange, DocumentKind};
 use types::groups::Subject;
 
@@ -22,6 +23,10 @@ impl Cluster {
     /// Which of the root, `eu` and `us` have a key.
     fn holders_of(&self, id: &str) -> [bool; 3] {
         [ROOT, EU, US].map(|group| self.has_key(group, id))
+    }
+
+    fn retired_secrets(&self) -> RetiredSecrets {
+        offers::retired_secrets(self.state(ROOT)).unwrap()
     }
 
     fn has_marks(&self, group: GroupId) -> bool {
@@ -312,4 +317,112 @@ fn a_root_waits_for_a_group_that_only_a_recovered_route_names() {
     cluster.sync_all();
     assert_eq!((cluster.row(US).profile.name, cluster.row(US).buckets), ("us".to_owned(), 1));
     cluster.at(US).written(ops::put(&key, "body"));
+}
+
+#[test]
+fn the_root_recovers_the_secrets_that_were_retired_since_its_backup() {
+    for order in ORDERS {
+        let mut cluster = Cluster::new();
+        cluster.done(ROOT, with_secret("rotated", "first"));
+        let backup = cluster.state(ROOT).clone();
+        let brief = [with_secret("brief", "leaked"), ops::delete_key("brief")];
+        for op in brief.into_iter().chain([with_secret("rotated", "second"), with_secret("rotated", "third")]) {
+            cluster.done(ROOT, op);
+        }
+        cluster.sync(EU);
+
+        cluster.restore(ROOT, backup);
+        for group in order {
+            assert_eq!(cluster.retired_secrets(), RetiredSecrets::Awaited);
+            cluster.sync(group);
+        }
+        assert_eq!(cluster.retired_secrets(), RetiredSecrets::Complete);
+        cluster.sync_all();
+        for group in [ROOT, EU, US] {
+            assert_eq!(query::retired_secrets(cluster.state(group), "brief").unwrap(), ["leaked"]);
+            assert!(query::retired_secrets(cluster.state(group), "rotated").unwrap().contains(&"second".into()));
+        }
+    }
+}
+
+#[test]
+fn retired_secrets_are_awaited_from_skipped_groups_if_no_other_has_reported() {
+    let mut cluster = Cluster::new();
+    let backup = cluster.state(ROOT).clone();
+    cluster.done(ROOT, with_secret("brief", "leaked"));
+    cluster.done(ROOT, ops::delete_key("brief"));
+    cluster.sync_all();
+
+    cluster.restore(ROOT, backup);
+    for group in [EU, US] {
+        cluster.done(ROOT, GroupOp::Skip(group));
+    }
+    assert_eq!(cluster.retired_secrets(), RetiredSecrets::Awaited);
+    cluster.sync_all();
+    assert_eq!(cluster.retired_secrets(), RetiredSecrets::Complete);
+    assert_eq!(query::retired_secrets(cluster.state(ROOT), "brief").unwrap(), ["leaked"]);
+}
+
+#[test]
+fn a_root_whose_backup_predates_the_copies_of_retired_secrets_knows_that_it_may_lack_some() {
+    let mut cluster = restore::with_old_root();
+    let backup = cluster.state(ROOT).clone();
+    cluster.done(ROOT, with_secret("brief", "leaked"));
+    cluster.done(ROOT, ops::delete_key("brief"));
+    cluster.sync_all();
+    assert!(query::retired_secrets(cluster.state(EU), "brief").unwrap().is_empty());
+
+    cluster.at(ROOT).logic = LOGIC_VERSION;
+    cluster.recover(&backup, [US, EU]);
+    assert_eq!(cluster.retired_secrets(), RetiredSecrets::Incomplete);
+}
+
+#[test]
+fn a_waiting_root_trusts_only_the_keys_of_its_nodes_until_an_intact_group_has_reported() {
+    let mut cluster = Cluster::new();
+    cluster.done(ROOT, ops::put_key("old"));
+    cluster.sync_all();
+    let backups = [EU, ROOT].map(|group| (group, cluster.state(group).clone()));
+    let trusted =
+        |cluster: &Cluster| ["old", "recovered"].map(|id| offers::is_key_current(cluster.state(ROOT), id).unwrap());
+
+    for (group, backup) in backups {
+        cluster.restore(group, backup);
+    }
+    cluster.bulk(ROOT, [ops::put_key("recovered")]);
+    cluster.sync(EU);
+    assert_eq!(trusted(&cluster), [false, true], "a restored group may have missed a revocation too");
+
+    cluster.done(ROOT, GroupOp::Restored { founder: ReplicaId(300) });
+    assert_eq!(trusted(&cluster), [false, false]);
+    cluster.sync(US);
+    assert_eq!((trusted(&cluster), cluster.waits_for()), ([true, true], vec!["eu".to_owned()]));
+}
+
+#[test]
+fn a_root_that_knew_no_group_takes_the_newer_keys_of_one_and_keeps_its_own_changes() {
+    let mut cluster = Cluster::single();
+    for id in ["revoked", "revoked-later"] {
+        cluster.done(ROOT, ops::put_key(id));
+    }
+    let survivor = cluster.state(ROOT).clone();
+    let eu = cluster.start("eu");
+    cluster.done(ROOT, ops::delete_key("revoked"));
+    cluster.done(ROOT, ops::put_key("newer"));
+    cluster.sync(eu);
+
+    cluster.restore(ROOT, survivor);
+    assert!(!groups::is_enabled(cluster.state(ROOT)).unwrap());
+    cluster.done(ROOT, ops::delete_key("revoked-later"));
+    cluster.done(ROOT, ops::put_key("newest"));
+    cluster.sync(eu);
+    for group in [ROOT, eu] {
+        let held = ["revoked", "revoked-later", "newer", "newest"].map(|id| cluster.has_key(group, id));
+        assert_eq!(held, [false, false, true, true]);
+    }
+}
+
+fn with_secret(id: &str, secret: &'static str) -> Op {
+    let (access_key, description) = (id.to_owned(), String::new());
+    Op::PutAccessKey(types::command::PutAccessKey { access_key, sealed: secret.into(), description })
 }

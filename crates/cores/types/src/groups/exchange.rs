@@ -29,6 +29,9 @@ pub enum Subject {
     /// A registered KMS key. From cluster version 8 on.
     #[n(10)]
     KmsKey(#[n(0)] String),
+    /// The secret that a command took from an access key. It never changes. From cluster version 9 on.
+    #[n(11)]
+    RetiredSecret(#[n(0)] String, #[n(1)] OrderKey),
     /// A bucket with its documents, lifecycle and notification rules.
     #[n(5)]
     Bucket(#[n(0)] String),

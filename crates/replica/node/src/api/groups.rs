@@ -72,6 +72,11 @@ impl Node {
             .or_else(|waiting| if cluster.is_quarantined() { Ok(()) } else { Err(waiting) })
     }
 
+    /// Fails if this is a restored root that cannot yet tell whether an access key has been revoked.
+    pub fn check_key_is_current(&self, access_key: &str) -> Result<(), WriteError> {
+        self.group().cluster.standing.check_key(access_key)
+    }
+
     /// [`Node::ready`] without [`Node::check_root_contact`]: whether the group can look after its own members.
     pub fn ready_in_group(&self) -> Result<(), WriteError> {
         self.group().ready_in_group()

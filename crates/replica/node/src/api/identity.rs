@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
+use catalog::groups::recovery::{self, RetiredSecrets};
 use catalog::query;
 use catalog::rows::{AccessKeyRow, RoleRow};
 use types::Op;
@@ -41,9 +42,14 @@ impl Node {
         self.group().state.read(|rows| query::access_key(rows, access_key))
     }
 
-    /// The sealed secrets that the access keys with this ID no longer have. Only the root group keeps them.
+    /// The sealed secrets that the access keys with this ID no longer have. Other groups than the root may lack some.
     pub fn retired_secrets(&self, access_key: &str) -> Result<Vec<Bytes>, ReadError> {
         self.group().state.read(|rows| query::retired_secrets(rows, access_key))
+    }
+
+    /// In the root: whether [`Node::retired_secrets`] has those since the backup from which the root was restored.
+    pub fn retired_secrets_state(&self) -> Result<RetiredSecrets, ReadError> {
+        self.group().state.read_shared(|rows| recovery::retired_secrets(rows))
     }
 
     /// The handle with which requests record the use of a key. Takes a lock, so keep the handle.

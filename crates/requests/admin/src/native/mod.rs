@@ -289,7 +289,12 @@ impl S3Route for NativeRoutes {
         if context.caller.is_anonymous() {
             return Err(s3_error!(AccessDenied));
         }
-        match route.ok_or_else(no_such_route)?.right().action(&request.method) {
+        let route = route.ok_or_else(no_such_route)?;
+        // An operator must be able to see why a restored root waits.
+        if !(request.method.is_safe() && route.shows_health()) {
+            self.node.check_key_is_current(context.caller.name()).map_err(|unknown| error::write(&unknown))?;
+        }
+        match route.right().action(&request.method) {
             Some(action) => Box::pin(self.authorizer.authorize_on_cluster(&context, action)).await,
             None => Ok(()),
         }

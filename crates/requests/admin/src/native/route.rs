@@ -240,6 +240,13 @@ impl<'a> Route<'a> {
             || self == Self::Plan
     }
 
+    /// Whether a GET shows only the state of the cluster, and nothing of objects, access keys or rules.
+    pub(super) fn shows_health(self) -> bool {
+        matches!(self, Self::Status | Self::Jobs | Self::Gateways | Self::Members | Self::Maintenance | Self::Plan)
+            || matches!(self, Self::Groups | Self::GroupNames | Self::Locations | Self::Moves)
+            || matches!(self, Self::Checkpoint | Self::Policy | Self::Handover(_) | Self::Founding(_))
+    }
+
     /// Whether anonymous clients may read the route when the ledger is public.
     pub(super) fn is_ledger(self) -> bool {
         matches!(self, Self::Checkpoint | Self::Tile(_) | Self::Proof(_) | Self::Place(_))

@@ -280,7 +280,7 @@ impl Router {
     /// Without the root's recent changes, a group may accept a key that has been revoked.
     fn expect_current(&self, head: &Parts, need: &Need) -> S3Result<()> {
         let node = &self.pipeline.0.node;
-        // An administrator must be able to end the wait of a restored root.
+        // An administrator must be able to end the wait of a restored root. The native routes check that its key is current.
         let is_about_cluster = matches!(need, Need::Here | Need::Root | Need::Named { bucket: None, .. });
         if !(matches!(need, Need::Probe) || (is_about_cluster && head.uri.path().starts_with(native::PREFIX))) {
             node.check_root_recovery().map_err(|waiting| error::write(&waiting))?;

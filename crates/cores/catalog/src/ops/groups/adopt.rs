@@ -9,8 +9,8 @@ use super::{directory, expected, legacy, merge, outbox, recovery};
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
 use crate::ops::standing::{load_group, touch_map};
-use crate::rows::GroupRow;
 use crate::rows::key::groups as place;
+use crate::rows::{DirectoryRow, GroupRow};
 
 /// An expected group gets an outbox at once, so no revocation is acknowledged without it, and no new group gets its number.
 pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo]) -> Result<(), Stop> {
@@ -46,7 +46,7 @@ pub(super) fn adopt(run: &mut Run<'_>, adoption: &Adoption, whole: &Fact) -> Res
     let owes_rows = |row: GroupRow| row.owes_rows.is_some() && row.recognizes(report) && row.fence == report.founder;
     let is_due = match adoption.offer {
         // Without its pledge, the group could still get newer rows from the root that this one replaces.
-        Some(_) if report.position.term.generation != groups::generation(&run.draft)? => false,
+        Some(_) if report.position.term.generation != groups::recovery::generation(&run.draft)? => false,
         Some(_) => is_unknown || groups::group(&run.draft, group)?.is_some_and(owes_rows),
         None => is_unknown,
     };
@@ -61,6 +61,9 @@ pub(super) fn adopt(run: &mut Run<'_>, adoption: &Adoption, whole: &Fact) -> Res
         return Ok(Outcome::Progress(Progress { handled: 1, written: 0, deleted: 0 }));
     }
     if offer.page.is_last {
+        if offer.floor.is_some() && offer.has_all_buckets {
+            recovery::record_revocations(run)?;
+        }
         let row = GroupRow { adoption: None, owes_rows: None, ..load_group(run, group)? };
         run.draft.put_row(place::group(group), &row);
         recovery::stop_waiting(run, group)?;
@@ -70,7 +73,9 @@ pub(super) fn adopt(run: &mut Run<'_>, adoption: &Adoption, whole: &Fact) -> Res
 
 /// Takes over the profile and the members of a group that the root's backup predates.
 fn record_group(run: &mut Run<'_>, Adoption { report, profile, offer, .. }: &Adoption) -> Result<(), Stop> {
-    directory::enable(run)?;
+    let generation = groups::recovery::generation(&run.draft)?;
+    let enabled = directory::enable(run)?;
+    run.draft.put_row(place::DIRECTORY, &DirectoryRow { generation, ..enabled });
     let known = groups::group(&run.draft, report.group)?.filter(GroupRow::is_following);
     let is_new = known.is_none();
     let mut row = known.unwrap_or_else(|| expected::row(run, report.group));

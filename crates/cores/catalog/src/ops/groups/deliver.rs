@@ -129,7 +129,8 @@ struct Copier<'r, 'a> {
 impl Copier<'_, '_> {
     /// Replaces the subjects of a page's interval, or of a first part of it. Returns how far the copy has come.
     fn page(&mut self, page: &Page, items: &[Item]) -> Result<Phase, Stop> {
-        let local = subject::list(&self.run.draft, self.group, page.after.as_ref(), COMPARED_MAX)?;
+        let local =
+            subject::list(&self.run.draft, (self.group, self.run.command.logic), page.after.as_ref(), COMPARED_MAX)?;
         let sent_until = items.last().filter(|_| !page.is_last).map(|item| item.subject.clone());
         let listed_until = local.last().filter(|_| local.len() == COMPARED_MAX).cloned();
         let end = sent_until.into_iter().chain(listed_until).min();

@@ -251,7 +251,7 @@ pub(super) fn resync(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
 }
 
 pub(super) fn begin_generation(run: &mut Run<'_>, founder: ReplicaId) -> Result<(), Stop> {
-    recovery::begin(run)?;
+    recovery::begin(run, founder)?;
     if let Some(mut directory) = groups::directory(&run.draft)?.filter(|_| run.command.logic >= LOGIC_WITH_GENERATIONS)
     {
         directory.generation = directory.generation.max(Some(Generation { founder, since: run.timestamp }));

@@ -1,7 +1,8 @@
 //! `*` Which rows a restored root takes from the page of a group: for each subject, those with the newest stamp.
 //!
 //! The result must not depend on the order in which the groups report. Once the root has continued without a group, it takes
-//! only buckets from that group: its keys and roles have by then been sent, changed and acknowledged.
+//! only buckets and retired secrets from that group: its keys and roles have by then been sent, changed and acknowledged. A root
+//! that was alone has marked those changes, and takes the rest.
 
 use std::collections::BTreeMap;
 
@@ -21,19 +22,24 @@ use crate::ops::standing::touch_map;
 use crate::ops::{bucket, identity, import, notify, retained, routes};
 use crate::query;
 use crate::rows::key::{self, groups as place};
-use crate::rows::{AccessKeyRow, BucketRow, Heard, Holding, Hosting, RecoveryRow, Row, ShardState};
+use crate::rows::{AccessKeyRow, BucketRow, DirectoryRow, Heard, Holding, Hosting, RecoveryRow, Row, ShardState};
 
 /// Takes what is new in a page. Returns whether it has reached the end of the page; if not, a repetition continues.
 pub(super) fn page(run: &mut Run<'_>, adoption: &Adoption, offer: &Offer, whole: &Fact) -> Result<bool, Stop> {
     let (group, progress) = (adoption.report.group, recovery::progress(&run.draft)?);
     let until = recovery::continues_after(adoption);
-    let own = subject::list(&run.draft, GroupId::ROOT, offer.page.after.as_ref(), usize::MAX)?.into_iter();
-    let own = own.take_while(|subject| until.as_ref().is_none_or(|until| subject <= until));
+    let own = subject::list(&run.draft, (GroupId::ROOT, run.command.logic), offer.page.after.as_ref(), usize::MAX)?;
+    let own = own.into_iter().take_while(|subject| until.as_ref().is_none_or(|until| subject <= until));
     let lacking = own.map(|subject| (subject::absent(subject), offer.floor));
     let offered = adoption.items.iter().cloned().zip(offer.stamps.iter().copied());
     let by_subject: BTreeMap<_, _> = lacking.chain(offered).map(|entry| (entry.0.subject.clone(), entry)).collect();
 
     run.facts.push(whole.clone());
+    // A backup without a stamp may predate cluster version 9, before which no group got the secrets that were retired.
+    if offer.floor.is_some() && progress.as_ref().is_some_and(|progress| progress.floor == Stamp::default()) {
+        let directory = groups::directory(&run.draft)?.unwrap_or_default();
+        run.draft.put_row(place::DIRECTORY, &DirectoryRow { lacks_retired_secrets: true, ..directory });
+    }
     let is_late = progress.as_ref().is_none_or(|progress| progress.has_continued);
     let buckets = run.draft.count(&key::all_buckets(), BUCKETS_MAX)?;
     let mut merger = Merger { run, whole, group, offer, progress, is_late, buckets };
@@ -72,7 +78,11 @@ struct Merger<'r, 'a> {
 impl Merger<'_, '_> {
     /// Returns whether the subject is done.
     fn subject(&mut self, item: &Item, stamp: Option<Stamp>) -> Result<bool, Stop> {
-        let Subject::Bucket(name) = &item.subject else { return self.identity(item, stamp).map(|()| true) };
+        let name = match &item.subject {
+            Subject::Bucket(name) => name,
+            Subject::RetiredSecret(..) => return self.retired_secret(item).map(|()| true),
+            _ => return self.identity(item, stamp).map(|()| true),
+        };
         let own = query::bucket(&self.run.draft, name)?;
         let value = item.rows.first().filter(|value| !value.0.is_empty());
         let offered = value.map(|value| BucketRow::from_value(&value.0)).transpose()?;
@@ -87,11 +97,18 @@ impl Merger<'_, '_> {
         }
     }
 
+    /// A secret stays retired, so the root takes every one that it lacks, from any group and at any time.
+    fn retired_secret(&mut self, item: &Item) -> Result<(), Stop> {
+        let is_known = subject::read(&self.run.draft, item.subject.clone(), self.group)?.rows_len() > 0;
+        if is_known || item.rows_len() == 0 { Ok(()) } else { self.store(item) }
+    }
+
     /// A key, a role, a token, a target, a KMS key or the rotation. Every group has all of them.
     fn identity(&mut self, item: &Item, stamp: Option<Stamp>) -> Result<(), Stop> {
         let covering = self.heard().filter(|heard| heard.covers(&item.subject)).map(|heard| heard.floor).max();
         let known = self.known(&item.subject)?.max(covering);
-        let Some(stamp) = stamp.filter(|_| !self.is_late && stamp > known) else { return Ok(()) };
+        let has_marks = !self.is_late || self.progress.as_ref().is_some_and(|progress| progress.alone.is_some());
+        let Some(stamp) = stamp.filter(|_| has_marks && stamp > known) else { return Ok(()) };
         marks::set(self.run, &item.subject, stamp, Vec::new());
         if subject::read(&self.run.draft, item.subject.clone(), self.group)? == *item {
             return Ok(());
@@ -101,13 +118,19 @@ impl Merger<'_, '_> {
             let next = value.map(|value| AccessKeyRow::from_value(&value.0)).transpose()?;
             identity::retire_secret(self.run, id, next.as_ref().map(|row| &row.sealed[..]))?;
         }
-        for (place, value) in subject::places(&item.subject).into_iter().zip(&item.rows) {
-            subject::store(&mut self.run.draft, place, value)?;
-        }
+        self.store(item)?;
         if let Subject::Target(name) = &item.subject {
             notify::follow_target(&mut self.run.draft, name, self.offer.ledger_end)?;
         }
         Ok(())
+    }
+
+    /// Takes rows that every group copies. After a wait, full copies bring them to the other groups.
+    fn store(&mut self, item: &Item) -> Result<(), Stop> {
+        for (place, value) in subject::places(&item.subject).into_iter().zip(&item.rows) {
+            subject::store(&mut self.run.draft, place, value)?;
+        }
+        if self.is_late { outbox::publish(self.run, &item.subject) } else { Ok(()) }
     }
 
     /// Both have the bucket. The settings follow the stamps, and the route follows the tenures.

@@ -2,10 +2,13 @@
 //!
 //! The root first *waits*: it sends nothing and refuses changes until every group has offered its rows or was skipped. A skipped
 //! group still owes its rows. Until they arrive, the root refuses changes to its buckets, and marks the others that clients change.
+//!
+//! A root that knows no group cannot wait, and is *alone*. It marks every change, so that it can take the other rows of a newer
+//! group whenever one reports.
 
-use types::GroupId;
-use types::groups::{GroupRefusal, Route, Stamp, Subject};
+use types::groups::{Generation, GroupRefusal, Route, Stamp, Subject};
 use types::state::{ReadError, Table};
+use types::{GroupId, ReplicaId};
 
 use super::{marks, outbox};
 use crate::check::ensure;
@@ -17,14 +20,17 @@ use crate::query;
 use crate::rows::key::groups as place;
 use crate::rows::{GroupRow, RecoveryRow, StampRow};
 
-/// The buckets that clients may change while a skipped group owes its rows. After that, the root's settings win for all buckets.
+/// The subjects that clients may change while a group may still offer its rows. After that, the root's rows win for all subjects.
 const MARKS_MAX: u32 = 50_000;
 
 /// Begins to wait for all groups. It must precede the new terms, whose stamps are not those of the backup.
-pub(super) fn begin(run: &mut Run<'_>) -> Result<(), ReadError> {
+pub(super) fn begin(run: &mut Run<'_>, founder: ReplicaId) -> Result<(), ReadError> {
+    if !groups::groups(&run.draft)?.iter().any(GroupRow::is_following) {
+        return begin_alone(run, founder);
+    }
     keep_floor(run)?;
     let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
-    progress.awaited.clear();
+    (progress.awaited, progress.has_revocations) = (Vec::new(), false);
     for mut row in groups::groups(&run.draft)?.into_iter().filter(GroupRow::is_following) {
         progress.awaited.push(row.profile.group);
         row.owes_rows.get_or_insert((row.outbox.term, row.outbox.head));
@@ -35,6 +41,17 @@ pub(super) fn begin(run: &mut Run<'_>) -> Result<(), ReadError> {
     Ok(())
 }
 
+/// A group that the root does not know was added after all that the root has sent.
+fn begin_alone(run: &mut Run<'_>, founder: ReplicaId) -> Result<(), ReadError> {
+    if run.command.logic >= LOGIC_WITH_ROOT_RECOVERY {
+        let earlier = recovery::progress(&run.draft)?.unwrap_or_default();
+        let floor = groups::groups(&run.draft)?.iter().filter_map(|row| row.outbox.stamp).fold(earlier.floor, Ord::max);
+        let alone = earlier.alone.max(Some(Generation { founder, since: run.timestamp }));
+        run.draft.put_row(place::RECOVERY, &RecoveryRow { floor, has_continued: true, alone, ..earlier });
+    }
+    Ok(())
+}
+
 /// Records how new the rows are, unless the root has sent nothing since it last did so. Neither a second restore nor a change
 /// in quarantine may pass for a change that the groups have seen.
 pub(super) fn keep_floor(run: &mut Run<'_>) -> Result<(), ReadError> {
@@ -42,6 +59,12 @@ pub(super) fn keep_floor(run: &mut Run<'_>) -> Result<(), ReadError> {
     let earlier = recovery::progress(&run.draft)?;
     let is_kept = earlier.as_ref().is_some_and(|progress| !progress.has_continued);
     if run.command.logic < LOGIC_WITH_ROOT_RECOVERY || is_kept || !rows.iter().any(GroupRow::is_following) {
+        return Ok(());
+    }
+    // The marks of a root that was alone cover all its changes, and the groups that still owe their rows have seen none of them.
+    let is_owed_rows = rows.iter().any(|row| row.is_following() && row.owes_rows.is_some());
+    if let Some(earlier) = earlier.clone().filter(|earlier| earlier.alone.is_some() && is_owed_rows) {
+        run.draft.put_row(place::RECOVERY, &RecoveryRow { has_continued: false, alone: None, marks: 0, ..earlier });
         return Ok(());
     }
     let floor = rows.iter().filter_map(|row| row.outbox.stamp).max().unwrap_or_default();
@@ -85,12 +108,21 @@ pub(super) fn skip(run: &mut Run<'_>, group: GroupId) -> Result<(), Stop> {
     Ok(stop_waiting(run, group)?)
 }
 
+/// Follows the last page of a group that was not restored.
+pub(super) fn record_revocations(run: &mut Run<'_>) -> Result<(), ReadError> {
+    if let Some(progress) = recovery::progress(&run.draft)?.filter(|progress| !progress.has_continued) {
+        run.draft.put_row(place::RECOVERY, &RecoveryRow { has_revocations: true, ..progress });
+    }
+    Ok(())
+}
+
 /// Follows the last page of a group, its removal, or a skip.
 pub(super) fn stop_waiting(run: &mut Run<'_>, group: GroupId) -> Result<(), ReadError> {
     let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
     progress.awaited.retain(|awaited| *awaited != group);
     progress.has_continued = progress.awaited.is_empty();
-    if groups::groups(&run.draft)?.iter().any(|row| row.is_following() && row.owes_rows.is_some()) {
+    let is_owed_rows = groups::groups(&run.draft)?.iter().any(|row| row.is_following() && row.owes_rows.is_some());
+    if is_owed_rows || progress.alone.is_some() {
         run.draft.put_row(place::RECOVERY, &progress);
     } else {
         end(run)?;
@@ -101,7 +133,7 @@ pub(super) fn stop_waiting(run: &mut Run<'_>, group: GroupId) -> Result<(), Read
 /// Precedes a client's change of a subject.
 pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), Stop> {
     let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
-    let stamp = Stamp { generation: groups::generation(&run.draft)?, change: run.order(0) };
+    let stamp = Stamp { generation: groups::generation(&run.draft)?.max(progress.alone), change: run.order(0) };
     if !progress.awaited.is_empty() {
         if groups::needs_recovered_rows(&run.command.op, &run.command.principal) {
             return Err(GroupRefusal::Stale.into());
@@ -110,11 +142,17 @@ pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), 
         marks::set(run, subject, stamp, Vec::new());
         return Ok(());
     }
-    let (Subject::Bucket(name), true) = (subject, progress.has_continued) else { return Ok(()) };
-    // The mark would make all the settings of the backup newer than those of the bucket's groups.
-    let rows = groups::groups(&run.draft)?;
-    if groups::route(&run.draft, name)?.is_some_and(|route| is_owed(&route, &rows)) {
-        return Err(GroupRefusal::Stale.into());
+    if !progress.has_continued {
+        return Ok(());
+    }
+    if let Subject::Bucket(name) = subject {
+        // The mark would make all the settings of the backup newer than those of the bucket's groups.
+        let rows = groups::groups(&run.draft)?;
+        if groups::route(&run.draft, name)?.is_some_and(|route| is_owed(&route, &rows)) {
+            return Err(GroupRefusal::Stale.into());
+        }
+    } else if progress.alone.is_none() {
+        return Ok(());
     }
     progress.marks += u32::from(marks::get(run, subject)?.is_none());
     if progress.marks > MARKS_MAX {

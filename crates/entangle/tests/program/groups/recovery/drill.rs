@@ -157,6 +157,6 @@ async fn a_root_from_a_backup_file_stays_off_the_mesh_until_it_is_released() {
     assert_eq!(done(&run_at(&cluster, &copy, "cluster release"))["needs_restart"], true);
     copy.stop();
     let copy = cluster.place.serve(&flags);
-    assert_eq!(done(&run_at(&cluster, &copy, "cluster release"))["released"], false);
     check(&cluster.client("eu-1"), "plain", "plain").await;
+    assert_eq!(done(&run_at(&cluster, &copy, "cluster release"))["released"], false);
 }

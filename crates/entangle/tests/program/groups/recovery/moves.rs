@@ -205,8 +205,12 @@ async fn a_restored_root_serves_nothing_while_the_bucket_may_be_in_a_silent_grou
     .await;
     assert_eq!(refusal(client.read_object("plain", "key-0", 100).await).status, 503);
     let line = "--json backup --group root --to later --key-file backup.key --keys new-root-keys --endpoint";
-    let lacking = cluster.place.run(&words(&format!("{line} {}", root.endpoint())));
-    assert!(lacking.code == 3 && lacking.out.contains("the report of the group eu"), "{lacking:?}");
+    // The key of the backup counts once `us` has reported.
+    eventually(async || {
+        let lacking = cluster.place.run(&words(&format!("{line} {}", root.endpoint())));
+        lacking.provided(|it| it.code == 3 && it.out.contains("the report of the group eu"))
+    })
+    .await;
 
     cluster.restart("eu-1", &[]).await;
     assert_eq!(eventually(async || client.read_object("plain", "changed", 10).await).await, "new");

@@ -154,6 +154,22 @@ impl Standing {
         )))
     }
 
+    /// Fails if this is a restored root that cannot yet tell whether an access key has been revoked.
+    pub(crate) fn check_key(&self, id: &str) -> Result<(), WriteError> {
+        if !self.is_recovering() {
+            // Its backup may predate all groups.
+            return if self.is_root { self.check() } else { Ok(()) };
+        }
+        if self.state.read_shared(|rows| groups::recovery::is_key_current(rows, id)).map_err(WriteError::unreadable)? {
+            return Ok(());
+        }
+        Err(WriteError::NotReady(
+            "the root group was restored, and no group has yet told it which access keys were revoked since; wait for the \
+             groups that `entangle status` names, or run `entangle keys recover` on the host of a member, and use that key"
+                .to_owned(),
+        ))
+    }
+
     #[inline]
     fn read_cached(&self, cache: &AtomicU64, read: impl Fn(&dyn StateRead) -> Result<bool, ReadError>) -> bool {
         let generation = self.state.overlay.shared_generation();

@@ -1,7 +1,7 @@
 //! Both sides of the pages in which a group sends its profile and its copied rows to a restored root.
 
 use catalog::groups::{exchange, recovery};
-use types::groups::{Adoption, Founding, GroupInfo, GroupOp, GroupRefusal, GroupState, Report, Subject};
+use types::groups::{Adoption, Founding, GroupInfo, GroupOp, GroupRefusal, Report, Subject};
 use types::state::ReadError;
 use types::{Epoch, GroupId, Outcome, Refusal};
 
@@ -35,20 +35,14 @@ pub(super) async fn send(group: &Group, report: &Report, is_offer: bool) -> Resu
     }
 }
 
-/// In a root that waits: also waits for those of the sender's `others` that it does not know. A rescued root has had no token
-/// from which to learn of them. This begins a new generation, so the page is refused, and the sender starts over.
+/// In a root that waits: also waits for those of the sender's `others` that it does not know.
 pub(super) async fn await_unknown(group: &Group, page: &Adoption, others: Vec<GroupInfo>) -> Result<(), Failure> {
-    let Some(generation) = page.report.position.term.generation.filter(|_| !others.is_empty()) else { return Ok(()) };
-    group.cluster.catch_up().await.map_err(Failure::declined)?;
-    let known = group.state.read_shared(|rows| catalog::groups::groups(rows)).map_err(Failure::declined)?;
-    let is_pledged = known.iter().any(|row| row.outbox.term.generation == Some(generation));
-    let is_unknown =
-        |info: &GroupInfo| known.iter().all(|row| row.profile.group != info.id || row.state == GroupState::Waiting);
-    let groups: Vec<GroupInfo> = others.into_iter().filter(is_unknown).collect();
-    if groups.is_empty() || !is_pledged || !group.cluster.standing.is_recovering() {
+    if others.is_empty() {
         return Ok(());
     }
-    let rejoin = GroupOp::Rejoin { founder: generation.founder, groups };
+    group.cluster.catch_up().await.map_err(Failure::declined)?;
+    let rejoin = group.state.read_shared(|rows| recovery::await_unknown(rows, &page.report, others.clone()));
+    let Some(rejoin) = rejoin.map_err(Failure::declined)? else { return Ok(()) };
     match group.writes.execute("", rejoin.into()).await.map_err(Failure::declined)? {
         Outcome::Done => Ok(()),
         refused => Err(Failure::declined(format!("it cannot record the groups that the sender knows: {refused:?}"))),
