@@ -26,7 +26,7 @@ TIMEOUT_SECONDS = 1800
 def set_rule(system: Any) -> None:
     digest = base64.b64encode(hashlib.md5(RULE.encode(), usedforsecurity=False).digest()).decode()
     url = f"{system.to_load[-1]}/{wan.BUCKET}?lifecycle="
-    request = [*signing.curl(), "--fail", "-X", "PUT", "-H", f"Content-MD5: {digest}", "--data-binary", RULE, url]
+    request = [*signing.curl(), "-X", "PUT", "-H", f"Content-MD5: {digest}", "--data-binary", RULE, url]
     subprocess.run(system.wan.command(system.wan.regions[0], request), check=True)
 
 

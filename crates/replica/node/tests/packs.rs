@@ -150,7 +150,7 @@ async fn with_damaged_index(folder: &tempfile::TempDir) {
     until(async || node.pack_stats().len == 300 * 4100).await;
     node.shutdown().await;
     let path = folder.path().join("data/state");
-    let state = until(async || FjallState::open(&path, FjallOptions::default()).ok()).await;
+    let state = within(Duration::from_secs(60), async || FjallState::open(&path, FjallOptions::default()).ok()).await;
     let absent = Write { table: Table::Catalog, key: "absent".into(), value: None };
     state.apply(StateBatch { writes: vec![absent], applied: state.applied().unwrap().unwrap() }).unwrap();
     state.reclaim(true, &|| true).unwrap();
