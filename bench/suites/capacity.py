@@ -1,7 +1,7 @@
 """Grows one node through several object counts, and measures at each what may depend on the count.
 
 Most objects are inline. The others exceed the bucket's lowered inline limit, and are stored as chunks.
-Fails if memory exceeds the budget, or if a cost grows clearly faster than the objects. An erasure needs free space for a copy of the state.
+Fails if memory exceeds the budget, or if a cost grows clearly faster than the objects. An erasure needs free space for a copy of the rows.
 """
 
 import argparse
@@ -20,6 +20,7 @@ from support import suite
 BUCKET, INLINE_LIMIT, INLINE_SIZE, CHUNKED_SIZE = "capacity", "512B", "100B", "1KiB"
 # Objects that one call of the load generator writes.
 BATCH = 100_000
+CLIENTS = 256
 # Of the CPU time after a start, in which deferred work would show.
 SETTLE_SECONDS = 10
 # Ends a run that hangs.
@@ -61,7 +62,8 @@ class Node(peers.Entangle):
             count, before = missing % BATCH or BATCH, self.cpu_seconds()
             self.batches += 1
             # A read load first writes exactly its objects. A timed write load would abandon bodies, which erasures wait for.
-            self.load(["--op", "get", "--size", size, "--objects", str(count), "--bucket", BUCKET], run=self.batches)
+            load = ["--op", "get", "--size", size, "--objects", str(count), "--clients", str(CLIENTS), "--bucket", BUCKET]
+            self.load(load, run=self.batches)
             cost = (self.cpu_seconds() - before) / count * 1e6
             self.counts[size] += count
             if size == INLINE_SIZE:
