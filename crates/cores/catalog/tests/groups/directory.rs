@@ -31,8 +31,10 @@ fn a_single_group_has_none_of_the_rows() {
     cluster.done(ROOT, create(BUCKET, "anywhere"));
     assert_eq!(cluster.bucket(ROOT, BUCKET).unwrap().hosting, None);
     cluster.done(ROOT, ops::delete_bucket(BUCKET));
-    cluster.done(ROOT, GroupOp::Restored { founder: ReplicaId(2) });
     assert!(cluster.state(ROOT).rows[&Table::Catalog].keys().all(|key| key[0] != b'X'));
+    // A rescued root cannot know that it is the only group.
+    cluster.done(ROOT, GroupOp::Restored { founder: ReplicaId(2) });
+    assert!(cluster.state(ROOT).rows[&Table::Catalog].keys().all(|key| key[0] != b'X' || key[..] == b"Xr"[..]));
     assert_eq!(groups::awaited(cluster.state(ROOT), &ops::delete_key("admin")).unwrap(), None);
     assert_eq!(catalog::logic_needed(&add("eu", 1)), catalog::LOGIC_WITH_GROUPS);
 }

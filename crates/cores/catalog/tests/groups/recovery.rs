@@ -422,6 +422,27 @@ fn a_root_that_knew_no_group_takes_the_newer_keys_of_one_and_keeps_its_own_chang
     }
 }
 
+#[test]
+fn a_root_that_knew_no_group_does_not_deny_a_key_that_a_group_may_still_offer() {
+    let mut cluster = Cluster::single();
+    let survivor = cluster.state(ROOT).clone();
+    for name in ["eu", "us"] {
+        let group = cluster.start(name);
+        cluster.sync(group);
+    }
+    cluster.done(ROOT, put_location("both", &[EU, US], 2));
+    cluster.done(ROOT, create(BUCKET, "both"));
+    cluster.sync_all();
+    cluster.done(ROOT, ops::put_key("newer"));
+    cluster.sync(US);
+
+    cluster.restore(ROOT, survivor);
+    cluster.sync(EU);
+    assert_eq!(cluster.refused(ROOT, ops::delete_key("newer")), because(GroupRefusal::Stale));
+    cluster.sync_all();
+    assert_eq!(cluster.holders_of("newer"), [true; 3]);
+}
+
 fn with_secret(id: &str, secret: &'static str) -> Op {
     let (access_key, description) = (id.to_owned(), String::new());
     Op::PutAccessKey(types::command::PutAccessKey { access_key, sealed: secret.into(), description })

@@ -7,8 +7,9 @@
 //! group whenever one reports.
 
 use types::groups::{Generation, GroupRefusal, Route, Stamp, Subject};
+use types::identity::IdentityChange;
 use types::state::{ReadError, Table};
-use types::{GroupId, ReplicaId};
+use types::{GroupId, Op, ReplicaId};
 
 use super::{marks, outbox};
 use crate::check::ensure;
@@ -62,8 +63,7 @@ pub(super) fn keep_floor(run: &mut Run<'_>) -> Result<(), ReadError> {
         return Ok(());
     }
     // The marks of a root that was alone cover all its changes, and the groups that still owe their rows have seen none of them.
-    let is_owed_rows = rows.iter().any(|row| row.is_following() && row.owes_rows.is_some());
-    if let Some(earlier) = earlier.clone().filter(|earlier| earlier.alone.is_some() && is_owed_rows) {
+    if let Some(earlier) = earlier.clone().filter(|earlier| earlier.alone.is_some() && is_owed_rows(&rows)) {
         run.draft.put_row(place::RECOVERY, &RecoveryRow { has_continued: false, alone: None, marks: 0, ..earlier });
         return Ok(());
     }
@@ -121,8 +121,7 @@ pub(super) fn stop_waiting(run: &mut Run<'_>, group: GroupId) -> Result<(), Read
     let Some(mut progress) = recovery::progress(&run.draft)? else { return Ok(()) };
     progress.awaited.retain(|awaited| *awaited != group);
     progress.has_continued = progress.awaited.is_empty();
-    let is_owed_rows = groups::groups(&run.draft)?.iter().any(|row| row.is_following() && row.owes_rows.is_some());
-    if is_owed_rows || progress.alone.is_some() {
+    if is_owed_rows(&groups::groups(&run.draft)?) || progress.alone.is_some() {
         run.draft.put_row(place::RECOVERY, &progress);
     } else {
         end(run)?;
@@ -153,6 +152,9 @@ pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), 
         }
     } else if progress.alone.is_none() {
         return Ok(());
+    } else if is_refused_deletion(run)? && is_owed_rows(&groups::groups(&run.draft)?) {
+        // The refusal would tell the client that the key or the role is revoked, and leave no mark to keep an offered one out.
+        return Err(GroupRefusal::Stale.into());
     }
     progress.marks += u32::from(marks::get(run, subject)?.is_none());
     if progress.marks > MARKS_MAX {
@@ -161,6 +163,21 @@ pub(crate) fn before_change(run: &mut Run<'_>, subject: &Subject) -> Result<(), 
     marks::set(run, subject, stamp, Vec::new());
     run.draft.put_row(place::RECOVERY, &progress);
     Ok(())
+}
+
+/// Whether the command deletes a key or a role that the root lacks.
+fn is_refused_deletion(run: &Run<'_>) -> Result<bool, ReadError> {
+    Ok(match &run.command.op {
+        Op::DeleteAccessKey(delete) => query::access_key(&run.draft, &delete.access_key)?.is_none(),
+        Op::ChangeIdentity(change) => {
+            matches!(&**change, IdentityChange::DeleteRole(name) if query::role(&run.draft, name)?.is_none())
+        }
+        _ => false,
+    })
+}
+
+fn is_owed_rows(rows: &[GroupRow]) -> bool {
+    rows.iter().any(|row| row.is_following() && row.owes_rows.is_some())
 }
 
 /// Whether a bucket has owners beside the root, and all of them owe their rows.
