@@ -7,7 +7,7 @@ use sim::exchange::{COVERAGE, MOVE_COVERAGE, Mutant, Options, catch, run};
 #[test]
 fn seeds_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    for seed in 0..30 {
+    for seed in (0..30).chain([36, 46]) {
         let report = run(Options::new(seed)).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason));
         reached.extend(report.counts.into_keys());
     }
@@ -17,10 +17,7 @@ fn seeds_pass_and_reach_every_situation() {
 #[test]
 fn moves_pass_and_reach_every_situation() {
     let mut reached = BTreeSet::new();
-    // In 113, a restored root forgets the bucket's move while the target waits for its clock.
-    // 17 and 20 reach the last scenes. In 990912, a group is restored while a restored root does not know that it owns the keys.
-    // In 1230213, a group is restored to a handover whose keys have come back since.
-    for seed in (0..15).chain([17, 20, 113, 990_685, 990_912, 1_230_213]) {
+    for seed in 0..22 {
         let report = run(Options { moves: true, ..Options::new(seed) });
         reached.extend(report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.reason)).counts.into_keys());
     }

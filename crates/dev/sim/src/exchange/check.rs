@@ -24,6 +24,8 @@ pub(super) const SNAPSHOTS: &str = "has forgotten its snapshots";
 pub(super) const WENT_BACK: &str = "holds an older row than before";
 pub(super) const LOST_BUCKET: &str = "no longer serves a bucket that nobody has deleted";
 pub(super) const REVIVED: &str = "has kept a bucket that its groups had deleted";
+pub(super) const UNDONE: &str = "has undone a client's change";
+pub(super) const FORGOTTEN_SECRET: &str = "would store a revoked secret again";
 
 pub(super) type Checked = Result<(), String>;
 
@@ -83,7 +85,7 @@ pub(super) fn convergence(sites: &Sites, clients: &Clients) -> Checked {
 }
 
 /// No group that could execute a request has a version of a right from before its revocation.
-fn revocation(site: &Site, buckets: &[(String, BucketRow)], ended: &Revocation) -> Checked {
+pub(super) fn revocation(site: &Site, buckets: &[(String, BucketRow)], ended: &Revocation) -> Checked {
     let version = match ended.right {
         Right::Key(id) => {
             let is_stale = read(groups::standing(&site.state)).is_some_and(|standing| standing.is_stale);

@@ -12,7 +12,7 @@ use types::object::Body;
 use types::{GroupId, Op, OrderKey, Outcome, Refusal};
 
 use super::Mutant;
-use super::site::{GROUPS, Sites, read};
+use super::site::{GROUPS, Site, Sites, read};
 use super::world::Log;
 use crate::random::Random;
 
@@ -36,6 +36,8 @@ pub(super) enum Right {
 pub(super) struct Revocation {
     pub(super) right: Right,
     pub(super) serial: u64,
+    /// The secret that it has taken from a key. A secret is the serial number of the request that wrote it.
+    pub(super) secret: Option<u64>,
 }
 
 /// What the root's clients know. A backup of the root holds a copy, because a restore takes back all later changes.
@@ -69,6 +71,8 @@ pub(super) struct Clients {
     mutant: Option<Mutant>,
     serial: u64,
     pub(super) told: Told,
+    /// The revocations of keys that were acknowledged, whatever a restore of the root has done since.
+    pub(super) revoked_keys: Vec<Revocation>,
     /// For each object that was written, the creation of the bucket that it was written to.
     pub(super) written: BTreeMap<OrderKey, OrderKey>,
 }
@@ -80,6 +84,7 @@ impl Clients {
             mutant,
             serial: 0,
             told: Told::default(),
+            revoked_keys: Vec::new(),
             written: BTreeMap::new(),
         }
     }
@@ -92,6 +97,7 @@ impl Clients {
         let key = *self.random.pick(&OBJECTS);
         let owner = read(groups::route(&sites.root().state, name)).map_or(GroupId::ROOT, |route| route.owner(key));
         let (group, mut right) = (if self.random.one_in(3) { *self.random.pick(&GROUPS) } else { owner }, None);
+        let stored = read(catalog::query::access_key(&sites.root().state, id));
         let (group, op) = match self.random.weighted(&[6, 8, 4, 4, 3, 3, 2, 1, 2, 3, 1]) {
             0 => (group, put(bucket, key)),
             1 => (group, self.empty(sites, group, bucket)),
@@ -102,8 +108,9 @@ impl Clients {
             3 => (GroupId::ROOT, Op::DeleteBucket(DeleteBucket { bucket })),
             4 => {
                 // A new secret revokes the one before it. A new key revokes nothing.
-                right = read(catalog::query::access_key(&sites.root().state, id)).map(|_| Right::Key(id));
-                (GroupId::ROOT, Op::PutAccessKey(PutAccessKey { access_key, sealed: "-".into(), description: serial }))
+                right = stored.as_ref().map(|_| Right::Key(id));
+                let sealed = serial.clone().into();
+                (GroupId::ROOT, Op::PutAccessKey(PutAccessKey { access_key, sealed, description: serial }))
             }
             5 => {
                 right = Some(Right::Key(id));
@@ -126,7 +133,7 @@ impl Clients {
         if site.is_recovering() {
             return;
         }
-        let outcome = site.execute(op.clone());
+        let outcome = self.execute(site, &op);
         log.note(|| format!("request {} at group {group}: {op:?} gives {outcome:?}", self.serial));
         match &outcome {
             Outcome::Written(written) => {
@@ -141,8 +148,22 @@ impl Clients {
         }
         // A root that has skipped the bucket's group refuses the change, and the client gets an error.
         let is_refused = outcome == Outcome::Refused(GroupRefusal::Stale.into());
-        if let Some(right) = right.filter(|_| !is_refused) {
-            self.wait(sites, Revocation { right, serial: self.serial }, &op, outcome != Outcome::Done);
+        // A root cannot wait for a group that it does not know.
+        let knows_all = GROUPS[1..].iter().all(|group| sites.root().knows(*group));
+        if let Some(right) = right.filter(|_| !is_refused && knows_all) {
+            let secret = stored.filter(|_| outcome == Outcome::Done).and_then(|row| row.description.parse().ok());
+            self.wait(sites, Revocation { right, serial: self.serial, secret }, &op, outcome != Outcome::Done);
+        }
+    }
+
+    /// Removes an access key, whether the root has it or not.
+    pub(super) fn revoke(&mut self, sites: &mut Sites, id: &'static str) {
+        self.serial += 1;
+        let op = Op::DeleteAccessKey(DeleteAccessKey { access_key: id.to_owned() });
+        let outcome = self.execute(sites.root_mut(), &op);
+        if outcome != Outcome::Refused(GroupRefusal::Stale.into()) {
+            let revocation = Revocation { right: Right::Key(id), serial: self.serial, secret: None };
+            self.wait(sites, revocation, &op, outcome != Outcome::Done);
         }
     }
 
@@ -155,6 +176,7 @@ impl Clients {
                 log.count(situation);
                 acknowledged.retain(|other| other.right != revocation.right || other.serial > revocation.serial);
                 acknowledged.push(*revocation);
+                self.revoked_keys.extend(matches!(revocation.right, Right::Key(_)).then_some(*revocation));
             }
             is_waiting
         });
@@ -169,6 +191,13 @@ impl Clients {
             });
             false
         });
+    }
+
+    fn execute(&self, site: &mut Site, op: &Op) -> Outcome {
+        match self.mutant {
+            Some(mutant @ Mutant::DenyOwedKey) => mutant.execute_change(site, op.clone()),
+            _ => site.execute(op.clone()),
+        }
     }
 
     fn wait(&mut self, sites: &Sites, revocation: Revocation, op: &Op, is_retry: bool) {

@@ -11,6 +11,7 @@ mod clients;
 mod moves;
 mod mutant;
 mod network;
+mod revocations;
 mod rows;
 mod site;
 mod world;
@@ -23,7 +24,7 @@ pub use mutant::Mutant;
 use crate::Failure;
 
 /// Situations that a batch of seeds must reach. A run in which nothing happens passes every check.
-pub const COVERAGE: [&str; 29] = [
+pub const COVERAGE: [&str; 36] = [
     "object written",
     "wrong group",
     "closed shard",
@@ -53,6 +54,13 @@ pub const COVERAGE: [&str; 29] = [
     "group skipped",
     "late offer",
     "deleted bucket dropped",
+    "unknown group awaited",
+    "unknown owner awaited",
+    "unknown group missed",
+    "root alone",
+    "bucket displaced",
+    "key of the backup distrusted",
+    "key trusted while waiting",
 ];
 
 /// What to run.

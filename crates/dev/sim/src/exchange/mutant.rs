@@ -3,14 +3,16 @@
 use core::str::FromStr;
 
 use catalog::groups;
-use catalog::rows::{ShardState, StandingRow};
-use catalog::testing::{bucket_in, bucket_write, standing_write};
+use catalog::rows::{BucketRow, GroupRow, ShardState, StandingRow};
+use catalog::testing::{RecoveryPart, bucket_in, bucket_write, group_write, standing_write};
+use catalog::testing::{mark_deletion, recovery_deletion, recovery_without, recovery_write};
 use types::groups::{Adoption, Delivery, Phase, Position, Report, Stamp, Subject};
+use types::{Op, Outcome};
 
 use super::check::{CHANGED, EARLY_EVENT, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
-use super::check::{LOST_BUCKET, REVIVED, WENT_BACK};
-use super::site::Site;
+use super::check::{FORGOTTEN_SECRET, LOST_BUCKET, REVIVED, UNDONE, WENT_BACK};
+use super::site::{GROUPS, Site, read};
 
 macro_rules! mutants {
     ($($(#[$doc:meta])* $name:ident = $text:literal, $shows_as:ident;)*) => {
@@ -82,6 +84,48 @@ mutants! {
     KeepDeleted = "keep-deleted", REVIVED;
     /// A root takes no bucket from a group that it has skipped.
     IgnoreLateOffer = "ignore-late-offer", LOST_BUCKET;
+    /// A waiting root executes the changes of clients.
+    ChangeWhileWaiting = "change-while-waiting", UNDONE;
+    /// A waiting root does not mark the key that its own node adds.
+    UnmarkedKey = "unmarked-key", UNDONE;
+    /// A root that has continued does not mark the buckets that clients change.
+    UnmarkedBucket = "unmarked-bucket", UNDONE;
+    /// A root that knows no group does not mark the keys and roles that clients change.
+    UnmarkedAlone = "unmarked-alone", UNDONE;
+    /// A root takes keys and roles from a group that it has skipped.
+    TakeLateRows = "take-late-rows", UNDONE;
+    /// A restored root takes a key or a role that a newer group has deleted.
+    ForgetHeard = "forget-heard", WENT_BACK;
+    /// A restored root takes a bucket that a newer group has deleted.
+    ForgetDeletion = "forget-deletion", REVIVED;
+    /// A restored root deletes a moved bucket that a group lacks because another root did not know of the move.
+    CompareGenerations = "compare-generations", LOST_BUCKET;
+    /// A restored root keeps its own earlier bucket in place of a group's newer one.
+    KeepEarlierBucket = "keep-earlier-bucket", LOST_BUCKET;
+    /// A root's newer settings turn off the versioning that a skipped group has.
+    DropProtection = "drop-protection", WENT_BACK;
+    /// A root lets clients change the bucket of a skipped group.
+    ChangeOwedBucket = "change-owed-bucket", WENT_BACK;
+    /// A second restore forgets how old the buckets of a skipped group are.
+    ForgetOwedBuckets = "forget-owed-buckets", WENT_BACK;
+    /// A rescued root does not wait for a group that only another group's map has.
+    IgnoreUnknownGroup = "ignore-unknown-group", WENT_BACK;
+    /// A rescued root does not wait for a group that only an offered route has.
+    IgnoreUnknownOwner = "ignore-unknown-owner", WENT_BACK;
+    /// A rescued root that knows no group takes no keys and roles from one that reports.
+    ForgetAlone = "forget-alone", WENT_BACK;
+    /// Such a root denies that a key exists, although a group that it has learned of since may still offer it.
+    DenyOwedKey = "deny-owed-key", REVOKED;
+    /// A restored root takes no retired secret from the groups.
+    IgnoreRetiredSecrets = "ignore-retired-secrets", FORGOTTEN_SECRET;
+    /// A node stores the secret of its environment while the root waits.
+    StoreSecretWhileWaiting = "store-secret-while-waiting", FORGOTTEN_SECRET;
+    /// A node stores that secret although the root's backup predates the copies of retired secrets.
+    StoreSecretAfterOldBackup = "store-secret-after-old-backup", FORGOTTEN_SECRET;
+    /// A waiting root accepts the keys of its backup.
+    TrustBackupKeys = "trust-backup-keys", REVOKED;
+    /// A waiting root accepts them once a restored group has reported.
+    TrustRestoredKeys = "trust-restored-keys", REVOKED;
     /// A group serves every key of a bucket in which it has a shard.
     IgnoreShard = "ignore-shard", TWO_OWNERS;
     /// A closed shard keeps serving.
@@ -174,12 +218,83 @@ impl Mutant {
                 }
             }
             Self::CloseWithObjects => {
-                let not_empty = types::Outcome::Refused(types::Refusal::BucketNotEmpty);
+                let not_empty = Outcome::Refused(types::Refusal::BucketNotEmpty);
                 for verdict in report.verdicts.iter_mut().filter(|verdict| verdict.outcome == not_empty) {
-                    verdict.outcome = types::Outcome::Done;
+                    verdict.outcome = Outcome::Done;
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Executes a client's change at the root, which does not see the reason to refuse it.
+    pub(super) fn execute_change(self, root: &mut Site, op: Op) -> Outcome {
+        let recovery = read(recovery_write(&root.state));
+        let owing: Vec<GroupRow> =
+            GROUPS[1..].iter().map(|group| root.group_row(*group)).filter(|row| row.owes_rows.is_some()).collect();
+        match self {
+            // The root takes such a key from its own node anyway.
+            Self::ChangeWhileWaiting if root.is_recovering() && !matches!(op, Op::PutAccessKey(_)) => {
+                root.write(recovery_deletion());
+                let outcome = root.execute(op);
+                root.write(recovery);
+                outcome
+            }
+            Self::ChangeOwedBucket | Self::DenyOwedKey
+                if (self == Self::DenyOwedKey) == matches!(op, Op::DeleteAccessKey(_)) =>
+            {
+                owing.iter().for_each(|row| root.write(group_write(&GroupRow { owes_rows: None, ..row.clone() })));
+                let outcome = root.execute(op);
+                for GroupRow { profile, owes_rows, .. } in owing {
+                    root.write(group_write(&GroupRow { owes_rows, ..root.group_row(profile.group) }));
+                }
+                outcome
+            }
+            _ => root.execute(op),
+        }
+    }
+
+    /// Changes the rows of the root after a client has changed a subject.
+    pub(super) fn after_client_change(self, root: &mut Site, subject: &Subject) {
+        let is_bucket = matches!(subject, Subject::Bucket(_));
+        let is_unmarked = match self {
+            Self::UnmarkedKey => root.is_recovering(),
+            Self::UnmarkedBucket => is_bucket,
+            Self::UnmarkedAlone => !is_bucket && !root.is_recovering(),
+            _ => false,
+        };
+        if is_unmarked {
+            root.write(mark_deletion(subject));
+        }
+    }
+
+    /// Changes the rows of a root after its takeover.
+    pub(super) fn after_takeover(self, root: &mut Site) {
+        match self {
+            Self::ForgetAlone if !root.is_recovering() => root.write(recovery_deletion()),
+            Self::ForgetOwedBuckets => {
+                root.buckets().into_iter().for_each(|(name, _)| root.write(mark_deletion(&Subject::Bucket(name))));
+            }
+            _ => {}
+        }
+    }
+
+    /// Changes the rows of a restored root before it executes a page.
+    pub(super) fn before_offer(self, root: &mut Site, page: &Adoption) {
+        let forgotten = match self {
+            Self::TakeLateRows => Some(RecoveryPart::Continued),
+            Self::ForgetHeard => Some(RecoveryPart::Heard),
+            Self::ForgetDeletion => Some(RecoveryPart::HeardBuckets),
+            _ => None,
+        };
+        if let Some(part) = forgotten {
+            root.write(read(recovery_without(&root.state, part)));
+        }
+        for (name, mut row) in root.buckets().into_iter().filter(|_| self == Self::CompareGenerations) {
+            if row.route().is_some_and(|route| !route.has(page.report.group)) {
+                row.hosting.iter_mut().for_each(|hosting| hosting.visited.clear());
+                root.write(bucket_write(&name, &row));
+            }
         }
     }
 
@@ -193,9 +308,26 @@ impl Mutant {
             _ => false,
         };
         for (item, stamp) in items.iter_mut().zip(&mut offer.stamps) {
-            let Subject::Bucket(name) = &item.subject else { continue };
-            if hides_buckets && (self == Self::ForgetRoute || root.bucket(name).is_none()) {
+            let (own, offered) = match &item.subject {
+                Subject::Bucket(name) => (root.bucket(name), bucket_in(item)),
+                _ => (None, None),
+            };
+            let is_same = own.as_ref().zip(offered.as_ref()).map(|(own, offered)| own.created == offered.created);
+            let is_hidden = match &item.subject {
+                Subject::Bucket(_) if self == Self::KeepEarlierBucket => is_same == Some(false),
+                Subject::Bucket(_) => hides_buckets && (self == Self::ForgetRoute || own.is_none()),
+                Subject::RetiredSecret(..) => self == Self::IgnoreRetiredSecrets,
+                _ => false,
+            };
+            if is_hidden {
                 (*stamp, item.rows) = (None, vec![types::groups::Value::default(); item.rows.len()]);
+            }
+            if let (Self::DropProtection, Some(own), Some(offered)) = (self, own, offered)
+                && is_same == Some(true)
+                && !root.is_recovering()
+            {
+                let unprotected = BucketRow { versioning: own.versioning, lock: own.lock, ..offered };
+                item.rows[0].0 = bucket_write("", &unprotected).value.unwrap_or_default();
             }
         }
         match self {
@@ -204,6 +336,7 @@ impl Mutant {
             Self::IgnoreStamps => (offer.floor, offer.stamps) = (newest, vec![newest; items.len()]),
             Self::IgnoreMarks => offer.stamps.fill(offer.floor),
             Self::KeepDeleted => offer.has_all_buckets = false,
+            Self::TrustRestoredKeys => offer.has_all_buckets = true,
             _ => {}
         }
     }

@@ -7,8 +7,8 @@ use types::notify::Cursor;
 use types::{GroupId, Op, Outcome};
 
 use super::Mutant;
-use super::site::{Site, Sites, read};
-use super::world::Log;
+use super::site::{GROUPS, Site, Sites, read};
+use super::world::{Log, done};
 use crate::random::Random;
 
 /// Messages under way. One more loses a random one.
@@ -39,11 +39,13 @@ pub(super) struct Network {
     random: Random,
     mutant: Option<Mutant>,
     in_flight: Vec<Message>,
+    /// Whether each group's map has the other group. A map may lag, and is not part of the catalog.
+    pub(super) has_maps: bool,
 }
 
 impl Network {
     pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> Self {
-        Self { random: Random::new(seed, "network"), mutant, in_flight: Vec::new() }
+        Self { random: Random::new(seed, "network"), mutant, in_flight: Vec::new(), has_maps: true }
     }
 
     /// Sends the report of a site to a root.
@@ -81,6 +83,11 @@ impl Network {
         has_proposed
     }
 
+    /// Runs rounds until a group has nothing more to execute or to offer.
+    pub(super) fn sync(&mut self, sites: &mut Sites, group: GroupId, log: &mut Log) {
+        while self.round(sites, sites.index(group), log) {}
+    }
+
     fn send(&mut self, message: Message) {
         if self.in_flight.len() == IN_FLIGHT_MAX {
             self.in_flight.swap_remove(self.random.index(IN_FLIGHT_MAX));
@@ -100,6 +107,7 @@ impl Network {
                 self.offer(&sites.all[message.sender], &message.report, None)
             }
             Stage::Adoption(page) => {
+                self.name_other_groups(sites, message.root, &page, log);
                 let next = self.receive(&mut sites.all[message.root], page, log)?;
                 self.offer(&sites.all[message.sender], &message.report, Some(&next))
             }
@@ -136,11 +144,28 @@ impl Network {
         Stage::Adoption(Box::new(page))
     }
 
+    /// The call with a first page names the groups in the sender's map.
+    fn name_other_groups(&self, sites: &mut Sites, root: usize, page: &Adoption, log: &mut Log) {
+        let is_first = page.offer.as_ref().is_some_and(|offer| offer.page.after.is_none());
+        if !is_first || !self.has_maps || self.mutant == Some(Mutant::IgnoreUnknownGroup) {
+            return;
+        }
+        let others = GROUPS[1..].iter().filter(|it| **it != page.report.group).map(|it| sites.of(*it).info()).collect();
+        if let Some(rejoin) = read(recovery::await_unknown(&sites.all[root].state, &page.report, others)) {
+            done(&mut sites.all[root], rejoin);
+            log.count("unknown group awaited");
+        }
+    }
+
     /// Lets the root execute a page, and returns where the next one begins.
     fn receive(&self, root: &mut Site, mut page: Box<Adoption>, log: &mut Log) -> Option<Subject> {
         let (next, group, before) = (recovery::continues_after(&page), page.report.group, root.buckets().len());
         let (is_unknown, is_late) = (root.group_row(group).adoption.is_some(), !root.is_recovering());
-        self.mutant.inspect(|mutant| mutant.on_offer(root, &mut page));
+        let unknown_owner = GROUPS[1..].iter().find(|other| **other != group && !root.knows(**other));
+        if let Some(mutant) = self.mutant {
+            mutant.before_offer(root, &page);
+            mutant.on_offer(root, &mut page);
+        }
         loop {
             match root.execute(GroupOp::Adopt(page.clone())) {
                 Outcome::Done => break,
@@ -148,7 +173,12 @@ impl Network {
                 _ => return None,
             }
         }
+        let named_owner = unknown_owner.filter(|owner| root.awaits(**owner));
+        if let (Some(owner), Some(Mutant::IgnoreUnknownOwner)) = (named_owner, self.mutant) {
+            done(root, GroupOp::Skip(*owner));
+        }
         for (situation, occurs) in [
+            ("unknown owner awaited", named_owner.is_some()),
             ("bucket adopted", root.buckets().len() > before),
             ("deleted bucket dropped", root.buckets().len() < before),
             ("group adopted", is_unknown && next.is_none()),

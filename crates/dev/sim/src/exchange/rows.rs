@@ -16,15 +16,16 @@ use types::identity::{IdentityChange, Role, Rotation, RotationStage};
 use types::kms::KmsKey;
 use types::lifecycle::{Expiration, Lifecycle, LifecycleRule};
 use types::notify::{Cursor, Notify, Target};
-use types::{GroupId, Op, OrderKey};
+use types::{GroupId, Op, OrderKey, Outcome};
 
-use super::check::{Checked, LOST_BUCKET, REVIVED, WENT_BACK};
+use super::Mutant;
+use super::check::{Checked, LOST_BUCKET, REVIVED, UNDONE, WENT_BACK};
 use super::clients::ACCESS_KEYS;
 use super::site::{GROUPS, Site, Sites, read};
 use crate::random::Random;
 
 /// The name of the key, the role, the target and the KMS key that [`Rows::change`] changes.
-const NAME: &str = "extra";
+pub(super) const NAME: &str = "extra";
 const TOKENS: [u64; 2] = [1, 2];
 
 /// A subject and, for a bucket, the command that created it.
@@ -41,12 +42,15 @@ struct Held {
     buckets: BTreeMap<Id, (bool, bool)>,
     /// The root has continued without it. Only the buckets that it holds alone, and that nobody has changed since, are checked.
     is_skipped: bool,
+    /// That root knew no group. The rows that are no buckets are then checked too.
+    has_lone_root: bool,
     /// Its last command at the last check.
     checked: OrderKey,
 }
 
 pub(super) struct Rows {
     random: Random,
+    mutant: Option<Mutant>,
     serial: u32,
     /// Whether buckets are never deleted or forked, and may be orphans of moves that restores have undone.
     is_moving: bool,
@@ -60,13 +64,18 @@ pub(super) struct Rows {
     doomed: Vec<Id>,
     /// The buckets that clients have changed since the root was last restored.
     changed: BTreeSet<Subject>,
+    /// What those changes have left. No offer may undo them.
+    written: Values,
+    /// The root's last command at the last check.
+    checked: OrderKey,
     held: BTreeMap<GroupId, Held>,
 }
 
 impl Rows {
-    pub(super) fn new(seed: u64, is_moving: bool) -> Self {
+    pub(super) fn new(seed: u64, mutant: Option<Mutant>, is_moving: bool) -> Self {
         Self {
             random: Random::new(seed, "rows"),
+            mutant,
             serial: 0,
             is_moving,
             history: BTreeMap::new(),
@@ -74,6 +83,8 @@ impl Rows {
             gone: BTreeSet::new(),
             doomed: Vec::new(),
             changed: BTreeSet::new(),
+            written: Values::new(),
+            checked: OrderKey::default(),
             held: GROUPS[1..].iter().map(|group| (*group, Held::default())).collect(),
         }
     }
@@ -120,19 +131,36 @@ impl Rows {
             (9, _) => Op::SetVersioning(SetVersioning { bucket, versioning: Versioning::Enabled }),
             _ => configure(BucketChange::Lock(LockRule { default: None })),
         };
-        let before = values(root);
-        root.execute(op);
+        self.execute(root, op);
+    }
+
+    /// Executes a client's change at the root.
+    pub(super) fn execute(&mut self, root: &mut Site, op: Op) {
+        let (mut before, deleted) = (values(root), deleted_by(&op));
+        let outcome = match self.mutant {
+            Some(mutant) => mutant.execute_change(root, op),
+            None => root.execute(op),
+        };
+        // The deletion counts even if this root lacks the row, which a group may have.
+        if let (Some(subject), Outcome::Done) = (deleted, outcome) {
+            before.remove(&(subject, OrderKey::default()));
+        }
         self.record(&before, root);
     }
 
     /// Notes what a client's request has changed at the root.
-    pub(super) fn record(&mut self, before: &Values, root: &Site) {
+    pub(super) fn record(&mut self, before: &Values, root: &mut Site) {
         let now = values(root);
         // A bucket without remote groups is deleted at once, although former owners have copies.
         self.may_go.extend(before.keys().filter(|id| !now.contains_key(id)).cloned());
         for (id, value) in now {
             let history = self.history.entry(id.clone()).or_default();
             if history.is_empty() || before.get(&id) != Some(&value) {
+                self.mutant.inspect(|mutant| mutant.after_client_change(root, &id.0));
+                // A group to which the bucket has moved may replace its lifecycle rules.
+                if !(self.is_moving && matches!(id.0, Subject::Bucket(_))) {
+                    self.written.insert(id.clone(), value.clone());
+                }
                 history.push(value);
                 self.changed.insert(id.0);
             }
@@ -157,6 +185,7 @@ impl Rows {
             return;
         }
         self.changed.clear();
+        self.written.clear();
         // The new root does not know what the one before it has left for a skipped group.
         self.held.values_mut().filter(|held| held.is_skipped).for_each(|held| held.forget(|_| true));
         let groups = &sites.current()[1..];
@@ -176,13 +205,18 @@ impl Rows {
         }
     }
 
-    /// An administrator lets the root continue without a group.
-    pub(super) fn skip(&mut self, site: &Site) {
+    /// Whether a root has continued without a group that has not completed a copy since.
+    pub(super) fn has_skipped(&self) -> bool {
+        self.held.values().any(|held| held.is_skipped)
+    }
+
+    /// The root continues without a group, which an administrator has skipped or the root does not know.
+    pub(super) fn skip(&mut self, site: &Site, has_lone_root: bool) {
         self.doomed.clear();
         let held = self.held.entry(site.group).or_default();
-        held.is_skipped = true;
+        (held.is_skipped, held.has_lone_root) = (true, has_lone_root);
         held.forget(|(subject, _)| {
-            let Subject::Bucket(name) = subject else { return true };
+            let Subject::Bucket(name) = subject else { return !has_lone_root };
             let is_sole = |row: BucketRow| {
                 row.admits(None).is_ok() && row.route().is_some_and(|route| route.groups() == [site.group])
             };
@@ -198,11 +232,19 @@ impl Rows {
                 return Err(format!("the root {REVIVED}: {id:?}"));
             }
         }
+        let may_get_offer = sites.current().iter().any(|site| site.follows_lost_root);
+        if core::mem::replace(&mut self.checked, root.last_order()) != root.last_order() && may_get_offer {
+            let is_undone = |(id, now): &(Id, Vec<Value>)| self.written.get(id).is_some_and(|written| written != now);
+            if let Some((id, _)) = values(root).into_iter().find(is_undone) {
+                return Err(format!("the root {UNDONE}: {id:?}"));
+            }
+        }
         for site in &sites.current()[1..] {
             let mut held = self.held.remove(&site.group).unwrap_or_default();
             if held.is_skipped {
+                let has_lone_root = held.has_lone_root;
                 held.forget(|(subject, created)| {
-                    let Subject::Bucket(name) = subject else { return true };
+                    let Subject::Bucket(name) = subject else { return !has_lone_root };
                     self.changed.contains(subject) || root.bucket(name).is_some_and(|row| row.created != *created)
                 });
             }
@@ -273,6 +315,17 @@ pub(super) fn values(site: &Site) -> Values {
         }
     }
     values
+}
+
+/// The subject of a deletion that also succeeds if there is nothing to delete.
+fn deleted_by(op: &Op) -> Option<Subject> {
+    match op {
+        Op::Notify(op) if matches!(**op, Notify::DeleteTarget(_)) => Some(Subject::Target(NAME.to_owned())),
+        Op::ChangeIdentity(op) if matches!(**op, IdentityChange::DeleteKmsKey(_)) => {
+            Some(Subject::KmsKey(NAME.to_owned()))
+        }
+        _ => None,
+    }
 }
 
 fn state(row: &BucketRow) -> ShardState {

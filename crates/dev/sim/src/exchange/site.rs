@@ -4,11 +4,13 @@ use catalog::groups::exchange::{self, Local};
 use catalog::rows::{BucketRow, GroupRow, StandingRow};
 use catalog::testing::MemoryState;
 use catalog::{LOGIC_VERSION, groups, query};
-use types::command::{Command, Member, PutNode};
-use types::groups::{GroupInfo, GroupOp, Report};
+use types::command::{Command, Genesis, Member, PutNode};
+use types::groups::{GroupInfo, GroupOp, Phase, Report};
 use types::state::{ReadError, Write};
-use types::{CommandId, Epoch, GroupId, Incarnation, Op, OrderKey, Outcome, ReplicaId, Timestamp};
+use types::{ClusterId, CommandId, Epoch, GroupId, Incarnation, Op, OrderKey, Outcome, ReplicaId, Timestamp};
 
+use super::rows::Rows;
+use super::world::done;
 use crate::random::Random;
 
 /// The groups of a run, including the root.
@@ -36,9 +38,9 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) fn new(group: GroupId, random: &mut Random) -> Self {
+    fn new(group: GroupId, random: &mut Random) -> Self {
         let (state, replica, epoch) = (MemoryState::default(), group.first_replica(), Epoch(1));
-        Self {
+        let mut site = Self {
             group,
             state,
             replica,
@@ -48,7 +50,10 @@ impl Site {
             is_cut_off: false,
             is_stopped: false,
             follows_lost_root: false,
-        }
+        };
+        let (origin, members) = (format!("cluster/{group}"), vec![site.node().member]);
+        done(&mut site, Op::Genesis(Genesis { cluster: ClusterId::default(), origin, members, quorum: 1 }));
+        site
     }
 
     /// The site that a restore makes of this backup. It has another machine's clock, but never goes back before the backup.
@@ -63,7 +68,7 @@ impl Site {
     }
 
     /// Executes a command by the rules of a cluster version.
-    fn execute_at(&mut self, logic: u32, op: impl Into<Op>) -> Outcome {
+    pub(super) fn execute_at(&mut self, logic: u32, op: impl Into<Op>) -> Outcome {
         (self.now, self.counter) = (self.now.plus_ns(SECOND_NS / 1000), self.counter + 1);
         let order = self.last_order();
         let command = Command {
@@ -136,8 +141,18 @@ impl Site {
         read(groups::standing(&self.state)).expect("the root has no standing")
     }
 
+    /// The default for a group that a rescued root does not know.
     pub(super) fn group_row(&self, group: GroupId) -> GroupRow {
-        read(groups::group(&self.state, group)).expect("the root knows every group")
+        read(groups::group(&self.state, group)).unwrap_or_default()
+    }
+
+    /// Whether this root knows that a group has a node.
+    pub(super) fn knows(&self, group: GroupId) -> bool {
+        read(groups::group(&self.state, group)).is_some_and(|row| row.is_following())
+    }
+
+    pub(super) fn awaits(&self, group: GroupId) -> bool {
+        read(groups::recovery::awaited(&self.state)).iter().any(|profile| profile.group == group)
     }
 
     pub(super) fn bucket(&self, name: &str) -> Option<BucketRow> {
@@ -150,12 +165,46 @@ impl Site {
 }
 
 /// All sites of a run. Those that a restore has replaced keep running, but no client reaches them.
-#[derive(Default)]
 pub(super) struct Sites {
     pub(super) all: Vec<Site>,
 }
 
 impl Sites {
+    /// Groups that do not know each other yet.
+    pub(super) fn new(random: &mut Random) -> Self {
+        Self { all: GROUPS.map(|group| Site::new(group, random)).into() }
+    }
+
+    /// Adds a group to the cluster. Returns the root as it was before the addition, and before the group's first node.
+    pub(super) fn add_group(&mut self, group: GroupId) -> [Site; 2] {
+        let (founding, root) = (self.of(group).founding(), self.root_mut());
+        let unaware = root.clone();
+        root.execute(GroupOp::Add { name: format!("group-{group}"), regions: Vec::new(), size: 1 });
+        let expecting = root.clone();
+        done(root, founding);
+        [unaware, expecting]
+    }
+
+    /// Lets a restored site replace the last one of its group.
+    pub(super) fn push(&mut self, site: Site, rows: &mut Rows) {
+        let group = site.group;
+        self.all.push(site);
+        rows.restore(self, group);
+        for other in GROUPS[1..].iter().filter(|_| group == GroupId::ROOT) {
+            self.of_mut(*other).follows_lost_root = true;
+        }
+    }
+
+    /// Notes which groups have completed a copy from a restored root.
+    pub(super) fn note_copies(&mut self) {
+        for group in &GROUPS[1..] {
+            if self.of(*group).follows_lost_root {
+                let (term, position) = (self.root().group_row(*group).outbox.term, self.of(*group).standing().position);
+                self.of_mut(*group).follows_lost_root = position.term != term || position.phase != Phase::Complete;
+            }
+        }
+    }
+
     /// The index of the newest site of a group.
     pub(super) fn index(&self, group: GroupId) -> usize {
         self.all.iter().rposition(|site| site.group == group).expect("every group has a site")

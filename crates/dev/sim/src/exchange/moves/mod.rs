@@ -7,14 +7,15 @@ mod clients;
 mod driver;
 mod events;
 mod oracle;
+mod skips;
 
 use catalog::groups::{self, moves};
 use catalog::rows::{GroupRow, Holding, StandingRow};
 use catalog::testing::{group_write, holding_write, standing_write};
 use catalog::{LOGIC_VERSION, LOGIC_WITH_KEPT_COPIES};
-use types::command::{CreateBucket, Genesis, SetVersioning, Versioning};
+use types::command::{CreateBucket, SetVersioning, Versioning};
 use types::groups::{Destination, GroupOp, Location, MoveStep, Route, Span};
-use types::{ClusterId, GroupId, Op, OrderKey, Outcome};
+use types::{GroupId, Op, OrderKey, Outcome};
 
 use super::check::Checked;
 use super::clients::LOCATIONS;
@@ -31,7 +32,7 @@ use events::Events;
 use oracle::{BUCKET, Floors, Oracle};
 
 /// Situations that a batch of seeds must reach.
-pub const MOVE_COVERAGE: [&str; 32] = [
+pub const MOVE_COVERAGE: [&str; 35] = [
     "written",
     "written while leaving",
     "refused while frozen",
@@ -64,6 +65,9 @@ pub const MOVE_COVERAGE: [&str; 32] = [
     "copy orphaned",
     "keys defended",
     "keys yielded",
+    "group skipped",
+    "old copy written",
+    "skipped group left behind",
 ];
 
 /// Steps of a run for each of [`Options::steps`]. A transfer takes many messages.
@@ -105,13 +109,13 @@ impl World {
         let Options { seed, mutant, .. } = options;
         let mut random = Random::new(seed, "moves");
         let mut world = Self {
-            sites: Sites { all: GROUPS.map(|group| Site::new(group, &mut random)).into() },
+            sites: Sites::new(&mut random),
             network: Network::new(seed, mutant),
             driver: Driver::new(seed, mutant),
             clients: Clients::new(seed, mutant),
             events: Events::default(),
             oracle: Oracle::new(),
-            rows: Rows::new(seed, true),
+            rows: Rows::new(seed, mutant, true),
             mutant,
             log: Log::new(options.trace),
             backups: Vec::new(),
@@ -125,18 +129,8 @@ impl World {
     }
 
     fn bootstrap(&mut self) {
-        for site in &mut self.sites.all {
-            let (origin, members) = (format!("cluster/{}", site.group), vec![site.node().member]);
-            done(site, Op::Genesis(Genesis { cluster: ClusterId::default(), origin, members, quorum: 1 }));
-        }
         for group in &GROUPS[1..] {
-            let founding = self.sites.of(*group).founding();
-            self.sites.root_mut().execute(GroupOp::Add {
-                name: format!("group-{group}"),
-                regions: Vec::new(),
-                size: 1,
-            });
-            done(self.sites.root_mut(), founding);
+            self.sites.add_group(*group);
         }
         self.exchange();
         add_locations(self.sites.root_mut());
@@ -154,15 +148,14 @@ impl World {
             self.sites.root_mut().execute(Op::SetVersioning(enable));
         }
         Events::subscribe(self.sites.root_mut());
-        self.rows.record(&rows::Values::new(), self.sites.root());
+        self.rows.record(&rows::Values::new(), self.sites.root_mut());
         self.exchange();
     }
 
     /// Brings every group up to date with the root, and the root with them.
     fn exchange(&mut self) {
         for group in GROUPS[1..].iter().chain(&GROUPS[1..]) {
-            let sender = self.sites.index(*group);
-            while self.network.round(&mut self.sites, sender, &mut self.log) {}
+            self.network.sync(&mut self.sites, *group, &mut self.log);
         }
     }
 
@@ -192,6 +185,7 @@ impl World {
             10,
             6,
             12,
+            100 * u64::from(sites.root().is_recovering()),
         ]) {
             0 => self.clients.request(sites, &mut self.driver, (&mut self.oracle, &mut self.events), log)?,
             1 => self.driver.work(sites, index, log),
@@ -212,6 +206,7 @@ impl World {
             16 => self.oracle.check_backup(sites, log)?,
             17 => self.decide_on_copy(group),
             18 => self.rows.change(sites.root_mut(), &[BUCKET]),
+            19 => self.skip(other)?,
             _ => {}
         }
         self.observe()?;
@@ -269,11 +264,12 @@ impl World {
             }
             self.restore_from(first + 3);
         }
-        let sender = self.sites.index(if is_silent { source } else { target });
-        while self.network.round(&mut self.sites, sender, &mut self.log) {}
+        self.network.sync(&mut self.sites, if is_silent { source } else { target }, &mut self.log);
         self.observe()?;
         if !is_silent {
             self.replace_with_orphan(target)?;
+        } else if self.random.one_in(2) {
+            self.skip(target)?;
         }
         self.repair()
     }
@@ -319,6 +315,7 @@ impl World {
             return Ok(());
         }
         self.observed = now;
+        self.sites.note_copies();
         self.oracle.check(&self.sites, &self.driver)?;
         self.rows.check(&self.sites)
     }
@@ -414,9 +411,8 @@ impl World {
             site.write(standing_write(&StandingRow { is_unsure: false, ..site.standing() }));
         }
         done(&mut site, Op::PutNode(node));
-        self.sites.all.push(site);
+        self.sites.push(site, &mut self.rows);
         self.events.restore(group);
-        self.rows.restore(&self.sites, group);
         if group != GroupId::ROOT {
             return done(self.sites.root_mut(), founding);
         }

@@ -1,22 +1,23 @@
 //! One run: the cluster, the choice of each step, the faults, and their repair.
 
 mod scenes;
+mod skips;
 
-use catalog::groups::{moves, recovery};
+use catalog::groups::moves;
 use catalog::testing::recovery_deletion;
 use catalog::{LOGIC_VERSION, groups, history};
-use types::command::{Genesis, PutAccessKey};
-use types::groups::{GroupOp, Location, MoveStep, OUTBOX_MAX, Phase};
+use types::command::PutAccessKey;
+use types::groups::{GroupOp, Location, MoveStep, OUTBOX_MAX};
 use types::history::Change;
 use types::identity::{IdentityChange, Role};
-use types::{ClusterId, GroupId, Op, Outcome};
+use types::{GroupId, Op, OrderKey, Outcome};
 
 use super::check::{self, Checked};
 use super::clients::{BUCKETS, Clients, LOCATIONS, Told};
 use super::network::Network;
 use super::rows::{self, Rows};
 use super::site::{GROUPS, Site, Sites, read};
-use super::{Mutant, Options, Report};
+use super::{Mutant, Options, Report, revocations};
 use crate::Failure;
 use crate::random::Random;
 
@@ -65,6 +66,12 @@ struct World {
     log: Log,
     /// A backup of the root also holds what its clients had been told.
     backups: Vec<(Site, Told)>,
+    /// The root as it was before each group had a node.
+    unaware_roots: Vec<Site>,
+    /// The root knew no group when it was rescued.
+    is_root_alone: bool,
+    /// The root's last command at the last check of its keys.
+    checked: OrderKey,
     /// A root that was replaced and still responds.
     old_root: Option<usize>,
     /// Half of the runs restore nothing, and must then have no orphan.
@@ -79,12 +86,15 @@ impl World {
         let mut random = Random::new(seed, "exchange");
         let mut world = Self {
             mutant,
-            sites: Sites { all: GROUPS.map(|group| Site::new(group, &mut random)).into() },
+            sites: Sites::new(&mut random),
             network: Network::new(seed, mutant),
             clients: Clients::new(seed, mutant),
-            rows: Rows::new(seed, false),
+            rows: Rows::new(seed, mutant, false),
             log: Log::new(options.trace),
             backups: Vec::new(),
+            unaware_roots: Vec::new(),
+            is_root_alone: false,
+            checked: OrderKey::default(),
             old_root: None,
             restores: random.one_in(2),
             may_overflow: random.one_in(8),
@@ -95,28 +105,16 @@ impl World {
     }
 
     fn bootstrap(&mut self) {
-        for site in &mut self.sites.all {
-            let (origin, members) = (format!("cluster/{}", site.group), vec![site.node().member]);
-            done(site, Op::Genesis(Genesis { cluster: ClusterId::default(), origin, members, quorum: 1 }));
-        }
+        self.network.has_maps = !self.random.one_in(3);
         let admin = PutAccessKey { access_key: "admin".to_owned(), sealed: "-".into(), description: String::new() };
         done(self.sites.root_mut(), Op::PutAccessKey(admin));
-        for (index, group) in GROUPS.into_iter().enumerate().skip(1) {
-            let founding = self.sites.of(group).founding();
-            self.sites.root_mut().execute(GroupOp::Add {
-                name: format!("group-{group}"),
-                regions: Vec::new(),
-                size: 1,
-            });
-            // These backups predate the group's first node, and any later group.
-            if self.random.one_in(2) {
-                self.backups.push((self.sites.root().clone(), Told::default()));
-            }
-            done(self.sites.root_mut(), founding);
-            while self.network.round(&mut self.sites, index, &mut self.log) {}
+        for group in &GROUPS[1..] {
+            self.unaware_roots.extend(self.sites.add_group(*group));
+            self.sync(*group);
         }
+        self.backups.push((self.random.pick(&self.unaware_roots).clone(), Told::default()));
         add_locations(self.sites.root_mut());
-        self.rows.record(&rows::Values::new(), self.sites.root());
+        self.rows.record(&rows::Values::new(), self.sites.root_mut());
     }
 
     fn step(&mut self) -> Checked {
@@ -132,7 +130,7 @@ impl World {
             0 => {
                 let before = rows::values(self.sites.root());
                 self.clients.request(&mut self.sites, &mut self.log);
-                self.rows.record(&before, self.sites.root());
+                self.rows.record(&before, self.sites.root_mut());
             }
             1 => self.network.advance(&mut self.sites, &mut self.log),
             2 => {
@@ -145,7 +143,9 @@ impl World {
             5 => {
                 // A replaced root begins terms too, and its clock may be ahead.
                 let root = self.old_root.filter(|_| self.random.one_in(2)).unwrap_or(self.sites.index(GroupId::ROOT));
-                done(&mut self.sites.all[root], GroupOp::Resync(other));
+                if self.sites.all[root].knows(other) {
+                    done(&mut self.sites.all[root], GroupOp::Resync(other));
+                }
             }
             6 => self.purge(other),
             7 => {
@@ -155,7 +155,10 @@ impl World {
             8 if self.backups.is_empty() => {}
             8 => {
                 let backup = self.random.pick(&self.backups).clone();
-                self.restore(&backup, false);
+                // Another group is restored with a token from the root, which must know it.
+                if backup.0.group == GroupId::ROOT || self.sites.root().knows(backup.0.group) {
+                    self.restore(&backup, false);
+                }
             }
             9 => self.rows.change(self.sites.root_mut(), &BUCKETS),
             10 => self.rescue(),
@@ -165,39 +168,64 @@ impl World {
         self.observe()
     }
 
+    fn sync(&mut self, group: GroupId) {
+        self.network.sync(&mut self.sites, group, &mut self.log);
+    }
+
     fn observe(&mut self) -> Checked {
-        for group in &GROUPS[1..] {
-            let term = self.sites.root().group_row(*group).outbox.term;
-            let site = self.sites.of_mut(*group);
-            if site.follows_lost_root {
-                let position = site.standing().position;
-                site.follows_lost_root = position.term != term || position.phase != Phase::Complete;
-            }
+        if self.restores {
+            self.sites.note_copies();
+            self.note_unknown_groups();
         }
         self.clients.respond(&self.sites, &mut self.log);
         check::safety(&self.sites, &self.clients, self.restores)?;
-        self.rows.check(&self.sites)
+        self.rows.check(&self.sites)?;
+        let (root, is_stale) = (self.sites.root(), |group: &GroupId| self.sites.of(*group).standing().is_stale);
+        if self.rows.has_skipped() || (root.is_recovering() && GROUPS[1..].iter().all(is_stale)) {
+            self.clients.revoked_keys.clear();
+        }
+        if !self.restores || core::mem::replace(&mut self.checked, root.last_order()) == root.last_order() {
+            return Ok(());
+        }
+        revocations::check(root, &self.clients.revoked_keys, self.mutant, &mut self.log)
+    }
+
+    /// A rescued root continues without a group of which nothing tells it. Once it knows all groups, it gets its locations again.
+    fn note_unknown_groups(&mut self) {
+        let root = self.sites.root();
+        let unknown: Vec<GroupId> = GROUPS[1..].iter().copied().filter(|group| !root.knows(*group)).collect();
+        if unknown.is_empty() && read(groups::locations(&root.state)).is_empty() {
+            return add_locations(self.sites.root_mut());
+        }
+        // With maps, the first page names the group, unless the root has skipped its sender.
+        let is_untold = self.is_root_alone || !self.network.has_maps || self.rows.has_skipped();
+        for group in unknown.into_iter().filter(|_| is_untold && !root.is_recovering()) {
+            self.log.count(if self.is_root_alone { "root alone" } else { "unknown group missed" });
+            self.rows.skip(self.sites.of(group), self.is_root_alone);
+        }
     }
 
     fn backup(&self, group: GroupId) -> (Site, Told) {
         (self.sites.of(group).clone(), self.clients.told.clone())
     }
 
-    /// The surviving member has everything, or has been down since the root's last backup.
+    /// The surviving member has everything, or has been down since the root's last backup, or since before a group was added.
     fn rescue(&mut self) {
-        let is_known = |site: &Site| site.group == GroupId::ROOT && !read(groups::locations(&site.state)).is_empty();
-        let earlier = self.backups.iter().rfind(|(site, _)| is_known(site)).filter(|_| !self.random.one_in(3));
-        let survivor = earlier.cloned().unwrap_or_else(|| self.backup(GroupId::ROOT));
+        let survivor = match self.random.weighted(&[2, 3, 2]) {
+            0 => None,
+            1 => self.backups.iter().rfind(|(site, _)| site.group == GroupId::ROOT).cloned(),
+            _ => Some((self.random.pick(&self.unaware_roots).clone(), Told::default())),
+        };
         self.log.count("root rescued");
-        self.restore(&survivor, true);
+        self.restore(&survivor.unwrap_or_else(|| self.backup(GroupId::ROOT)), true);
     }
 
     fn skip(&mut self, group: GroupId) {
-        if read(recovery::awaited(&self.sites.root().state)).iter().any(|profile| profile.group == group) {
+        if self.sites.root().awaits(group) {
             done(self.sites.root_mut(), GroupOp::Skip(group));
             self.log.count("group skipped");
             if self.mutant != Some(Mutant::ForgetGroup) {
-                self.rows.skip(self.sites.of(group));
+                self.rows.skip(self.sites.of(group), false);
             }
         }
     }
@@ -214,11 +242,10 @@ impl World {
         }
         if group != GroupId::ROOT {
             done(&mut site, GroupOp::Restored { founder });
-        } else if read(groups::locations(&site.state)).is_empty() {
-            self.sites.take_over(&mut site, false, LOGIC_VERSION);
-            add_locations(&mut site);
-        } else if self.mutant != Some(Mutant::KeepTerm) {
+        } else if self.mutant != Some(Mutant::KeepTerm) || !GROUPS[1..].iter().all(|other| site.knows(*other)) {
             self.sites.take_over(&mut site, is_rescue, LOGIC_VERSION);
+            self.is_root_alone = !GROUPS[1..].iter().any(|other| site.knows(*other));
+            self.mutant.inspect(|mutant| mutant.after_takeover(&mut site));
         }
         let node = site.node();
         done(&mut site, Op::PutNode(node));
@@ -238,11 +265,8 @@ impl World {
             // A restored group learns the root's address from its token, so it never reaches an old root.
             self.old_root = None;
         }
-        self.sites.all.push(site);
-        self.rows.restore(&self.sites, group);
-        for other in GROUPS[1..].iter().filter(|_| group == GroupId::ROOT) {
-            self.sites.of_mut(*other).follows_lost_root = true;
-        }
+        self.sites.push(site, &mut self.rows);
+        self.note_unknown_groups();
     }
 
     fn overflow(&mut self) {

@@ -1,16 +1,22 @@
 //! The end of a run with restores. Chance seldom puts the creation or the deletion of a bucket between a backup and its restore.
 
-use types::command::{CreateBucket, DeleteBucket, DeleteItem, DeleteObjects};
+use catalog::{LOGIC_WITH_KEPT_COPIES, groups};
+use types::command::{CreateBucket, DeleteAccessKey, DeleteBucket, DeleteItem, DeleteObjects, PutAccessKey};
 use types::history::{Change, Point};
+use types::identity::{IdentityChange, Role};
 use types::{GroupId, Op, Outcome};
 
-use super::super::check::Checked;
-use super::super::clients::{OBJECTS, put};
-use super::super::rows;
+use super::super::check::{Checked, REVIVED};
+use super::super::clients::{OBJECTS, Revocation, Right, put};
+use super::super::rows::NAME;
+use super::super::site::read;
 use super::World;
 
 /// The group that holds the bucket, and its location. It reports last.
-const HOLDER: (GroupId, &str) = (GroupId(3), "third");
+pub(super) const HOLDER: (GroupId, &str) = (GroupId(3), "third");
+pub(super) const OTHER: GroupId = GroupId(2);
+/// The location that shards a bucket over both.
+pub(super) const BOTH: &str = "others";
 const BUCKET: &str = "brief";
 const FORK: &str = "brief-fork";
 const KEY: &str = OBJECTS[0];
@@ -22,7 +28,107 @@ impl World {
             return Ok(());
         }
         self.restore_across_creation()?;
-        self.restore_across_deletion()
+        self.restore_across_deletion()?;
+        let scenes = [
+            Self::restore_during_deletion,
+            Self::restore_across_reuse,
+            Self::restore_across_upgrade,
+            Self::rescue_before_owner,
+            Self::change_owed_bucket,
+            Self::change_shared_bucket,
+            Self::restore_after_unaware_root,
+        ];
+        let scene = *self.random.pick(&scenes);
+        scene(self)
+    }
+
+    /// One shard knows that its bucket is deleted, and the other is only closed. Only the first knows that a role is deleted too.
+    /// The root's backup predates both.
+    fn restore_during_deletion(&mut self) -> Checked {
+        let role = Role { name: NAME.to_owned(), session_s_max: 900, ..Role::default() };
+        let [put_role, delete_role] = [IdentityChange::PutRole(role), IdentityChange::DeleteRole(NAME.to_owned())]
+            .map(|change| Op::ChangeIdentity(Box::new(change)));
+        self.rows.execute(self.sites.root_mut(), delete_role.clone());
+        let (bucket, backup) = ("closing", self.backup(GroupId::ROOT));
+        self.rows.execute(self.sites.root_mut(), put_role);
+        self.create_in(bucket, BOTH)?;
+        self.rows.execute(self.sites.root_mut(), Op::DeleteBucket(DeleteBucket { bucket: bucket.to_owned() }));
+        self.sync_in_order([HOLDER.0])?;
+        self.rows.execute(self.sites.root_mut(), delete_role);
+        self.sync_in_order([OTHER])?;
+        self.restore(&backup, false);
+        self.repair()?;
+        self.sites.root().bucket(bucket).map_or(Ok(()), |_| Err(format!("the root {REVIVED}: {bucket}")))
+    }
+
+    /// The name of a bucket whose objects the root's backup has belongs to a bucket of another group.
+    fn restore_across_reuse(&mut self) -> Checked {
+        let bucket = "reused".to_owned();
+        self.change_at_root(Op::CreateBucket(CreateBucket { bucket: bucket.clone(), ..CreateBucket::default() }))?;
+        self.write(GroupId::ROOT, &bucket);
+        let backup = self.backup(GroupId::ROOT);
+        let items = vec![DeleteItem { key: KEY.to_owned(), ..DeleteItem::default() }];
+        self.sites.root_mut().execute(Op::DeleteObjects(DeleteObjects { bucket: bucket.clone(), items }));
+        self.change_at_root(Op::DeleteBucket(DeleteBucket { bucket: bucket.clone() }))?;
+        self.create_in(&bucket, HOLDER.1)?;
+        self.write(HOLDER.0, &bucket);
+        self.restore(&backup, false);
+        self.sync_in_order([OTHER, HOLDER.0])?;
+        if !read(groups::orphans(&self.sites.root().state)).contains(&bucket) {
+            return Err(format!("the root has not kept its objects of {bucket} as an orphan"));
+        }
+        self.log.count("bucket displaced");
+        self.repair()
+    }
+
+    /// A key is added and removed after the root's backup, and before the cluster version in which groups copy its secret.
+    fn restore_across_upgrade(&mut self) -> Checked {
+        let put = |id: &str| {
+            Op::PutAccessKey(PutAccessKey { access_key: id.to_owned(), sealed: "1".into(), description: "1".into() })
+        };
+        self.sites.root_mut().execute_at(LOGIC_WITH_KEPT_COPIES, put("before"));
+        let backup = self.backup(GroupId::ROOT);
+        for op in [put("brief"), Op::DeleteAccessKey(DeleteAccessKey { access_key: "brief".to_owned() })] {
+            self.sites.root_mut().execute_at(LOGIC_WITH_KEPT_COPIES, op);
+        }
+        self.change_at_root(put("after"))?;
+        self.clients.revoked_keys.push(Revocation { right: Right::Key("brief"), serial: 2, secret: Some(1) });
+        self.restore(&backup, false);
+        self.repair()
+    }
+
+    /// The survivor knows at most one owner of a sharded bucket, and the other one has the last changes. A client removes the
+    /// newest key before that owner has reported.
+    fn rescue_before_owner(&mut self) -> Checked {
+        self.network.has_maps = self.random.one_in(2);
+        self.create_in("split", BOTH)?;
+        self.limit_inline("split");
+        self.rows.change(self.sites.root_mut(), &["split"]);
+        let key = PutAccessKey { access_key: "newest".to_owned(), sealed: "0".into(), description: "0".into() };
+        self.rows.execute(self.sites.root_mut(), Op::PutAccessKey(key));
+        self.sync_in_order([HOLDER.0])?;
+        let survivor = self.random.pick(&self.unaware_roots).clone();
+        self.restore(&(survivor, super::Told::default()), true);
+        self.sync_in_order([OTHER])?;
+        if self.sites.root().knows(HOLDER.0) {
+            self.clients.revoke(&mut self.sites, "newest");
+        }
+        self.repair()
+    }
+
+    /// Lets these groups catch up, and no other.
+    pub(super) fn sync_in_order<const N: usize>(&mut self, groups: [GroupId; N]) -> Checked {
+        groups.into_iter().try_for_each(|group| {
+            self.sync(group);
+            self.observe()
+        })
+    }
+
+    fn write(&mut self, group: GroupId, bucket: &str) {
+        let site = self.sites.of_mut(group);
+        if let Outcome::Written(written) = site.execute(put(bucket.to_owned(), KEY)) {
+            self.clients.written.extend(site.bucket(bucket).map(|row| (written.order, row.created)));
+        }
     }
 
     /// The root must recover the bucket, even if it continues without the bucket's group.
@@ -40,10 +146,7 @@ impl World {
     /// A restored root must drop the bucket. In a restored group it becomes an orphan, from which its fork may still read.
     /// Its name may belong to a new bucket by then.
     fn restore_across_deletion(&mut self) -> Checked {
-        let holder = self.sites.of_mut(HOLDER.0);
-        if let Outcome::Written(written) = holder.execute(put(BUCKET.to_owned(), KEY)) {
-            self.clients.written.extend(holder.bucket(BUCKET).map(|row| (written.order, row.created)));
-        }
+        self.write(HOLDER.0, BUCKET);
         if self.random.one_in(2) {
             let snapshot = Change::Create { name: SNAPSHOT.to_owned(), retain_until_ms: None };
             self.sites.of_mut(HOLDER.0).execute(snapshot.of(BUCKET));
@@ -70,14 +173,16 @@ impl World {
     }
 
     fn create_bucket(&mut self) -> Checked {
-        let (bucket, region) = (BUCKET.to_owned(), Some(HOLDER.1.to_owned()));
+        self.create_in(BUCKET, HOLDER.1)
+    }
+
+    pub(super) fn create_in(&mut self, bucket: &str, location: &str) -> Checked {
+        let (bucket, region) = (bucket.to_owned(), Some(location.to_owned()));
         self.change_at_root(Op::CreateBucket(CreateBucket { bucket, region, ..CreateBucket::default() }))
     }
 
-    fn change_at_root(&mut self, op: Op) -> Checked {
-        let before = rows::values(self.sites.root());
-        self.sites.root_mut().execute(op);
-        self.rows.record(&before, self.sites.root());
+    pub(super) fn change_at_root(&mut self, op: Op) -> Checked {
+        self.rows.execute(self.sites.root_mut(), op);
         self.repair()
     }
 }
