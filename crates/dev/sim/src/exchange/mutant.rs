@@ -196,7 +196,7 @@ impl Mutant {
     pub(super) fn on_report(self, root: &Site, report: &mut Report) {
         let row = root.group_row(report.group);
         match self {
-            Self::NoFence => report.founder = row.fence,
+            Self::NoFence if root.knows(report.group) => report.founder = row.fence,
             Self::IgnoreGeneration if report.position.term.generation > row.outbox.term.generation => {
                 report.position = Position::default();
             }

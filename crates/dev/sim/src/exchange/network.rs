@@ -13,6 +13,8 @@ use crate::random::Random;
 
 /// Messages under way. One more loses a random one.
 const IN_FLIGHT_MAX: usize = 24;
+/// With a mutant, the exchange may never end.
+const SYNC_ROUNDS_MAX: usize = 300;
 
 #[derive(Clone, Debug)]
 struct Message {
@@ -85,7 +87,8 @@ impl Network {
 
     /// Runs rounds until a group has nothing more to execute or to offer.
     pub(super) fn sync(&mut self, sites: &mut Sites, group: GroupId, log: &mut Log) {
-        while self.round(sites, sites.index(group), log) {}
+        let sender = sites.index(group);
+        (0..SYNC_ROUNDS_MAX).take_while(|_| self.round(sites, sender, log)).for_each(drop);
     }
 
     fn send(&mut self, message: Message) {
