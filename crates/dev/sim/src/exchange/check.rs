@@ -24,6 +24,7 @@ pub(super) const SNAPSHOTS: &str = "has forgotten its snapshots";
 pub(super) const WENT_BACK: &str = "holds an older row than before";
 pub(super) const LOST_BUCKET: &str = "no longer serves a bucket that nobody has deleted";
 pub(super) const REVIVED: &str = "has kept a bucket that its groups had deleted";
+pub(super) const UNAWAITED: &str = "has continued without a group that another had named";
 pub(super) const UNDONE: &str = "has undone a client's change";
 pub(super) const FORGOTTEN_SECRET: &str = "would store a revoked secret again";
 

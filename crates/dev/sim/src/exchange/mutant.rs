@@ -11,7 +11,7 @@ use types::{Op, Outcome};
 
 use super::check::{CHANGED, EARLY_EVENT, FOREIGN, MISSING, NO_BODY, OUT_OF_ORDER};
 use super::check::{DELETED, OLD_OBJECT, REVOKED, SNAPSHOTS, TWO_OWNERS, UNEXPECTED_ORPHAN};
-use super::check::{FORGOTTEN_SECRET, LOST_BUCKET, REVIVED, UNDONE, WENT_BACK};
+use super::check::{FORGOTTEN_SECRET, LOST_BUCKET, REVIVED, UNAWAITED, UNDONE, WENT_BACK};
 use super::site::{GROUPS, Site, read};
 
 macro_rules! mutants {
@@ -109,7 +109,7 @@ mutants! {
     /// A second restore forgets how old the buckets of a skipped group are.
     ForgetOwedBuckets = "forget-owed-buckets", WENT_BACK;
     /// A rescued root does not wait for a group that only another group's map has.
-    IgnoreUnknownGroup = "ignore-unknown-group", WENT_BACK;
+    IgnoreUnknownGroup = "ignore-unknown-group", UNAWAITED;
     /// A rescued root does not wait for a group that only an offered route has.
     IgnoreUnknownOwner = "ignore-unknown-owner", WENT_BACK;
     /// A rescued root that knows no group takes no keys and roles from one that reports.

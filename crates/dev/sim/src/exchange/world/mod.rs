@@ -176,6 +176,11 @@ impl World {
         if self.restores {
             self.sites.note_copies();
             self.note_unknown_groups();
+            let root = self.sites.root();
+            let is_excused = root.is_recovering() || self.rows.has_skipped();
+            if !is_excused && GROUPS[1..].iter().any(|group| !root.knows(*group)) {
+                return Err(format!("the root {}", check::UNAWAITED));
+            }
         }
         self.clients.respond(&self.sites, &mut self.log);
         check::safety(&self.sites, &self.clients, self.restores)?;
