@@ -218,8 +218,8 @@ async fn report(
     text.extend(unsearched.iter().map(|place| format!("\nNot searched for copies: {}.", escaped(place))));
     if !searched.offering.is_empty() {
         text += &format!(
-            "\nThese groups may have good bytes, as in a spare copy: {}. They would pass through this machine, and might \
-             leave a strict location. Delete nothing yet: run the scrub in the bucket's region with --from or --accept-loss.",
+            "\nThese groups may have good bytes, as in a spare copy: {}. Delete nothing yet: fetch them by adding --from, or \
+             --accept-loss, which also accepts every loss that remains. The bytes pass through this machine.",
             escaped(&searched.offering.join(", "))
         );
     }

@@ -443,6 +443,21 @@ fn a_root_that_knew_no_group_does_not_deny_a_key_that_a_group_may_still_offer() 
     assert_eq!(cluster.holders_of("newer"), [true; 3]);
 }
 
+#[test]
+fn the_first_group_of_a_restored_root_is_newer_than_the_changes_before_it() {
+    let mut cluster = Cluster::single();
+    cluster.restore(ROOT, cluster.state(ROOT).clone());
+    cluster.done(ROOT, ops::put_key("revoked"));
+    let backup = cluster.state(ROOT).clone();
+    let eu = cluster.start("eu");
+    cluster.done(ROOT, ops::delete_key("revoked"));
+    cluster.sync(eu);
+
+    cluster.restore(ROOT, backup);
+    cluster.sync(eu);
+    assert_eq!([ROOT, eu].map(|group| cluster.has_key(group, "revoked")), [false; 2]);
+}
+
 fn with_secret(id: &str, secret: &'static str) -> Op {
     let (access_key, description) = (id.to_owned(), String::new());
     Op::PutAccessKey(types::command::PutAccessKey { access_key, sealed: secret.into(), description })

@@ -61,12 +61,14 @@ impl<'a> Copies<'a> {
         let (own, mut supplier) = (member.request(|api| api.status()).await?.group, Supplier::begin(member).await?);
         self.search_backups(&mut supplier, own, &groups, &mut searched.failed).await?;
         searched.from_backups = supplier.sent();
+        // The bytes pass through this machine, which may be outside the regions of both groups. A plain scrub moves none there.
+        let fetches = self.root.is_some() || self.args.accept_loss;
         for group in groups.iter().filter(|group| group.id != own && !buckets.is_empty()) {
             if !supplier.needs_bodies() {
                 break;
             }
             let other = self.cluster.for_group(group.id)?;
-            let is_offering = if self.may_fetch([own, group.id]).await {
+            let is_offering = if fetches {
                 supplier.search_group(&other, buckets).await.map(|()| false)
             } else {
                 supplier.may_find_in(&other, buckets).await
@@ -78,17 +80,6 @@ impl<'a> Copies<'a> {
         }
         searched.from_groups = supplier.sent() - searched.from_backups;
         Ok(searched)
-    }
-
-    /// The bytes pass through this machine, which may be outside the regions of a strict location. So unless a flag asks for them,
-    /// neither group may be in one.
-    async fn may_fetch(&self, groups: [u32; 2]) -> bool {
-        if self.root.is_some() || self.args.accept_loss {
-            return true;
-        }
-        let Ok(listed) = self.cluster.request(|api| api.locations()).await else { return false };
-        let strict = listed.into_inner().locations.into_iter().filter(|location| location.strict);
-        !strict.flat_map(|location| location.groups).any(|group| groups.contains(&group.id))
     }
 
     /// Fails if the backups of the member's own group cannot be searched, because only those have its ledger entries, and a loss of

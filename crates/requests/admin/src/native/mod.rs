@@ -290,8 +290,8 @@ impl S3Route for NativeRoutes {
             return Err(s3_error!(AccessDenied));
         }
         let route = route.ok_or_else(no_such_route)?;
-        // An operator must be able to see why a restored root waits.
-        if !(request.method.is_safe() && route.shows_health()) {
+        // An operator must be able to see why a restored root waits, and no group can report to it before its release.
+        if !(matches!(route, Route::Release) || (request.method.is_safe() && route.shows_health())) {
             self.node.check_key_is_current(context.caller.name()).map_err(|unknown| error::write(&unknown))?;
         }
         match route.right().action(&request.method) {

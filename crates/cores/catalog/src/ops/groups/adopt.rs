@@ -9,8 +9,8 @@ use super::{directory, expected, legacy, merge, outbox, recovery};
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
 use crate::ops::standing::{load_group, touch_map};
+use crate::rows::GroupRow;
 use crate::rows::key::groups as place;
-use crate::rows::{DirectoryRow, GroupRow};
 
 /// An expected group gets an outbox at once, so no revocation is acknowledged without it, and no new group gets its number.
 pub(super) fn rejoin(run: &mut Run<'_>, founder: ReplicaId, running: &[GroupInfo]) -> Result<(), Stop> {
@@ -73,9 +73,7 @@ pub(super) fn adopt(run: &mut Run<'_>, adoption: &Adoption, whole: &Fact) -> Res
 
 /// Takes over the profile and the members of a group that the root's backup predates.
 fn record_group(run: &mut Run<'_>, Adoption { report, profile, offer, .. }: &Adoption) -> Result<(), Stop> {
-    let generation = groups::recovery::generation(&run.draft)?;
-    let enabled = directory::enable(run)?;
-    run.draft.put_row(place::DIRECTORY, &DirectoryRow { generation, ..enabled });
+    directory::enable(run)?;
     let known = groups::group(&run.draft, report.group)?.filter(GroupRow::is_following);
     let is_new = known.is_none();
     let mut row = known.unwrap_or_else(|| expected::row(run, report.group));

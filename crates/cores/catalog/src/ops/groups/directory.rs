@@ -316,7 +316,9 @@ pub(super) fn enable(run: &mut Run<'_>) -> Result<DirectoryRow, Stop> {
     let are_own = query::nodes(&run.draft)?.iter().all(|row| GroupId::of(row.node.member.replica) == GroupId::ROOT);
     ensure(are_own, "a node has a number of 200,000 or more, and those numbers belong to other groups")?;
     let records_backups = run.command.logic >= LOGIC_WITH_BACKUP_RECORDS;
-    let directory = DirectoryRow { changed: run.order(0), records_backups, ..DirectoryRow::default() };
+    // The stamps of the groups must be above the marks of a root that was restored without any.
+    let generation = groups::recovery::generation(&run.draft)?;
+    let directory = DirectoryRow { changed: run.order(0), records_backups, generation, ..DirectoryRow::default() };
     run.draft.put_row(place::DIRECTORY, &directory);
     run.draft.put_row(place::group(GroupId::ROOT), &groups::root_row());
     Ok(directory)

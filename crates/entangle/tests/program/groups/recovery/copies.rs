@@ -42,16 +42,6 @@ async fn a_scrub_finds_a_moved_body_in_the_spare_copy_and_advises_no_deletion_wi
     assert!(cut_off.code != 0 && !cut_off.out.contains("delete-object"), "{cut_off:?}");
 
     cluster.restart("root-1", &[]).await;
-    let scrubbed = blocking(|| cluster.run("root-1", &words("--json scrub --group eu")).succeeded());
-    assert_eq!(scrubbed.json()["from_groups"], 1, "{scrubbed:?}");
-    check(&cluster.client("root-1"), "plain", "plain").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_scrub_fetches_bytes_for_a_group_of_a_strict_location_only_on_request() {
-    let mut cluster = moved().await;
-    cluster.json("root-1", &words("location add confined --groups eu --strict"));
-    lose_bodies_of_plain(&mut cluster, "eu-1").await;
     let is_offered = |ended: &Ended| ended.code == 3 && ended.out.contains("in a spare copy");
     let offered = blocking(|| cluster.run("root-1", &words("scrub --group eu")).provided(is_offered));
     assert!(!offered.out.contains("delete-object"), "{offered:?}");
@@ -69,6 +59,6 @@ async fn a_resumed_scrub_searches_the_spare_copy_too() {
         std::fs::write(cluster.place.path("eu-1/scrub-position"), [2, 0x83, 0xf6, 1, 0]).unwrap();
         cluster.run("root-1", &words("scrub --group eu --resume")).provided(|ended| ended.code != 5)
     });
-    assert!(scrubbed.code == 0 && !scrubbed.out.contains("from the beginning"), "{scrubbed:?}");
-    check(&cluster.client("root-1"), "plain", "plain").await;
+    assert!(scrubbed.code == 3 && scrubbed.out.contains("in a spare copy"), "{scrubbed:?}");
+    assert!(!scrubbed.out.contains("from the beginning") && !scrubbed.out.contains("delete-object"), "{scrubbed:?}");
 }

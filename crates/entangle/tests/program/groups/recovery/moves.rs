@@ -336,7 +336,7 @@ async fn the_only_copy_of_a_retained_snapshot_is_not_purged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scrub_tells_a_lost_object_from_a_loss_in_the_spare_copy_of_a_split() {
-    let mut cluster = filled(&[("root", 1), ("eu", 1)]).await;
+    let cluster = filled(&[("root", 1), ("eu", 1)]).await;
     cluster.location("both", &["root", "eu"], 2);
     let (client, keys) = (cluster.client("root-1"), (0..8).map(|number| format!("large-{number}")));
     for key in keys.clone() {
@@ -346,10 +346,7 @@ async fn a_scrub_tells_a_lost_object_from_a_loss_in_the_spare_copy_of_a_split() 
     cluster.json("root-1", &words("bucket split plain --location both --yes"));
     keys.clone().for_each(|key| crate::scrub::flip_text(&cluster.place.path("root-1/vault"), &key));
 
-    // Otherwise the scrub repairs the hidden copy from that group.
-    cluster.stop("eu-1");
     let scrub = cluster.run("root-1", &words("scrub --group root"));
-    cluster.restart("eu-1", &[]).await;
     let (hidden, lost): (Vec<_>, Vec<_>) = keys.partition(|key| scrub.out.contains(&format!("{key} in a hidden copy")));
     assert!(!hidden.is_empty() && !lost.is_empty(), "{scrub:?}");
     for key in hidden {
