@@ -189,7 +189,7 @@ async fn a_single_node_that_a_damaged_index_has_stopped_starts_again() {
     with_damaged_index(&folder).await;
     let node = Node::start(config(&folder)).unwrap();
     delete(&node, BUCKET, "7").await;
-    node.failed().await;
+    tokio::time::timeout(Duration::from_secs(60), node.failed()).await.unwrap();
     node.shutdown().await;
 
     let node = Node::start(config(&folder)).unwrap();

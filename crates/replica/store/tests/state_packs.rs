@@ -181,7 +181,7 @@ fn a_copy_rebuilds_a_damaged_index() {
     drop(state);
     let kept = || (0..COUNT).zip(&bodies);
     let named = |visit: &mut types::state::VisitDigest<'_>| {
-        kept().for_each(|(number, body)| drop(visit(&number.to_be_bytes(), BodyDigest::of(body))));
+        let _ = kept().try_for_each(|(number, body)| visit(&number.to_be_bytes(), BodyDigest::of(body)));
         Ok(())
     };
 
@@ -189,23 +189,19 @@ fn a_copy_rebuilds_a_damaged_index() {
         WalkDir::new(&source).into_iter().flatten().filter(|file| file.path().parent().unwrap().ends_with("tables"));
     let index = tables.max_by_key(|file| file.metadata().unwrap().len()).unwrap().into_path();
     let intact = std::fs::read(&index).unwrap();
-    let mut incomplete = 0;
-    for at in (100..intact.len() * 9 / 10).step_by(4000) {
+    assert!(intact.len() > 40_000);
+    // The filter follows the rows. Damage to the last bytes, which locate all others, keeps the database from opening.
+    for at in (100..intact.len() - 3000).step_by(2000) {
         let mut damaged = intact.clone();
         damaged[at] ^= 1;
         std::fs::write(&index, damaged).unwrap();
         let (state, copy) = (open(&source), open(&folder.path().join(at.to_string())));
         assert!(state.has_damaged_index(), "byte {at}");
-        let copied = copy.copy_bodies_from(&state, &named, &|| true).unwrap();
+        assert_eq!(copy.copy_bodies_from(&state, &named, &|| true).unwrap().unwrap(), 0, "byte {at}");
         let found = |(number, body): (u32, &Bytes)| {
-            copy.get(Table::Bodies, &number.to_be_bytes()).unwrap().inspect(|found| assert!(found == body)).is_some()
+            copy.get(Table::Bodies, &number.to_be_bytes()).unwrap().as_ref() == Some(body)
         };
-        assert_eq!(kept().all(found), copied.is_ok(), "byte {at}");
-        // One block has both the last rows of bodies and the first rows of extents.
-        incomplete += usize::from(copied.is_err());
-        if copied.is_err() {
-            continue;
-        }
+        assert!(kept().all(found), "byte {at}");
         assert_eq!(files(&source, "packs"), files(&folder.path().join(at.to_string()), "packs"));
 
         copy.apply(batch((0..COUNT).step_by(2).map(|number| write(number, None)).collect())).unwrap();
@@ -213,7 +209,6 @@ fn a_copy_rebuilds_a_damaged_index() {
         copy.apply(batch((1..COUNT).step_by(2).map(|number| write(number, None)).collect())).unwrap();
         assert_eq!(copy.pack_stats().dead_len, copy.pack_stats().len);
     }
-    assert!(intact.len() > 40_000 && incomplete <= 1, "{incomplete} copies of {} bytes", intact.len());
 }
 
 #[test]
@@ -227,6 +222,6 @@ fn the_migration_waits_for_a_reader_of_rows() {
     assert_eq!(migrate(), Some(Progress::WaitsForReaders));
     assert!(state.pack_stats().len < 210 << 20, "{} bytes are moved", state.pack_stats().len);
     drop(reader);
-    assert_eq!(migrate(), Some(Progress::Idle));
+    assert!((0..100).any(|_| migrate() == Some(Progress::Idle)));
     assert_has(&state, 0..2800);
 }

@@ -232,8 +232,7 @@ impl Group {
     /// Records why the node stopped, and ends the watches. Only the first reason is kept.
     pub(crate) fn fail(&self, reason: StopReason) {
         use StopReason::{Ledger, Panicked, State};
-        let has_peers = self.members.current().members != [self.identity.replica];
-        if matches!(reason, State(_)) || (has_peers && matches!(reason, Ledger(_) | Panicked)) {
+        if matches!(reason, State(_) | Ledger(_) | Panicked) {
             // Without the marker, the node meets the damage again, and has another chance to write it.
             let _ = std::fs::write(self.host.config.data.join(SUSPECT), b"");
         }

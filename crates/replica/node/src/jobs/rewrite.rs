@@ -194,7 +194,10 @@ pub(super) fn copy_table(group: &Group, from: &CopyView, table: Table, copy: &Fj
         let (source, named) = (group.state.stored_owned(), named_bodies(from.view.as_ref()));
         let copied = copy.copy_bodies_from(&source, &named, &|| group.host.advance().is_ok());
         group.host.running().map_err(|_| RewriteError::Stopping)?;
-        return Ok(copied??);
+        return match copied?? {
+            0 => Ok(()),
+            lost => Err(ReadError(format!("the damaged index of the pack files hides {lost} bodies")).into()),
+        };
     }
     let (mut batch, mut pushed) = (Batch::new(group, copy), Ok(()));
     let scanned = from.view.scan(table, b"", b"", &mut |key, value| {

@@ -210,20 +210,20 @@ impl FjallState {
 
     /// Gives a state that has no bodies yet the present bodies of `source`. It shares the packs, and copies only live rows.
     ///
-    /// If the index of the packs is damaged, a new one is built for `bodies`. The inner error means that `source` is damaged,
-    /// and that the copy lacks some bodies. Those that it has are complete.
+    /// If the index of the packs is damaged, a new one is built for `bodies`. Returns how many of those the damage
+    /// hides for good. The inner error means that the copy has ended early at damage. The bodies that it has are complete.
     pub fn copy_bodies_from(
         &self,
         source: &Self,
         bodies: &NamedBodies<'_>,
         goes_on: &dyn Fn() -> bool,
-    ) -> Result<Result<(), ReadError>, StateError> {
+    ) -> Result<Result<usize, ReadError>, StateError> {
         let follow_format = || if source.has_packs() { self.enable_packs() } else { Ok(()) };
         follow_format()?;
         let view = source.link_packs(&self.0.directory, |rows| Ok(rows.view()))?;
         // The source may have got its first packs meanwhile.
         follow_format()?;
-        let packed = if is_damaged(&view, Space::PackIndex) {
+        let packed = if view.range(Space::PackIndex, b"", b"").any(|row| row.is_err()) {
             self.0.packs.rebuild(&view, bodies, goes_on)?
         } else {
             let index = self.copy_rows(&view, Space::PackIndex, goes_on, |rows| {
@@ -232,26 +232,21 @@ impl FjallState {
             })?;
             // Half of an index is of no use.
             let folder = source.0.directory.display().to_string();
-            Ok(index.map_err(|error| StateError::Damaged { folder, reason: error.0 })?)
+            index.map_err(|error| StateError::Damaged { folder, reason: error.0 })?;
+            Ok(0)
         };
         self.0.packs.reload()?;
         let rows = self.copy_rows(&view, Space::BODIES, goes_on, |rows| {
             let write = |(key, value)| Write { table: Table::Bodies, key, value: Some(value) };
             self.0.packs.apply(rows.into_iter().map(write).collect(), Vec::new())
         })?;
-        Ok(packed.and(rows))
+        Ok(rows.and(packed))
     }
 
-    /// Whether a part of the index of the packs cannot be read. Reads all of it.
+    /// Whether a file of the index of the packs fails its checksum. Reads all of those files.
     #[must_use]
     pub fn has_damaged_index(&self) -> bool {
-        is_damaged(self.rows(), Space::PackIndex)
-    }
-
-    /// The same for the bodies outside the packs.
-    #[must_use]
-    pub fn has_damaged_rows_of_bodies(&self) -> bool {
-        is_damaged(self.rows(), Space::BODIES)
+        self.rows().has_damaged_files(Space::PackIndex)
     }
 
     fn copy_rows(
@@ -296,10 +291,6 @@ impl FjallState {
         File::open(to).and_then(|directory| directory.sync_all()).map_err(failed_at(to))?;
         Ok(captured)
     }
-}
-
-fn is_damaged(rows: &dyn Rows, space: Space) -> bool {
-    rows.range(space, b"", b"").any(|row| row.is_err())
 }
 
 fn failed_at(path: &Path) -> impl Fn(std::io::Error) -> StateError {

@@ -167,6 +167,11 @@ impl Lsm {
         check().or_else(|_| check()).or_else(|_| check())
     }
 
+    /// Whether a file of one table fails its checksum.
+    pub(super) fn has_damaged_files(&self, table: Space) -> bool {
+        matches!(checksums::check(self.table(table), &mut |_| true), Err(StateError::Damaged { .. }))
+    }
+
     /// The space that deleted objects still occupy.
     pub(super) fn garbage(&self) -> Garbage {
         self.shared.reclaimers.iter().map(Reclaimer::garbage).fold(Garbage::default(), |all, one| Garbage {

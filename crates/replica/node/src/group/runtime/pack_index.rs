@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use store::state::{FjallOptions, FjallState, State as _, StateBatch, StateError};
-use types::state::{StateRead, Table, Write};
+use types::state::{ReadError, StateRead, Table, Write};
 
 use crate::error::StartError;
-use crate::host::folder::DataFolder;
+use crate::host::folder::{DataFolder, SUSPECT, write_durably};
 use crate::replica::check::named_bodies;
 
 /// Bytes of rows that are written at a time, about.
@@ -16,8 +16,7 @@ const BATCH_LEN: usize = 4 << 20;
 
 /// If the index is damaged, replaces the state by a copy with a new one, and returns true. The start removes the old state.
 pub(super) fn rebuild(folder: &DataFolder, state: &FjallState) -> Result<bool, StartError> {
-    // What the operating system refuses to read may be intact, and the copy would leave it out.
-    if !state.has_damaged_index() || matches!(state.check_files(&mut |_| true), Err(StateError::Io { .. })) {
+    if !state.has_damaged_index() {
         return Ok(false);
     }
     let next = folder.state_folder().next_copy();
@@ -27,6 +26,8 @@ pub(super) fn rebuild(folder: &DataFolder, state: &FjallState) -> Result<bool, S
         let _ = std::fs::remove_dir_all(next.path());
         return Err(StartError::State(error.to_string()));
     }
+    // Makes the node check all bodies once it runs.
+    write_durably(&folder.root().join(SUSPECT), b"").map_err(failed)?;
     next.take_over().map(|()| true).map_err(failed)
 }
 
@@ -35,12 +36,10 @@ fn fill(copy: &FjallState, state: &FjallState) -> Result<(), StateError> {
     for table in [Table::Catalog, Table::Retry, Table::Ledger] {
         copy_table(view.as_ref(), table, copy)?;
     }
-    if let Err(error) = copy.copy_bodies_from(state, &named_bodies(view.as_ref()), &|| true)? {
-        // With damaged rows of bodies, the copy lacks those that follow them too, which a running node can still read.
-        if state.has_damaged_rows_of_bodies() {
-            return Err(damaged(Table::Bodies, &error));
-        }
-        tracing::error!(%error, "some small objects are missing; run `entangle scrub`");
+    let copied = copy.copy_bodies_from(state, &named_bodies(view.as_ref()), &|| true)?;
+    let lost = copied.map_err(|error| damaged(Table::Bodies, &error))?;
+    if lost > 0 {
+        tracing::error!(lost, "the damaged index hides some small objects; run `entangle scrub --from`");
     }
     copy.apply(StateBatch { writes: Vec::new(), applied: applied.unwrap_or_default() })?;
     copy.sync()
@@ -61,6 +60,6 @@ fn copy_table(view: &dyn StateRead, table: Table, copy: &FjallState) -> Result<(
     applied.and_then(|()| apply(writes))
 }
 
-fn damaged(table: Table, error: &types::state::ReadError) -> StateError {
+fn damaged(table: Table, error: &ReadError) -> StateError {
     StateError::Damaged { folder: format!("the table {}", table.name()), reason: error.to_string() }
 }

@@ -83,17 +83,17 @@ pub(super) type Extents = Vec<(Extent, [u8; 32])>;
 
 /// The live bodies of a pack with their hashes, by offset.
 pub(super) fn extents(rows: &dyn Rows, pack: u64) -> Result<Extents, ReadError> {
-    let (extents, error) = readable_extents(rows, pack);
+    let (extents, error) = extents_from(rows, pack, 0);
     error.map_or(Ok(extents), Err)
 }
 
-/// The same up to the first row that cannot be read, and that row's error.
-pub(super) fn readable_extents(rows: &dyn Rows, pack: u64) -> (Extents, Option<ReadError>) {
+/// The same from an offset up to the first row that cannot be read, and that row's error.
+pub(super) fn extents_from(rows: &dyn Rows, pack: u64, offset: u32) -> (Extents, Option<ReadError>) {
     let decode = |(key, value): (Bytes, Bytes)| {
         let offset = u32::from_be_bytes(*key.last_chunk().ok_or_else(malformed)?);
         decode_digest(&value).map(|digest| (Extent { pack, offset, len: digest.len }, digest.hash))
     };
-    let found = rows.range(Space::PackIndex, &extent_key(pack, 0), &extent_key(pack, u32::MAX));
+    let found = rows.range(Space::PackIndex, &extent_key(pack, offset), &extent_key(pack, u32::MAX));
     let mut error = None;
     let extents = found.map_while(|row| row.and_then(decode).map_err(|met| error = Some(met)).ok()).collect();
     (extents, error)

@@ -111,7 +111,7 @@ impl<S: RowStore> Packs<S> {
         let migration = Migration::load(&self.shared.rows);
         self.is_migrated.store(migration.is_done(), Ordering::Relaxed);
         *self.migration.lock() = migration;
-        files.load(index::usages(&self.shared.rows).or_else(|_| rebuild::count_usage(&self.shared.rows, files))?)
+        files.load(rebuild::usages(&self.shared.rows, files)?)
     }
 
     /// See [`rebuild::rebuild`].
@@ -120,7 +120,7 @@ impl<S: RowStore> Packs<S> {
         old: &dyn Rows,
         bodies: &NamedBodies<'_>,
         goes_on: &dyn Fn() -> bool,
-    ) -> Result<Result<(), ReadError>, StateError> {
+    ) -> Result<Result<usize, ReadError>, StateError> {
         self.reload()?;
         rebuild::rebuild(&self.shared, old, bodies, goes_on)
     }
