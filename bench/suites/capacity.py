@@ -68,7 +68,8 @@ class Node(peers.Entangle):
             self.counts[size] += count
             if size == INLINE_SIZE:
                 self.inline_prefix = f"{self.batches:x}"
-            peers.say(f"  {sum(self.counts.values()):,} objects")
+            self.note_peak()
+            peers.say(f"  {sum(self.counts.values()):,} objects, at most {self.peak_mib:.0f} MiB")
         return cost
 
     def restart(self, repair_interval: str) -> float:
@@ -89,8 +90,9 @@ class Node(peers.Entangle):
             return bool(report.get("checked_ms", 0) > after_ms)
 
         eventually("a repair pass ends", has_ended, TIMEOUT_SECONDS)
-        if report["bodies"] != self.counts[CHUNKED_SIZE]:
-            raise SystemExit(f"repair found {report['bodies']:,} bodies, not {self.counts[CHUNKED_SIZE]:,}")
+        # The segments of the ledger's archive are bodies too.
+        if report["bodies"] < self.counts[CHUNKED_SIZE]:
+            raise SystemExit(f"repair found {report['bodies']:,} bodies, fewer than {self.counts[CHUNKED_SIZE]:,}")
         return report
 
     def erase(self, numbers: range) -> float:
