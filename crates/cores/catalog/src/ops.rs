@@ -21,6 +21,7 @@ mod new_task;
 pub(crate) mod notify;
 pub(crate) mod object;
 pub(crate) mod operate;
+mod outbox;
 mod retained;
 mod routes;
 pub(crate) mod standing;

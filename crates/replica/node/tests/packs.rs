@@ -149,6 +149,7 @@ async fn with_damaged_index(folder: &tempfile::TempDir) {
     }
     until(async || node.pack_stats().len == 300 * 4100).await;
     node.shutdown().await;
+    drop(node);
     let path = folder.path().join("data/state");
     let state = within(Duration::from_secs(60), async || FjallState::open(&path, FjallOptions::default()).ok()).await;
     let absent = Write { table: Table::Catalog, key: "absent".into(), value: None };
@@ -191,6 +192,7 @@ async fn a_single_node_that_a_damaged_index_has_stopped_starts_again() {
     delete(&node, BUCKET, "7").await;
     tokio::time::timeout(Duration::from_secs(60), node.failed()).await.unwrap();
     node.shutdown().await;
+    drop(node);
 
     let node = Node::start(config(&folder)).unwrap();
     assert_eq!(read(&node, BUCKET, "7").await, None);

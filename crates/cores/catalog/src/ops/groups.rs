@@ -1,6 +1,6 @@
 //! `*` The commands for several groups.
 //!
-//! The root executes `adopt`, `backups`, `directory`, `expected`, `lost`, `merge`, `outbox`, `recovery` and `tasks`. The other groups
+//! The root executes `adopt`, `backups`, `directory`, `expected`, `lost`, `merge`, `recovery` and `tasks`. The other groups
 //! execute `deliver`, `shard` and `purge`. All of them execute `holding`, `kept`, `legacy`, `marks` and `moves`.
 
 mod adopt;
@@ -15,15 +15,14 @@ mod lost;
 mod marks;
 mod merge;
 mod moves;
-mod outbox;
 mod purge;
 mod recovery;
 mod shard;
 mod tasks;
 mod validate;
 
+pub(crate) use super::outbox::publish;
 pub(crate) use moves::queue;
-pub(crate) use outbox::publish;
 pub(crate) use recovery::before_change;
 pub(crate) use validate::check;
 

@@ -14,7 +14,7 @@ use types::limits::{
 use types::state::{ReadError, Table};
 use types::{OrderKey, Outcome, Refusal};
 
-use super::groups;
+use super::outbox;
 use crate::check::{ensure, is_access_key, is_bucket_name};
 use crate::context::{Run, Stop};
 use crate::draft::Draft;
@@ -80,7 +80,7 @@ pub(super) fn retire_secret(run: &mut Run<'_>, id: &str, next: Option<&[u8]>) ->
 fn put_retired(run: &mut Run<'_>, id: &str, order: OrderKey, row: &RetiredSecretRow) -> Result<(), Stop> {
     run.draft.put_row(key::retired_secret(id, order), row);
     if run.command.logic >= LOGIC_WITH_ROOT_RECOVERY {
-        groups::publish(run, &Subject::RetiredSecret(id.to_owned(), order))?;
+        outbox::publish(run, &Subject::RetiredSecret(id.to_owned(), order))?;
     }
     Ok(())
 }

@@ -5,9 +5,10 @@ use types::groups::{Adoption, GroupInfo, GroupRefusal, GroupState, Profile, Term
 use types::history::Progress;
 use types::{Outcome, ReplicaId};
 
-use super::{directory, expected, legacy, merge, outbox, recovery};
+use super::{directory, expected, legacy, merge, recovery};
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
+use crate::ops::outbox;
 use crate::ops::standing::{load_group, touch_map};
 use crate::rows::GroupRow;
 use crate::rows::key::groups as place;

@@ -10,11 +10,12 @@ use types::state::{ReadError, Table};
 use types::{GroupId, OrderKey, Refusal, ReplicaId};
 
 use super::moves::{clear, order};
-use super::{outbox, recovery, tasks};
+use super::{recovery, tasks};
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups::{self, exchange};
 use crate::logic::{LOGIC_WITH_BACKUP_RECORDS, LOGIC_WITH_GENERATIONS, LOGIC_WITH_KEPT_COPIES};
+use crate::ops::outbox;
 use crate::ops::routes;
 use crate::ops::standing::{ensure_in_profile, load_group, touch_map};
 use crate::query;

@@ -4,9 +4,10 @@ use types::GroupId;
 use types::groups::{GROUP_ID_MAX, GroupState, Profile, Term};
 use types::state::ReadError;
 
-use super::{outbox, recovery};
+use super::recovery;
 use crate::context::Run;
 use crate::groups;
+use crate::ops::outbox;
 use crate::rows::GroupRow;
 
 /// The row of a group that has yet to send its profile and its rows.

@@ -6,11 +6,12 @@ use types::history::Progress;
 use types::{GroupId, Outcome};
 
 use super::directory::{self, invalid};
+use super::holding;
 use super::moves::{clear, order};
 use super::tasks::{self, DELETIONS_MAX};
-use super::{holding, outbox};
 use crate::check::ensure;
 use crate::context::{Run, Stop, bucket_row};
+use crate::ops::outbox;
 use crate::ops::standing::{self, touch_map};
 use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, GroupRow};

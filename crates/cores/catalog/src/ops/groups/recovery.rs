@@ -11,11 +11,12 @@ use types::identity::IdentityChange;
 use types::state::{ReadError, Table};
 use types::{GroupId, Op, ReplicaId};
 
-use super::{marks, outbox};
+use super::marks;
 use crate::check::ensure;
 use crate::context::{Run, Stop};
 use crate::groups::{self, recovery};
 use crate::logic::LOGIC_WITH_ROOT_RECOVERY;
+use crate::ops::outbox;
 use crate::ops::standing::{load_group, touch_map};
 use crate::query;
 use crate::rows::key::groups as place;

@@ -6,11 +6,11 @@ use types::limits::COMMAND_ROWS_MAX;
 use types::state::{ReadError, Table};
 use types::{GroupId, OrderKey, Outcome};
 
-use super::outbox;
 use crate::context::{Run, Stop, bucket_row};
 use crate::groups::exchange;
 use crate::logic::LOGIC_WITH_KEPT_COPIES;
 use crate::ops::new_task::{all_tasks, remote_groups};
+use crate::ops::outbox;
 use crate::ops::{bucket, retained, routes};
 use crate::rows::key::{self, groups as place};
 use crate::rows::{BucketRow, ShardState, Task, TaskKind, TaskRow};
