@@ -31,6 +31,8 @@ pub struct Executed {
     pub epoch: Epoch,
     /// The slots that it touched.
     pub slots: SlotSet,
+    /// The length of its proposal.
+    pub proposal_len: usize,
     /// What it gave.
     pub outcome: Outcome,
     /// The rows that it changed.
@@ -148,6 +150,7 @@ impl Applier {
             id,
             epoch,
             slots,
+            proposal_len,
             refused,
             outcome: execution.outcome,
             writes: execution.writes,

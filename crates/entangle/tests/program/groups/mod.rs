@@ -8,6 +8,7 @@ mod health;
 mod interrupted;
 mod joining;
 mod lost;
+mod memory;
 mod recovery;
 mod retention;
 mod rollback;

@@ -134,6 +134,7 @@ pub(super) fn report(group: &Group) -> Value {
         "disks": pulse.disks,
         "capacity": pulse.capacity,
         "space": pulse.space,
+        "checkpoint_len": pulse.checkpoint_len,
         "disk_losses": pulse.disk_losses,
         "suspect_chunks": pulse.suspect_chunks,
         "seal": pulse.seal,
@@ -166,6 +167,7 @@ fn for_clients(mut report: Value) -> Option<Value> {
     fields.remove("disks_free_for_moves");
     fields.remove("capacity");
     fields.remove("space");
+    fields.remove("checkpoint_len");
     fields.remove("job_faults");
     fields.remove("unreadable_journals");
     fields.remove("kms_faults");

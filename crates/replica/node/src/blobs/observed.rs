@@ -113,6 +113,8 @@ pub(crate) struct Pulse {
     pub(crate) capacity: Option<u64>,
     /// Absent before release 0.6.0.
     pub(crate) space: Option<SpaceReport>,
+    /// [`crate::memory::MemoryPlan::checkpoint_len`]. Absent before release 0.6.0.
+    pub(crate) checkpoint_len: Option<u64>,
 }
 
 /// How far a member is behind its group. See [`driver::Lag`].

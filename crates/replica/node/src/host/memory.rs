@@ -20,6 +20,10 @@ pub const BUDGET_LEN_MIN: u64 = 256 * MIB;
 pub(crate) const MEDIUM_BODY_LEN_MAX: usize = 512 * 1024;
 /// Set aside for the program, the state's write buffers and the journal's queues.
 const BASE_LEN: u64 = 96 * MIB;
+/// The part of [`BASE_LEN`] that is for executed commands.
+const BASE_COMMANDS_LEN: u64 = 16 * MIB;
+/// The most that is set aside for executed commands.
+const COMMANDS_LEN_MAX: u64 = 512 * MIB;
 /// Set aside for each connection: its buffers and a short request or response.
 const CONNECTION_LEN: u64 = 96 * 1024;
 /// More connections than this are never planned for.
@@ -35,6 +39,9 @@ const EXHAUSTED: WriteError = WriteError::SlowDown("its memory budget is exhaust
 pub struct MemoryPlan {
     /// Bytes of executed changes that are not sealed yet.
     pub overlay_len: usize,
+    /// Bytes of commands between two checkpoints. A member keeps an executed command in memory, for the members that may lack
+    /// it, until a quorum has made a checkpoint after it. Twice this is set aside, for the commands that arrive meanwhile.
+    pub checkpoint_len: u64,
     /// Client connections.
     pub connections: usize,
     /// Bytes of request documents, such as XML bodies.
@@ -54,6 +61,7 @@ impl MemoryPlan {
     #[must_use]
     pub fn new(budget_len: u64, caches_len: u64) -> Self {
         let overlay = (budget_len / 16).min(OVERLAY_LEN_MAX as u64);
+        let commands = (budget_len / 16).clamp(BASE_COMMANDS_LEN, COMMANDS_LEN_MAX);
         let connections = (budget_len / 4 / CONNECTION_LEN).clamp(1, CONNECTIONS_MAX);
         let documents = (budget_len / 32).clamp(12 * MIB, 128 * MIB);
         let rules = (budget_len / 256).min(64 * MIB);
@@ -64,11 +72,13 @@ impl MemoryPlan {
         let size = |len: u64| usize::try_from(len).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
         Self {
             overlay_len: size(overlay),
+            checkpoint_len: commands / 2,
             connections: size(connections),
             documents_len: size(documents),
             rules_len: size(rules),
             chunks_ahead: size(chunks_ahead),
-            pool_len: size(pool.max(POOL_LEN_MIN)),
+            pool_len: size(pool.saturating_sub(commands - BASE_COMMANDS_LEN).max(POOL_LEN_MIN)),
+            // Without the commands, so that the cache sizes that earlier releases accepted stay valid.
             fits: pool >= POOL_LEN_MIN,
         }
     }

@@ -47,6 +47,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         disk_reserve: data_directory.reserve_len,
         capacity: (data_directory.total_len > 0).then_some(space.capacity),
         space: Some(SpaceReport { has_draining_disk: disks.iter().any(|disk| disk.drain.is_some()), ..space }),
+        checkpoint_len: Some(host.memory.plan().checkpoint_len),
         disks_free_for_moves: (!disks.is_empty()).then_some(space.for_moves),
         disk_states: impaired.map(|disk| (disk.path.display().to_string(), disk.condition.name().to_owned())).collect(),
         disks: Some(disks.len() as u32),
@@ -109,6 +110,13 @@ pub(crate) fn of_peers(group: &Group) -> Pulses {
     let (membership, known) = (group.members.current(), group.blobs.health.observed.members.lock());
     let recent = known.iter().filter(|(member, (at, _))| membership.has(**member) && at.elapsed() <= AGE_MAX);
     recent.map(|(member, (_, pulse))| (*member, pulse.clone())).collect()
+}
+
+/// The bytes of commands between two checkpoints that suit the smallest memory budget in the group. That member cannot free
+/// a command before the others have stored its effect. Does no IO.
+pub(crate) fn checkpoint_len(group: &Group) -> u64 {
+    let known = group.blobs.health.observed.members.lock();
+    known.values().filter_map(|(_, pulse)| pulse.checkpoint_len).fold(group.host.memory.plan().checkpoint_len, u64::min)
 }
 
 /// Leaves out the chunks whose loss is accepted, which every download and backup finds damaged again.

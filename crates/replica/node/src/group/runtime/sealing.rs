@@ -14,6 +14,7 @@ use types::limits::{HEADS_TOLD_MAX, KNOWN_MAX};
 use crate::error::StopReason;
 use crate::group::handle::Group;
 use crate::group::inbox::{Event, Inbox};
+use crate::group::repair::pulse;
 use crate::host::clock;
 use crate::host::folder::StateFolder;
 use crate::replica::Block;
@@ -38,23 +39,27 @@ struct Since {
     /// How long the journal was.
     journal_len: u64,
     commands: usize,
+    /// The bytes of their proposals.
+    commands_len: u64,
     stagger: Stagger,
 }
 
 impl Since {
     fn start(journal_len: u64, stagger: Stagger, delay: Duration) -> Self {
-        Self { until: Instant::now() + stagger.time(delay), journal_len, commands: 0, stagger }
+        Self { until: Instant::now() + stagger.time(delay), journal_len, commands: 0, commands_len: 0, stagger }
     }
 
     fn checkpoint(journal_len: u64, stagger: Stagger) -> Self {
-        Self { until: Instant::now() + stagger.time(CHECKPOINT_AFTER), journal_len, commands: 0, stagger }
+        Self::start(journal_len, stagger, CHECKPOINT_AFTER)
     }
 
-    /// Whether the next checkpoint is due in a group of so many, with a journal that is now so long and may grow by `growth_max`.
-    fn is_due(&self, members: usize, journal_len: u64, growth_max: u64) -> bool {
+    /// Whether the next checkpoint is due. The journal may grow by `growth_max`, and a group of several members may execute
+    /// commands of `commands_len_max` bytes.
+    fn is_due(&self, members: usize, journal_len: u64, growth_max: u64, commands_len_max: u64) -> bool {
         let is_long = journal_len.saturating_sub(self.journal_len) >= self.stagger.amount(growth_max);
-        let are_many = members > 1 && self.commands as u64 >= self.stagger.amount(CHECKPOINT_COMMANDS as u64);
-        self.commands > 0 && (is_long || are_many || Instant::now() >= self.until)
+        let are_many = self.commands as u64 >= self.stagger.amount(CHECKPOINT_COMMANDS as u64);
+        let are_large = self.commands_len >= self.stagger.amount(commands_len_max);
+        self.commands > 0 && (is_long || (members > 1 && (are_many || are_large)) || Instant::now() >= self.until)
     }
 }
 
@@ -154,7 +159,8 @@ impl Sealing {
             }
             let members = self.group.members.current().members.len();
             let journal_len = self.group.host.journal_statistics().len;
-            if is_wanted || since.is_due(members, journal_len, self.group.host.config.checkpoint_len) {
+            let growth_max = self.group.host.config.checkpoint_len;
+            if is_wanted || since.is_due(members, journal_len, growth_max, pulse::checkpoint_len(&self.group)) {
                 let _running = self.group.host.stall.sealing.begin();
                 let cut = self.sealer.checkpoint().map_err(StopReason::ledger)?;
                 self.inbox.tell(Event::Trim(cut));
@@ -248,7 +254,10 @@ impl Sealing {
         if blocks.len() > 1 {
             tracing::debug!(blocks = blocks.len(), size = head.size, "sealed several blocks at once");
         }
-        since.commands += blocks.iter().map(|block| block.executed.len()).sum::<usize>();
+        for executed in blocks.iter().flat_map(|block| &block.executed) {
+            since.commands += 1;
+            since.commands_len += executed.proposal_len as u64;
+        }
         if !self.group.host.config.ledger {
             return Ok(());
         }
@@ -303,11 +312,14 @@ mod tests {
     #[test]
     fn a_group_stores_what_it_did_before_it_keeps_too_many_votes() {
         let after = |commands| Since { commands, ..Since::checkpoint(1_000, Stagger::default()) };
-        let is_due = |commands, members| after(commands).is_due(members, 1_001, 1 << 20);
+        let is_due = |commands, members| after(commands).is_due(members, 1_001, 1 << 20, 1 << 20);
         assert!(!is_due(KNOWN_MAX / 10, 3), "not all the time");
         assert!(is_due(KNOWN_MAX / 2, 3));
         assert!(!is_due(KNOWN_MAX, 1), "a lone member keeps no votes");
-        assert!(after(1).is_due(1, 1_000 + (1 << 20), 1 << 20), "the journal has grown");
-        assert!(!after(0).is_due(3, 1_000 + (1 << 20), 1 << 20), "nothing is to be stored");
+        assert!(after(1).is_due(1, 1_000 + (1 << 20), 1 << 20, 1 << 20), "the journal has grown");
+        assert!(!after(0).is_due(3, 1_000 + (1 << 20), 1 << 20, 1 << 20), "nothing is to be stored");
+        let large = Since { commands_len: 1 << 20, ..after(1) };
+        assert!(large.is_due(3, 1_001, 1 << 30, 1 << 20), "the commands fill their share of the memory");
+        assert!(!large.is_due(1, 1_001, 1 << 30, 1 << 20), "a lone member keeps no commands");
     }
 }
