@@ -30,6 +30,9 @@ async fn a_restored_root_learns_where_its_bucket_has_gone() {
         let line = format!("--json {line} --keys new-root-keys --endpoint {}", root.endpoint());
         done(&cluster.place.run(&words(&line)))
     };
+    // It passes requests on to the group before it is ready itself.
+    let status = format!("status --keys new-root-keys --endpoint {}", root.endpoint());
+    eventually(async || cluster.place.run(&words(&status)).succeeded()).await;
     assert!(run("status").to_string().contains("entangle group purge root plain"));
     let backup = format!("backup --to later --key-file backup.key --keys new-root-keys --endpoint {}", root.endpoint());
     eventually(async || cluster.place.run(&words(&backup)).succeeded()).await;

@@ -47,7 +47,8 @@ async fn a_root_adopts_a_group_that_its_backup_predates_and_the_old_root_is_refu
     let leaver = cluster.client_with("eu-1", leaver);
     assert_eq!(refusal(leaver.read_object("placed", "key-0", 100).await).code, "InvalidAccessKeyId");
     check(&client_of(&root, &cluster.credentials()), "placed", "placed").await;
-    assert!(done(&run_at(&cluster, &root, "status"))["status"]["quarantined"].is_null());
+    let status = eventually(async || run_at(&cluster, &root, "status").succeeded()).await.json();
+    assert!(status["status"]["quarantined"].is_null());
     let verified = done(&run_at(&cluster, &root, "ledger verify --policy new-root-keys/policy"));
     assert_eq!(verified["groups"][1]["policy_trusted"], true, "{verified}");
 

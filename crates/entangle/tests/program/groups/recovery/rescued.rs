@@ -42,7 +42,8 @@ async fn groups_follow_a_rescued_root_only_once_their_own_has_no_quorum() {
     let added = eventually(async || run_at(&cluster, &root, "keys add newcomer").succeeded()).await.json();
     let newcomer = client::Credentials::new("newcomer", added["secret_key"].as_str().unwrap());
     check(&cluster.client_with("eu-1", newcomer), "placed", "placed").await;
-    assert!(done(&run_at(&cluster, &root, "status"))["status"]["quarantined"].is_null());
+    let status = eventually(async || run_at(&cluster, &root, "status").succeeded()).await.json();
+    assert!(status["status"]["quarantined"].is_null());
 }
 
 #[tokio::test(flavor = "multi_thread")]
