@@ -8,8 +8,11 @@ use types::state::{ReadError, StateRead};
 use types::{OrderKey, Timestamp};
 
 use super::rules::{Stage, expiry, subject, upload_expiry};
+use crate::context::record;
 use crate::lock::Removal;
-use crate::query::{ListUploads, ListVersions, VersionEntry, VersionMarker, list_stored_versions, list_uploads};
+use crate::query::{
+    self, ListUploads, ListVersions, Name, VersionEntry, VersionMarker, list_stored_versions, list_uploads,
+};
 
 /// Where a look through a bucket ended. It is valid only for the same rules. The number is that of the prefixes that are done.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,9 +51,24 @@ pub fn look(
     now: Timestamp,
 ) -> Result<Look, ReadError> {
     match place {
-        Place::Versions(done, walk) => versions(state, bucket, lifecycle, (done, *walk), now),
+        Place::Versions(done, walk) => {
+            let found = versions(state, bucket, lifecycle, (done, *walk), now)?;
+            Ok(Look { items: settled(state, bucket, found.items)?, ..found })
+        }
         Place::Uploads(done, after) => uploads(state, bucket, lifecycle, (done, after), now),
     }
+}
+
+/// Leaves out the keys that a rollback or a fork has not reached yet. Their removal would be refused.
+fn settled(state: &dyn StateRead, bucket: &str, items: Vec<DeleteItem>) -> Result<Vec<DeleteItem>, ReadError> {
+    let Some(row) = query::bucket(state, bucket)? else { return Ok(items) };
+    let mut settled = Vec::with_capacity(items.len());
+    for item in items {
+        if !record::is_unsettled(state, Name::of(&row, bucket, &item.key, OrderKey::default()))? {
+            settled.push(item);
+        }
+    }
+    Ok(settled)
 }
 
 fn versions(

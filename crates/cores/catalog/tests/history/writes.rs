@@ -1,5 +1,6 @@
 //! Random requests of S3 clients, each applied to the catalog and to the model.
 
+use catalog::lifecycle::Place;
 use types::attributes::{Attributes, BucketChange, CannedAcl, ChangeObject, ConfigureBucket, ObjectChange};
 use types::command::{
     Batch, CompleteUpload, CopyObject, CreateUpload, DeleteItem, PutObject, SetVersioning, UploadPart, Versioning,
@@ -208,6 +209,12 @@ impl Scenario {
     }
 
     fn expire(&mut self, bucket: &str, key: &str) {
+        if let Some(row) = catalog::query::lifecycle(&self.state, bucket).unwrap() {
+            let found = catalog::lifecycle::look(&self.state, bucket, &row.lifecycle, Place::default(), self.now);
+            for item in found.unwrap().items {
+                assert!(self.model[bucket].is_settled(&item.key), "the removal of {} would be refused", item.key);
+            }
+        }
         let item = DeleteItem { expired: Some(Expired::default()), ..ops::item(key, None) };
         let Outcome::Deleted(results) = self.run(ops::delete_all(bucket, vec![item])) else { panic!("not deleted") };
         let model = self.bucket(bucket);
