@@ -22,7 +22,7 @@ use ledger::tree::{Frontier, Hash, StoredHash};
 use minicbor::{Decode, Encode};
 use store::log::{LogFiles, LogRow, TileDigester};
 use store::state::{Snapshot, State, StateBatch};
-use types::state::{ReadError, Table, Write};
+use types::state::{Table, Write};
 use types::{GroupId, Timestamp};
 
 use super::overlay::Overlay;
@@ -154,6 +154,8 @@ pub struct Sealer<S: ?Sized> {
     retries: RetrySweep,
     /// While the state is copied: rows that have changed since it was looked at last.
     changed: Option<BTreeSet<(Table, Bytes)>>,
+    /// With more of them, the copy is given up.
+    changed_max: usize,
 }
 
 /// What a copy of the stored state is made of.
@@ -166,8 +168,8 @@ pub struct CopyView {
     pub changed: Option<BTreeSet<(Table, Bytes)>>,
 }
 
-/// Rows of which it is noted that they have changed.
-const COPY_CHANGES_MAX: usize = 1 << 20;
+/// The last changes are written to a copy in batches of about this many bytes.
+const COPY_BATCH_LEN: usize = 4 << 20;
 
 /// What the blocks of one batch add to the ledger.
 #[derive(Default)]
@@ -208,6 +210,7 @@ impl<S: State + ?Sized> Sealer<S> {
             old_rows: 0..0,
             retries: RetrySweep::default(),
             changed: None,
+            changed_max: 0,
         };
         if let Some(bytes) = sealer.state.applied()? {
             let marker = SealMarker::from_bytes(&bytes)?;
@@ -347,21 +350,28 @@ impl<S: State + ?Sized> Sealer<S> {
         Ok(self.cut)
     }
 
-    /// A view of the stored state, to be copied. What changes from now on is noted for the next one, and for [`Sealer::complete_copy`].
-    pub fn look_to_copy(&mut self) -> CopyView {
+    /// A view of the stored state, to be copied. Up to `changed_max` rows that change from now on are noted for the next view, and
+    /// for [`Sealer::complete_copy`].
+    pub fn look_to_copy(&mut self, changed_max: usize) -> CopyView {
+        self.changed_max = changed_max;
         let changed = self.changed.replace(BTreeSet::new());
         // The copy must leave out the old rows too, because they may name erased objects.
         let marker = SealMarker { rows_from: self.rows_from, ..self.marker() };
         CopyView { view: self.state.snapshot(), marker, changed }
     }
 
+    /// Stops noting changes if they are noted, and `is_given_up` says that nobody copies the state any more.
+    pub fn forget_changes_if(&mut self, is_given_up: impl FnOnce() -> bool) {
+        self.changed.take_if(|_| is_given_up());
+    }
+
     fn note_changes(&mut self, writes: &[Write]) {
         let Some(changed) = &mut self.changed else { return };
         // A link comes with a row of bodies, which the copy reads through it.
-        changed.extend(
-            writes.iter().filter(|write| write.table != Table::Links).map(|write| (write.table, write.key.clone())),
-        );
-        if changed.len() > COPY_CHANGES_MAX {
+        let rows = writes.iter().filter(|write| write.table != Table::Links);
+        // A key is a slice of a buffer that holds many rows, and would keep all of it allocated.
+        changed.extend(rows.map(|write| (write.table, Bytes::copy_from_slice(&write.key))));
+        if changed.len() > self.changed_max {
             self.changed = None;
         }
     }
@@ -369,11 +379,17 @@ impl<S: State + ?Sized> Sealer<S> {
     /// Brings a copy of the last view to where the state stands, durably. False if too much has changed, or another state was installed.
     pub fn complete_copy(&mut self, copy: &S) -> Result<bool, SealError> {
         let Some(changed) = self.changed.take() else { return Ok(false) };
-        let read = |(table, key): (Table, Bytes)| {
+        let (mut writes, mut len) = (Vec::new(), 0);
+        for (table, key) in changed {
             let value = self.state.get(table, &key)?;
-            Ok::<_, ReadError>(Write { table, key, value })
-        };
-        let writes = changed.into_iter().map(read).collect::<Result<_, _>>()?;
+            len += key.len() + value.as_ref().map_or(0, Bytes::len);
+            writes.push(Write { table, key, value });
+            if len >= COPY_BATCH_LEN {
+                // Only the last batch has a marker, so a partial copy cannot pass for a state.
+                copy.apply(StateBatch { writes: core::mem::take(&mut writes), applied: Vec::new() })?;
+                len = 0;
+            }
+        }
         copy.apply(StateBatch { writes, applied: self.marker().to_bytes() })?;
         copy.sync()?;
         Ok(true)
@@ -567,6 +583,22 @@ mod tests {
             assert_eq!(sealed.rows, crate::log::Files(log).rows(range).unwrap());
             assert_eq!(sealed.root, ledger::tree::root_of(sealed.rows.iter().map(|row| row.entry)));
         }
+    }
+
+    #[test]
+    fn changes_are_noted_in_buffers_of_their_own_up_to_a_limit_and_only_while_somebody_copies() {
+        let changed_after = |changed_max, is_given_up| {
+            let mut node = Node::with_bucket();
+            node.sealer.look_to_copy(changed_max);
+            node.sealer.forget_changes_if(|| is_given_up);
+            node.seal(&[node.execute_op(2, 8, fixture::put("key"))]);
+            // The node keeps the written keys alive.
+            (node.sealer.look_to_copy(changed_max).changed, node)
+        };
+        let (changed, _node) = changed_after(100, false);
+        assert!(changed.is_some_and(|changed| changed.len() > 1 && changed.iter().all(|(_, key)| key.is_unique())));
+        assert!(changed_after(1, false).0.is_none());
+        assert!(changed_after(100, true).0.is_none());
     }
 
     #[test]

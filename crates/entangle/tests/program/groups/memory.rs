@@ -24,13 +24,13 @@ async fn a_member_with_a_small_budget_keeps_to_it_beside_one_with_a_large_budget
     cluster.ready("root-1").await;
     let (client, pid) = (cluster.client("root-1"), cluster.node("root-2").pid());
     client.create_bucket("docs").await.unwrap();
-    // More than the budget in all, and about as much as the journal takes between two checkpoints.
-    for round in 0..330 {
+    // The journal alone causes a checkpoint only every 256 MiB.
+    for round in 0..500 {
         let keys: Vec<_> = (0..8).map(|writer| format!("{round}-{writer}")).collect();
         for put in join_all(keys.iter().map(|key| client.put_object("docs", key, vec![7; 100 << 10]))).await {
             put.unwrap();
         }
         let used = anonymous_mib(pid);
-        assert!(used < 200, "{used} MiB after round {round}");
+        assert!(used < 170, "{used} MiB after round {round}");
     }
 }

@@ -92,7 +92,7 @@ impl Blobs {
             hedging: Hedging::new(),
             pauses: Pauses::default(),
             pins: Arc::default(),
-            released: released::Released::default(),
+            released: released::Released::new(host.memory.plan().tracked_bodies),
             rewrites: RwLock::default(),
             host,
             vault,

@@ -14,15 +14,11 @@ use store::vault::StoredBody;
 
 use types::object::PlacementId;
 
-/// Bodies and file names that are remembered; about 60 MiB together. Listings find the others.
-const BODIES_MAX: usize = 200_000;
-const FILES_MAX: usize = 300_000;
 /// An orphan that was written to within this time is taken for a running upload, and its bytes do not count as garbage.
 const UPLOAD_PAUSE: Duration = Duration::from_secs(60);
 /// The longest pause between two lookups of an orphan's references.
 const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(600);
 
-#[derive(Default)]
 pub(crate) struct Released {
     state: Mutex<State>,
     /// Held while a prefix is listed. A sweep that has had this turn knows that no earlier request is half done.
@@ -32,6 +28,9 @@ pub(crate) struct Released {
 #[derive(Default)]
 struct State {
     bodies: BTreeMap<PlacementId, Entry>,
+    /// The most bodies and file names that are remembered. Listings find the others.
+    bodies_max: usize,
+    files_max: usize,
     /// The file names in `bodies`.
     files: usize,
     /// Prefixes that may hold garbage which `bodies` lacks.
@@ -66,6 +65,11 @@ enum Kind {
 }
 
 impl Released {
+    pub(crate) fn new(bodies_max: usize) -> Self {
+        let state = State { bodies_max, files_max: bodies_max / 2 * 3, ..State::default() };
+        Self { state: Mutex::new(state), listing: tokio::sync::Mutex::default() }
+    }
+
     /// Records a released body. `since` is `None` for one of an earlier process.
     pub(crate) fn insert(&self, id: PlacementId, since: Option<Instant>) {
         let mut state = self.state.lock();
@@ -95,10 +99,10 @@ impl Released {
     /// Records files of an unreferenced body. `is_whole` says that it has no others.
     pub(crate) fn add_files(&self, body: StoredBody, is_whole: bool) {
         let (mut state, now, id) = (self.state.lock(), Instant::now(), body.placement);
-        let (known, orphan) = (state.files, Kind::Orphan { seen: now, check_at: now });
+        let (known, files_max, orphan) = (state.files, state.files_max, Kind::Orphan { seen: now, check_at: now });
         let Some(entry) = state.entry(id, orphan) else { return };
         let before = entry.file_count();
-        if known + body.file_count() > FILES_MAX {
+        if known + body.file_count() > files_max {
             // The files of a released body are listed when it is due.
             entry.is_whole = false;
             if entry.released_for().is_none() {
@@ -252,7 +256,7 @@ impl Released {
 impl State {
     /// The entry of a body, which is created if it is missing. Beyond the limit, the body is left to a listing.
     fn entry(&mut self, id: PlacementId, kind: Kind) -> Option<&mut Entry> {
-        if self.bodies.len() >= BODIES_MAX && !self.bodies.contains_key(&id) {
+        if self.bodies.len() >= self.bodies_max && !self.bodies.contains_key(&id) {
             self.overflow.insert(id.0[0]);
             return None;
         }
@@ -267,7 +271,7 @@ impl State {
     }
 
     fn has_space(&self) -> bool {
-        self.bodies.len() < BODIES_MAX / 2 && self.files < FILES_MAX / 2
+        self.bodies.len() < self.bodies_max / 2 && self.files < self.files_max / 2
     }
 }
 

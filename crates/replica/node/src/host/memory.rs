@@ -28,6 +28,12 @@ const COMMANDS_LEN_MAX: u64 = 512 * MIB;
 const CONNECTION_LEN: u64 = 96 * 1024;
 /// More connections than this are never planned for.
 const CONNECTIONS_MAX: u64 = 4096;
+/// Garbage collection and repair each track one large body for this much of the budget, which takes up to 300 bytes.
+const LEN_PER_TRACKED_BODY: u64 = 4096;
+const TRACKED_BODIES_MAX: u64 = 200_000;
+/// A rewrite of the state tracks one changed row for this much of the budget, which takes about 100 bytes.
+const LEN_PER_CHANGED_ROW: u64 = 1024;
+const CHANGED_ROWS_MAX: u64 = 1 << 20;
 /// The smallest pool. One copy of a large object must fit into the share of uploads.
 const POOL_LEN_MIN: u64 = 32 * MIB;
 /// How long a request waits for memory before it gets `SlowDown`.
@@ -50,6 +56,10 @@ pub struct MemoryPlan {
     pub rules_len: usize,
     /// Chunks that uploads may write ahead, in addition to those that they reserve.
     pub chunks_ahead: usize,
+    /// Large bodies that garbage collection remembers, and chunks and owners in one inventory of repair.
+    pub tracked_bodies: usize,
+    /// Rows that may change while the state is copied.
+    pub changed_rows: usize,
     /// Bytes of the pool for uploads and downloads: all that is left.
     pub pool_len: usize,
     /// Whether the caches leave enough for the pool. If not, the pool has its minimum size and the budget is exceeded.
@@ -77,6 +87,8 @@ impl MemoryPlan {
             documents_len: size(documents),
             rules_len: size(rules),
             chunks_ahead: size(chunks_ahead),
+            tracked_bodies: size((budget_len.max(BUDGET_LEN_MIN) / LEN_PER_TRACKED_BODY).min(TRACKED_BODIES_MAX)),
+            changed_rows: size((budget_len.max(BUDGET_LEN_MIN) / LEN_PER_CHANGED_ROW).min(CHANGED_ROWS_MAX)),
             pool_len: size(pool.saturating_sub(commands - BASE_COMMANDS_LEN).max(POOL_LEN_MIN)),
             // Without the commands, so that the cache sizes that earlier releases accepted stay valid.
             fits: pool >= POOL_LEN_MIN,

@@ -174,7 +174,7 @@ mod tests {
         assert_eq!(row_count(&node), ENTRIES + 2);
 
         node.sealer.checkpoint().unwrap();
-        assert_eq!(node.sealer.look_to_copy().marker.rows_from, ENTRIES as u64 + 2, "an erasure copies no row");
+        assert_eq!(node.sealer.look_to_copy(0).marker.rows_from, ENTRIES as u64 + 2, "an erasure copies no row");
         for left in [10, 0] {
             assert!(node.sealer.has_old_rows());
             node.sealer.remove_old_rows().unwrap();

@@ -35,9 +35,6 @@ use crate::host::lifetime::blocking;
 use crate::host::{Host, progress};
 use crate::net::requests::{AskError, Request};
 
-/// Chunks and owners in one inventory, about 40 MiB. The range shrinks to fit, down to one first byte.
-const ENTRIES_MAX: usize = 200_000;
-
 /// A body, where it belongs, and where it is.
 pub(super) struct Tracked {
     pub(super) placement: Placement,
@@ -222,7 +219,8 @@ impl Inventories<'_> {
                     took: began.elapsed(),
                 },
             };
-            let range = scan.spool.range_from(first, ENTRIES_MAX);
+            // The range shrinks to fit, down to one first byte.
+            let range = scan.spool.range_from(first, host.memory.plan().tracked_bodies);
             let last = range.take_while(|prefix| prefixes.contains(prefix)).last().unwrap_or(first);
             let mut bodies = load(&scan.spool, &rows, &targets, first..=last)?;
             if is_earlier {

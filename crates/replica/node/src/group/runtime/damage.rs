@@ -13,7 +13,7 @@ use std::time::Duration;
 use catalog::query;
 use ledger::tree::Frontier;
 use store::log::{Expected, LogError, LogFiles};
-use store::state::{FjallOptions, FjallState, State as _, StateError};
+use store::state::{FjallState, State as _, StateError};
 use types::archive::TILE_ENTRIES;
 use types::state::{StateRead as _, Table};
 use types::{GroupId, ReplicaId};
@@ -158,7 +158,7 @@ fn members(folder: &DataFolder, group: &GroupConfig) -> Option<Vec<ReplicaId>> {
 fn open_state(folder: &DataFolder) -> Result<FjallState, StateError> {
     let open = || {
         store::state::check_manifests(folder.state())
-            .and_then(|()| FjallState::open(folder.state(), FjallOptions::default()))
+            .and_then(|()| FjallState::open(folder.state(), pack_index::small_options()))
     };
     let mut opened = open();
     for _ in 0..LOCKED_RETRIES {

@@ -9,10 +9,17 @@ use types::state::{ReadError, StateRead, Table, Write};
 
 use crate::error::StartError;
 use crate::host::folder::{DataFolder, SUSPECT, write_durably};
+use crate::memory::{BUDGET_LEN_MIN, MemoryPlan};
 use crate::replica::check::named_bodies;
+use crate::replica::stagger::Stagger;
 
 /// Bytes of rows that are written at a time, about.
 const BATCH_LEN: usize = 4 << 20;
+
+/// For a state that is opened only to be checked or copied. Two of them fit into the smallest memory budget.
+pub(super) fn small_options() -> FjallOptions {
+    Stagger::default().state_options(MemoryPlan::state_cache_len(BUDGET_LEN_MIN))
+}
 
 /// If the index is damaged, replaces the state by a copy with a new one, and returns true. The start removes the old state.
 pub(super) fn rebuild(folder: &DataFolder, state: &FjallState) -> Result<bool, StartError> {
@@ -22,7 +29,7 @@ pub(super) fn rebuild(folder: &DataFolder, state: &FjallState) -> Result<bool, S
     let next = folder.state_folder().next_copy();
     let failed = |source| StartError::Io { path: next.path(), source };
     next.clear().map_err(failed)?;
-    if let Err(error) = FjallState::open(next.path(), FjallOptions::default()).and_then(|copy| fill(&copy, state)) {
+    if let Err(error) = FjallState::open(next.path(), small_options()).and_then(|copy| fill(&copy, state)) {
         let _ = std::fs::remove_dir_all(next.path());
         return Err(StartError::State(error.to_string()));
     }

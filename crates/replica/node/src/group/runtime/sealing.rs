@@ -173,7 +173,7 @@ impl Sealing {
             }
             if let Some(view) = looked {
                 // Who has asked may be gone.
-                let _ = view.send(self.sealer.look_to_copy());
+                let _ = view.send(self.sealer.look_to_copy(self.group.host.memory.plan().changed_rows));
             }
             if self.sealer.has_old_rows() && Instant::now() >= removal_at {
                 let _running = self.group.host.stall.sealing.begin();
@@ -250,6 +250,8 @@ impl Sealing {
         if membership.logic >= types::versions::LOGIC_WITH_PACKS {
             self.group.state.stored().enable_packs().map_err(|error| StopReason::State(error.to_string()))?;
         }
+        // A rewrite holds this lock until it has ended, in whatever way.
+        self.sealer.forget_changes_if(|| self.group.state.rewriting.try_lock().is_ok());
         let head = self.sealer.seal_all(blocks).map_err(StopReason::ledger)?;
         if blocks.len() > 1 {
             tracing::debug!(blocks = blocks.len(), size = head.size, "sealed several blocks at once");
