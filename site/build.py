@@ -17,7 +17,9 @@ from pathlib import Path
 from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parents[1]
-README, INDEX = Path("README.md"), Path("docs/README.md")
+README, INDEX, INTERNALS = Path("README.md"), Path("docs/README.md"), Path("docs/internals/README.md")
+# Marks a stub, which only keeps a path working that an earlier release prints. The site leaves stubs out.
+MOVED = "This page has moved to"
 LINK = re.compile(r"\[(?P<text>[^\[\]]*)\]\((?P<path>[^):#\s]+)(?P<fragment>#[^)\s]*)?\)")
 IMAGES = (".png", ".svg")
 # Every site of mdBook has this file.
@@ -46,7 +48,7 @@ def main() -> None:
 def gather(source: Path) -> set[Path]:
     """Copies the manual and everything that it links to. Returns the pages."""
     pages: set[Path] = set()
-    waiting = [README, *(path.relative_to(ROOT) for path in ROOT.glob("docs/**/*.md"))]
+    waiting = [README, *(path.relative_to(ROOT) for path in ROOT.glob("docs/**/*.md") if MOVED not in read(path))]
     while waiting:
         page = waiting.pop()
         if page not in pages:
@@ -83,23 +85,29 @@ def summary(pages: set[Path]) -> str:
     for line in read(ROOT / INDEX).splitlines():
         if line.startswith("## "):
             lines += ["", line[1:], ""]
-        elif topic := re.match(r"- \*\*(.+?):\*\*", line):
-            lines.append(f"- [{topic[1]}]()")
-            for link in LINK.finditer(line):
-                page = resolve(INDEX, link["path"])
-                # The pages of docs/formats/ go below formats.md. The runbooks are in the index themselves.
-                below = sorted(other for other in rest if other.parent == page.with_suffix("") and not is_indexed(other))
-                lines += [f"  - [{link['text']}]({page})", *(f"    {entry(other)}" for other in below)]
-                rest -= {page, *below}
-    if unlisted := sorted(str(page) for page in rest if page.is_relative_to("docs")):
-        sys.exit(f"{INDEX} does not list {', '.join(unlisted)}")
+        elif link := first_cell(line):
+            page = resolve(INDEX, link["path"])
+            lines.append(f"- [{link['text']}]({page})")
+            rest.discard(page)
     results = {page for page in rest if page.is_relative_to("bench/results")}
-    lines += ["", "# The project", "", *map(entry, sorted(rest - results)), "- [Measurements]()", *(f"  {entry(page)}" for page in sorted(results))]
+    project = {page for page in rest - results if not page.is_relative_to("docs")}
+    lines += ["", "# The project", "", *map(entry, sorted(project)), entry(INTERNALS)]
+    rest -= {INTERNALS, *results, *project}
+    for link in filter(None, map(first_cell, read(ROOT / INTERNALS).splitlines())):
+        page = resolve(INTERNALS, link["path"])
+        # The pages of formats/ go below formats.md.
+        below = sorted(other for other in rest if other.parent == page.with_suffix(""))
+        lines += [f"  {entry(page)}", *(f"    {entry(other)}" for other in below)]
+        rest -= {page, *below}
+    if rest:
+        sys.exit(f"neither {INDEX} nor {INTERNALS} lists {', '.join(sorted(map(str, rest)))}")
+    lines += ["- [Measurements]()", *(f"  {entry(page)}" for page in sorted(results))]
     return "\n".join(lines) + "\n"
 
 
-def is_indexed(page: Path) -> bool:
-    return f"({page.relative_to(INDEX.parent)})" in read(ROOT / INDEX)
+def first_cell(line: str) -> re.Match[str] | None:
+    """The link with which a row of an index begins."""
+    return LINK.match(line, 2) if line.startswith("| ") else None
 
 
 def entry(page: Path) -> str:

@@ -1,6 +1,6 @@
 //! Any bytes as the file `seal`, as a sealed file, as both halves of a recovery key, and as `rotated.keys`.
 //!
-//! The valid inputs are the vectors of `docs/formats/seal.md`.
+//! The valid inputs are the vectors of `docs/internals/formats/seal.md`.
 #![no_main]
 
 use std::fs;

@@ -138,13 +138,13 @@ def echo_commits(cluster):
 
 
 def is_commit(receipt):
-    """A commit receipt begins with the CBOR of `[version, [0, [[entry, ...` (docs/formats/receipt.md)."""
+    """A commit receipt begins with the CBOR of `[version, [0, [[entry, ...` (docs/internals/formats/receipt.md)."""
     return base64.b64decode(receipt)[3] == 0
 
 
 def entry_of(commit_receipt):
     raw = base64.b64decode(commit_receipt)
-    assert raw[6:8] == b"\x58\x80", "the entry is not where docs/formats/receipt.md puts it"
+    assert raw[6:8] == b"\x58\x80", "the entry is not where docs/internals/formats/receipt.md puts it"
     return raw[8:136]
 
 

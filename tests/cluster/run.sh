@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-# The nodes are of a build with test hooks (docs/testing.md), which is kept apart: nobody takes it for the usual one.
+# The nodes are of a build with test hooks (docs/internals/testing.md), which is kept apart: nobody takes it for the usual one.
 release=${CARGO_TARGET_DIR:-target}/release
 cargo build --release -p entangle -p chaos --bin entangle --bin cluster --features entangle/faults >&2
 # Cargo hard-links an unchanged binary again, and mv refuses two names of one file.

@@ -13,7 +13,7 @@ from s3 import Client
 SDKS = Path(__file__).resolve().parent / "sdks"
 TOOLS = Path(os.environ.get("IMPORT_TOOLS_DIR", Path.home() / ".cache/entangle-import"))
 
-# Entangle's result for each call in which it differs from MinIO on purpose. docs/minio.md has the reasons.
+# Entangle's result for each call in which it differs from MinIO on purpose. docs/migrate.md#applications-that-come-from-minio has the reasons.
 JAVASCRIPT_DIFFERENCES = {
     "makeBucket again": "undefined",
     "removeObject forced": "error NotImplemented",

@@ -4,7 +4,7 @@
     agree.py JUDGE [--all]
 
 JUDGE is the example `judge` of the crate `verify`; the other one is `verify.py` beside this file. The receipts are made here, from
-docs/formats alone: so what Entangle writes, what it reads and what the document says are three things that have to be the same.
+docs/internals/formats alone: so what Entangle writes, what it reads and what the document says are three things that have to be the same.
 With --all every bit of every receipt is flipped; without, one bit of each byte.
 """
 import base64

@@ -99,7 +99,7 @@ def main():
     if not shutil.which("strace") or subprocess.run(["strace", "-o", "/dev/null", "true"], capture_output=True, check=False).returncode:
         print("there is no strace here, or it may not be used", file=sys.stderr)
         sys.exit(77)
-    # A build with test hooks can be told to answer early (docs/testing.md): that has to be noticed.
+    # A build with test hooks can be told to answer early (docs/internals/testing.md): that has to be noticed.
     hooks = {name: value for name, value in os.environ.items() if name == "ENTANGLE_FAULTS"}
     with tempfile.TemporaryDirectory(prefix="entangle-flush-") as folder:
         trace = pathlib.Path(folder) / "trace"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The ledger, checked by what shares no line with it: a second verifier, and tools that others wrote (docs/testing.md).
+# The ledger, checked by what shares no line with it: a second verifier, and tools that others wrote (docs/internals/testing.md).
 #
 # What is missing here is skipped, and said loudly; with LEDGER_REQUIRED=1 it is a failure.
 set -euo pipefail

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A second verifier of receipts: docs/formats/ledger.md and docs/formats/receipt.md, followed to the letter.
+"""A second verifier of receipts: docs/internals/formats/ledger.md and docs/internals/formats/receipt.md, followed to the letter.
 
     verify.py --policy POLICY FILE       checks a receipt file
     verify.py --policy POLICY --lines    checks a receipt in hex per line of the input, and answers with a line for each

@@ -1,6 +1,8 @@
 """The commands of a page with their sample output, and the comparison of a sample with real output."""
 
+import math
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -23,6 +25,8 @@ VARIABLE = [
 
 @dataclass
 class Block:
+    # The block's position on its page, from 0.
+    number: int
     line: int
     commands: str
     sample: str | None
@@ -41,10 +45,41 @@ class Block:
 
 def read(page: str) -> list[Block]:
     text = (DOCS / page).read_text()
-    blocks = [Block(text.count("\n", 0, match.start()) + 1, match["commands"], match["sample"]) for match in BLOCK.finditer(text)]
+    matches = enumerate(BLOCK.finditer(text))
+    blocks = [Block(number, text.count("\n", 0, match.start()) + 1, match["commands"], match["sample"]) for number, match in matches]
     assert text.count("```sh\n") == len(blocks), f"{page} has indented commands, which would not be run"
     assert text.count("```text\n") == sum(block.sample is not None for block in blocks), f"{page} has a sample that follows no command"
     return blocks
+
+
+def read_part(name: str, names: Iterable[str]) -> list[Block]:
+    """The blocks of the scenario `PAGE` or `PAGE#HEADING`, which end where the next of `names` begins on that page."""
+    page = page_of(name)
+    start = first_line(name)
+    starts = [first_line(other) for other in names if page_of(other) == page]
+    assert 0 in starts, f"no scenario begins at the top of {page}"
+    end = min((line for line in starts if line > start), default=math.inf)
+    blocks = [block for block in read(page) if start < block.line < end]
+    assert blocks, f"{name} has no commands"
+    return blocks
+
+
+def page_of(name: str) -> str:
+    return name.partition("#")[0]
+
+
+def first_line(name: str) -> int:
+    page, _, fragment = name.partition("#")
+    if not fragment:
+        return 0
+    lines = (DOCS / page).read_text().splitlines()
+    found = [number for number, line in enumerate(lines, 1) if line.startswith("##") and anchor(line) == fragment]
+    assert len(found) == 1, f"{page} has {len(found)} headings for #{fragment}"
+    return found[0]
+
+
+def anchor(heading: str) -> str:
+    return re.sub(r"[^\w-]", "", heading.lstrip("# ").lower().replace(" ", "-"))
 
 
 def fill_sample(page: str, number: int, output: str) -> None:

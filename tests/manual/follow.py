@@ -2,7 +2,8 @@
 
     NODE_BINARY=... OLD_BINARY=... PYTHONPATH=tests python3 tests/manual/follow.py [PAGE...]
 
-A page is named by its path below docs/. OLD_BINARY is the last release, for the runbook of a failed upgrade. Each page runs in
+A page is named by its path below docs/, which selects all its scenarios. PAGE#HEADING selects the one that begins at that heading.
+OLD_BINARY is the last release, for the runbook of a failed upgrade. Each scenario runs in
 namespaces of its own, without a route to any other host. Needs unshare, ip, curl, jq, openssl, systemd-creds, the AWS CLI, minio and mc.
 CONTRIBUTING.md says how to write a page for this test.
 """
@@ -16,7 +17,7 @@ from pathlib import Path
 
 import guides
 import runbooks
-from blocks import DOCS
+from blocks import DOCS, page_of, read_part
 from harness import processes
 from machines import Machines
 from reader import Reader
@@ -29,23 +30,24 @@ def main(pages: list[str]) -> None:
     written = {str(path.relative_to(DOCS)) for path in DOCS.glob("runbooks/*.md")}
     if unknown := (written | set(pages)) - set(SCENARIOS):
         sys.exit(f"no scenario for {', '.join(sorted(unknown))}")
+    chosen = [name for name in SCENARIOS if not pages or name in pages or page_of(name) in pages]
     failed = []
-    for page in pages or SCENARIOS:
-        print(f"== {page}", flush=True)
+    for name in chosen:
+        print(f"== {name}", flush=True)
         with tempfile.TemporaryDirectory(prefix="entangle-") as directory:
-            if subprocess.run([*ISOLATED, sys.executable, "-B", __file__, "--isolated", page, directory], check=False).returncode:
+            if subprocess.run([*ISOLATED, sys.executable, "-B", __file__, "--isolated", name, directory], check=False).returncode:
                 processes.print_logs(Path(directory))
-                failed.append(page)
+                failed.append(name)
     if failed:
         sys.exit(f"FAILED: {' '.join(failed)}")
-    print(f"pages that work as written: {len(pages or SCENARIOS)}")
+    print(f"scenarios that work as written: {len(chosen)}")
 
 
-def follow(page: str, directory: str) -> None:
+def follow(name: str, directory: str) -> None:
     assert os.getpid() == 1, "a scenario changes mounts and addresses, so it needs its own namespaces"
     with contextlib.closing(Machines(Path(directory).resolve())) as machines:
-        reader = Reader(page, machines)
-        SCENARIOS[page](reader, machines)
+        reader = Reader(page_of(name), read_part(name, SCENARIOS), machines)
+        SCENARIOS[name](reader, machines)
         reader.finish()
     if reader.differences:
         sys.exit("\n".join(reader.differences))

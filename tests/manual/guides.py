@@ -6,10 +6,10 @@ import subprocess
 import threading
 from pathlib import Path
 
+import blocks
 from contents import (
     PHOTOS,
     add_key,
-    back_up,
     body,
     check_photos,
     fill_a_segment,
@@ -184,11 +184,6 @@ def receipts(reader: Reader, machines: Machines) -> None:
     machines.s3("PUT", "/notes/hello.txt", b"hello\n")
 
 
-def restore_drill(reader: Reader, machines: Machines) -> None:
-    with_photos(reader, machines)
-    back_up(machines)
-
-
 def sealing(reader: Reader, machines: Machines) -> None:
     machines.use_key_service()
     machines.form()
@@ -225,6 +220,12 @@ def storage(reader: Reader, machines: Machines) -> None:
         mount(Path(reader.values[url]))
 
 
+def two_centres(reader: Reader, _machines: Machines) -> None:
+    # Both examples use the functions in the page's first block.
+    reader.blocks.insert(0, blocks.read(reader.page)[0])
+    reader.run_in_one_shell()
+
+
 def usage(reader: Reader, machines: Machines) -> None:
     with_photos(reader, machines)
     machines.s3("PUT", "/photos/2026/owl.jpg", body("owl"), keys=add_key(machines, "photo-app", "--allow", "write:s3://photos"))
@@ -245,36 +246,35 @@ def witnesses(reader: Reader, machines: Machines) -> None:
 
 SCENARIOS = {
     "access-keys.md": access_keys,
-    "archive.md": archive,
-    "autopilot.md": autopilot,
+    "access-keys.md#roles": with_photos,
     "backup.md": backup,
+    "buckets.md": usage,
+    "buckets.md#erase-an-object": erasure,
+    "buckets.md#static-websites": with_its_own_node,
     "cluster.md": in_one_shell,
     "disks.md": disks,
-    "erasure-coding.md": erasure_coding,
-    "erasure.md": erasure,
-    "gateways.md": gateways,
+    "encryption.md": sealing,
     "groups.md": in_one_shell,
     "health.md": health,
-    "leases.md": leases,
-    "load-testing.md": with_photos,
-    "mesh.md": mesh,
+    "health.md#monitoring": with_three_members,
+    "health.md#inspect-the-links": mesh,
+    "layouts.md": in_one_shell,
     "migrate.md": migrate,
-    "monitoring.md": with_three_members,
-    "moves.md": moves,
+    "moves.md": sharding,
+    "moves.md#move-a-bucket": moves,
     "notifications.md": notifications,
-    "planning.md": in_one_shell,
+    "proxies.md": gateways,
     "receipts.md": receipts,
-    "restore-drill.md": restore_drill,
-    "roles.md": with_photos,
-    "sealing.md": sealing,
-    "sharding.md": sharding,
+    "receipts.md#witnesses": witnesses,
+    "receipts.md#the-archive": archive,
     "single-node.md": with_its_own_node,
-    "snapshot-access.md": snapshot_access,
+    "sites.md": in_one_shell,
+    "sites.md#two-data-centres": two_centres,
     "snapshots.md": snapshots,
-    "storage.md": storage,
-    "three-regions.md": in_one_shell,
-    "two-centres.md": in_one_shell,
-    "usage.md": usage,
-    "websites.md": with_its_own_node,
-    "witnesses.md": witnesses,
+    "snapshots.md#read-a-snapshot": snapshot_access,
+    "storage.md": erasure_coding,
+    "storage.md#the-inline-limit": storage,
+    "tuning.md": autopilot,
+    "tuning.md#set-leases-and-homes-by-hand": leases,
+    "tuning.md#load-testing": with_photos,
 }

@@ -1,4 +1,4 @@
-"""Follows one page of the manual: runs its blocks in order, and compares their output with the samples."""
+"""Follows one page of the manual, or a part of one: runs its blocks in order, and compares their output with the samples."""
 
 import os
 import re
@@ -23,8 +23,8 @@ systemctl() { bash "$2"; }
 
 
 class Reader:
-    def __init__(self, page: str, machines: Machines) -> None:
-        self.page, self.machines, self.blocks = page, machines, blocks.read(page)
+    def __init__(self, page: str, part: list[blocks.Block], machines: Machines) -> None:
+        self.page, self.machines, self.blocks = page, machines, part
         self.position = 0
         # Values for the page's placeholders, such as TOKEN.
         self.values: dict[str, str] = {}
@@ -58,7 +58,7 @@ class Reader:
         self._compare(self._restore(log.read_text(), OPERATOR))
 
     def run_in_one_shell(self) -> None:
-        """Runs the whole page at once, for blocks that share functions and background jobs."""
+        """Runs all blocks at once, for blocks that share functions and background jobs."""
         directory = self.machines.directory
         (directory / "bin").mkdir()
         (directory / "bin/entangle").symlink_to(self.machines.binary)
@@ -86,7 +86,7 @@ class Reader:
         block = self.blocks[self.position]
         print(f"$ {block.commands}{output}", flush=True)
         if block.sample == "" and os.environ.get("UPDATE_EXPECT"):
-            blocks.fill_sample(self.page, self.position, output)
+            blocks.fill_sample(self.page, block.number, output)
         elif block.sample == "":
             self.differences.append(f"{self.page}:{block.line}: the sample is empty; UPDATE_EXPECT=1 fills it")
         self.differences += [f"{self.page}:{block.line}: not printed: {line}" for line in block.missing_from(output)]

@@ -342,5 +342,20 @@ def bodies(machines: Machines, name: str) -> list[Path]:
     return [file for file in (machines.path(name) / "data/vault").rglob("*") if file.is_file() and file.stat().st_size > 2000]
 
 
-PAGES = (slow_disk, lagging_member, lost_disk, full_cluster, lost_host, lost_site, lost_quorum, lost_group, lost_cluster, damaged_data, deleted_data, leaked_key, lost_key, lost_key_service, failed_upgrade)
-SCENARIOS = {f"runbooks/{scenario.__name__.replace('_', '-')}.md": scenario for scenario in PAGES}
+SCENARIOS = {
+    "runbooks/slow-disk.md": slow_disk,
+    "runbooks/slow-disk.md#a-member-is-lagging": lagging_member,
+    "runbooks/lost-disk.md": lost_disk,
+    "runbooks/full-cluster.md": full_cluster,
+    "runbooks/lost-host.md": lost_host,
+    "runbooks/lost-host.md#a-site-is-lost": lost_site,
+    "runbooks/lost-quorum.md": lost_quorum,
+    "runbooks/lost-group.md": lost_group,
+    "runbooks/lost-cluster.md": lost_cluster,
+    "runbooks/damaged-data.md": damaged_data,
+    "runbooks/deleted-data.md": deleted_data,
+    "runbooks/keys.md": leaked_key,
+    "runbooks/keys.md#a-key-is-lost": lost_key,
+    "runbooks/lost-key-service.md": lost_key_service,
+    "runbooks/failed-upgrade.md": failed_upgrade,
+}

@@ -2,7 +2,7 @@
 //!
 //! Whoever does not want to trust the rest of Entangle reads this crate: it does without `std`, without `unsafe`, without any
 //! other crate of the workspace, and builds for wasm. It reads no file and no clock. No input makes it panic. What it checks is
-//! described, byte for byte, in `docs/formats/ledger.md` and `docs/formats/receipt.md`; `tests/ledger/verify.py` is a second verifier, which
+//! described, byte for byte, in `docs/internals/formats/ledger.md` and `docs/internals/formats/receipt.md`; `tests/ledger/verify.py` is a second verifier, which
 //! has to agree.
 //!
 //! ```

@@ -264,7 +264,7 @@ pub fn name_commitment(salt: &[u8; 32], bucket: &str, key: &str) -> Hash {
         .into()
 }
 
-/// Decodes CBOR that must take up all of `bytes`, and has only such items as `docs/formats/receipt.md` allows.
+/// Decodes CBOR that must take up all of `bytes`, and has only such items as `docs/internals/formats/receipt.md` allows.
 pub fn decode_all<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
     let mut decoder = minicbor::Decoder::new(bytes);
     // Every head is looked at first: where minicbor skips a field, it takes a break for an item.

@@ -1,4 +1,4 @@
-//! Sealed bucket snapshots: whether a set of files is exactly the data set that a cluster sealed (`docs/formats/snapshot.md`).
+//! Sealed bucket snapshots: whether a set of files is exactly the data set that a cluster sealed (`docs/internals/formats/snapshot.md`).
 //!
 //! The crate reads no files, so the caller drives the four steps:
 //!

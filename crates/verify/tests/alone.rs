@@ -42,8 +42,8 @@ fn small_enough_to_audit() {
     }
 }
 
-const LEDGER: &str = include_str!("../../../docs/formats/ledger.md");
-const RECEIPT: &str = include_str!("../../../docs/formats/receipt.md");
+const LEDGER: &str = include_str!("../../../docs/internals/formats/ledger.md");
+const RECEIPT: &str = include_str!("../../../docs/internals/formats/receipt.md");
 
 /// What stands in a document between two texts.
 fn between<'a>(document: &'a str, start: &str, end: &str) -> &'a str {

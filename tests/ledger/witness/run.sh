@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Witnesses and logs that others wrote, with those of Entangle (docs/testing.md): `run.sh ENTANGLE`, with the path of the binary.
+# Witnesses and logs that others wrote, with those of Entangle (docs/internals/testing.md): `run.sh ENTANGLE`, with the path of the binary.
 set -euo pipefail
 entangle=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")"

@@ -1,4 +1,4 @@
-//! Traces of the pilot's observations, and their replay against a policy (`docs/formats/autopilot.md`).
+//! Traces of the pilot's observations, and their replay against a policy (`docs/internals/formats/autopilot.md`).
 
 use std::collections::BTreeMap;
 

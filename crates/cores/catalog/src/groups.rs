@@ -1,4 +1,4 @@
-//! Queries about the groups of a cluster (`docs/formats/groups.md`). Unless a function says otherwise, it reads the root's state.
+//! Queries about the groups of a cluster (`docs/internals/formats/groups.md`). Unless a function says otherwise, it reads the root's state.
 
 pub mod backups;
 pub mod exchange;

@@ -1,5 +1,5 @@
 //! Reading the history of a bucket: snapshots, past objects, inherited objects, differences, and the work that is left for
-//! background jobs. `docs/formats/history.md` describes the rows and the rules.
+//! background jobs. `docs/internals/formats/history.md` describes the rows and the rules.
 //!
 //! A *position* is an order key. A bucket at a position holds the writes that are ordered before it. Resolve a position and read at
 //! it from the same view of the state, because the history rows may be pruned in between otherwise.

@@ -2,7 +2,7 @@
 //!
 //! An import changes a key only while its current version is imported and no client has removed an imported version of it. A
 //! removal leaves no version behind to show that, so it writes a tombstone. A restore from a backup may revive such a key, but never
-//! writes above a client's object. `docs/formats/import.md` has the layouts.
+//! writes above a client's object. `docs/internals/formats/import.md` has the layouts.
 
 pub use crate::logic::{LOGIC_WITH_IMPORTS, LOGIC_WITH_REVIVALS, LOGIC_WITH_SOURCES};
 

@@ -3,7 +3,7 @@
 //! nothing else, so every replica comes to the same state, outcomes and facts.
 //!
 //! No IO, no clock, no randomness, no order of hash maps. Every row is *per key*, touched only through the
-//! key's slot, or *shared*, changed only by commands that touch every slot (`docs/determinism.md`).
+//! key's slot, or *shared*, changed only by commands that touch every slot (`docs/internals/determinism.md`).
 //! [`StateMachine`] is the only way to change the state, [`query`] the way to read it. `ARCHITECTURE.md` lists the layers.
 
 pub mod autopilot;

@@ -1,4 +1,4 @@
-//! Reading the rows of bucket notifications (`docs/formats/notifications.md`).
+//! Reading the rows of bucket notifications (`docs/internals/formats/notifications.md`).
 //!
 //! Targets and rules are shared rows. The progress of all targets belongs to the slot of [`types::notify::Notify::KEY`]. An event is matched against
 //! the rules that held when its write was ordered, so a bucket keeps its replaced rules until their targets have passed them.

@@ -1,4 +1,4 @@
-//! The rows of the replicated state: what they hold and how they are encoded (`docs/formats/catalog.md`).
+//! The rows of the replicated state: what they hold and how they are encoded (`docs/internals/formats/catalog.md`).
 //!
 //! A value is one byte, [`ROW_VERSION`], and then CBOR with numbered fields. Rows are written by the state
 //! machine only; everyone reads them through [`crate::query`].

@@ -9,7 +9,7 @@
 use types::command::{Command, Op};
 use types::journal::RANGE_SET;
 
-/// Encodes a set of key ranges (`docs/formats/consensus.md`). Each prefix comes with whether its keys belong to the set, and
+/// Encodes a set of key ranges (`docs/internals/formats/consensus.md`). Each prefix comes with whether its keys belong to the set, and
 /// the longest prefix of a key decides. The prefixes must be in byte order. `None` if no key belongs to the set.
 #[must_use]
 pub fn set<'a>(prefixes: impl IntoIterator<Item = (&'a str, bool)>) -> Option<Vec<u8>> {

@@ -1,5 +1,5 @@
 //! Any interleaving of execution that respects slots gives the same state, outcomes and facts
-//! (`docs/determinism.md`). The harness is put to the proof too: it must catch mutants that keep a counter
+//! (`docs/internals/determinism.md`). The harness is put to the proof too: it must catch mutants that keep a counter
 //! across slots.
 
 use std::collections::BTreeMap;

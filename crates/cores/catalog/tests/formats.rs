@@ -1,4 +1,4 @@
-//! The vectors of `docs/formats/commands.md` and `docs/formats/catalog.md`, computed and compared: documents
+//! The vectors of `docs/internals/formats/commands.md` and `docs/internals/formats/catalog.md`, computed and compared: documents
 //! and code cannot drift apart.
 
 use catalog::digest::StateDigest;
@@ -18,9 +18,9 @@ use types::{CommandId, Incarnation, Op, OrderKey, Outcome, Refusal, ReplicaId, T
 use crate::common::ops;
 use crate::documented;
 
-const COMMANDS: &str = include_str!("../../../../docs/formats/commands.md");
-const NOTIFICATIONS: &str = include_str!("../../../../docs/formats/notifications.md");
-const CATALOG: &str = include_str!("../../../../docs/formats/catalog.md");
+const COMMANDS: &str = include_str!("../../../../docs/internals/formats/commands.md");
+const NOTIFICATIONS: &str = include_str!("../../../../docs/internals/formats/notifications.md");
+const CATALOG: &str = include_str!("../../../../docs/internals/formats/catalog.md");
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000_000_123);
 

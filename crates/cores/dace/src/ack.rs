@@ -1,4 +1,4 @@
-//! Attaching: a replica's own vote on a command (`docs/consensus.md`, "Attaching").
+//! Attaching: a replica's own vote on a command (`docs/internals/consensus.md`, "Attaching").
 
 use types::journal::RecordKind;
 use types::limits::CLOCK_AHEAD_NS_MAX;

@@ -1,4 +1,4 @@
-//! Which members wait for a record of this replica's journal (`docs/consensus.md`, "Heartbeats").
+//! Which members wait for a record of this replica's journal (`docs/internals/consensus.md`, "Heartbeats").
 //!
 //! Every member reads every record. The result only says who should get it first, so safety does not depend on it.
 

@@ -66,7 +66,7 @@ pub enum BaseError {
     Contradiction(&'static str),
 }
 
-/// The content of a base (`docs/formats/consensus.md`).
+/// The content of a base (`docs/internals/formats/consensus.md`).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct BaseState {
     #[n(0)]
@@ -469,7 +469,7 @@ mod tests {
         }
     }
 
-    /// The test vector of `docs/formats/consensus.md`.
+    /// The test vector of `docs/internals/formats/consensus.md`.
     const VECTOR: [u8; 34] = [
         0x01, 0x89, 0x01, 0x01, 0x01, 0x81, 0x01, 0x19, 0x10, 0x00, 0x1b, 0x17, 0x97, 0x9c, 0xfe, 0x36, 0xc2, 0x96,
         0x80, 0x06, 0x1b, 0x17, 0x97, 0x9c, 0xfe, 0xad, 0x5f, 0x94, 0x01, 0x81, 0x83, 0x01, 0x01, 0x02,

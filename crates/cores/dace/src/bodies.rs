@@ -1,4 +1,4 @@
-//! Commands that are proposed while their body is still being copied (`docs/consensus.md`, "Bodies in flight").
+//! Commands that are proposed while their body is still being copied (`docs/internals/consensus.md`, "Bodies in flight").
 //!
 //! A replica that lacks the body attaches such a command only above its deadline. Every decision has a majority of attaches at or
 //! below it, so a decision within the deadline proves that a majority has stored the body.

@@ -1,5 +1,5 @@
 //! Decisions: the fast path, the coordinator's slow paths, and what a decision changes here
-//! (`docs/consensus.md`, "Deciding").
+//! (`docs/internals/consensus.md`, "Deciding").
 
 use types::journal::{RecordHeader, RecordKind};
 use types::limits::CLOCK_AHEAD_NS_MAX;

@@ -1,5 +1,5 @@
 //! Cuts: the ends of the ticks that hold commands. Every replica of a group takes the same ones
-//! (`docs/consensus.md`, "Cuts").
+//! (`docs/internals/consensus.md`, "Cuts").
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Echo commit: a decision by a bare majority where the fast quorum would be larger (`docs/consensus.md`, "Echo commit").
+//! Echo commit: a decision by a bare majority where the fast quorum would be larger (`docs/internals/consensus.md`, "Echo commit").
 //!
 //! The members of `Q` read each other's acks, and each accepts their maximum at ballot 0. The coordinator decides on `f`
 //! of these echoes. A command is in this mode if its `Q` is smaller than a fast quorum.

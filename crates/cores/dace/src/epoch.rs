@@ -1,4 +1,4 @@
-//! The beginning and the end of an epoch, as its core sees them (`docs/consensus.md`, "Reconfiguration").
+//! The beginning and the end of an epoch, as its core sees them (`docs/internals/consensus.md`, "Reconfiguration").
 //!
 //! A core is of one epoch. It begins with `Enter`: its floors and its promise stand above the Reconfig that made
 //! the epoch, and it votes at once; it executes when it has the state at that Reconfig. It ends where a Reconfig of its

@@ -1,4 +1,4 @@
-//! Stability and execution (`docs/consensus.md`, "Executing").
+//! Stability and execution (`docs/internals/consensus.md`, "Executing").
 
 use types::{CommandId, Slot, SlotSet, Timestamp};
 

@@ -1,5 +1,5 @@
 //! Leases, the grantor's side: what this replica has granted, and what it holds back meanwhile
-//! (`docs/consensus.md`, "Read leases").
+//! (`docs/internals/consensus.md`, "Read leases").
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Keeps the hybrid clock with the group's time, by steps where slewing would take too long (`docs/consensus.md`,
+//! Keeps the hybrid clock with the group's time, by steps where slewing would take too long (`docs/internals/consensus.md`,
 //! "Clocks"). The order of commands is safe with any clock, so these rules affect only liveness and the timestamps.
 
 use types::limits::CLOCK_AHEAD_NS_MAX;

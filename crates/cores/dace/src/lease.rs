@@ -1,4 +1,4 @@
-//! Leases, the holder's side: requests, activation, and reads without a message (`docs/consensus.md`, "Read leases").
+//! Leases, the holder's side: requests, activation, and reads without a message (`docs/internals/consensus.md`, "Read leases").
 //!
 //! A replica that holds a zone's lease knows every write of the zone before anyone can see it: the grantors wait
 //! for its attach before they vote, and what they had voted on before the grant it has attached before the

@@ -1,4 +1,4 @@
-//! DACE: the consensus core that orders the writes of one group of replicas (`docs/formats/consensus.md`).
+//! DACE: the consensus core that orders the writes of one group of replicas (`docs/internals/formats/consensus.md`).
 //!
 //! The core does no IO, reads no clock, draws no random number and spawns nothing. A driver feeds it with
 //! `handle_*` and drains [`Core::poll_output`] after each call, before the next one; [`Core::deadline`]

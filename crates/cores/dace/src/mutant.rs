@@ -1,7 +1,7 @@
-//! Rules that a simulation can take out, to see that its checks notice (`docs/simulation.md`). Without the
+//! Rules that a simulation can take out, to see that its checks notice (`docs/internals/simulation.md`). Without the
 //! feature `mutants` every rule holds and this costs nothing.
 //!
-//! Each mutant names the section of `docs/consensus.md` whose rule it breaks.
+//! Each mutant names the section of `docs/internals/consensus.md` whose rule it breaks.
 
 macro_rules! mutants {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {

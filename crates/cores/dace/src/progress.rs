@@ -1,4 +1,4 @@
-//! Tells a slow journal from a failed member (`docs/consensus.md`, "Recovery").
+//! Tells a slow journal from a failed member (`docs/internals/consensus.md`, "Recovery").
 //!
 //! A timeout assumes that the awaited record will never come. If the record is only queued behind bodies, a recovery
 //! or a fetch adds to that queue, and so causes more timeouts. These rules only delay timeouts: safety does not depend

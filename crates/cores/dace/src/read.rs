@@ -1,4 +1,4 @@
-//! Quorum reads: linearizable reads without a lease (`docs/consensus.md`, "Quorum reads").
+//! Quorum reads: linearizable reads without a lease (`docs/internals/consensus.md`, "Quorum reads").
 //!
 //! The reader asks every member what it has durably attached in the slots of the read, and how far it has
 //! executed them. It answers when, for *some* majority of the replies, all that they named is executed here:

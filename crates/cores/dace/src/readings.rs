@@ -1,5 +1,5 @@
 //! Whether the own clock may be trusted to speak: the comparison with the readings of the others
-//! (`docs/consensus.md`, "Clocks").
+//! (`docs/internals/consensus.md`, "Clocks").
 
 use types::Timestamp;
 use types::limits::{CLOCK_AHEAD_NS_MAX, MEMBERS_MAX, READING_FRESH_NS};

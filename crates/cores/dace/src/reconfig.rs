@@ -1,5 +1,5 @@
 //! What a Reconfig says, and what an epoch is: its members, its failures, and the Reconfig that it began with
-//! (`docs/consensus.md`, "Reconfiguration").
+//! (`docs/internals/consensus.md`, "Reconfiguration").
 
 use minicbor::{Decode, Encode};
 use types::journal::{LayoutError, decode_proposal, encode_reconfig, reconfig_of};
@@ -204,7 +204,7 @@ mod tests {
         Entry { reconfig, at: Timestamp(1_700_000_000_012_000_000) }
     }
 
-    /// The test vectors of `docs/formats/consensus.md`.
+    /// The test vectors of `docs/internals/formats/consensus.md`.
     const BODY: [u8; 10] = [0xff, 0xfe, 0x01, 0x83, 0x83, 0x01, 0x02, 0x04, 0x01, 0x01];
     const MEMBERSHIP: [u8; 23] = [
         0x01, 0x85, 0x02, 0x83, 0x01, 0x02, 0x04, 0x01, 0x01, 0x82, 0x83, 0x02, 0x01, 0x07, 0x1b, 0x17, 0x97, 0x9c,

@@ -1,4 +1,4 @@
-//! Ballots above 0: recovery, and phase two (`docs/consensus.md`, "Recovery").
+//! Ballots above 0: recovery, and phase two (`docs/internals/consensus.md`, "Recovery").
 
 use types::journal::{RecordHeader, RecordKind};
 use types::limits::CLOCK_AHEAD_NS_MAX;

@@ -1,4 +1,4 @@
-//! What a reader needs to continue a peer's journal from its own state (`docs/consensus.md`, "Catching up").
+//! What a reader needs to continue a peer's journal from its own state (`docs/internals/consensus.md`, "Catching up").
 
 use types::{CommandId, Incarnation, ReplicaId, Timestamp};
 

@@ -1,5 +1,5 @@
 //! The executed watermark: ids whose votes are forgotten, because the state that holds their effect is
-//! durable at `n - f` members (`docs/consensus.md`, "Trimming and snapshots").
+//! durable at `n - f` members (`docs/internals/consensus.md`, "Trimming and snapshots").
 //!
 //! Per replica and incarnation the highest counter at or below which every id is settled, and the settled
 //! ids above it. An incarnation that is closed and settled to its last id collapses into one number.

@@ -1,4 +1,4 @@
-//! Works around a slow member (`docs/consensus.md`, "Slow members").
+//! Works around a slow member (`docs/internals/consensus.md`, "Slow members").
 //!
 //! A coordinator *hedges* a late vote by taking the slow path with the votes of other members, and a replica *takes over*
 //! a slow member's command by recovering it at once. Both steps are safe at any time. They add records, so they share a

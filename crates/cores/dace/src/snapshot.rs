@@ -1,5 +1,5 @@
 //! Stored states: which cuts members hold, what may therefore be forgotten, and the installation of a peer's
-//! state (`docs/consensus.md`, "Trimming and snapshots").
+//! state (`docs/internals/consensus.md`, "Trimming and snapshots").
 
 use types::{CommandId, Timestamp};
 

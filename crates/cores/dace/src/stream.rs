@@ -1,4 +1,4 @@
-//! The journals of the members, as streams: read in order, acted on when durable (`docs/consensus.md`, "Journals").
+//! The journals of the members, as streams: read in order, acted on when durable (`docs/internals/consensus.md`, "Journals").
 
 use types::journal::{LayoutError, RecordHeader, RecordKind, decode_proposal};
 use types::{CommandId, Incarnation, Now, ReplicaId, Slot, SlotSet, Timestamp};

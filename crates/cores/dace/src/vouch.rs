@@ -135,7 +135,7 @@ impl Core {
         }
     }
 
-    /// Takes the own journal on trust: it is that of an epoch which is entered anew (`docs/consensus.md`, "Rollback check").
+    /// Takes the own journal on trust: it is that of an epoch which is entered anew (`docs/internals/consensus.md`, "Rollback check").
     pub(crate) fn take_on_trust(&mut self) {
         self.vouchers = u64::MAX;
     }

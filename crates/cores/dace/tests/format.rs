@@ -1,4 +1,4 @@
-//! The vectors of `docs/formats/consensus.md` are what the core writes.
+//! The vectors of `docs/internals/formats/consensus.md` are what the core writes.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use types::{Epoch, Slot, SlotSet};
 use crate::epochs::{Cluster, of};
 use crate::world::World;
 
-const DOCUMENT: &str = include_str!("../../../../docs/formats/consensus.md");
+const DOCUMENT: &str = include_str!("../../../../docs/internals/formats/consensus.md");
 
 #[test]
 fn the_documented_headers_are_written() {

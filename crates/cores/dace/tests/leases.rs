@@ -263,7 +263,7 @@ fn prelude(n: u32, f: u32) -> Vec<Step> {
 
 fn run(n: u32, f: u32, turn: usize, guided: bool, steps: &[Step]) -> usize {
     let world = play(n, f, turn, guided, steps, false);
-    // The order of docs/consensus.md, and the one in which the clock is read before the pending writes.
+    // The order of docs/internals/consensus.md, and the one in which the clock is read before the pending writes.
     for order in [DEADLINE_FIRST, CLOCK_FIRST] {
         world.judge(&order).unwrap();
     }

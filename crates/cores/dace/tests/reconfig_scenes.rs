@@ -349,32 +349,32 @@ fn a_reconfig_alone() {
 }
 
 #[test]
-#[ignore = "minutes: see docs/simulation.md"]
+#[ignore = "minutes: see docs/internals/simulation.md"]
 fn a_reconfig_and_late_stores() {
     holds("a Reconfig, states stored late", &Scene { stores_late: true, ..crossing(vec![], vec![2], vec![]) });
 }
 
 #[test]
-#[ignore = "minutes: see docs/simulation.md"]
+#[ignore = "minutes: see docs/internals/simulation.md"]
 fn two_reconfigs() {
     holds("two Reconfigs", &two());
 }
 
 #[test]
-#[ignore = "minutes: see docs/simulation.md"]
+#[ignore = "minutes: see docs/internals/simulation.md"]
 fn a_reconfig_is_recovered() {
     holds("a Reconfig, recovery by 3", &crossing(vec![], vec![2], vec![3]));
 }
 
 #[test]
-#[ignore = "minutes: see docs/simulation.md"]
+#[ignore = "minutes: see docs/internals/simulation.md"]
 fn a_reconfig_crosses_a_command() {
     holds("a command crosses a Reconfig", &crossing(vec![1], vec![2], vec![]));
 }
 
 /// The clocks are the same, so that who has the smaller id comes first where two cross.
 #[test]
-#[ignore = "minutes: see docs/simulation.md"]
+#[ignore = "minutes: see docs/internals/simulation.md"]
 fn a_reconfig_makes_a_command_void() {
     holds("a command crosses a Reconfig, and is void", &crossing(vec![2], vec![1], vec![]));
 }
@@ -398,7 +398,7 @@ fn scenes_of_reconfigurations_have_teeth() {
 
 #[cfg(any(debug_assertions, feature = "mutants"))]
 #[test]
-#[ignore = "minutes: see docs/simulation.md"]
+#[ignore = "minutes: see docs/internals/simulation.md"]
 fn two_reconfigs_have_teeth() {
     // Where replicas hear each other in one step, none is executed late enough.
     shows(dace::Mutant::EntersOnDecided, &Scene { is_coarse: false, ..two() });

@@ -1,4 +1,4 @@
-//! How much the members of a group are waiting for each other (`docs/consensus.md`, "Heartbeats").
+//! How much the members of a group are waiting for each other (`docs/internals/consensus.md`, "Heartbeats").
 //!
 //! A group is *hurried* while somebody waits for its ledger, and *quiet* while nothing happens in it. Neither changes a
 //! rule of the protocol, only when records, promises and ledger heads are sent.

@@ -1,4 +1,4 @@
-//! Chooses which of the writes that have queued up share a proposal (`docs/consensus.md`, "Batches").
+//! Chooses which of the writes that have queued up share a proposal (`docs/internals/consensus.md`, "Batches").
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! When each reader of a journal gets its next piece (`docs/consensus.md`, "Heartbeats").
+//! When each reader of a journal gets its next piece (`docs/internals/consensus.md`, "Heartbeats").
 //!
 //! A reader that waits for a record gets it as soon as it is durable. The other readers get it with their next piece.
 

@@ -1,4 +1,4 @@
-//! Paces an overloaded loop (`docs/consensus.md`, "Batches").
+//! Paces an overloaded loop (`docs/internals/consensus.md`, "Batches").
 //!
 //! A loop that acts on every input at once makes small batches, small flushes and small packets. That is right until the
 //! CPU is the limit. From then on, letting inputs gather saves more queueing than it adds.

@@ -1,5 +1,5 @@
 //! Spaces the flushes and proposals of a busy replica by a small part of the distance to its quorum
-//! (`docs/consensus.md`, "Batches").
+//! (`docs/internals/consensus.md`, "Batches").
 //!
 //! A flush costs a signature, a packet to each peer and a turn at each of them, whatever it holds. Where a write takes a
 //! long round trip anyway, a short wait lets many records share that cost. Waits count from the previous flush or

@@ -1,5 +1,5 @@
 //! The entry: 128 bytes of commitments, the leaf of the log. This layout cannot be changed;
-//! `docs/formats/ledger.md` is its document.
+//! `docs/internals/formats/ledger.md` is its document.
 
 pub use ::verify::entry::EntryError;
 use sha2::{Digest as _, Sha256};

@@ -1,5 +1,5 @@
 //! From the policy of the root to the first policy of another group: the entry of the root's ledger that names the group's first
-//! member (`docs/formats/evidence.md`).
+//! member (`docs/internals/formats/evidence.md`).
 
 use types::fact::FactKind;
 use types::groups::{Founding, GroupOp};

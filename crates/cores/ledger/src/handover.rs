@@ -1,5 +1,5 @@
 //! From the policy of one epoch to that of a later one: the entries that name the new members, under a head that the old ones have signed.
-//! `docs/formats/evidence.md` is its document, and tells what it does not show.
+//! `docs/internals/formats/evidence.md` is its document, and tells what it does not show.
 
 use std::collections::BTreeMap;
 

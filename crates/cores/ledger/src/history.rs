@@ -1,4 +1,4 @@
-//! The history of an object: receipts of its changes, each of which names the one before it. `docs/formats/evidence.md` is its document, and
+//! The history of an object: receipts of its changes, each of which names the one before it. `docs/internals/formats/evidence.md` is its document, and
 //! tells what it does not show.
 
 use types::OrderKey;

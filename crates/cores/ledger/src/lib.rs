@@ -3,8 +3,8 @@
 //!
 //! Standard formats wherever there is one: RFC 6962 trees with SHA-256 and C2SP `tlog-tiles`, `signed-note`,
 //! `tlog-checkpoint`, `tlog-cosignature`, `tlog-policy`, `tlog-proof`. What is Entangle's own (the 128-byte
-//! entry, the side record, the receipt, the evidence) is described byte for byte in `docs/formats/ledger.md`,
-//! `docs/formats/receipt.md` and `docs/formats/evidence.md`. Whatever is only read and checked stands in the crate `verify`, small enough to be audited alone;
+//! entry, the side record, the receipt, the evidence) is described byte for byte in `docs/internals/formats/ledger.md`,
+//! `docs/internals/formats/receipt.md` and `docs/internals/formats/evidence.md`. Whatever is only read and checked stands in the crate `verify`, small enough to be audited alone;
 //! here is what forms and signs it, with the types of the rest of Entangle.
 //!
 //! This crate does no IO, reads no clock, draws no random number and holds no private key: signing goes through

@@ -1,4 +1,4 @@
-//! A place of the log: what stands at an order key, or that nothing does and nothing ever will. `docs/formats/evidence.md`.
+//! A place of the log: what stands at an order key, or that nothing does and nothing ever will. `docs/internals/formats/evidence.md`.
 
 use types::OrderKey;
 

@@ -1,4 +1,4 @@
-//! Texts with signed parts in them, each verbatim in a marked section: `docs/formats/evidence.md`, Shape. What the parts say is not known here.
+//! Texts with signed parts in them, each verbatim in a marked section: `docs/internals/formats/evidence.md`, Shape. What the parts say is not known here.
 
 use core::fmt;
 

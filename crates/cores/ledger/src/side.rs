@@ -1,5 +1,5 @@
 //! The side record: what an entry says, readably. It stands beside the tree, salted and in two parts, each of which
-//! can be erased or disclosed alone while every proof stays valid. `docs/formats/ledger.md` is its document.
+//! can be erased or disclosed alone while every proof stays valid. `docs/internals/formats/ledger.md` is its document.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
 //! C2SP `tlog-witness`: the texts that a log and its witnesses exchange. The crate `witness` keeps the memory of a witness and
-//! judges by it; `docs/formats/witness.md` describes both.
+//! judges by it; `docs/internals/formats/witness.md` describes both.
 
 use core::fmt;
 

@@ -22,7 +22,7 @@ use types::{ClusterId, Command, CommandId, Epoch, GroupId, Incarnation, Op, Orde
 
 use crate::common::{TestSigner, check, fact, fenced, members, order};
 
-const DOCUMENT: &str = "../../../docs/formats/evidence.md";
+const DOCUMENT: &str = "../../../docs/internals/formats/evidence.md";
 const CLUSTER: ClusterId = ClusterId([0xc1; 16]);
 
 fn policy() -> Policy {
@@ -411,7 +411,7 @@ fn base64(bytes: &[u8]) -> String {
     base64::engine::general_purpose::STANDARD.encode(bytes)
 }
 
-/// The examples of `docs/formats/evidence.md`.
+/// The examples of `docs/internals/formats/evidence.md`.
 #[test]
 fn evidence_document() {
     let file = place(&log(&writes(&[10, 30])), order(20, 2, 0), &[1, 2]);

@@ -1,4 +1,4 @@
-//! The test vectors in `docs/formats`: what the documents say is what this crate writes and reads.
+//! The test vectors in `docs/internals/formats`: what the documents say is what this crate writes and reads.
 // Reads and rewrites the documents, which the crate itself never does.
 #![allow(clippy::disallowed_methods)]
 
@@ -19,8 +19,8 @@ use types::{ClusterId, Epoch, GroupId, Incarnation, ReplicaId, Timestamp};
 use crate::common;
 use crate::common::{ORIGIN, TestSigner, check, fact, fenced, hex, members, order, unhex};
 
-const LEDGER: &str = "../../../docs/formats/ledger.md";
-const RECEIPT: &str = "../../../docs/formats/receipt.md";
+const LEDGER: &str = "../../../docs/internals/formats/ledger.md";
+const RECEIPT: &str = "../../../docs/internals/formats/receipt.md";
 
 fn compare(document: &str, name: &str, vectors: &[(&str, String)]) {
     check(document, name, &vectors.iter().map(|(name, value)| format!("{name} = {value}\n")).collect::<String>());

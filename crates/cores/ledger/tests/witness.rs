@@ -1,4 +1,4 @@
-//! What logs and witnesses exchange: the vectors of `docs/formats/witness.md`, and what is refused.
+//! What logs and witnesses exchange: the vectors of `docs/internals/formats/witness.md`, and what is refused.
 // Reads and rewrites the document, which the crate itself never does.
 #![allow(clippy::disallowed_methods)]
 
@@ -15,9 +15,9 @@ use types::sign::{MlDsaSigner as _, Signer as _};
 
 use crate::common::{ORIGIN, TestMlDsa, TestSigner, hex};
 
-const DOCUMENT: &str = "../../../docs/formats/witness.md";
-const LEDGER: &str = include_str!("../../../../docs/formats/ledger.md");
-const RECEIPT: &str = include_str!("../../../../docs/formats/receipt.md");
+const DOCUMENT: &str = "../../../docs/internals/formats/witness.md";
+const LEDGER: &str = include_str!("../../../../docs/internals/formats/ledger.md");
+const RECEIPT: &str = include_str!("../../../../docs/internals/formats/receipt.md");
 
 fn between<'a>(document: &'a str, start: &str, end: &str) -> &'a str {
     document.split_once(start).unwrap().1.split_once(end).unwrap().0

@@ -338,14 +338,14 @@ mod tests {
         assert_eq!(roster("aaaa", 1).layout(&forced), None);
     }
 
-    /// The vector of `docs/formats/vault.md`. Members that disagree on it would remove each other's shards.
+    /// The vector of `docs/internals/formats/vault.md`. Members that disagree on it would remove each other's shards.
     #[test]
     fn the_assignment_is_the_documented_one() {
         let layout = roster("aabbcc", 2).layout(&rule(3, 2)).unwrap();
         let shards = layout.assign(PlacementId(std::array::from_fn(|at| at as u8)));
         let holders: Vec<String> = shards.iter().map(|(member, _)| member.0.to_string()).collect();
         let sentence = format!("go to the replicas {}.", holders.join(", "));
-        assert!(include_str!("../../../../docs/formats/vault.md").contains(&sentence), "{sentence}");
+        assert!(include_str!("../../../../docs/internals/formats/vault.md").contains(&sentence), "{sentence}");
     }
 
     #[test]
@@ -358,6 +358,6 @@ mod tests {
             Roster::new(sites, 1).layout(&rule(2, 2)).unwrap().assign(PlacementId(std::array::from_fn(|at| at as u8)));
         let holders: Vec<String> = shards.iter().map(|(member, _)| member.0.to_string()).collect();
         let sentence = format!("are on the replicas {}.", holders.join(", "));
-        assert!(include_str!("../../../../docs/formats/vault.md").contains(&sentence), "{sentence}");
+        assert!(include_str!("../../../../docs/internals/formats/vault.md").contains(&sentence), "{sentence}");
     }
 }

@@ -1,4 +1,4 @@
-//! The ledger's archive: closed segments of the ledger that are stored like large bodies (`docs/formats/archive.md`).
+//! The ledger's archive: closed segments of the ledger that are stored like large bodies (`docs/internals/formats/archive.md`).
 
 use core::ops::Range;
 

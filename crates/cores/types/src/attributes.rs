@@ -78,7 +78,7 @@ pub enum StorageClass {
     GlacierIr,
 }
 
-/// Lets a gateway recognize a customer's key without storing it (`docs/formats/keys.md`).
+/// Lets a gateway recognize a customer's key without storing it (`docs/internals/formats/keys.md`).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct KeyCheck {
     /// The salt of `check`, and of the body if the object has no parts.

@@ -1,4 +1,4 @@
-//! Several groups in one cluster (`docs/formats/groups.md`). From cluster version 6 on.
+//! Several groups in one cluster (`docs/internals/formats/groups.md`). From cluster version 6 on.
 //!
 //! The root group orders identities and bucket settings, and the other groups copy them. This file has the commands and the limits,
 //! `map` what routers cache, `exchange` the messages between a group and the root, `moves` those that move a bucket, and

@@ -435,7 +435,7 @@ pub fn is_snapshot_name(name: &str) -> bool {
     name.len() <= SNAPSHOT_NAME_LEN_MAX && name.split(['.', '-']).all(is_word) && !is_time
 }
 
-/// What the ledger records when a majority agrees on the contents of a snapshot (`docs/formats/snapshot.md`).
+/// What the ledger records when a majority agrees on the contents of a snapshot (`docs/internals/formats/snapshot.md`).
 #[must_use]
 pub fn seal_statement(name: &str, position: OrderKey, contents: Contents) -> Vec<u8> {
     let mut bytes = b"entangle/snapshot-seal/v1\n".to_vec();

@@ -30,7 +30,7 @@ id!(
     ReplicaId(u32)
 );
 id!(
-    /// Counts the starts of one replica. A new one is opened by every start (`docs/consensus.md`, "Journals").
+    /// Counts the starts of one replica. A new one is opened by every start (`docs/internals/consensus.md`, "Journals").
     Incarnation(u32)
 );
 id!(

@@ -1,4 +1,4 @@
-//! Versions that were imported from another store. All of it needs cluster version 6 (`docs/formats/import.md`).
+//! Versions that were imported from another store. All of it needs cluster version 6 (`docs/internals/formats/import.md`).
 
 use minicbor::{Decode, Encode};
 

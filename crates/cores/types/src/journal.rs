@@ -3,13 +3,13 @@
 //! A batch is what one flush makes durable. Its root is an RFC 6962 tree over the encoded headers of the
 //! records *said*; a header commits to its body by `H(salt || body)`, and salt and body stand in a section
 //! outside every hash. So a receipt is small, and erasing a body breaks no evidence. These layouts cannot
-//! be changed; `docs/formats/journal.md` is their document.
+//! be changed; `docs/internals/formats/journal.md` is their document.
 
 use sha2::{Digest as _, Sha256};
 
 use crate::{ClusterId, CommandId, Epoch, GroupId, Incarnation, ReplicaId, Slot, SlotSet, Timestamp};
 
-/// What a record says (`docs/consensus.md`, "Journals"). The number is the byte on disk.
+/// What a record says (`docs/internals/consensus.md`, "Journals"). The number is the byte on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum RecordKind {
@@ -41,7 +41,7 @@ pub enum RecordKind {
     Have = 13,
     /// Opens an incarnation: the first record after every start.
     Open = 14,
-    /// An entry of the log of the engine `raft` (`docs/formats/raft.md`); no other engine says it.
+    /// An entry of the log of the engine `raft` (`docs/internals/formats/raft.md`); no other engine says it.
     Entry = 15,
     /// A vote of that engine.
     Vote = 16,
@@ -299,7 +299,7 @@ pub fn begin_proposal(slots: &SlotSet, payload_len: usize) -> Vec<u8> {
 /// Stands in place of the number of slots in the body of a Reconfig, which touches every slot.
 const RECONFIG: u16 = u16::MAX - 1;
 
-/// Encodes the body of a `Propose` of a Reconfig (`docs/consensus.md`, "Reconfiguration"): `0xfffe`, then the payload.
+/// Encodes the body of a `Propose` of a Reconfig (`docs/internals/consensus.md`, "Reconfiguration"): `0xfffe`, then the payload.
 #[must_use]
 pub fn encode_reconfig(payload: &[u8]) -> Vec<u8> {
     let mut body = Vec::with_capacity(2 + payload.len());

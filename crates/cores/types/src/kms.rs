@@ -1,5 +1,5 @@
 //! SSE-KMS: the keys that an administrator registers, and what an object stores about its key. All of it needs cluster version 8
-//! (`docs/formats/keys.md`).
+//! (`docs/internals/formats/keys.md`).
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};

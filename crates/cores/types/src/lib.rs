@@ -2,7 +2,7 @@
 //! fixed layouts of the journal, and the named limits.
 //!
 //! This crate does no IO, reads no clock and draws no random number. What is encoded here is described,
-//! byte for byte, in `docs/formats.md`.
+//! byte for byte, in `docs/internals/formats.md`.
 
 pub mod archive;
 pub mod arena;

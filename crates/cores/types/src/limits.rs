@@ -1,6 +1,6 @@
 //! Every bound has a name here. A full queue pushes back; it never grows.
 
-/// The slots of an epoch below cluster version 7 (`docs/consensus.md`, "Overview"), and the most that one command lists.
+/// The slots of an epoch below cluster version 7 (`docs/internals/consensus.md`, "Overview"), and the most that one command lists.
 pub const NARROW_SLOTS: u16 = 4096;
 
 /// Bodies up to this many bytes travel inside their command; larger ones go to the vaults first.
@@ -167,7 +167,7 @@ pub const GRANTS_MAX: usize = 65_536;
 /// Free bytes below which writes are refused, so that deleting and trimming still can.
 pub const RESERVE_LEN: u64 = 256 * 1024 * 1024;
 
-/// Timestamps further ahead of the own clock than this (ns) are held (`docs/consensus.md`, "Attaching"): 500 ms.
+/// Timestamps further ahead of the own clock than this (ns) are held (`docs/internals/consensus.md`, "Attaching"): 500 ms.
 pub const CLOCK_AHEAD_NS_MAX: u64 = 500_000_000;
 /// How long members wait for a body in flight (ns): 400 ms, which leaves room below [`CLOCK_AHEAD_NS_MAX`] for clocks that differ.
 pub const BODY_WAIT_NS: u64 = 400_000_000;

@@ -207,7 +207,7 @@ impl Body {
     }
 }
 
-/// The key under which a body is encrypted, itself sealed under the cluster key (`docs/formats/keys.md`).
+/// The key under which a body is encrypted, itself sealed under the cluster key (`docs/internals/formats/keys.md`).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[cbor(transparent)]
 pub struct SealedKey(#[cbor(n(0), with = "cbor_bytes")] pub Bytes);
@@ -220,7 +220,7 @@ impl SealedKey {
     }
 }
 
-/// Random bytes that make the encryption of one body under a customer's key unique (`docs/formats/keys.md`).
+/// Random bytes that make the encryption of one body under a customer's key unique (`docs/internals/formats/keys.md`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Salt(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);

@@ -1,4 +1,4 @@
-//! The vectors of `docs/formats.md`, computed and compared: document and code cannot drift apart.
+//! The vectors of `docs/internals/formats.md`, computed and compared: document and code cannot drift apart.
 
 use sha2::{Digest as _, Sha256};
 use types::journal::{
@@ -8,7 +8,7 @@ use types::{ClusterId, CommandId, Epoch, GroupId, Incarnation, OrderKey, Replica
 
 use crate::documented;
 
-const DOCUMENT: &str = include_str!("../../../../docs/formats.md");
+const DOCUMENT: &str = include_str!("../../../../docs/internals/formats.md");
 
 const ID: CommandId = CommandId { replica: ReplicaId(1), incarnation: Incarnation(2), counter: 3 };
 const TIMESTAMP: Timestamp = Timestamp(1_700_000_000_000_000_123);

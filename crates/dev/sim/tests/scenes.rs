@@ -156,7 +156,7 @@ fn a_commit_kept_from_a_report_changes_nothing() {
 }
 
 #[test]
-#[ignore = "minutes and gigabytes: see docs/simulation.md"]
+#[ignore = "minutes and gigabytes: see docs/internals/simulation.md"]
 fn a_commit_kept_from_a_report_changes_nothing_in_duels() {
     let hides = |scene: Scene| Scene { setting: scene.setting.with(Some(Mutant::ReportsAttachedAfterCommit)), ..scene };
     holds("a hidden commit, recoveries by 2 and 3", hides(duel(vec![0, 1, 1], vec![0, 0, 0])));
@@ -166,7 +166,7 @@ fn a_commit_kept_from_a_report_changes_nothing_in_duels() {
 }
 
 #[test]
-#[ignore = "minutes and gigabytes: see docs/simulation.md"]
+#[ignore = "minutes and gigabytes: see docs/internals/simulation.md"]
 fn a_replica_crashes() {
     holds("one command, recovery by 3, crash of 1", duel(vec![0, 0, 1], vec![1, 0, 0]));
     holds("one command, recovery by 3, crash of 1, tails", with_tails(duel(vec![0, 0, 1], vec![0; 3]), 0));
@@ -175,7 +175,7 @@ fn a_replica_crashes() {
 }
 
 #[test]
-#[ignore = "minutes and gigabytes: see docs/simulation.md"]
+#[ignore = "minutes and gigabytes: see docs/internals/simulation.md"]
 fn two_recoveries_duel() {
     holds("one command, recoveries by 2 and 3", duel(vec![0, 1, 1], vec![0, 0, 0]));
     holds("one command, recoveries by 2 and 3, crash of 1", duel(vec![0, 1, 1], vec![1, 0, 0]));
@@ -183,7 +183,7 @@ fn two_recoveries_duel() {
 }
 
 #[test]
-#[ignore = "minutes and gigabytes: see docs/simulation.md"]
+#[ignore = "minutes and gigabytes: see docs/internals/simulation.md"]
 fn two_commands_cross_and_any_one_recovers() {
     holds("two commands cross, recovery by 1", crossing(vec![1, 0, 0]));
     holds("two commands cross, recovery by 2", crossing(vec![0, 1, 0]));
@@ -205,7 +205,7 @@ fn leased_reads_are_never_stale() {
 }
 
 #[test]
-#[ignore = "minutes and gigabytes: see docs/simulation.md"]
+#[ignore = "minutes and gigabytes: see docs/internals/simulation.md"]
 fn leased_reads_are_never_stale_in_larger_scenes() {
     let (one, two, lives) = (|| leased(vec![0, 0, 1]), || leased(vec![1, 0, 1]), || leased(vec![0, 0, 2]));
     let recovers = |by: usize, scene: Scene| {
@@ -246,7 +246,7 @@ fn scenes_of_leases_have_teeth() {
 }
 
 #[test]
-#[ignore = "minutes and gigabytes: see docs/simulation.md"]
+#[ignore = "minutes and gigabytes: see docs/internals/simulation.md"]
 fn a_grant_to_an_earlier_life_is_noticed_in_a_scene() {
     let lives = leased(vec![0, 0, 2]);
     shows(Mutant::GrantOfAnyIncarnation, Scene { crashes: vec![0, 0, 1], passes: vec![TERM], ..lives });

@@ -23,8 +23,8 @@ fn tidy_tree() -> Tree {
         ("README.md", commands),
         ("crates/cores/dace/Cargo.toml", manifest),
         ("crates/cores/dace/src/lib.rs", "//! A core.\n"),
-        ("docs/formats.md", "[journal](formats/journal.md)\n"),
-        ("docs/formats/journal.md", "See https://example.org/work/journal.\n"),
+        ("docs/internals/formats.md", "[journal](formats/journal.md)\n"),
+        ("docs/internals/formats/journal.md", "See https://example.org/work/journal.\n"),
     ];
     Tree { files: files.map(|(path, text)| (path.to_owned(), text.to_owned())).to_vec() }
 }
@@ -158,9 +158,10 @@ fn machine_paths_and_other_sources_are_refused() {
 fn dead_links_and_unlisted_formats_are_refused() {
     assert_refused("notes.md", "[x](docs/nothing.md)", "which does not exist");
     assert_refused("docs/notes.md", "[x](../crates/knot)", "which does not exist");
-    let alive = "[x](../crates/cores/dace/src/lib.rs#L1) [y](formats) [z](https://example.org) [w](#here)\n# Here";
+    let alive =
+        "[x](../crates/cores/dace/src/lib.rs#L1) [y](internals/formats) [z](https://example.org) [w](#here)\n# Here";
     assert!(errors_with("docs/notes.md", alive).is_empty());
-    assert_refused("docs/formats/vault.md", "chunks", "does not list it");
+    assert_refused("docs/internals/formats/vault.md", "chunks", "does not list it");
 }
 
 #[test]
@@ -309,7 +310,7 @@ fn a_link_to_a_heading_needs_that_heading() {
     for link in ["#what---json-prints", "page.md#title", "https://example.org/page.md#other"] {
         assert_eq!(errors_with("docs/page.md", &page(link)), [""; 0], "{link}");
     }
-    for link in ["#other", "page.md#other", "formats.md#title"] {
+    for link in ["#other", "page.md#other", "internals/formats.md#title"] {
         assert_refused("docs/page.md", &page(link), "not a heading");
     }
 }

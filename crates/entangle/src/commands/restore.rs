@@ -84,7 +84,7 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
     }
     if !files::sealed::has_sealed_keys(&wanted.keys) {
         console.remark(&format!(
-            "the keys in {} are plain files; if the cluster was sealed, seal it again (docs/sealing.md)",
+            "the keys in {} are plain files; if the cluster was sealed, seal it again (docs/encryption.md#seal-the-keys)",
             wanted.keys.display()
         ));
     }

@@ -221,7 +221,7 @@ fn report(outcomes: Vec<Outcome>, not_members: &[String], action: &Action, conso
         Action::Show | Action::Check => "",
         _ if exit != Exit::Done => "\nThe change is not complete. Correct the problems, and run the command again.\n",
         Action::Seal(_) => {
-            "\nCopies and snapshots from before the first seal still hold plain keys; see docs/sealing.md#earlier-copies\n"
+            "\nCopies and snapshots from before the first seal still hold plain keys; see docs/encryption.md#earlier-copies\n"
         }
         Action::Unseal => "",
     };

@@ -26,7 +26,7 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
         "trust an OpenID Connect issuer with `entangle roles`; for the console, set ENTANGLE_ADMIN_OIDC_ISSUER",
     ),
     (&["STORAGE_CLASS_", "ERASURE_"], "choose an erasure code with `entangle bucket placement`"),
-    (&["KMS_"], "use PutBucketEncryption: AES256 needs no KMS, and docs/sse-kms.md covers aws:kms"),
+    (&["KMS_"], "use PutBucketEncryption: AES256 needs no KMS, and docs/encryption.md#sse-kms covers aws:kms"),
 ];
 
 /// Logs a warning for each variable. Values may be secrets, and are never read.

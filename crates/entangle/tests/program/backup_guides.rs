@@ -75,7 +75,7 @@ impl Reader {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_restore_and_the_drill_fail_with_a_wrong_key_and_work_with_the_right_one() {
     let reader = Reader::with_backup().await;
-    let (drill, restore) = (("restore-drill.md", "Run a drill"), ("backup.md", "Restore"));
+    let (drill, restore) = (("backup.md", "Run a drill"), ("backup.md", "Restore"));
     let key = fs::read(reader.place.path("backup.key")).unwrap();
     fs::write(reader.place.path("backup.key"), "0123456789abcdef".repeat(4)).unwrap();
     reader.expect(drill, false, "another key");

@@ -241,7 +241,7 @@ async fn sealing_fails_until_a_node_that_was_never_added_is_locked_out() {
 #[test]
 fn the_documented_files_open_and_a_changed_one_does_not() {
     let place = Place::new();
-    let page = fs::read_to_string("../../docs/formats/seal.md").unwrap();
+    let page = fs::read_to_string("../../docs/internals/formats/seal.md").unwrap();
     let mut blocks = page.split("```vectors\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     for name in ["recovery.key", "seal", "credentials"] {
         fs::write(place.path(name), format!("\u{feff}{}", blocks.next().unwrap().replace('\n', "\r\n"))).unwrap();

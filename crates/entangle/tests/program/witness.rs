@@ -55,7 +55,7 @@ async fn status(serving: &Serving) -> Value {
 }
 
 /// Says how long after its start a write is witnessed: 99 of 100 within 2.5 s, where the machine has nothing else to do. Then
-/// `WITNESSED_MS_MAX=2500` holds them to it (docs/testing.md).
+/// `WITNESSED_MS_MAX=2500` holds them to it (docs/internals/testing.md).
 #[allow(clippy::print_stdout, reason = "a measurement")]
 async fn time_writes(clients: &[client::Client]) {
     let writes: Vec<_> = (0..200_u32)

@@ -78,7 +78,7 @@ pub fn inline_encrypted(cluster: &ClusterKey, key: &BodyKey, bytes: Bytes) -> Pl
 }
 
 /// The content digest of a placed body: that of its one chunk, or of the list of its chunks
-/// (`docs/formats/commands.md`).
+/// (`docs/internals/formats/commands.md`).
 #[must_use]
 pub fn content_digest(chunks: &[Chunk]) -> [u8; 32] {
     if let [chunk] = chunks {

@@ -1,5 +1,5 @@
 //! What a member gives a stateless gateway so that it can read or write one chunk in the external vaults: the places of
-//! the chunk's pieces and their keys. No key in a grant opens any other piece (`docs/formats/gateway.md`).
+//! the chunk's pieces and their keys. No key in a grant opens any other piece (`docs/internals/formats/gateway.md`).
 
 use minicbor::{Decode, Encode};
 use store::external::Shape;

@@ -1,4 +1,4 @@
-//! The secret files of a sealed keys directory (`docs/formats/seal.md`).
+//! The secret files of a sealed keys directory (`docs/internals/formats/seal.md`).
 //!
 //! [`read_text`](crate::read_text) and [`write_private`](crate::write_private) decrypt and encrypt them, so no other code can
 //! forget to. The process keeps each directory key that it has unlocked. The crate `kms` obtains those keys.

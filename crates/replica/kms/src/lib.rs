@@ -1,4 +1,4 @@
-//! A [`KeyService`] wraps small secrets under keys that never leave it (`docs/key-services.md`). [`seal`] protects a node's
+//! A [`KeyService`] wraps small secrets under keys that never leave it (`docs/encryption.md#key-services`). [`seal`] protects a node's
 //! keys directory with one.
 
 mod aws;

@@ -1,4 +1,4 @@
-//! Seals a keys directory (`docs/sealing.md`). `files::sealed` encrypts its files under a directory key. This module wraps
+//! Seals a keys directory (`docs/encryption.md#seal-the-keys`). `files::sealed` encrypts its files under a directory key. This module wraps
 //! that key twice, with a key service and with a recovery key.
 
 use std::fs::{DirBuilder, File};

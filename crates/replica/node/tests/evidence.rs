@@ -56,7 +56,7 @@ async fn a_member_that_signs_two_heads_is_written_down() {
     group.stop().await;
 }
 
-/// A notice that tells of one signed head (`docs/formats/peer.md`).
+/// A notice that tells of one signed head (`docs/internals/formats/peer.md`).
 fn notice(head: &Checkpoint, signature: &[u8]) -> Vec<u8> {
     let mut encoder = Encoder::new(vec![2]);
     let notice = encoder.array(2).unwrap().u8(9).unwrap().array(3).unwrap().array(0).unwrap().u8(0).unwrap();

@@ -217,7 +217,7 @@ async fn what_is_too_long_or_too_much_for_the_home_of_a_zone_is_coordinated_wher
     group.stop().await;
 }
 
-/// What a peer asks to have proposed, as it goes over the wire (`docs/formats/peer.md`).
+/// What a peer asks to have proposed, as it goes over the wire (`docs/internals/formats/peer.md`).
 fn propose(command: &[u8]) -> Vec<u8> {
     let len = u16::try_from(command.len()).unwrap().to_be_bytes();
     [&[2, 0x82, 7, 0x81, 0x59], &len[..], command].concat()

@@ -251,7 +251,7 @@ async fn a_member_that_has_just_died_is_not_taken_for_an_old_build() {
     // The link to it is still there, and whatever is asked over it fails.
     let third = group.nodes[2].take().unwrap();
     let peers = third.peers().clone();
-    // The request for the cluster version (`docs/formats/peer.md`).
+    // The request for the cluster version (`docs/internals/formats/peer.md`).
     let responds = async || peers.request(ReplicaId(1), vec![2, 0x82, 6, 0x80].into()).await.is_ok();
     assert!(responds().await);
     third.shutdown().await;

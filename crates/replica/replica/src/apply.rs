@@ -100,7 +100,7 @@ pub fn decode(id: CommandId, body: &Bytes) -> Result<(SlotSet, Command), ApplyEr
     Ok((slots, command))
 }
 
-/// The salt of what a Reconfig does to the state: equal at every member, and no secret (`docs/formats/commands.md`).
+/// The salt of what a Reconfig does to the state: equal at every member, and no secret (`docs/internals/formats/commands.md`).
 pub(crate) fn reconfig_salt(id: CommandId, body: &[u8]) -> [u8; 32] {
     use sha2::{Digest as _, Sha256};
     let hasher = Sha256::new_with_prefix(b"entangle/reconfig/v1\n").chain_update(id.to_bytes());

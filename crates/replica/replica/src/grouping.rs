@@ -1,4 +1,4 @@
-//! Group commit for the sealer (`docs/consensus.md`, "Cuts").
+//! Group commit for the sealer (`docs/internals/consensus.md`, "Cuts").
 //!
 //! Whatever its size, a sealed block costs a state batch, four file writes, a journal record, two signatures and a message
 //! to each peer. The blocks of one window share these: of a long window while nobody waits for the ledger, and otherwise

@@ -1,4 +1,4 @@
-//! The rows of the table `ledger`, which hold entries until the ledger's files are synced (`docs/formats/state.md`).
+//! The rows of the table `ledger`, which hold entries until the ledger's files are synced (`docs/internals/formats/state.md`).
 
 use bytes::Bytes;
 use ledger::Entry;

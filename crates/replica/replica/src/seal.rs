@@ -36,7 +36,7 @@ use retries::RetrySweep;
 const VERSION: u8 = 1;
 
 /// The marker that rides in every state batch: where the stored state stands, and what sealing goes on from
-/// (`docs/formats/state.md`).
+/// (`docs/internals/formats/state.md`).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SealMarker {
     /// The cut at which the state stands.
@@ -463,7 +463,7 @@ mod tests {
         Head { cut: Timestamp(cut), size, root: [root; 32] }
     }
 
-    /// The vectors of `docs/formats/state.md`.
+    /// The vectors of `docs/internals/formats/state.md`.
     #[test]
     fn head_and_marker_have_the_documented_bytes() {
         let bytes = head(10_000_000, 3, 7).to_bytes();

@@ -8,7 +8,7 @@
 //! - [`marker`]: the file by which a store is recognised;
 //! - [`log`]: the flat files of the ledger.
 //!
-//! Every byte written here is described in `docs/formats/`.
+//! Every byte written here is described in `docs/internals/formats/`.
 
 pub mod disk;
 pub mod external;

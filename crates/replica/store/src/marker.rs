@@ -1,7 +1,7 @@
 //! The marker by which a store is recognised. A mount point whose disk is not mounted is an empty, writable directory:
 //! without a marker it would pass for an empty store, and what is written there is hidden once the disk is back.
 //!
-//! The format is in `docs/formats/vault.md`.
+//! The format is in `docs/internals/formats/vault.md`.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};

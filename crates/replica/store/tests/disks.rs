@@ -358,7 +358,7 @@ async fn a_shard_is_stored_as_documented_and_is_bound_to_its_name() {
     node.vault.put_shards(vec![(name, Bytes::from_static(b"entangle"))], false).await.remove(0).unwrap();
     let file = files(&node.data()).pop().unwrap();
     let (path, checksum) = (file.strip_prefix(node.data()).unwrap(), hex::encode(&fs::read(&file).unwrap()[8..]));
-    let document = include_str!("../../../../docs/formats/vault.md");
+    let document = include_str!("../../../../docs/internals/formats/vault.md");
     assert!(document.contains(path.to_str().unwrap()) && document.contains(&checksum), "{path:?} {checksum}");
     fs::rename(&file, file.to_str().unwrap().replace("-2.v1", "-1.v1")).unwrap();
     assert!(matches!(node.vault.get_shard(name).await, Err(VaultError::Missing(_))));

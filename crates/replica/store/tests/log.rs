@@ -324,7 +324,7 @@ fn a_level_begun_on_a_full_disk_is_durable_after_the_next_sync() {
 
 #[test]
 fn the_document_says_what_is_written() {
-    let document = include_str!("../../../../docs/formats/log.md");
+    let document = include_str!("../../../../docs/internals/formats/log.md");
     let disk = MemDisk::new();
     let log = open(&disk).unwrap();
     let entry = [1; 128];
@@ -341,7 +341,7 @@ fn the_document_says_what_is_written() {
         ("`mark`, slot 0", mark[..44].to_vec()),
     ] {
         let line = format!("| {what} | `{}` |", hex(&bytes));
-        assert!(document.contains(&line), "docs/formats/log.md lacks: {line}");
+        assert!(document.contains(&line), "docs/internals/formats/log.md lacks: {line}");
     }
 }
 

@@ -185,7 +185,10 @@ async fn the_document_says_where_a_chunk_is() {
     vault.put_chunk(id, Timestamp(1), 0, Bytes::from_static(b"entangle")).await.unwrap();
     let file = files(&path).pop().unwrap();
     let place = format!("vault/{}", file.strip_prefix(&path).unwrap().display());
-    assert!(include_str!("../../../../docs/formats/vault.md").contains(&place), "docs/formats/vault.md lacks {place}");
+    assert!(
+        include_str!("../../../../docs/internals/formats/vault.md").contains(&place),
+        "docs/internals/formats/vault.md lacks {place}"
+    );
 }
 
 #[tokio::test]

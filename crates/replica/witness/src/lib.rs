@@ -2,7 +2,7 @@
 //! cosigns another one only with the proof that it continues that one. So whoever asks for its signature sees the same log as everybody
 //! else who does.
 //!
-//! Here is its folder and its judgement; `gateway` puts them on a port. What it writes and answers: `docs/formats/witness.md`.
+//! Here is its folder and its judgement; `gateway` puts them on a port. What it writes and answers: `docs/internals/formats/witness.md`.
 
 mod folder;
 mod logs;

@@ -241,7 +241,7 @@ export function problemsOf(status) {
   for (const { full_in_seconds, first_full } of status.group_space ?? []) {
     if (full_in_seconds && full_in_seconds < FULL_IN_S_MIN) {
       const title = `${first_full} will be full in about ${duration(full_in_seconds)}`;
-      add("warn", title, "That assumes the growth of the last day. Add space or delete objects.", "space");
+      add("warn", title, "That assumes the growth of the last day. Add space or delete objects.", "disks");
     }
   }
   if (space.disk_free < 2 * space.disk_reserve && !isFull(status, status.replica)) {

@@ -1,4 +1,4 @@
-//! The routes under `autopilot`. `docs/autopilot.md` explains the terms.
+//! The routes under `autopilot`. `docs/tuning.md#the-autopilot` explains the terms.
 //!
 //! A predicted latency is `null` when it is not finite.
 

@@ -1,4 +1,4 @@
-//! The route `jobs`: the background jobs of one node. Since 0.5.0; `docs/jobs.md` explains the terms.
+//! The route `jobs`: the background jobs of one node. Since 0.5.0; `docs/health.md#background-jobs` explains the terms.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Gaps in a group's ledger, the ledgers of removed groups, and a retention that is not in force yet (`docs/archive.md`). Since 0.5.0.
+//! Gaps in a group's ledger, the ledgers of removed groups, and a retention that is not in force yet (`docs/receipts.md#the-archive`). Since 0.5.0.
 
 use serde::{Deserialize, Serialize};
 

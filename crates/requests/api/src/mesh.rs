@@ -1,4 +1,4 @@
-//! The `mesh` part of the status, and the route `qkd`. `docs/mesh.md` explains routes and key states.
+//! The `mesh` part of the status, and the route `qkd`. `docs/internals/mesh.md` explains routes, and `docs/encryption.md` key states.
 
 use std::collections::BTreeMap;
 

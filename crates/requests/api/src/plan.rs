@@ -1,4 +1,4 @@
-//! The route `plan`: what a set of members is expected to give. Since 0.5.0; `docs/planning.md` explains the model.
+//! The route `plan`: what a set of members is expected to give. Since 0.5.0; `docs/layouts.md#predict-latency-and-space` explains the model.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
 //! Encryption with customer-provided keys (SSE-C). The body is encrypted before it reaches `node`, and the key is dropped with the
-//! request. Only a salt and a check value are stored (`docs/formats/keys.md`).
+//! request. Only a salt and a check value are stored (`docs/internals/formats/keys.md`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -220,7 +220,7 @@ mod tests {
             CustomerKey { key: Box::new(hmac::Key::new(hmac::HMAC_SHA256, &bytes)), md5: HeaderValue::from(0), salt };
         let plain = b"The customer keeps this key.";
         let encrypted = key.keystream().apply(0, plain);
-        let document = include_str!("../../../../docs/formats/keys.md");
+        let document = include_str!("../../../../docs/internals/formats/keys.md");
         assert!(document.contains(&format!("customer-check      {}\n", hex::encode(key.key_check(None).check))));
         assert!(document.contains(&format!("customer-encrypted  {}\n", hex::encode(&encrypted))));
         for start in 0..plain.len() {

@@ -1,5 +1,5 @@
 //! The parts of listings, bulk deletions and copies that this group performs for a node that coordinates the operation
-//! (`docs/formats/gateway.md`).
+//! (`docs/internals/formats/gateway.md`).
 
 use std::sync::Arc;
 

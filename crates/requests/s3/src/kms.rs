@@ -1,5 +1,5 @@
 //! SSE-KMS: its headers, the choice of a write's key, and the unlocking of objects. A body is encrypted as with SSE-S3, and its
-//! sealed key is then locked with a data key that only the key service can unwrap (`docs/formats/keys.md`).
+//! sealed key is then locked with a data key that only the key service can unwrap (`docs/internals/formats/keys.md`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,8 +9,8 @@ use verify::tree::{Hash, leaf_hash, node_hash};
 
 use crate::{between, commit_receipt, policy};
 
-const SNAPSHOT: &str = include_str!("../../../../docs/formats/snapshot.md");
-const KEYS: &str = include_str!("../../../../docs/formats/keys.md");
+const SNAPSHOT: &str = include_str!("../../../../docs/internals/formats/snapshot.md");
+const KEYS: &str = include_str!("../../../../docs/internals/formats/keys.md");
 const CHUNK: usize = 4 << 20;
 
 fn lines() -> Vec<&'static str> {

@@ -1,5 +1,5 @@
 //! What the pilot has learned about a key range, in the form in which other members keep it for the next pilot
-//! (`docs/formats/autopilot.md`). Like a plan, a lesson names a prefix, and so lives in memory only.
+//! (`docs/internals/formats/autopilot.md`). Like a plan, a lesson names a prefix, and so lives in memory only.
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};

@@ -1,4 +1,4 @@
-//! Keeps a delayed write from replacing a newer one (`docs/formats/catalog.md`, "Delayed writes").
+//! Keeps a delayed write from replacing a newer one (`docs/internals/formats/catalog.md`, "Delayed writes").
 //!
 //! A write's *delay* is the time from its acceptance to its timestamp. The write is refused if a change of its key was accepted after
 //! it, with a delay that was more than [`OVERTAKE_NS_MAX`] shorter. That holds for every change that was accepted over a second later

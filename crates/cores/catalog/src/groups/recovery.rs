@@ -1,4 +1,4 @@
-//! The recovery of a restored root (`docs/formats/groups-recovery.md`): whom it waits for, and the pages that a group offers.
+//! The recovery of a restored root (`docs/internals/formats/groups-recovery.md`): whom it waits for, and the pages that a group offers.
 //!
 //! ```text
 //! root: Recover ──▶ group: execute Pledge ──▶ root: Recover ──▶ group: offer ──▶ root: execute Adopt, for each page

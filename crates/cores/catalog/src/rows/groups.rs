@@ -1,4 +1,4 @@
-//! The rows for several groups (`docs/formats/groups.md`).
+//! The rows for several groups (`docs/internals/formats/groups.md`).
 
 use minicbor::{Decode, Encode};
 use types::command::{PutNode, Versioning};

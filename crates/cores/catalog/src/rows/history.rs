@@ -1,4 +1,4 @@
-//! The rows for the history of a bucket (`docs/formats/history.md`).
+//! The rows for the history of a bucket (`docs/internals/formats/history.md`).
 
 use minicbor::{Decode, Encode};
 use types::history::{Contents, Origin, Schedule};

@@ -1,4 +1,4 @@
-//! Keys of the rows. Byte order is listing order; `docs/formats/catalog.md` has every layout.
+//! Keys of the rows. Byte order is listing order; `docs/internals/formats/catalog.md` has every layout.
 //!
 //! A bucket name holds no NUL, so a NUL ends it. An object key may hold any character, NUL too: it either
 //! comes last, or is escaped (`00` becomes `00 ff`) and ended by `00 00`, which keeps the order.

@@ -1,4 +1,4 @@
-//! The rows of a group that takes part in moves (`docs/formats/moves.md`).
+//! The rows of a group that takes part in moves (`docs/internals/formats/moves.md`).
 
 use minicbor::{Decode, Encode};
 use types::groups::{Bookmark, FrozenBucket, GroupRefusal, Plan, Route, Shard, Span, Tenure, Transfer, Value};

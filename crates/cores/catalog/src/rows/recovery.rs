@@ -1,4 +1,4 @@
-//! The rows that say how new a copy of the root's rows is (`docs/formats/groups-recovery.md`).
+//! The rows that say how new a copy of the root's rows is (`docs/internals/formats/groups-recovery.md`).
 
 use minicbor::{Decode, Encode};
 use types::groups::{Generation, Stamp, Subject};

@@ -1,4 +1,4 @@
-//! The vectors of `docs/formats/groups.md`.
+//! The vectors of `docs/internals/formats/groups.md`.
 
 use types::state::{StateRead, Table};
 
@@ -26,5 +26,5 @@ fn the_groups_document_and_the_code_agree() {
     ];
     let hex = |bytes: Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let computed = computed.into_iter().map(|(name, bytes)| (name.to_owned(), hex(bytes))).collect();
-    assert_eq!(documented::vectors(include_str!("../../../../../docs/formats/groups.md")), computed);
+    assert_eq!(documented::vectors(include_str!("../../../../../docs/internals/formats/groups.md")), computed);
 }

@@ -204,7 +204,7 @@ fn the_documented_vectors_are_what_the_code_writes() {
     }
     let row =
         |tag: &str| world.state.rows[&Table::Catalog].iter().find(|(key, _)| key.starts_with(tag.as_bytes())).unwrap();
-    let vectors = crate::documented::vectors(include_str!("../../../../../docs/formats/history.md"));
+    let vectors = crate::documented::vectors(include_str!("../../../../../docs/internals/formats/history.md"));
     assert_eq!(vectors.len(), 12);
     for (name, documented) in vectors {
         let bytes = match name.split_once(' ').unwrap_or((&name, "")) {

@@ -1,4 +1,4 @@
-//! A replica over the epochs of its group (`docs/consensus.md`, "Reconfiguration"): one core, with a journal of its own, for each
+//! A replica over the epochs of its group (`docs/internals/consensus.md`, "Reconfiguration"): one core, with a journal of its own, for each
 //! epoch that is still needed.
 //!
 //! Like a core it does no IO: `handle_*` in, [`Replica::poll_output`] out. What a core puts out is tagged with its

@@ -1,4 +1,4 @@
-//! What a replica that restarts has vouched for: its journal of each epoch that it still serves (`docs/consensus.md`,
+//! What a replica that restarts has vouched for: its journal of each epoch that it still serves (`docs/internals/consensus.md`,
 //! "Rollback check"). Each core is vouched for by the members of its epoch, and by nobody else.
 //!
 //! The claims name all epochs that are not over and of which there are journals, so they also say of which there are none: a disk that was rolled

@@ -1,4 +1,4 @@
-//! Admission by bytes (`docs/consensus.md`, "Admission").
+//! Admission by bytes (`docs/internals/consensus.md`, "Admission").
 //!
 //! A write that is in the journal must be sent, however long that takes. So a coordinator proposes only what its links
 //! deliver soon. The other writes wait in a queue, where they can still be reordered or rejected.

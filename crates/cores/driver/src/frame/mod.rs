@@ -1,4 +1,4 @@
-//! The frames that replicas of a group send each other (`docs/formats/peer.md`).
+//! The frames that replicas of a group send each other (`docs/internals/formats/peer.md`).
 //!
 //! A link has two lanes. The ordered lane is reliable and carries journals. The urgent lane carries everything else; it
 //! keeps the order of frames but may drop them. A fetched command may be dropped too, but [is not urgent](Frame::is_bulky).

@@ -1,4 +1,4 @@
-//! The encoding of frames (`docs/formats/peer.md`).
+//! The encoding of frames (`docs/internals/formats/peer.md`).
 
 use bytes::Bytes;
 use dace::{

@@ -1,4 +1,4 @@
-//! How far this replica is behind in the journals of the other members (`docs/consensus.md`, "Lagging members").
+//! How far this replica is behind in the journals of the other members (`docs/internals/consensus.md`, "Lagging members").
 //!
 //! A member votes on a write only after it has read all earlier records of the coordinator's journal. So each writer
 //! announces on the urgent lane how far a majority has read its journal. The *lag* of a reader is the age of the oldest

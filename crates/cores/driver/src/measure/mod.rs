@@ -1,4 +1,4 @@
-//! How long a member takes to respond durably (`docs/consensus.md`, "Slow members").
+//! How long a member takes to respond durably (`docs/internals/consensus.md`, "Slow members").
 //!
 //! The time has three parts: the link's round trip, the lag of probes beyond that, and the flush time that the member
 //! reports. The last two include work that has not finished, so a member that hangs does not keep its last good value.

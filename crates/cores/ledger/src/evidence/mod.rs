@@ -1,4 +1,4 @@
-//! Evidence: what a node has said twice, differently, where no honest node does, whatever all others do and say. `docs/formats/evidence.md` is
+//! Evidence: what a node has said twice, differently, where no honest node does, whatever all others do and say. `docs/internals/formats/evidence.md` is
 //! its document, and tells why no honest node is named.
 //!
 //! The text holds what was signed, verbatim. `said.rs` takes it apart into who says what; `judge.rs` finds who contradicts himself.

@@ -1,4 +1,4 @@
-//! Receipts: what a client keeps, and anyone verifies offline. `docs/formats/receipt.md` is their document.
+//! Receipts: what a client keeps, and anyone verifies offline. `docs/internals/formats/receipt.md` is their document.
 //!
 //! R0 ([`CommitReceipt`]) comes with the answer; R1 is a C2SP `tlog-proof`. Either may disclose the name, or the side
 //! record, of its entry.

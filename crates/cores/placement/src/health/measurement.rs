@@ -1,4 +1,4 @@
-//! What a pass of repair has found out about redundancy. Members exchange these types (`docs/formats/health.md`).
+//! What a pass of repair has found out about redundancy. Members exchange these types (`docs/internals/formats/health.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

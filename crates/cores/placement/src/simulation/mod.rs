@@ -1,4 +1,4 @@
-//! Runs repairs beside writes, deletions, changes of members and rules, full disks and failures (`docs/simulation.md`).
+//! Runs repairs beside writes, deletions, changes of members and rules, full disks and failures (`docs/internals/simulation.md`).
 //!
 //! The decisions are those of this crate. The simulation supplies what `node` does: listings that are not atomic, holders that
 //! learn of changes late, and orders that are delayed. `checks.rs` has the invariants.

@@ -51,7 +51,7 @@ pub struct PutAccessKey {
     /// The access key id.
     #[n(0)]
     pub access_key: String,
-    /// Its secret, sealed under the cluster key (`docs/formats/keys.md`).
+    /// Its secret, sealed under the cluster key (`docs/internals/formats/keys.md`).
     #[cbor(n(1), with = "cbor_bytes")]
     pub sealed: Bytes,
     /// A note for people.
@@ -87,7 +87,7 @@ pub struct PutNode {
 /// See [`Op::AdmitNode`](super::Op::AdmitNode).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct AdmitNode {
-    /// The name of its token (`docs/formats/mesh.md`): a hash, which opens nothing.
+    /// The name of its token (`docs/internals/formats/mesh.md`): a hash, which opens nothing.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub token: [u8; 32],
     /// When the token expires, in seconds since the Unix epoch.
@@ -116,7 +116,7 @@ pub struct AdmitNode {
 /// See [`Op::BeginEpoch`](super::Op::BeginEpoch).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct BeginEpoch {
-    /// The epoch that begins, as the consensus core encodes it (`docs/formats/consensus.md`).
+    /// The epoch that begins, as the consensus core encodes it (`docs/internals/formats/consensus.md`).
     #[cbor(n(0), with = "minicbor::bytes")]
     pub membership: Vec<u8>,
     /// Its members.

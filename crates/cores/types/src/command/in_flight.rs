@@ -1,4 +1,4 @@
-//! A body that travels beside its command (`docs/consensus.md`, "Bodies in flight").
+//! A body that travels beside its command (`docs/internals/consensus.md`, "Bodies in flight").
 
 use minicbor::data::Type;
 use minicbor::{Decode, Decoder, Encode};

@@ -22,7 +22,7 @@ pub struct PutObject {
     /// Length of the body in bytes.
     #[n(3)]
     pub len: u64,
-    /// Content digest: see `docs/formats/commands.md` ([`crate::object`]).
+    /// Content digest: see `docs/internals/formats/commands.md` ([`crate::object`]).
     #[cbor(n(4), with = "minicbor::bytes")]
     pub digest: [u8; 32],
     /// MD5 of the bytes: the ETag.

@@ -1,4 +1,4 @@
-//! Moving keys of a bucket from one group to another (`docs/formats/moves.md`). From cluster version 7 on.
+//! Moving keys of a bucket from one group to another (`docs/internals/formats/moves.md`). From cluster version 7 on.
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};

@@ -1,4 +1,4 @@
-//! The seeded test of the whole product; `docs/product-test.md` is its manual.
+//! The seeded test of the whole product; `docs/internals/product-test.md` is its manual.
 //!
 //! A seed gives a [`Plan`]: a layout and a list of steps, whose `kinds` are a table. The `steps` act on a `deployment` of real
 //! processes and tell the `model` what was acknowledged. After each step, `audit` reads the cluster back and has the model

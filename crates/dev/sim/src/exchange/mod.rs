@@ -1,4 +1,4 @@
-//! The exchange between groups and their root (`docs/simulation.md`).
+//! The exchange between groups and their root (`docs/internals/simulation.md`).
 //!
 //! Each group is one real catalog with a clock of its own; consensus inside a group is the subject of [`crate::group`]. The decisions
 //! are those of `catalog::groups`, which a node calls too. Messages are lost, repeated and reordered, outboxes overflow, and groups and

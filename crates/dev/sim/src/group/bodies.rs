@@ -1,4 +1,4 @@
-//! Puts whose body travels beside their command (`docs/consensus.md`, "Bodies in flight").
+//! Puts whose body travels beside their command (`docs/internals/consensus.md`, "Bodies in flight").
 //!
 //! Only the name of the body is simulated. The put keeps its inline bytes, which the model and the reads check as usual.
 

@@ -1,4 +1,4 @@
-//! Defects of the state machine at more than one replica, put around it by the driver: what `docs/determinism.md` forbids,
+//! Defects of the state machine at more than one replica, put around it by the driver: what `docs/internals/determinism.md` forbids,
 //! so that the checks of a group show that they would notice. The rules of the protocol are [`dace::Mutant`]s.
 
 use core::str::FromStr;

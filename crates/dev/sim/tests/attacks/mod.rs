@@ -1,4 +1,4 @@
-//! The table of attacks (`docs/ledger.md`), as far as something signed is in them: each is played, and ends with a file that names the guilty and
+//! The table of attacks (`docs/internals/ledger.md`), as far as something signed is in them: each is played, and ends with a file that names the guilty and
 //! nobody else, or with nothing, where nothing shows it. Whoever is not guilty gives everything that it has ever signed.
 
 mod group;
@@ -299,12 +299,12 @@ fn a_clock_that_lies_takes_no_writes() {
     assert!(group.takes_writes(2));
 }
 
-const TABLE: &str = include_str!("../../../../../docs/ledger.md");
+const TABLE: &str = include_str!("../../../../../docs/internals/ledger.md");
 
 /// Each row of the table names tests that show it, and they are there.
 #[test]
 fn the_table_names_tests_that_are_there() {
-    let docs = Path::new("../../../docs");
+    let docs = Path::new("../../../docs/internals");
     for row in 1..=20 {
         let line = TABLE.lines().find(|line| line.starts_with(&format!("| {row} |"))).unwrap();
         let tests: Vec<(&str, &str)> =

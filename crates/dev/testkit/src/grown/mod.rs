@@ -1,4 +1,4 @@
-//! A cluster that is no longer new; `docs/testing.md` describes it.
+//! A cluster that is no longer new; `docs/internals/testing.md` describes it.
 //!
 //! A [`Recipe`] has the sizes and settings, and grows any running cluster through S3, so it also works with earlier
 //! releases. [`Cluster`] starts processes and applies a recipe. The product test applies one to its own processes.

@@ -86,12 +86,12 @@ fn check_runbooks(tree: &Tree, findings: &mut Vec<Finding>) {
 }
 
 fn check_formats(tree: &Tree, findings: &mut Vec<Finding>) {
-    let Some(index) = tree.text("docs/formats.md") else { return };
+    let Some(index) = tree.text("docs/internals/formats.md") else { return };
     for (path, _) in tree.ending(".md") {
-        if let Some(name) = path.strip_prefix("docs/formats/")
+        if let Some(name) = path.strip_prefix("docs/internals/formats/")
             && !index.contains(&format!("(formats/{name})"))
         {
-            findings.push(Finding::error(path, 0, "docs/formats.md does not list it"));
+            findings.push(Finding::error(path, 0, "docs/internals/formats.md does not list it"));
         }
     }
 }

@@ -105,7 +105,7 @@ fn mistakes_are_named() {
 
 #[test]
 fn the_manual_shows_what_its_example_prints() {
-    let page = std::fs::read_to_string("../../docs/planning.md").unwrap();
+    let page = std::fs::read_to_string("../../docs/layouts.md").unwrap();
     let block = |start: &str| page.split_once(start).unwrap().1.split_once("```").unwrap().0;
     let plan = planned(&block("```sh\nentangle cluster plan").replace('\\', ""));
     assert_eq!(text::describe(&plan, Style::default()), block("```text\n").trim_end());

@@ -1,4 +1,4 @@
-//! The files of an export (`docs/formats/snapshot.md`): reads its manifest, checks one file, and walks the directory.
+//! The files of an export (`docs/internals/formats/snapshot.md`): reads its manifest, checks one file, and walks the directory.
 
 use std::collections::VecDeque;
 use std::fs::File;

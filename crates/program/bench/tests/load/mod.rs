@@ -253,7 +253,7 @@ fn places_of_the_same_name_are_one_region() {
     assert_eq!(check(&report.log), [""; 0]);
 }
 
-/// docs/load-testing.md has a row for each field of the report, and none for what is not there.
+/// docs/tuning.md has a row for each field of the report, and none for what is not there.
 #[test]
 fn the_report_is_documented() {
     let (_, target) = Server::start(Manner::default());
@@ -267,7 +267,7 @@ fn the_report_is_documented() {
     assert!(names(&report["regions"]["here"]).is_subset(&fields));
     assert!(names(&report["by_op"]["put"]).is_subset(&fields));
 
-    let text = include_str!("../../../../../docs/load-testing.md");
+    let text = include_str!("../../../../../docs/tuning.md");
     let (_, section) = text.split_once("### JSON report").expect("a section on the report");
     let section = section.split("\n## ").next().expect("text");
     let rows = section.lines().filter_map(|line| line.strip_prefix("| `")?.split_once(" |"));

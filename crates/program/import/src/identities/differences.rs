@@ -19,7 +19,7 @@ const EXTRA_ACTIONS: [(&[&str], &str, &str); 5] = [
 const OTHERS: [&str; 3] = [
     "AssumeRole with a made-up RoleArn is denied; send no ARN, or arn:xxx:xxx:xxx:xxxx",
     "a public ACL is ignored for keys that may upload, as in MinIO, and denied to anonymous clients and other keys",
-    "policies on versions, tags and client addresses differ in rare cases; see docs/migrate-users.md and docs/minio.md",
+    "policies on versions, tags and client addresses differ in rare cases; see docs/migrate.md#remaining-differences",
 ];
 
 pub(super) fn report(export: &Export, findings: &Findings) {

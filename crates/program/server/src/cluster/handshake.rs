@@ -1,4 +1,4 @@
-//! The two messages of a join: the node's introduction and the cluster's welcome. `docs/formats/mesh.md`, joining.
+//! The two messages of a join: the node's introduction and the cluster's welcome. `docs/internals/formats/mesh.md`, joining.
 
 use node::FirstStart;
 use node::keys::RotatedKeys;

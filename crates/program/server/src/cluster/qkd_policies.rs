@@ -1,4 +1,4 @@
-//! This node's copy of the cluster's QKD policies (`docs/formats/keys.md`). Links need them before the replicated state is open.
+//! This node's copy of the cluster's QKD policies (`docs/internals/formats/keys.md`). Links need them before the replicated state is open.
 
 use std::io::ErrorKind;
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! What a node knows of its cluster, as it stands in `cluster.toml` of the keys folder: itself, and the nodes that it has
-//! heard of. `docs/formats/keys.md` describes the file.
+//! heard of. `docs/internals/formats/keys.md` describes the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -123,7 +123,7 @@ impl Record {
     /// Writes it durably, in place of what was there.
     pub(crate) fn write(&self, keys: &Path) -> Result<(), ClusterError> {
         let mut text = format!(
-            "# What this node knows of its cluster. Written by Entangle; docs/formats/keys.md.\nformat = {FORMAT}\n"
+            "# What this node knows of its cluster. Written by Entangle; docs/internals/formats/keys.md.\nformat = {FORMAT}\n"
         );
         if let Some(region) = &self.region {
             text.push_str(&format!("region = {}\n", quoted(region)));

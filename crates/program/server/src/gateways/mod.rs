@@ -1,5 +1,5 @@
-//! Connects stateless gateways to members (`docs/formats/gateway.md`), and nodes to the members of other groups
-//! (`docs/formats/groups-exchange.md`). The crates `gateway` and `frontend` handle the requests themselves.
+//! Connects stateless gateways to members (`docs/internals/formats/gateway.md`), and nodes to the members of other groups
+//! (`docs/internals/formats/groups-exchange.md`). The crates `gateway` and `frontend` handle the requests themselves.
 
 mod accept;
 mod call;

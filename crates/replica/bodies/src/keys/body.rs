@@ -1,4 +1,4 @@
-//! Encryption of bodies (SSE-S3, `docs/formats/keys.md`). Each body has its own key, which is stored with it, wrapped
+//! Encryption of bodies (SSE-S3, `docs/internals/formats/keys.md`). Each body has its own key, which is stored with it, wrapped
 //! by the cluster key and bound to the digest of the ciphertext. Unwrapping the key therefore authenticates every
 //! byte. With SSE-KMS, a [`DataKey`] encrypts the wrapped key once more.
 
@@ -238,7 +238,7 @@ fn context(digest: &[u8; 32]) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    const DOCUMENT: &str = include_str!("../../../../../docs/formats/keys.md");
+    const DOCUMENT: &str = include_str!("../../../../../docs/internals/formats/keys.md");
 
     fn sealed(byte: u8) -> (ClusterKey, BodyKey, SealedKey) {
         let (cluster, key) = (ClusterKey::new(&[7; 32]), BodyKey::draw());

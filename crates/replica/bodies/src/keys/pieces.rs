@@ -1,4 +1,4 @@
-//! Encryption of the pieces in external vaults (`docs/formats/vault.md`). Each piece has its own key, derived from its
+//! Encryption of the pieces in external vaults (`docs/internals/formats/vault.md`). Each piece has its own key, derived from its
 //! name and the chunk's digest, and is sealed in blocks. A range can therefore be verified alone, and a piece that a
 //! provider changes, swaps or replays does not open.
 

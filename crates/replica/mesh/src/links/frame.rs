@@ -1,4 +1,4 @@
-//! Frames: what every stream of the mesh is made of. `docs/formats/mesh.md`, frames.
+//! Frames: what every stream of the mesh is made of. `docs/internals/formats/mesh.md`, frames.
 
 use bytes::{Bytes, BytesMut};
 use types::limits::{

@@ -1,5 +1,5 @@
 //! Connections from stateless gateways, on the mesh port. A gateway is not a peer: it proves a gateway token, and can then
-//! open byte streams and nothing else (`docs/formats/gateway.md`).
+//! open byte streams and nothing else (`docs/internals/formats/gateway.md`).
 
 use std::io;
 use std::net::SocketAddr;

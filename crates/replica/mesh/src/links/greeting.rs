@@ -1,4 +1,4 @@
-//! The greeting: who we are and what we speak, before anything else. `docs/formats/mesh.md`, greeting.
+//! The greeting: who we are and what we speak, before anything else. `docs/internals/formats/mesh.md`, greeting.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use types::{ClusterId, ReplicaId};

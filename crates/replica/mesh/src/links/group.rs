@@ -1,4 +1,4 @@
-//! Connections between nodes of different groups, on the mesh port (`docs/formats/groups-exchange.md`). Both ends prove
+//! Connections between nodes of different groups, on the mesh port (`docs/internals/formats/groups-exchange.md`). Both ends prove
 //! their node certificates. The connection is then that of a gateway: it carries byte streams, and never becomes a link.
 //! Members of one group use such a connection only for a request that names the member to serve it.
 

@@ -9,7 +9,7 @@ use types::limits::MESH_REASON_LEN_MAX;
 /// Codes of QUIC from here on carry a TLS alert in the low byte (RFC 9001, section 4.8).
 const CRYPTO_ERROR: u64 = 0x100;
 
-/// What was wrong. The numbers are the close codes of `docs/formats/mesh.md`.
+/// What was wrong. The numbers are the close codes of `docs/internals/formats/mesh.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RefusalKind {

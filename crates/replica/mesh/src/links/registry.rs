@@ -2,7 +2,7 @@
 //! each must come to the same choice without asking. Pure: no IO, no clock.
 //!
 //! The rules, in short: a connection that the other side no longer knows gives way to a new one; of two that both sides
-//! know, the one that the lower replica dialled stays. `docs/formats/mesh.md`, greeting.
+//! know, the one that the lower replica dialled stays. `docs/internals/formats/mesh.md`, greeting.
 
 use types::ReplicaId;
 

@@ -1,4 +1,4 @@
-//! UDP checks, which tell a path that blocks UDP from one that drops only large datagrams. `docs/formats/mesh.md`, UDP checks.
+//! UDP checks, which tell a path that blocks UDP from one that drops only large datagrams. `docs/internals/formats/mesh.md`, UDP checks.
 //!
 //! A check is not authenticated, so its result is only a diagnosis and a reason to try a handshake.
 

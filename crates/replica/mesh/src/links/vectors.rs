@@ -1,4 +1,4 @@
-//! The vectors of `docs/formats/mesh.md`, computed and compared: document and code cannot drift apart.
+//! The vectors of `docs/internals/formats/mesh.md`, computed and compared: document and code cannot drift apart.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use super::version::Versions;
 use super::{tunnel, udp_check};
 use crate::routing::{Announcement, KeyFault, KeyState, LinkReport, Measurement, Reason, Route, Transport, UdpFault};
 
-const DOCUMENT: &str = include_str!("../../../../../docs/formats/mesh.md");
+const DOCUMENT: &str = include_str!("../../../../../docs/internals/formats/mesh.md");
 
 /// Name and hex of every line in a block fenced as `vectors`. Indented lines continue the line before.
 fn documented() -> BTreeMap<String, String> {

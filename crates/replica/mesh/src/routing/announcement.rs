@@ -1,4 +1,4 @@
-//! Link announcements: what a node tells its peers about its own links. `docs/formats/mesh.md`, announcements.
+//! Link announcements: what a node tells its peers about its own links. `docs/internals/formats/mesh.md`, announcements.
 
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ use super::Node;
 use crate::group::handle::Group;
 use crate::group::repair::pulse::{self, LOGIC_WITH_ACTIVITY};
 
-/// The health of one member (`docs/monitoring.md`). What the member has not reported is absent.
+/// The health of one member (`docs/health.md#monitoring`). What the member has not reported is absent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberHealth {

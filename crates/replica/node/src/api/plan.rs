@@ -1,4 +1,4 @@
-//! Predicts the latency, the use of space and the cost of a lost region for a set of members (`docs/planning.md`). No IO.
+//! Predicts the latency, the use of space and the cost of a lost region for a set of members (`docs/layouts.md#predict-latency-and-space`). No IO.
 //!
 //! The driver chooses the quorums, and `placement` the holders and what they tolerate. This module adds up times and bytes.
 

@@ -1,4 +1,4 @@
-//! Serves the requests of other nodes (`docs/formats/peer.md`).
+//! Serves the requests of other nodes (`docs/internals/formats/peer.md`).
 
 use bytes::Bytes;
 use parking_lot::Mutex;

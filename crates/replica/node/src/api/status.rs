@@ -11,7 +11,7 @@ use crate::host::cluster_clock::ClockStatus;
 use crate::metrics::MetricsSnapshot;
 use crate::net::PeerAccount;
 
-/// The state of a node, for people and programs. Field names are part of the API (`docs/monitoring.md`).
+/// The state of a node, for people and programs. Field names are part of the API (`docs/health.md#monitoring`).
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeStatus {
     /// Version of the program.

@@ -1,4 +1,4 @@
-//! The prefixes in which this member has let a body be named that is not where its placement says (`docs/formats/repair.md`).
+//! The prefixes in which this member has let a body be named that is not where its placement says (`docs/internals/formats/repair.md`).
 //!
 //! Repair takes a new body to be in place, unless a member's token for its prefix changes. A doubt changes that token when it is
 //! raised, and again when the write can no longer take effect. It is saved before the write is proposed, so a crash cannot hide it.

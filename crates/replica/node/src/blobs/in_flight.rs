@@ -1,4 +1,4 @@
-//! Decides whether a command may be proposed while the copies of its body are still being written (`docs/consensus.md`, "Bodies in
+//! Decides whether a command may be proposed while the copies of its body are still being written (`docs/internals/consensus.md`, "Bodies in
 //! flight").
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! This member's copy of the records of repair (`docs/formats/repair.md`). They are derived data: without them, the next round
+//! This member's copy of the records of repair (`docs/internals/formats/repair.md`). They are derived data: without them, the next round
 //! measures everything.
 
 use std::collections::BTreeSet;

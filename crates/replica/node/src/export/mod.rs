@@ -1,4 +1,4 @@
-//! What a running member serves to an online backup (`docs/formats/repository.md`). The public modules define what it shares with its
+//! What a running member serves to an online backup (`docs/internals/formats/repository.md`). The public modules define what it shares with its
 //! client, `recovery::repository`.
 
 pub mod protocol;

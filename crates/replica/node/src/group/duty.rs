@@ -1,4 +1,4 @@
-//! Chooses the member *on duty*, which runs the jobs that a group needs only once (`docs/jobs.md`).
+//! Chooses the member *on duty*, which runs the jobs that a group needs only once (`docs/internals/jobs.md`).
 //!
 //! Each member chooses by itself, so two may be on duty for a moment. Every job must be safe then. `jobs/duty.rs` collects the
 //! members' fitness.

@@ -17,7 +17,7 @@ const BACKLOG_NS: u64 = 2_000_000_000;
 /// After a shorter pause, it takes at most the length of the pause divided by this.
 const BACKLOG_DIVISOR: u64 = WRITE_DEADLINE_NS / BACKLOG_NS;
 
-/// The clock of a node (`docs/monitoring.md`).
+/// The clock of a node (`docs/health.md#monitoring`).
 #[derive(Clone, Debug, Serialize)]
 pub struct ClockStatus {
     /// This node's wall clock minus the median of the members' wall clocks. Absent while no other member's is known.

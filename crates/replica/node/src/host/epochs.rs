@@ -1,4 +1,4 @@
-//! The directories of epochs (`docs/formats/epochs.md`). The first epoch's journal is `journal/`. A later epoch has
+//! The directories of epochs (`docs/internals/formats/epochs.md`). The first epoch's journal is `journal/`. A later epoch has
 //! `epochs/<number>/journal/`, with its membership beside it. `epochs/over` records the last finished epoch.
 
 use std::fs::{self, DirBuilder, File};

@@ -1,4 +1,4 @@
-//! The files with which a restore instructs the new node (`docs/formats/repository.md`). `jobs::restored` acts on them.
+//! The files with which a restore instructs the new node (`docs/internals/formats/repository.md`). `jobs::restored` acts on them.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};

@@ -1,4 +1,4 @@
-//! What each background job is doing, and whether it is faulty (`docs/jobs.md`).
+//! What each background job is doing, and whether it is faulty (`docs/health.md#background-jobs`).
 //!
 //! Durations are counted in calls of [`JobBoard::tick`], not read from a clock. The time for which the process was stopped or
 //! starved therefore does not count against a job.

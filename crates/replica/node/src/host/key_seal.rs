@@ -1,4 +1,4 @@
-//! Whether the keys directory is sealed, and whether the next start could open it (`docs/sealing.md`).
+//! Whether the keys directory is sealed, and whether the next start could open it (`docs/encryption.md#seal-the-keys`).
 
 use files::sealed::{self, Record};
 use kms::seal::{Directory, Policy, SealError};

@@ -1,4 +1,4 @@
-//! Whether the disk of the data directory has stalled (`docs/slow-members.md`). `jobs::stall` decides that outside the engine's
+//! Whether the disk of the data directory has stalled (`docs/internals/slow-members.md`). `jobs::stall` decides that outside the engine's
 //! loop, which such a disk can block. Requests read the decision without a lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};

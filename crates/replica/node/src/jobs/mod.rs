@@ -1,4 +1,4 @@
-//! Background work of a running node. Each module starts its jobs on the `runner`; `docs/jobs.md` lists them.
+//! Background work of a running node. Each module starts its jobs on the `runner`; `docs/internals/jobs.md` lists them.
 
 pub(crate) mod archive;
 mod autopilot;

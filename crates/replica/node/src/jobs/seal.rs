@@ -1,5 +1,5 @@
 //! Seals bucket snapshots: every member computes the leaves of a snapshot from its own state, and attests their root
-//! (`docs/formats/snapshot.md`). The job keeps no state, so a member that restarts scans again.
+//! (`docs/internals/formats/snapshot.md`). The job keeps no state, so a member that restarts scans again.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -1,5 +1,5 @@
 //! Decides when a node refuses requests because its data disk hangs or is used up, and when the node returns
-//! (`docs/slow-members.md`).
+//! (`docs/internals/slow-members.md`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

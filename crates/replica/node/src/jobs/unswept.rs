@@ -1,7 +1,7 @@
 //! Tells the next process where garbage may be left, so that a start after a clean shutdown lists only those directories.
 //!
 //! Erasures rely on a sweep that has seen all garbage. The file is therefore written only if nothing can be missing from it, and is
-//! removed before the next process does any work. Without it, everything is listed. `docs/formats/vault.md` specifies it.
+//! removed before the next process does any work. Without it, everything is listed. `docs/internals/formats/vault.md` specifies it.
 
 use std::fs;
 use std::time::Duration;
@@ -101,7 +101,7 @@ mod tests {
         let file = unswept.to_file();
         let contents = hex::encode(&file[..file.len() - 32]);
         assert_eq!(contents, "028307820102811880");
-        assert!(include_str!("../../../../../docs/formats/vault.md").contains(&contents));
+        assert!(include_str!("../../../../../docs/internals/formats/vault.md").contains(&contents));
         assert_eq!(Unswept::from_file(&file), Some(unswept));
         for index in 0..file.len() {
             let mut changed = file.clone();

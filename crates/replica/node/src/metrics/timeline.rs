@@ -76,7 +76,7 @@ impl Timeline {
         *self.growth_per_day.lock()
     }
 
-    /// The text of the file `timeline` (`docs/formats/health.md`).
+    /// The text of the file `timeline` (`docs/internals/formats/health.md`).
     pub(crate) fn to_text(&self) -> String {
         format!("{HEADER}\n{}", self.after(0).iter().map(Sample::line).collect::<String>())
     }

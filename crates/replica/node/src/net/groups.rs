@@ -1,4 +1,4 @@
-//! Calls between nodes of different groups (`docs/formats/groups-exchange.md`), independent of the transport.
+//! Calls between nodes of different groups (`docs/internals/formats/groups-exchange.md`), independent of the transport.
 
 use std::time::Duration;
 
@@ -350,7 +350,7 @@ mod tests {
 
     #[test]
     fn calls_and_responses_have_the_documented_bytes() {
-        let document = include_str!("../../../../../docs/formats/groups-exchange.md");
+        let document = include_str!("../../../../../docs/internals/formats/groups-exchange.md");
         let declined: Result<(), Failure> = Err(Failure::declined("x"));
         for (name, bytes) in [("usage", encode(&Call::Usage(vec!["a".to_owned()]))), ("declined", encode(&declined))] {
             let line = format!("{name:10}{}", hex::encode(bytes));

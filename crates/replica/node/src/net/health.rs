@@ -1,4 +1,4 @@
-//! What members and groups tell each other of their health (`docs/formats/health.md`).
+//! What members and groups tell each other of their health (`docs/internals/formats/health.md`).
 
 use std::collections::BTreeSet;
 
@@ -292,6 +292,6 @@ mod tests {
     fn a_verdict_has_the_documented_bytes() {
         let tolerates = Some(Tolerance { members: 1, regions: 0, disks: None, vaults: Some(2) });
         let bytes = hex::encode(&encode(&verdict(HealthState::Healthy, tolerates))[1..]);
-        assert!(include_str!("../../../../../docs/formats/health.md").contains(&bytes), "{bytes}");
+        assert!(include_str!("../../../../../docs/internals/formats/health.md").contains(&bytes), "{bytes}");
     }
 }

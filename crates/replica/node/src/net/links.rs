@@ -19,7 +19,7 @@ const BRIEF_SUSPICION: Duration = Duration::from_secs(1);
 /// From this round trip on, a peer counts as being in another region.
 const DISTANT: Duration = Duration::from_millis(5);
 
-/// What the node thinks of a peer: part of its status (`docs/monitoring.md`).
+/// What the node thinks of a peer: part of its status (`docs/health.md#monitoring`).
 #[derive(Clone, PartialEq, Debug, serde::Serialize)]
 pub struct PeerAccount {
     /// The peer.

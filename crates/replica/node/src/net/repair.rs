@@ -1,4 +1,4 @@
-//! What members tell each other during repair (`docs/formats/peer.md`).
+//! What members tell each other during repair (`docs/internals/formats/peer.md`).
 
 use std::collections::BTreeMap;
 

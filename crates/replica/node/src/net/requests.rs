@@ -1,4 +1,4 @@
-//! The requests that nodes send to each other, and the encoding of requests and responses (`docs/formats/peer.md`).
+//! The requests that nodes send to each other, and the encoding of requests and responses (`docs/internals/formats/peer.md`).
 
 use std::convert::identity;
 use std::marker::PhantomData;

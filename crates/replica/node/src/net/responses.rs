@@ -1,4 +1,4 @@
-//! The responses to the requests of `requests.rs`, except those of repair (`docs/formats/peer.md`).
+//! The responses to the requests of `requests.rs`, except those of repair (`docs/internals/formats/peer.md`).
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};

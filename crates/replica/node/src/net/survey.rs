@@ -1,4 +1,4 @@
-//! What a group tells the root before a move is planned (`docs/formats/moves.md`).
+//! What a group tells the root before a move is planned (`docs/internals/formats/moves.md`).
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! The container format of a backup: numbered blocks, each with a checksum over all blocks so far
-//! (`docs/formats/backup.md`). `items.rs` defines their contents.
+//! (`docs/internals/formats/backup.md`). `items.rs` defines their contents.
 
 use std::io::{self, Read, Write};
 
@@ -259,7 +259,7 @@ mod tests {
         assert_eq!(hex, VECTOR);
     }
 
-    /// The check of a first block of kind 1 with the payload `what`, as `docs/formats/backup.md` gives it.
+    /// The check of a first block of kind 1 with the payload `what`, as `docs/internals/formats/backup.md` gives it.
     const VECTOR: &str = "7e39a71947b63d3c6c1b529c4d5383e2c0094feed8e0601ef0257d4bb871c7fc";
 
     #[test]

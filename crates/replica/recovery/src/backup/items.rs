@@ -1,4 +1,4 @@
-//! The contents of a backup's blocks (`docs/formats/backup.md`).
+//! The contents of a backup's blocks (`docs/internals/formats/backup.md`).
 
 use bytes::Bytes;
 use ledger::entry::Entry;

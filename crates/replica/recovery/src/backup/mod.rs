@@ -1,5 +1,5 @@
 //! Backups: one file with everything that a stopped node acknowledged, and restoring it into a new data directory.
-//! `docs/formats/backup.md` specifies the format and what a restored node may sign.
+//! `docs/internals/formats/backup.md` specifies the format and what a restored node may sign.
 //!
 //! A backup never contains the keys directory, so a backup alone can neither sign nor decrypt secrets. Restoring it
 //! needs a separate copy of the keys.

@@ -1,4 +1,4 @@
-//! A data directory that a restore is filling (`docs/formats/repository.md`).
+//! A data directory that a restore is filling (`docs/internals/formats/repository.md`).
 //!
 //! Its marker names the backup, so that only a restore of the same backup continues in it. The `format` file is written last, and no
 //! node starts without it.

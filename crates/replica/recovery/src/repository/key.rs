@@ -63,7 +63,7 @@ mod tests {
         }
     }
 
-    /// The vector of `docs/formats/repository.md`.
+    /// The vector of `docs/internals/formats/repository.md`.
     #[test]
     fn the_documented_blob_opens_only_under_its_name() {
         let key = Cipher::of(SECRET.as_bytes());

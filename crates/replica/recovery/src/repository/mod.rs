@@ -1,4 +1,4 @@
-//! Online backups (`docs/formats/repository.md`).
+//! Online backups (`docs/internals/formats/repository.md`).
 //!
 //! A member holds a snapshot and serves its parts ([`node::export`]). The command `entangle backup` reads them and writes what is new to an
 //! encrypted [`Repository`] ([`take()`]), so the cluster sees neither the backup key nor the repository's credentials. [`restore()`]

@@ -1,6 +1,6 @@
 //! Checks that a ledger contains every head that this node signed and every result that it returned. Without this
 //! check, dishonest members could give the node a different history, and its signature on both would be evidence
-//! against it (`docs/formats/evidence.md`).
+//! against it (`docs/internals/formats/evidence.md`).
 //!
 //! A member that skips a gap cannot read the entries before its end, and has compared only the roots of its full tiles.
 

@@ -1,4 +1,4 @@
-//! The KMS keys that the stored state needs, kept current by the sealer and stored with each batch (`docs/formats/state.md`).
+//! The KMS keys that the stored state needs, kept current by the sealer and stored with each batch (`docs/internals/formats/state.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

@@ -1,4 +1,4 @@
-//! The usage of buckets as rows of the stored state, so that a start need not count objects (`docs/formats/state.md`).
+//! The usage of buckets as rows of the stored state, so that a start need not count objects (`docs/internals/formats/state.md`).
 //!
 //! The rows are written in the batch that changes the objects, so they are exact after any crash. They are local to this
 //! node, and valid only if the seal marker says so.

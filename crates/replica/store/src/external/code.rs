@@ -62,11 +62,11 @@ pub fn decode(shards: &[(Shape, Bytes)], (data, parity): (u8, u8), len: usize) -
 mod tests {
     use super::*;
 
-    /// The vectors of `docs/formats/vault.md`. Stored shards stop decoding if an update of the library changes the parity.
+    /// The vectors of `docs/internals/formats/vault.md`. Stored shards stop decoding if an update of the library changes the parity.
     #[test]
     fn parity_is_the_documented_one() {
         let chunk: Bytes = (0..5000).map(|at| (at * 7 % 251) as u8).collect();
-        let documented = include_str!("../../../../../docs/formats/vault.md");
+        let documented = include_str!("../../../../../docs/internals/formats/vault.md");
         let row = |(data, parity): (u8, u8)| {
             let shards = encode(&chunk, (data, parity)).unwrap();
             format!("| {data}+{parity} | `{}` |", blake3::hash(&shards[data.into()..].concat()))

@@ -1,5 +1,5 @@
 //! External vaults: buckets in S3, GCS and Azure, and shared directories. They hold *pieces*: encrypted copies or shards
-//! of chunks. This module moves opaque bytes; the node encrypts and verifies them. Layout: `docs/formats/vault.md`.
+//! of chunks. This module moves opaque bytes; the node encrypts and verifies them. Layout: `docs/internals/formats/vault.md`.
 
 pub mod code;
 mod connect;

@@ -1,4 +1,4 @@
-//! The bytes of the journal: frames, items and body slots. `docs/formats/journal.md` is their document.
+//! The bytes of the journal: frames, items and body slots. `docs/internals/formats/journal.md` is their document.
 
 use bytes::Bytes;
 use types::GroupId;

@@ -2,7 +2,7 @@
 //!
 //! Two classes of record go in. What a replica *said* is positioned, chained and signed per flush, and can be
 //! read by peers; what it *kept* is local. One flush makes one frame durable, whatever is in it. The layout is
-//! documented in `docs/formats/journal.md`.
+//! documented in `docs/internals/formats/journal.md`.
 //!
 //! [`Journal`] is synchronous and a function of its calls and its [`Disk`](crate::disk::Disk), so that a
 //! simulator can drive it; [`Writer`] puts it behind one thread that groups commits. A failed write or flush

@@ -1,4 +1,4 @@
-//! The test vectors of `docs/formats/journal.md`: the document and the code must say the same.
+//! The test vectors of `docs/internals/formats/journal.md`: the document and the code must say the same.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use types::{ClusterId, CommandId, Epoch, GroupId, Incarnation, ReplicaId, Timest
 use super::{Batch, Flushed, Journal, JournalOptions, Kept, KeptKind, Record};
 use crate::disk::MemDisk;
 
-const DOCUMENT: &str = include_str!("../../../../../docs/formats/journal.md");
+const DOCUMENT: &str = include_str!("../../../../../docs/internals/formats/journal.md");
 
 struct Key(SigningKey);
 
@@ -85,6 +85,6 @@ fn the_document_says_what_is_written() {
         .map(|(what, value)| format!("| {what} | `{value}` |"))
         .filter(|line| !DOCUMENT.contains(line.as_str()))
         .collect();
-    assert!(missing.is_empty(), "docs/formats/journal.md lacks:\n{}", missing.join("\n"));
+    assert!(missing.is_empty(), "docs/internals/formats/journal.md lacks:\n{}", missing.join("\n"));
     assert!(bytes[1024..].iter().all(|byte| *byte == 0));
 }

@@ -1,4 +1,4 @@
-//! Reads below the floor, and the encoding of an archived tile (`docs/formats/archive.md`).
+//! Reads below the floor, and the encoding of an archived tile (`docs/internals/formats/archive.md`).
 
 use core::ops::{ControlFlow, Range};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! *floor* on, and the hashes above level 0 of all entries. Reads below the floor go to an [`Archive`].
 //!
 //! What is appended is durable after [`LogFiles::sync`] only; until then the caller keeps the rows elsewhere and
-//! appends them again after a crash. Layout: `docs/formats/log.md`.
+//! appends them again after a crash. Layout: `docs/internals/formats/log.md`.
 
 use std::io;
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! The rows of the replicated state. The journal can rebuild them, so nothing here is flushed per batch.
 //!
 //! [`FjallState`] keeps them on disk; [`MemState`] is the model of the same trait, for tests and simulation.
-//! Layout: `docs/formats/state.md`.
+//! Layout: `docs/internals/formats/state.md`.
 
 use std::sync::Arc;
 

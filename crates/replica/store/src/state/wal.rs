@@ -3,7 +3,7 @@
 //! The log is synced only at checkpoints, and a power failure can lose any of the pages written since. fjall tolerates
 //! a lost suffix but refuses a log with a hole. This module therefore truncates the log at its first invalid batch
 //! before fjall reads it; Entangle's journal then replays the rest. The file `synced` names the last synced batch, so
-//! that damage to synced data is still reported (`docs/formats/state.md`).
+//! that damage to synced data is still reported (`docs/internals/formats/state.md`).
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, ErrorKind, Read};

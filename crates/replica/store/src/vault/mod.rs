@@ -2,7 +2,7 @@
 //!
 //! They are stored in the data directory or, if the node has disks, on those. No index records which disk holds a file:
 //! readers try the likeliest disk and then ask the others. `external` has the vaults outside the members. The layout is in
-//! `docs/formats/vault.md`.
+//! `docs/internals/formats/vault.md`.
 
 use std::io;
 use std::path::Path;

@@ -139,7 +139,7 @@ mod tests {
         let disks = disks.map(|(path, role, id)| Entry { path: path.into(), role, id: [id; 8] });
         let registry = Registry { owner: [0xab; 16], disks: disks.into() };
         let text = registry.to_text();
-        assert!(include_str!("../../../../../docs/formats/vault.md").contains(&text), "{text}");
+        assert!(include_str!("../../../../../docs/internals/formats/vault.md").contains(&text), "{text}");
         assert_eq!(Registry::parse(&text), Some(registry));
         assert!((0..text.len()).all(|len| Registry::parse(&text[..len]).is_none()));
     }

@@ -2,7 +2,7 @@
 //!
 //! A slot sums up the files that the vault has written and not removed, and has the stamp of their directory after the vault's
 //! last change. Another stamp means that something else has changed the directory, and a listing then decides. The slots are
-//! derived data: one that is lost or could not be saved costs one listing. `docs/formats/vault.md` specifies their file.
+//! derived data: one that is lost or could not be saved costs one listing. `docs/internals/formats/vault.md` specifies their file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -344,7 +344,7 @@ mod tests {
         known.sum.add(Name::Chunk(ChunkName { placement, placed_at: Timestamp(1), index: 0, digest }), 8);
         let record = encode(0, known, 3);
         let text = hex::encode(record);
-        assert!(include_str!("../../../../../docs/formats/vault.md").contains(&text), "{text}");
+        assert!(include_str!("../../../../../docs/internals/formats/vault.md").contains(&text), "{text}");
         assert_eq!((decode(0, &record), decode(1, &record)), (Some((known, 3)), None));
         for index in 0..RECORD_LEN {
             let mut changed = record;

@@ -125,7 +125,10 @@ mod tests {
     #[test]
     fn a_tag_is_as_documented() {
         let tag = TagKey::new(&[7; 32]).tag(blake3::hash(b"entangle").as_bytes(), b"entangle").unwrap();
-        assert!(include_str!("../../../../../docs/formats/vault.md").contains(tag.to_hex().as_str()), "{tag}");
+        assert!(
+            include_str!("../../../../../docs/internals/formats/vault.md").contains(tag.to_hex().as_str()),
+            "{tag}"
+        );
     }
 
     #[test]
@@ -135,7 +138,10 @@ mod tests {
         let chunk_digest = *blake3::hash(b"entangle").as_bytes();
         let shard = TaggedShard { chunk_digest, path, part: b"entangle", tail: checksum.as_bytes() };
         let tag = TagKey::new(&[7; 32]).shard_tag(&shard).unwrap();
-        assert!(include_str!("../../../../../docs/formats/vault.md").contains(tag.to_hex().as_str()), "{tag}");
+        assert!(
+            include_str!("../../../../../docs/internals/formats/vault.md").contains(tag.to_hex().as_str()),
+            "{tag}"
+        );
     }
 
     #[test]

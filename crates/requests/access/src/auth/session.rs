@@ -1,4 +1,4 @@
-//! Session tokens (`docs/formats/identities.md`). A token describes its session and is authenticated under the cluster key, so every
+//! Session tokens (`docs/internals/formats/identities.md`). A token describes its session and is authenticated under the cluster key, so every
 //! node accepts it and none has to store it.
 
 use std::fmt;

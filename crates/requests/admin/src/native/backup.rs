@@ -1,4 +1,4 @@
-//! The route from which `entangle backup` reads (`docs/formats/repository.md`).
+//! The route from which `entangle backup` reads (`docs/internals/formats/repository.md`).
 
 use access::RequestContext;
 use http::StatusCode;

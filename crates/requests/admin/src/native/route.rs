@@ -227,7 +227,7 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Whether a change on this route can take several commands, or requests to several groups (`docs/jobs.md`).
+    /// Whether a change on this route can take several commands, or requests to several groups (`docs/troubleshooting.md#interrupted-changes`).
     pub(super) fn has_several_steps(self) -> bool {
         matches!(self, Self::Members | Self::Maintenance | Self::Rotation | Self::Erasures | Self::Group(_))
             || matches!(self, Self::Storage | Self::Disks | Self::Seal | Self::Targets | Self::Upgrade)

@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn the_vectors_of_the_specification() {
-        let specification = include_str!("../../../../../docs/formats/gateway.md");
+        let specification = include_str!("../../../../../docs/internals/formats/gateway.md");
         assert!(specification.contains(REQUEST) && specification.contains(REPLY));
         let (head, body) = decode_request(bytes(REQUEST).slice(4..)).unwrap().into_parts();
         assert_eq!((head.method.as_str(), head.uri.path(), &body[..]), ("PUT", "/b/k", &b"hi"[..]));

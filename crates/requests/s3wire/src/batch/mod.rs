@@ -1,5 +1,5 @@
 //! Batch streams: many small requests share one stream to a member, and their replies return in any order
-//! (`docs/formats/gateway.md`).
+//! (`docs/internals/formats/gateway.md`).
 //!
 //! A request crosses with its whole head and body, so the member verifies the client's signature as on its own port. The member
 //! saves the system calls, the wake-ups and the HTTP framing of each request. Its side is in `frontend::forwarded`.

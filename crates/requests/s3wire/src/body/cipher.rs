@@ -1,4 +1,4 @@
-//! AES-256 in counter mode at any offset, for bodies that are encrypted with a customer's key (`docs/formats/keys.md`).
+//! AES-256 in counter mode at any offset, for bodies that are encrypted with a customer's key (`docs/internals/formats/keys.md`).
 
 use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, UnboundCipherKey};
 use aws_lc_rs::iv::FixedLength;

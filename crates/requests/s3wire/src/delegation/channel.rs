@@ -1,4 +1,4 @@
-//! The channel between a gateway and a member, and its messages (`docs/formats/gateway.md`).
+//! The channel between a gateway and a member, and its messages (`docs/internals/formats/gateway.md`).
 
 use bodies::grant::{ChunkGrant, KeyBytes};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! What nodes and gateways share to route requests in a cluster of several groups (`docs/formats/gateway.md`).
+//! What nodes and gateways share to route requests in a cluster of several groups (`docs/internals/formats/gateway.md`).
 
 mod addressed;
 mod response;

@@ -1,4 +1,4 @@
-//! The decisions of a move (`docs/formats/moves.md`). A node adds the transport and the large bodies, and the simulator calls the
+//! The decisions of a move (`docs/internals/formats/moves.md`). A node adds the transport and the large bodies, and the simulator calls the
 //! same functions.
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! Keys of the rows for several groups (`docs/formats/groups.md`).
+//! Keys of the rows for several groups (`docs/internals/formats/groups.md`).
 
 use types::groups::OUTBOX_MAX;
 use types::{GroupId, OrderKey};

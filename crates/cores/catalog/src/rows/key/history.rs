@@ -1,4 +1,4 @@
-//! Keys of the rows for the history of a bucket (`docs/formats/history.md`).
+//! Keys of the rows for the history of a bucket (`docs/internals/formats/history.md`).
 
 use types::OrderKey;
 use types::state::ReadError;

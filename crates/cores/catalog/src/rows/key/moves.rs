@@ -1,4 +1,4 @@
-//! Keys of the rows for moves (`docs/formats/moves.md`).
+//! Keys of the rows for moves (`docs/internals/formats/moves.md`).
 
 use types::OrderKey;
 use types::object::PlacementId;

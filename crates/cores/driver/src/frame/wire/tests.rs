@@ -170,10 +170,10 @@ fn every_frame_comes_back_from_its_bytes() {
     assert_eq!(Frame::from_bytes(&[1, 0]), Err(FrameError::Version(1)));
 }
 
-/// The vectors of `docs/formats/peer.md`.
+/// The vectors of `docs/internals/formats/peer.md`.
 #[test]
 fn frames_have_the_documented_bytes() {
-    let document = include_str!("../../../../../../docs/formats/peer.md");
+    let document = include_str!("../../../../../../docs/internals/formats/peer.md");
     let documented: Vec<&str> = document
         .lines()
         .skip_while(|line| !line.starts_with("## Test vectors"))

@@ -1,4 +1,4 @@
-//! The operator's part of the drill: the commands of `docs/two-centres.md`.
+//! The operator's part of the drill: the commands of `docs/sites.md#two-data-centres`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The drill of `docs/two-centres.md`: under load, each site is cut off in turn, and one centre is destroyed and rebuilt.
+//! The drill of `docs/sites.md#two-data-centres`: under load, each site is cut off in turn, and one centre is destroyed and rebuilt.
 //!
 //! The usual clients record a history for the linearizability checker. Beside them, `probes` measure the pauses by
 //! object size. Every change of the cluster is made with the guide's commands (`guide`).

@@ -1,4 +1,4 @@
-//! Congestion control: CUBIC, corrected by what the path delivers (`docs/mesh.md`, "Congestion control").
+//! Congestion control: CUBIC, corrected by what the path delivers (`docs/internals/mesh.md`, "Congestion control").
 //!
 //! `path.rs` measures the path and chooses the window after a loss. `../narrow_paths.rs` tests real QUIC
 //! connections in virtual time.

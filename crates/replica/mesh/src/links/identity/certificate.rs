@@ -1,4 +1,4 @@
-//! Certificates: made by the authority, judged by everyone. `docs/formats/mesh.md`, certificates.
+//! Certificates: made by the authority, judged by everyone. `docs/internals/formats/mesh.md`, certificates.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Files of keys and certificates: written durably, keys readable by their owner only. `docs/formats/mesh.md`, files.
+//! Files of keys and certificates: written durably, keys readable by their owner only. `docs/internals/formats/mesh.md`, files.
 
 use std::fs;
 use std::io::ErrorKind;

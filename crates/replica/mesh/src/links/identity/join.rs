@@ -1,4 +1,4 @@
-//! The join: a newcomer shows its token, the authority's keeper gives it a certificate. `docs/formats/mesh.md`, joining.
+//! The join: a newcomer shows its token, the authority's keeper gives it a certificate. `docs/internals/formats/mesh.md`, joining.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Who may talk: the cluster's authority, the certificates that it gives to nodes, and the tokens with which they join.
-//! `docs/formats/mesh.md`, identity.
+//! `docs/internals/formats/mesh.md`, identity.
 
 mod authority;
 mod certificate;

@@ -1,5 +1,5 @@
 //! What a certificate says of a node: its cluster, its replica id and its name, as DNS names of the private domain
-//! `entangle.internal`. `docs/formats/mesh.md`, certificates.
+//! `entangle.internal`. `docs/internals/formats/mesh.md`, certificates.
 
 use types::{ClusterId, GroupId, ReplicaId};
 

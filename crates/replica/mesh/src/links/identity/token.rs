@@ -1,5 +1,5 @@
 //! Join tokens: their text, and the proof in them by which whoever keeps the authority knows them again. That one is good
-//! once is seen to by who is asked about newcomers ([`crate::links::Porter`]). `docs/formats/mesh.md`, join tokens.
+//! once is seen to by who is asked about newcomers ([`crate::links::Porter`]). `docs/internals/formats/mesh.md`, join tokens.
 
 use core::fmt;
 use core::str::FromStr;
@@ -417,7 +417,7 @@ pub(super) fn check_address(address: &str) -> Result<(), IdentityError> {
     }
 }
 
-/// The token of the vectors in `docs/formats/mesh.md`: the pin in it, its text and bytes, its ticket and the name of that.
+/// The token of the vectors in `docs/internals/formats/mesh.md`: the pin in it, its text and bytes, its ticket and the name of that.
 #[cfg(test)]
 pub(in crate::links) fn example(cluster: ClusterId) -> ([u8; 32], (String, Vec<u8>), Ticket, [u8; 32]) {
     let key = super::keypair::Key::from_seed(Zeroizing::new(core::array::from_fn(|at| at as u8)));
@@ -480,7 +480,7 @@ mod tests {
         for (key, start) in [bound, (gateway_proof_key(&seed, true), &DATA_ONLY_MARK[..])] {
             let nonce = core::array::from_fn(|at| start.get(at).copied().unwrap_or(0xa0 + at as u8));
             let ticket = hex::encode(Ticket::with_nonce(&key, cluster, nonce, 1_800_003_600).as_bytes());
-            assert!(include_str!("../../../../../../docs/formats/mesh.md").contains(&ticket), "{ticket}");
+            assert!(include_str!("../../../../../../docs/internals/formats/mesh.md").contains(&ticket), "{ticket}");
         }
     }
 
@@ -494,7 +494,7 @@ mod tests {
         assert_eq!(ticket.group_and_role(), Some((GroupId(2), Role::Member)));
         let mut line = "ticket    ".to_owned();
         ticket.as_bytes().iter().for_each(|byte| write!(line, "{byte:02x}").unwrap());
-        assert!(include_str!("../../../../../../docs/formats/groups-exchange.md").contains(&line), "{line}");
+        assert!(include_str!("../../../../../../docs/internals/formats/groups-exchange.md").contains(&line), "{line}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Keys from quantum key distribution (QKD) on a link. `docs/formats/mesh.md`, QKD keys.
+//! Keys from quantum key distribution (QKD) on a link. `docs/internals/formats/mesh.md`, QKD keys.
 //!
 //! TLS as this crate uses it cannot take an external key, so payload frames are encrypted a second time, inside QUIC. The
 //! key of that inner layer is derived from both the TLS session and a QKD key, and stays secret if either does. The two

@@ -1,4 +1,4 @@
-//! Probes as they travel: datagrams of 12 bytes. `docs/formats/mesh.md`, probes.
+//! Probes as they travel: datagrams of 12 bytes. `docs/internals/formats/mesh.md`, probes.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 

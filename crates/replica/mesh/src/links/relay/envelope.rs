@@ -1,4 +1,4 @@
-//! Envelopes: the UDP datagrams of the mesh that are not QUIC packets. `docs/formats/mesh.md`, envelopes.
+//! Envelopes: the UDP datagrams of the mesh that are not QUIC packets. `docs/internals/formats/mesh.md`, envelopes.
 
 use aws_lc_rs::{constant_time, hmac};
 use bytes::{Buf as _, BufMut as _};

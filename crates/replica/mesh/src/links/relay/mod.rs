@@ -1,4 +1,4 @@
-//! Relaying beneath QUIC. `docs/formats/mesh.md`, envelopes.
+//! Relaying beneath QUIC. `docs/internals/formats/mesh.md`, envelopes.
 //!
 //! The UDP socket is wrapped. When the route to a peer is a relay, the wrapper puts the encrypted packets of that peer's
 //! connection into authenticated envelopes for the relay, which passes them on. The connection itself does not change, so

@@ -1,4 +1,4 @@
-//! TCP tunnels, which carry the mesh's datagrams where UDP does not pass. `docs/formats/mesh.md`, TCP tunnels.
+//! TCP tunnels, which carry the mesh's datagrams where UDP does not pass. `docs/internals/formats/mesh.md`, TCP tunnels.
 //!
 //! Each TCP connection gets a tunnel address, which QUIC takes for the address of the other end. Everything above the
 //! socket is therefore the same as over UDP: the handshake, the QKD keys, probes and relaying. A tunnel itself

@@ -1,4 +1,4 @@
-//! Keeps the leaf hashes of the tile in which each witness's last checkpoint ends (`docs/formats/log.md`).
+//! Keeps the leaf hashes of the tile in which each witness's last checkpoint ends (`docs/internals/formats/log.md`).
 //!
 //! The witness's next consistency proof begins with those hashes. Without them, the loss of that tile would end the
 //! witness's service for good.

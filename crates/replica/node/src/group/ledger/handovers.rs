@@ -1,4 +1,4 @@
-//! Handovers, which lead a verifier from the policy of one epoch to that of the next (`docs/formats/evidence.md`).
+//! Handovers, which lead a verifier from the policy of one epoch to that of the next (`docs/internals/formats/evidence.md`).
 //!
 //! A handover is the first head after the start of an epoch that a majority of both the old and the new members
 //! signed, together with the entries that name the members. It is kept permanently. `jobs/handovers.rs` decides when

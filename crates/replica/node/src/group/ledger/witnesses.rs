@@ -45,7 +45,7 @@ impl WitnessRound {
     }
 }
 
-/// How a node stands with a witness. Field names are part of the API (`docs/monitoring.md`).
+/// How a node stands with a witness. Field names are part of the API (`docs/health.md#monitoring`).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct WitnessAccount {
     /// The name of its key.

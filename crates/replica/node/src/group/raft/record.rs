@@ -1,5 +1,5 @@
 //! The journal records of the Raft log: one per entry and per vote, and a base that replaces purged entries
-//! (`docs/formats/raft.md`).
+//! (`docs/internals/formats/raft.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -321,7 +321,7 @@ mod tests {
         assert!(read(other).is_err());
     }
 
-    /// The vectors of `docs/formats/raft.md`.
+    /// The vectors of `docs/internals/formats/raft.md`.
     #[test]
     fn a_base_has_the_documented_bytes() {
         let base = Base {

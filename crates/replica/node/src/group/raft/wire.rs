@@ -1,4 +1,4 @@
-//! The frames of the Raft engine (`docs/formats/raft.md`). Bodies are borrowed, so that they are copied only once.
+//! The frames of the Raft engine (`docs/internals/formats/raft.md`). Bodies are borrowed, so that they are copied only once.
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};

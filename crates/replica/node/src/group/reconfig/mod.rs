@@ -1,4 +1,4 @@
-//! Changes the members of a running group, one change at a time (`docs/consensus.md`).
+//! Changes the members of a running group, one change at a time (`docs/internals/consensus.md`).
 
 pub(crate) mod bodies;
 pub(crate) mod drain;
@@ -26,7 +26,7 @@ use crate::group::identity::faults_of;
 use crate::group::inbox::{Changing, Submitted};
 use crate::net::requests::Request;
 
-/// What a member does besides voting (`docs/arbiters.md`).
+/// What a member does besides voting (`docs/sites.md#arbiters`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MemberRole {
     /// Stores large bodies, and may hold leases and be a home.

@@ -109,7 +109,7 @@ mod tests {
         let position = Position { scope: Some(("b".to_owned(), "k".to_owned())), began_ms: 1, prefix: 128 };
         let bytes = encode(&position);
         assert_eq!(hex::encode(&bytes), "0283826162616b011880");
-        assert!(include_str!("../../../../../../docs/formats/vault.md").contains(&hex::encode(&bytes)));
+        assert!(include_str!("../../../../../../docs/internals/formats/vault.md").contains(&hex::encode(&bytes)));
         assert_eq!(decode::<Position>(&bytes).ok(), Some(position));
     }
 }

@@ -425,7 +425,7 @@ impl Recovered {
     }
 }
 
-/// The inverse of what the loop keeps of a peer's command (`docs/formats/journal.md`).
+/// The inverse of what the loop keeps of a peer's command (`docs/internals/formats/journal.md`).
 pub fn kept_command(bytes: &bytes::Bytes) -> Option<dace::Kept> {
     let (header, rest) = bytes.split_first_chunk::<{ RecordHeader::LEN }>()?;
     let (salt, _) = rest.split_first_chunk::<32>()?;

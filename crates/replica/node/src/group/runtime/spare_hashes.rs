@@ -1,4 +1,4 @@
-//! A single node's second copy of the hashes that only its ledger directory has (`docs/formats/log.md`).
+//! A single node's second copy of the hashes that only its ledger directory has (`docs/internals/formats/log.md`).
 //!
 //! A gap needs the root of each lost tile. With this file, the ledger can continue after the loss of the whole directory.
 

@@ -1,4 +1,4 @@
-//! Proposes a write while the copies of its body are still being written, which saves a round trip (`docs/consensus.md`, "Bodies
+//! Proposes a write while the copies of its body are still being written, which saves a round trip (`docs/internals/consensus.md`, "Bodies
 //! in flight").
 
 use std::time::Instant;

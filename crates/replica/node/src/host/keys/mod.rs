@@ -1,4 +1,4 @@
-//! The keys directory, with the node's signing key and the cluster key (`docs/formats/keys.md`). It is outside the
+//! The keys directory, with the node's signing key and the cluster key (`docs/internals/formats/keys.md`). It is outside the
 //! data directory, so that a copy of the data alone can neither sign nor decrypt secrets.
 
 pub(crate) mod rotation;

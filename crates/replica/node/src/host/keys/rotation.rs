@@ -1,4 +1,4 @@
-//! The keys that rotations have added (`docs/formats/identities.md`).
+//! The keys that rotations have added (`docs/internals/formats/identities.md`).
 //!
 //! Each rotation has one secret, from which a cluster key and a CA key are derived. The file `rotated.keys` lists the secrets with
 //! their stages, and is the only record of them: the in-memory cluster key and the mesh's files are made to match it.

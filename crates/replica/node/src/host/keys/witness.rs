@@ -1,5 +1,5 @@
 //! The keys of a witness (`entangle witness`), in a directory that no node uses. Both keys derive from one seed
-//! (`docs/formats/witness.md`).
+//! (`docs/internals/formats/witness.md`).
 
 use std::path::Path;
 
@@ -68,14 +68,14 @@ mod tests {
 
     use super::*;
 
-    /// The vector of `docs/formats/witness.md`, which Python's `cryptography` gave.
+    /// The vector of `docs/internals/formats/witness.md`, which Python's `cryptography` gave.
     #[test]
     fn the_seed_makes_the_documented_key_and_that_signs() {
         let seed = core::array::from_fn(|at| u8::try_from(at).unwrap());
         let keys = WitnessKeys::from_seed(&seed, Path::new("")).unwrap();
         let public = digest(&SHA256, keys.ml_dsa.public_key());
         let public: String = public.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-        assert!(include_str!("../../../../../../docs/formats/witness.md").contains(&public), "{public}");
+        assert!(include_str!("../../../../../../docs/internals/formats/witness.md").contains(&public), "{public}");
 
         let text = "log.example\n0\n47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=\n";
         let key = VerifierKey::new("w", KeyKind::MlDsa44, keys.ml_dsa.public_key()).unwrap();

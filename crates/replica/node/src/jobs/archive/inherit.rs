@@ -1,4 +1,4 @@
-//! Copies the ledger of a group that is being removed into the archive of its heir (`docs/formats/archive.md`).
+//! Copies the ledger of a group that is being removed into the archive of its heir (`docs/internals/formats/archive.md`).
 //!
 //! The root asks the heir for one step at a time, and the heir fetches tiles from the source. The progress is in the heir's
 //! catalog, so any member can take the next step.

@@ -1,4 +1,4 @@
-//! Archives the ledger (`docs/formats/archive.md`).
+//! Archives the ledger (`docs/internals/formats/archive.md`).
 //!
 //! The member on duty stores closed segments as large bodies, and rewrites those that an erasure or the retention concerns
 //! (`write.rs`). Every member then reads each new segment back, and drops its entries from the local files (`trim.rs`).

@@ -1,4 +1,4 @@
-//! The exchange between groups (`docs/formats/groups-exchange.md`). A cluster of one group runs none of it.
+//! The exchange between groups (`docs/internals/formats/groups-exchange.md`). A cluster of one group runs none of it.
 //!
 //! | file | where | purpose |
 //! | --- | --- | --- |

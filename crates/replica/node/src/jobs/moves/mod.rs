@@ -1,4 +1,4 @@
-//! Moves of buckets (`docs/formats/moves.md`). `catalog::groups::moves` decides each step. A cluster of one group runs none of it.
+//! Moves of buckets (`docs/internals/formats/moves.md`). `catalog::groups::moves` decides each step. A cluster of one group runs none of it.
 //!
 //! | file | purpose |
 //! | --- | --- |

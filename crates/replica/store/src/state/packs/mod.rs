@@ -1,7 +1,7 @@
 //! Keeps long inline bodies in pack files beside the rows, once for all keys that have the same bytes.
 //!
 //! Packs are local to a member: the table of bodies reads the same with or without them. Their index is part of the
-//! database, so it changes atomically with the other rows. Layout: `docs/formats/state.md`.
+//! database, so it changes atomically with the other rows. Layout: `docs/internals/formats/state.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

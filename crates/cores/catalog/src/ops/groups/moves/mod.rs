@@ -1,4 +1,4 @@
-//! `*` The commands that move buckets between groups (`docs/formats/moves.md`).
+//! `*` The commands that move buckets between groups (`docs/internals/formats/moves.md`).
 //!
 //! | file | executed by | purpose |
 //! | --- | --- | --- |
