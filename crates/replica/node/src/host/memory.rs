@@ -18,7 +18,7 @@ const MIB: u64 = 1 << 20;
 pub const BUDGET_LEN_MIN: u64 = 256 * MIB;
 /// A body up to this length is received into a buffer of this length, instead of one for a whole chunk.
 pub(crate) const MEDIUM_BODY_LEN_MAX: usize = 512 * 1024;
-/// Set aside for the program, the state's write buffers and the journal's queues.
+/// Set aside for the program, the write buffers of the state, the queues of the journal, and executed commands.
 const BASE_LEN: u64 = 96 * MIB;
 /// The part of [`BASE_LEN`] that is for executed commands.
 const BASE_COMMANDS_LEN: u64 = 16 * MIB;
