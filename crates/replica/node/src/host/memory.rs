@@ -32,7 +32,7 @@ const CONNECTIONS_MAX: u64 = 4096;
 const LEN_PER_TRACKED_BODY: u64 = 4096;
 const TRACKED_BODIES_MAX: u64 = 200_000;
 /// A rewrite of the state tracks one changed row for this much of the budget, which takes about 100 bytes.
-const LEN_PER_CHANGED_ROW: u64 = 1024;
+const LEN_PER_CHANGED_ROW: u64 = 512;
 const CHANGED_ROWS_MAX: u64 = 1 << 20;
 /// The smallest pool. One copy of a large object must fit into the share of uploads.
 const POOL_LEN_MIN: u64 = 32 * MIB;

@@ -14,8 +14,10 @@ use types::state::{ReadError, StateRead, Table};
 const INSPECTED_PER_WRITE: usize = 2;
 /// The fewest rows that are worth a scan.
 const SCAN_MIN: usize = 512;
-/// The fewest rows that are inspected from one checkpoint to the next, so that the table also shrinks without new rows.
-const INSPECTED_PER_CHECKPOINT: usize = 100_000;
+/// Checkpoints inspect one row for each such time that has passed, so that the table also shrinks without new rows. That is
+/// 100,000 rows a minute, however frequent the checkpoints are.
+const INSPECTED_EVERY_NS: u64 = 600_000;
+const INSPECTED_PER_CHECKPOINT_MAX: u64 = 100_000;
 
 #[derive(Default)]
 pub(super) struct RetrySweep {
@@ -27,6 +29,8 @@ pub(super) struct RetrySweep {
     due: usize,
     /// Rows that were due since the last checkpoint.
     since_checkpoint: usize,
+    /// The cut of the last checkpoint.
+    checkpoint_cut: Timestamp,
     /// No row that the current pass has kept, or that was written since it began, expires before this.
     first_expiry: Timestamp,
 }
@@ -59,7 +63,9 @@ impl RetrySweep {
         cut: Timestamp,
     ) -> Result<(), ReadError> {
         let done = core::mem::take(&mut self.since_checkpoint).max(self.expired.len());
-        self.inspect(state, cut, INSPECTED_PER_CHECKPOINT.saturating_sub(done))
+        let elapsed_ns = cut.0.saturating_sub(core::mem::replace(&mut self.checkpoint_cut, cut).0);
+        let due = (elapsed_ns / INSPECTED_EVERY_NS).min(INSPECTED_PER_CHECKPOINT_MAX) as usize;
+        self.inspect(state, cut, due.saturating_sub(done))
     }
 
     /// Inspects up to `count` rows. No later command can see a row that has expired by the cut.
@@ -148,5 +154,19 @@ mod tests {
         assert_eq!(rows(&node), (4, 1));
         write(&mut node, 30 + RETRY_WINDOW_NS, keys("a"));
         assert_eq!(rows(&node), (2, 2));
+    }
+
+    #[test]
+    fn the_rows_that_checkpoints_inspect_depend_on_the_time_between_them() {
+        let mut node = Node::with_bucket();
+        write(&mut node, 10, "abcde".chars().map(String::from));
+        let mut expired_after = |at: u64| {
+            write(&mut node, RETRY_WINDOW_NS + at, [format!("z{at}")].into_iter());
+            node.sealer.checkpoint().unwrap();
+            node.sealer.retries.expired.len()
+        };
+        assert_eq!(expired_after(5), 0, "nothing has expired");
+        assert_eq!(expired_after(20), 0, "almost no time has passed");
+        assert_eq!(expired_after(20 + 100 * INSPECTED_EVERY_NS), 5);
     }
 }

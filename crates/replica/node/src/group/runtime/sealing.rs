@@ -160,7 +160,7 @@ impl Sealing {
             let members = self.group.members.current().members.len();
             let journal_len = self.group.host.journal_statistics().len;
             let growth_max = self.group.host.config.checkpoint_len;
-            if is_wanted || since.is_due(members, journal_len, growth_max, pulse::checkpoint_len(&self.group)) {
+            if is_wanted || since.is_due(members, journal_len, growth_max, self.commands_len_max()) {
                 let _running = self.group.host.stall.sealing.begin();
                 let cut = self.sealer.checkpoint().map_err(StopReason::ledger)?;
                 self.inbox.tell(Event::Trim(cut));
@@ -181,6 +181,13 @@ impl Sealing {
                 removal_at = Instant::now() + REMOVAL_PAUSE;
             }
         }
+    }
+
+    /// The bytes of commands between two checkpoints. A group that keeps no trimmed journal for absent members has no such
+    /// limit, because every restart of a rolling upgrade would then need a state transfer.
+    fn commands_len_max(&self) -> u64 {
+        let keeps_journals = self.group.members.current().logic >= types::versions::LOGIC_WITH_RESUMED_JOURNALS;
+        if keeps_journals { pulse::checkpoint_len(&self.group) } else { u64::MAX }
     }
 
     fn observe_round_trips(&self, grouping: &mut Grouping) {
