@@ -8,11 +8,8 @@ use types::state::{ReadError, StateRead};
 use types::{OrderKey, Timestamp};
 
 use super::rules::{Stage, expiry, subject, upload_expiry};
-use crate::context::record;
 use crate::lock::Removal;
-use crate::query::{
-    self, ListUploads, ListVersions, Name, VersionEntry, VersionMarker, list_stored_versions, list_uploads,
-};
+use crate::query::{self, ListUploads, ListVersions, VersionEntry, VersionMarker, list_stored_versions, list_uploads};
 
 /// Where a look through a bucket ended. It is valid only for the same rules. The number is that of the prefixes that are done.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,10 +58,11 @@ pub fn look(
 
 /// Leaves out the keys that a rollback or a fork has not reached yet. Their removal would be refused.
 fn settled(state: &dyn StateRead, bucket: &str, items: Vec<DeleteItem>) -> Result<Vec<DeleteItem>, ReadError> {
-    let Some(row) = query::bucket(state, bucket)? else { return Ok(items) };
+    let row = query::bucket(state, bucket)?;
+    let Some(base) = row.as_ref().and_then(|row| row.base()) else { return Ok(items) };
     let mut settled = Vec::with_capacity(items.len());
     for item in items {
-        if !record::is_unsettled(state, Name::of(&row, bucket, &item.key, OrderKey::default()))? {
+        if query::is_marked(state, bucket, &item.key, base)? {
             settled.push(item);
         }
     }

@@ -103,18 +103,26 @@ pub(crate) struct Pulse {
     pub(crate) detours: Vec<Detour>,
     /// The region in its settings, if the cluster has recorded another.
     pub(crate) conflicting_region: Option<String>,
-    /// The newest epoch that it knows.
-    pub(crate) epoch: u32,
-    /// Whether it is making a member an arbiter, or changing `f`.
-    pub(crate) is_changing_members: bool,
+    #[serde(flatten)]
+    pub(crate) membership: MembershipReport,
     /// Absent before release 0.6.0.
     pub(crate) behind: Behind,
     /// The size of its volumes for large bodies, without their reserves. Absent before release 0.5.0.
     pub(crate) capacity: Option<u64>,
     /// Absent before release 0.6.0.
     pub(crate) space: Option<SpaceReport>,
-    /// [`crate::memory::MemoryPlan::checkpoint_len`]. Absent before release 0.6.0.
+    /// [`crate::host::memory::MemoryPlan::checkpoint_len`]. Absent before release 0.6.0.
     pub(crate) checkpoint_len: Option<u64>,
+}
+
+/// What a member knows of the changes of its group's members.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct MembershipReport {
+    /// The newest epoch that it knows.
+    pub(crate) epoch: u32,
+    /// Whether it is making a member an arbiter, or changing `f`.
+    pub(crate) is_changing_members: bool,
 }
 
 /// How far a member is behind its group. See [`driver::Lag`].

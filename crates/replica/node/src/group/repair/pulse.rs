@@ -12,7 +12,7 @@ use store::vault::DiskCondition;
 use types::ReplicaId;
 pub(crate) use types::versions::LOGIC_WITH_ACTIVITY;
 
-use crate::blobs::observed::{Detour, Pulse};
+use crate::blobs::observed::{Detour, MembershipReport, Pulse};
 use crate::blobs::space_report::SpaceReport;
 use crate::group::handle::Group;
 use crate::net::requests::Request;
@@ -59,8 +59,7 @@ pub(crate) fn own(group: &Group) -> Pulse {
         degraded_writes,
         detours: detours(group),
         conflicting_region: has_region_conflict.then(|| host.config.region.clone()),
-        epoch,
-        is_changing_members,
+        membership: MembershipReport { epoch, is_changing_members },
         behind: group.readiness.behind(),
         unreadable_journals: group.links.unreadable().iter().map(|peer| peer.0).collect(),
         seal: host.key_seal.status().state,

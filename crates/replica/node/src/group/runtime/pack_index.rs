@@ -9,7 +9,7 @@ use types::state::{ReadError, StateRead, Table, Write};
 
 use crate::error::StartError;
 use crate::host::folder::{DataFolder, SUSPECT, write_durably};
-use crate::memory::{BUDGET_LEN_MIN, MemoryPlan};
+use crate::host::memory::{BUDGET_LEN_MIN, MemoryPlan};
 use crate::replica::check::named_bodies;
 use crate::replica::stagger::Stagger;
 

@@ -140,7 +140,7 @@ pub(crate) async fn confirm(
     let began = Instant::now();
     loop {
         let (pulses, epoch) = (pulse::refresh(group).await, group.members.current().epoch);
-        if pulses.values().all(|pulse| !pulse.is_changing_members && pulse.epoch <= epoch.0) {
+        if pulses.values().all(|pulse| !pulse.membership.is_changing_members && pulse.membership.epoch <= epoch.0) {
             let is_current = epoch == basis.epoch && basis.responders.iter().all(|other| pulses.contains_key(other));
             return if is_current { Ok(()) } else { Box::pin(check(group, member, force)).await.map(drop) };
         }
@@ -196,7 +196,7 @@ async fn probe_disks(group: &Group, except: Option<ReplicaId>) {
 fn decide(facts: &Facts, member: ReplicaId, force: bool, waited: Duration) -> Result<(), StopRefusal> {
     let (evidence, word) = (facts.evidence(), |refusal| describe(facts, Some(member), refusal));
     permit::check_votes_for_stop(&facts.voters, member, waited, facts.membership.f).map_err(word)?;
-    if facts.pulses.values().any(|pulse| pulse.is_changing_members) {
+    if facts.pulses.values().any(|pulse| pulse.membership.is_changing_members) {
         return Err(StopRefusal::Changing);
     }
     permit::check_quorum(&facts.holders, &facts.voters, member, force).map_err(word)?;
