@@ -1,6 +1,7 @@
 """Measures how fast a lifecycle rule expires objects across regions.
 
-The rule has a date in the past, so all objects are due at once. The rate is that between 10 % and 90 % of the removals.
+The rule has a date in the past, so all objects are due at once. A member counts removals at the end of each pass over 50,000
+versions, so the rate is that from the end of the first pass to the end of the last.
 """
 
 import base64
@@ -21,6 +22,7 @@ RULE = (
 )
 # Ends a run that hangs.
 TIMEOUT_SECONDS = 1800
+PASS_VERSIONS = 50_000
 
 
 def set_rule(system: Any) -> None:
@@ -45,12 +47,14 @@ def main() -> None:
     parser.add_argument("set", nargs="?", default="gcp3", choices=list(wan.SETS), help="the network")
     parser.add_argument("--objects", type=int, default=200_000, help="default: %(default)s")
     options = parser.parse_args()
+    if options.objects < 2 * PASS_VERSIONS:
+        parser.error(f"--objects must be at least {2 * PASS_VERSIONS:,}, which is two passes")
     print(f"# Lifecycle rules across regions\n\n{suite.heading(options)}")
     with networks.running(networks.Defaults, options.set, options) as system:
         load = {"size": 100, "clients": 1024, "requests": options.objects, "warm_up": 0}
         wan.bench(system, system.wan.regions[0], "put", **load)()
         set_rule(system)
-        (began, first), (ended, last) = (moment_of(system, options.objects * tenths // 10) for tenths in (1, 9))
+        (began, first), (ended, last) = moment_of(system, 1), moment_of(system, options.objects)
     wan.table(sys.stdout, ["Network", "Objects", "Expired a second"], [[options.set, f"{options.objects:,}", f"{(last - first) / (ended - began):,.0f}"]])
 
 
