@@ -44,17 +44,16 @@ BACKUP, ERASURE = "Backup after one PUT", "Erasing one object"
 
 
 class Usage(NamedTuple):
-    """What a process has used since its start. `device` counts the bytes that its writes send to the disk."""
+    """What a process has used since its start."""
 
     cpu_seconds: float = 0
     read: float = 0
     written: float = 0
-    device: float = 0
 
     @classmethod
     def of(cls, pid: int) -> "Usage":
         counts = dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())
-        return cls(processes.cpu_seconds(pid), int(counts["rchar"]), int(counts["wchar"]), int(counts["write_bytes"]))
+        return cls(processes.cpu_seconds(pid), int(counts["rchar"]), int(counts["wchar"]))
 
 
 class Cost(NamedTuple):
@@ -192,12 +191,25 @@ def measure_idle(stores: list[Store], seconds: float) -> None:
         store.costs["The repair rounds of an idle hour"] = Cost(seconds, store.usage_since(usage))
 
 
-def write_ratios(store: Store, objects: int) -> tuple[float, float]:
-    """Returns the bytes of write calls and the bytes sent to the disk, for each byte of new objects."""
+def device_written(folder: pathlib.Path) -> int | None:
+    """Returns the bytes that all processes have written to the folder's block device, if it has one.
+
+    A process's own `write_bytes` is too high: it counts a whole folio of the page cache whenever a write changes a part of it.
+    """
+    os.sync()
+    device = folder.stat().st_dev
+    statistics = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    return int(statistics.read_text().split()[6]) * 512 if statistics.exists() else None
+
+
+def write_ratios(store: Store, objects: int, folder: pathlib.Path) -> tuple[float, float | None]:
+    """Returns the bytes of a member's write calls, and its share of the device's writes, for each byte of new objects."""
+    before = device_written(folder)
     with store.measuring("Storing"):
         store.write(objects, RATIO_OBJECT_LEN)
     usage, stored = store.costs["Storing"].usage, objects * RATIO_OBJECT_LEN
-    return usage.written / stored, usage.device / stored
+    after = device_written(folder)
+    return usage.written / stored, None if before is None or after is None else (after - before) / len(MEMBERS) / stored
 
 
 def show_growth(stores: list[Store], counts: list[int], peaks: list[float]) -> None:
@@ -214,9 +226,10 @@ def show_growth(stores: list[Store], counts: list[int], peaks: list[float]) -> N
     wan.table(sys.stdout, ["One member", *(f"{count:,} objects" for count in counts), "Growth"], [*rows, row("Peak memory, MiB", *peaks)])
 
 
-def show_targets(large: Store, stored: int, written: float, device: float) -> bool:
+def show_targets(large: Store, stored: int, written: float, device: float | None) -> bool:
     """Returns whether all targets are met."""
-    rows = [["Bytes written for each byte of 64 KiB objects", f"{written:.2f}", f"at most {WRITES_MAX}"], ["The same at the device", f"{device:.2f}", ""]]
+    rows = [["Bytes written for each byte of 64 KiB objects", f"{written:.2f}", f"at most {WRITES_MAX}"]]
+    rows += [["The same at the device", "unknown" if device is None else f"{device:.2f}", ""]]
     shares = {
         f"{name}: {what}, of the stored bytes": length / stored
         for name in (BACKUP, ERASURE)
@@ -245,7 +258,7 @@ def main() -> None:
     print(f"# What grows with the stored data\n\n{suite.heading(options)}")
     print(f"Three members with `--memory {options.memory}`, and objects of {options.size:,} bytes. Each figure is one measurement.\n")
     with nodes.temporary_cluster(parent=options.folder) as cluster:
-        ratios = write_ratios(Store(cluster, options.memory), options.ratio_objects)
+        ratios = write_ratios(Store(cluster, options.memory), options.ratio_objects, options.folder)
     counts = [options.objects, 10 * options.objects]
     with contextlib.ExitStack() as stack:
         stores = [Store(stack.enter_context(nodes.temporary_cluster(parent=options.folder)), options.memory) for _ in counts]
