@@ -6,6 +6,7 @@ mod bench;
 mod check;
 mod cluster;
 mod disks;
+pub(crate) mod doctor;
 mod erase;
 mod evidence;
 mod gateway;
@@ -14,6 +15,7 @@ mod help;
 mod identity;
 mod import;
 mod kms_keys;
+pub(crate) mod login;
 mod mesh;
 mod moves;
 pub(crate) mod plan;
@@ -25,6 +27,7 @@ pub(crate) mod snapshot;
 mod storage;
 mod targets;
 mod tokens;
+pub(crate) mod up;
 mod witness;
 
 use std::path::PathBuf;
@@ -95,6 +98,8 @@ pub(crate) enum Command {
         drains the node; a second signal stops it at once."
     )]
     Serve(Box<ServeArgs>),
+    /// Make this host a member of the cluster that the cluster file describes
+    Up(Box<up::UpArgs>),
     /// Run a stateless gateway in front of a cluster
     #[command(
         after_help = "Also reads the ENTANGLE_ variables of the same settings of `serve`. SIGTERM drains the gateway."
@@ -113,6 +118,8 @@ pub(crate) enum Command {
     Location(LocationCommand),
     /// Show the cluster's health, and the status of one node
     Status(StatusArgs),
+    /// Check how the cluster is set up, and give the command for each finding
+    Doctor(doctor::DoctorArgs),
     /// Show the background jobs of one node, with their progress and last errors
     #[command(after_help = "Exits with 1 if a job is failing, has panicked or is stalled.")]
     Jobs(NodeViewArgs),
@@ -158,6 +165,10 @@ pub(crate) enum Command {
         keys, backups, receipts already given out, or the directories of former members."
     )]
     Erase(EraseArgs),
+    /// Check a connection to a cluster, and save it for later commands
+    Login(login::LoginArgs),
+    /// Forget a saved connection
+    Logout(login::LogoutArgs),
     /// Manage access keys
     #[command(subcommand)]
     Keys(KeysCommand),

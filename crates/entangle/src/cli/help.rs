@@ -6,10 +6,10 @@ use super::Cli;
 
 /// Each heading with its commands.
 const SECTIONS: [(&str, &[&str]); 8] = [
-    ("Servers", &["serve", "gateway", "demo"]),
+    ("Servers", &["serve", "up", "gateway", "demo"]),
     ("Buckets and objects", &["bucket", "snapshot", "watch", "target", "erase"]),
-    ("Access", &["keys", "roles", "kms"]),
-    ("Cluster", &["status", "jobs", "cluster", "group", "location", "mesh", "autopilot"]),
+    ("Access", &["login", "logout", "keys", "roles", "kms"]),
+    ("Cluster", &["status", "doctor", "jobs", "cluster", "group", "location", "mesh", "autopilot"]),
     ("Storage", &["disk", "vault", "scrub", "seal"]),
     ("Backup and migration", &["backup", "restore", "drill", "import"]),
     ("Verification", &["receipt", "ledger", "witness"]),

@@ -13,6 +13,7 @@ mod completions;
 mod delete_bucket;
 mod demo;
 mod disks;
+mod doctor;
 mod drill;
 mod erase;
 mod every_group;
@@ -31,6 +32,7 @@ mod kms_keys;
 mod ledger;
 mod ledger_rebuild;
 mod locations;
+mod login;
 mod man;
 mod member_health;
 mod members;
@@ -60,6 +62,7 @@ mod status;
 mod storage;
 mod targets;
 mod trust;
+mod up;
 mod upgrade;
 mod uploads;
 mod watch;
@@ -73,11 +76,12 @@ use crate::settings::Environment;
 /// Runs a command to its end.
 pub(crate) async fn run(command: Command, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     // A node opens its own directory, with its flags, and the demo's keys are thrown away.
-    if !matches!(command, Command::Serve(_) | Command::Demo(_)) {
+    if !matches!(command, Command::Serve(_) | Command::Up(_) | Command::Demo(_)) {
         crate::settings::kms::open_on_demand(environment.clone());
     }
     match command {
         Command::Serve(args) => Box::pin(serve::run(&args, console, environment)).await,
+        Command::Up(args) => Box::pin(up::run(&args, console, environment)).await,
         Command::Gateway(args) => Box::pin(gateway::run(&args, console, environment)).await,
         Command::Demo(args) => Box::pin(demo::run(&args, console)).await,
         Command::Cluster(ClusterCommand::Init(args)) => cluster::run_init(&args, console, environment),
@@ -102,6 +106,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Group(command) => Box::pin(groups::run(&command, console, environment)).await,
         Command::Location(command) => Box::pin(locations::run(&command, console, environment)).await,
         Command::Status(args) => status::run(&args, console, environment).await,
+        Command::Doctor(args) => Box::pin(doctor::run(&args, console, environment)).await,
         Command::Jobs(args) => jobs::run(&args, console, environment).await,
         Command::Scrub(args) => scrub::run(&args, console, environment).await,
         Command::Seal(command) => Box::pin(seal::run(&command, console, environment)).await,
@@ -124,6 +129,8 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Ledger(LedgerCommand::Prove(args)) => evidence::run_prove(&args, environment).await,
         Command::Ledger(LedgerCommand::Evidence(args)) => evidence::run_evidence(&args, console, environment),
         Command::Erase(args) => erase::run(&args, console, environment).await,
+        Command::Login(args) => Box::pin(login::run_login(&args, console, environment)).await,
+        Command::Logout(args) => login::run_logout(&args, environment),
         Command::Keys(command) => Box::pin(keys::run(&command, console, environment)).await,
         Command::Kms(command) => Box::pin(kms_keys::run(&command, console, environment)).await,
         Command::Roles(command) => Box::pin(roles::run(&command, console, environment)).await,
