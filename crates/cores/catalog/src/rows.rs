@@ -99,6 +99,9 @@ pub struct NodeRow {
     /// What it says.
     #[n(1)]
     pub node: PutNode,
+    /// The command that forgot the node. The row stays, so that its number is not given again. From cluster version 9.
+    #[n(2)]
+    pub forgotten: Option<OrderKey>,
 }
 
 /// A join token that was used (`t`); it goes once the token has expired.

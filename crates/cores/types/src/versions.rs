@@ -206,3 +206,5 @@ pub const LOGIC_WITH_BLOCK_HASHES: u32 = 9;
 pub const LOGIC_WITH_TAKEOVER_RECORDS: u32 = 9;
 /// The cluster version in which a restored root [recovers its rows](crate::groups::Offer) from the other groups.
 pub const LOGIC_WITH_ROOT_RECOVERY: u32 = 9;
+/// The cluster version in which a node that was never a member can be [forgotten](crate::command::Operate::ForgetNode).
+pub const LOGIC_WITH_FORGOTTEN_NODES: u32 = 9;

@@ -285,6 +285,10 @@ fn describe(fact: &mut Fact, command: &Command) {
             *key = format!("strict/{}", if *is_on { "on" } else { "off" });
             detail.configuration = configuration(command);
         }
+        Op::Operate(Operate::ForgetNode(replica)) => {
+            *key = format!("forgotten/{replica}");
+            detail.configuration = configuration(command);
+        }
         Op::Operate(Operate::SetQkdPolicy(..)) => {
             *key = "qkd".to_owned();
             detail.configuration = configuration(command);

@@ -69,9 +69,24 @@ pub(crate) fn put_node(run: &mut Run<'_>, op: &PutNode) -> Result<Outcome, Stop>
         return Err(Refusal::Invalid(format!("a cluster has at most {NODES_MAX} nodes")).into());
     }
     standing::ensure_node(run, op.member.replica, &op.region)?;
-    run.draft.put_row(place, &NodeRow { order: run.order(0), node: op.clone() });
+    let forgotten = known.and_then(|row| row.forgotten);
+    run.draft.put_row(place, &NodeRow { order: run.order(0), node: op.clone(), forgotten });
     standing::touch_map(run)?;
     Ok(Outcome::Done)
+}
+
+/// Marks a node that was never a member as gone. A member leaves with a new epoch instead.
+pub(super) fn forget_node(run: &mut Run<'_>, replica: ReplicaId) -> Result<(), Stop> {
+    let place = key::node(replica);
+    let is_founder = |row: GenesisRow| row.genesis.members.iter().any(|member| member.replica == replica);
+    let was_member = run.draft.row::<EpochRow>(&key::epoch())?.is_some_and(|row| row.ever.contains(&replica))
+        || run.draft.row::<GenesisRow>(&key::genesis())?.is_some_and(is_founder);
+    let Some(row) = run.draft.row::<NodeRow>(&place)?.filter(|_| !was_member) else {
+        return Err(Refusal::Invalid(format!("node {replica} is not waiting to become a member")).into());
+    };
+    let forgotten = row.forgotten.or(Some(run.order(0)));
+    run.draft.put_row(place, &NodeRow { forgotten, ..row });
+    Ok(())
 }
 
 /// Says something of a zone, or takes back what was said.
@@ -118,7 +133,7 @@ pub(crate) fn admit_node(run: &mut Run<'_>, op: &AdmitNode, fact: &mut Fact) -> 
     let order = run.order(0);
     let member = Member { replica, name: Member::name_of(founding.genesis.cluster, replica), key: op.key };
     let node = PutNode { member, region: op.region.clone(), mesh: op.mesh.clone(), label: op.label.clone() };
-    run.draft.put_row(key::node(replica), &NodeRow { order, node });
+    run.draft.put_row(key::node(replica), &NodeRow { order, node, forgotten: None });
     let used = TokenRow { order, expires_s: op.expires_s, identity: op.identity, replica };
     spend_token(run, &op.token, &used)?;
     fact.key = replica.to_string();

@@ -1,10 +1,11 @@
-//! `*` The maintenance permit, revoked gateway tokens, QKD policies and strict mode.
+//! `*` The maintenance permit, revoked gateway tokens, QKD policies, strict mode and forgotten nodes.
 
 use types::command::{Operate, QKD_RULES_MAX, QkdPolicy, QkdScope, REVOKED_TOKENS_MAX};
 use types::groups::GroupState;
 use types::state::Table;
 use types::{Outcome, Refusal};
 
+use super::cluster::forget_node;
 use super::standing::ensure_root;
 use crate::check::ensure;
 use crate::context::{Run, Stop};
@@ -31,6 +32,7 @@ pub(crate) fn operate(run: &mut Run<'_>, op: Operate) -> Result<Outcome, Stop> {
             ensure_root(run)?;
             run.draft.put_row(key::STRICT, &StrictRow { is_on });
         }
+        Operate::ForgetNode(replica) => forget_node(run, replica)?,
         Operate::SetQkdPolicy(scope, policy) => set_qkd_policy(run, scope, policy)?,
         Operate::RevokeGatewayToken(id) if run.draft.row::<RevokedTokenRow>(&key::revoked_token(id))?.is_some() => {}
         Operate::RevokeGatewayToken(id) => {

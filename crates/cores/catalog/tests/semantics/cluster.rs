@@ -1,7 +1,7 @@
 //! The first configuration, and access keys.
 
 use catalog::query;
-use types::command::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Member, PutAccessKey, PutNode};
+use types::command::{AdmitNode, BeginEpoch, DeleteAccessKey, Genesis, Member, Operate, PutAccessKey, PutNode};
 use types::fact::{FactKind, FactOutcome};
 use types::identity::{
     IdentityChange, PreviousSecret, PutKey, Rights, Role, Rotation, RotationStage, TrustedClaim, WebIdentity,
@@ -183,6 +183,30 @@ fn a_node_is_taken_in_once_for_each_token_and_no_number_is_given_twice() {
 }
 
 #[test]
+fn a_forgotten_node_stays_forgotten_and_keeps_its_number() {
+    let mut world = World::empty();
+    world.run(Op::Genesis(genesis()));
+    let forget = |replica| Op::Operate(Operate::ForgetNode(ReplicaId(replica)));
+    assert_eq!(catalog::logic_needed(&forget(3)), 9);
+    world.run(Op::AdmitNode(admit(1, 1, "a")));
+    world.run(Op::AdmitNode(admit(2, 2, "b")));
+    world.run(Op::BeginEpoch(BeginEpoch { membership: vec![1], members: vec![ReplicaId(1), ReplicaId(2)] }));
+    for member_or_unknown in [1, 2, 4] {
+        assert!(matches!(world.refused(forget(member_or_unknown)), Refusal::Invalid(_)), "{member_or_unknown}");
+    }
+    let last = |world: &World| query::nodes(&world.state).unwrap().pop().unwrap();
+    // Members of every build must store the same bytes for a node that is not forgotten: an array of two fields.
+    assert_eq!(minicbor::to_vec(last(&world)).unwrap()[0], 0x82);
+    assert_eq!(world.run(forget(3)), Outcome::Done);
+    let row = last(&world);
+    assert!(row.forgotten.is_some());
+    assert_eq!(world.run(forget(3)), Outcome::Done);
+    world.run(Op::PutNode(row.node));
+    assert_eq!(last(&world).forgotten, row.forgotten);
+    assert_eq!(world.run(Op::AdmitNode(admit(3, 3, "c"))), Outcome::Admitted(ReplicaId(4)));
+}
+
+#[test]
 fn a_token_that_expired_is_refused_and_forgotten() {
     let mut world = World::empty();
     world.run(Op::Genesis(genesis()));
@@ -233,7 +257,7 @@ fn strict_mode_refuses_implied_rights_when_the_command_is_executed() {
     };
     assert_eq!(catalog::logic_needed(&add("early", true)), world.logic);
     assert_eq!(world.run(add("early", true)), Outcome::Done);
-    assert_eq!(world.run(Op::Operate(types::command::Operate::SetStrict(true))), Outcome::Done);
+    assert_eq!(world.run(Op::Operate(Operate::SetStrict(true))), Outcome::Done);
     assert_eq!(world.run(add("late", true)), Outcome::Refused(Refusal::AccessChanged));
     assert!(query::access_key(&world.state, "late").unwrap().is_none());
     assert_eq!(world.run(add("stated", false)), Outcome::Done);

@@ -75,4 +75,7 @@ pub enum Operate {
     /// Sets whether a new access key must state its rights. Only the root group executes it.
     #[n(11)]
     SetStrict(#[n(0)] bool),
+    /// Marks a node that has joined, and was never a member, as gone for good.
+    #[n(12)]
+    ForgetNode(#[n(0)] ReplicaId),
 }

@@ -74,14 +74,15 @@ impl Members {
         self.state.read(|rows| query::nodes(rows))
     }
 
-    /// The nodes that were members and are no longer.
+    /// The nodes that have left for good: former members, and nodes that were forgotten before they became members.
     pub(crate) fn departed(&self) -> Result<BTreeSet<ReplicaId>, ReadError> {
-        let Some(row) = self.state.read(|rows| query::epoch(rows))? else { return Ok(BTreeSet::new()) };
+        let forgotten = self.nodes()?.into_iter().filter_map(|row| row.forgotten.map(|_| row.node.member.replica));
+        let Some(row) = self.state.read(|rows| query::epoch(rows))? else { return Ok(forgotten.collect()) };
         let stated = decode_membership(&row.membership)?;
         // The state may record an epoch just before it is published. A node that joins with that epoch has not left.
         let known = self.current();
         let newest: &Membership = if stated.epoch > known.epoch { &stated } else { &known };
-        Ok(row.ever.into_iter().filter(|node| !newest.has(*node)).collect())
+        Ok(row.ever.into_iter().chain(forgotten).filter(|node| !newest.has(*node)).collect())
     }
 
     /// The founders and the nodes in the directory, with their keys, ordered by replica ID.

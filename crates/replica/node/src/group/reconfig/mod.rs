@@ -2,6 +2,7 @@
 
 pub(crate) mod bodies;
 pub(crate) mod drain;
+pub(crate) mod forget;
 mod learner;
 pub(crate) mod policy;
 pub(crate) mod secure;
@@ -45,7 +46,7 @@ pub enum Change {
     AddArbiter(ReplicaId),
     /// This member gets the role.
     SetRole(ReplicaId, MemberRole),
-    /// This member leaves.
+    /// This member leaves, or this node, which has only joined, is forgotten.
     Remove(ReplicaId),
     /// The second takes the place and the role of the first.
     Replace(ReplicaId, ReplicaId),
@@ -223,8 +224,11 @@ pub(crate) async fn change(
     {
         // What cannot be is refused before anything is fetched for it.
         next(&group.members.current(), change, None)?;
+        forget::check_not_forgotten(group, node)?;
         learner::await_learned(&group.host, &group.links, node).await?;
         Box::pin(confirm_key(group, node)).await?;
+        // The state transfer may have taken hours.
+        forget::check_not_forgotten(group, node)?;
     }
     // Others may have changed the members meanwhile.
     let present = group.members.current();

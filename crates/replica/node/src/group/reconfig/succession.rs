@@ -5,7 +5,7 @@ use std::time::Duration;
 use types::ReplicaId;
 use types::state::ReadError;
 
-use super::{Change, MemberRole, change, learner};
+use super::{Change, MemberRole, change, forget, learner};
 use crate::error::{ChangeError, WriteError};
 use crate::group::handle::Group;
 use crate::net::requests::Request;
@@ -16,6 +16,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Makes a joined node a member at its own request: in the place and role of the member whose name it has, or else in
 /// addition, with `role`.
 pub(crate) async fn promote(group: &Group, node: ReplicaId, role: MemberRole) -> Result<(), ChangeError> {
+    forget::check_not_forgotten(group, node)?;
     let Some(old) = predecessor(group, node)? else {
         return change(group, Change::add_as(node, role), false, &|| Ok(())).await.map(drop);
     };
