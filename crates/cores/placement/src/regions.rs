@@ -1,5 +1,7 @@
 //! What the loss of a region costs a group: whether it keeps serving, and whether acknowledged writes survive.
 
+use std::collections::BTreeSet;
+
 use types::storage::Rule;
 
 use crate::holders::{Holders, State};
@@ -63,7 +65,21 @@ pub fn without(holders: &Holders, rules: &[Rule], region: &str, stored: Stored) 
         }
         Stored::Unknown(reason) => findings.push((UNKNOWN, format!("unknown: {reason}"))),
     }
+    if let Some(other) = other_spelling(&holders.regions(), region) {
+        findings.push((UNKNOWN, format!("unknown: {other} differs only in case, and probably fails with {region}")));
+    }
     findings
+}
+
+/// A known region that differs from `region` only in case. Placement takes them for two regions, but they are one site.
+pub fn other_spelling<'a>(known: &BTreeSet<&'a str>, region: &str) -> Option<&'a str> {
+    known.iter().copied().find(|other| *other != region && other.eq_ignore_ascii_case(region))
+}
+
+/// The first two regions of members and vaults that differ only in case.
+pub fn two_spellings(holders: &Holders) -> Option<[&str; 2]> {
+    let regions = holders.regions();
+    regions.iter().find_map(|region| Some([*region, other_spelling(&regions, region)?]))
 }
 
 /// The slow path decides with `f + 1` members, and a recovery needs `n - f`. So the limit is `f`, even if a majority is left.
@@ -154,6 +170,16 @@ mod tests {
         assert_eq!(plan(&sites, &code(2, 1), &["a", "b", "d"]), "yyy yyy yyy yyy");
         assert_eq!(plan(&sites, &code(2, 1), &["a", "a", "b"]), "nnn yyy yyy");
         assert_eq!(plan(&sites, &code(1, 1), &["a", "b", "b"]), "nyy nyy yyy");
+    }
+
+    #[test]
+    fn a_region_with_two_spellings_is_not_promised() {
+        let mut sites = Sites::of_letters("abc", 1);
+        assert_eq!(plan(&sites, &code(2, 1), &["A", "b", "c"]), "??? ??? yyy yyy");
+        assert_eq!(two_spellings(&Holders::new(sites.clone())), None);
+        sites.members[2].region = "A".to_owned();
+        assert_eq!(plan(&sites, &Rule::MEMBERS, &[]), "??? ??? yyy");
+        assert_eq!(two_spellings(&Holders::new(sites)), Some(["A", "a"]));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::margins::Margins;
 use super::measurement::{Census, DiskMark, RegionCensus, degraded_writes_seen};
 use super::promise::Promise;
 use crate::holders::{Holders, State, Vault};
-use crate::regions::Stored;
+use crate::regions::{Stored, two_spellings};
 use crate::tolerance::{Tolerance, tolerates};
 
 /// Why the redundancy of the stored objects is unknown.
@@ -87,7 +87,8 @@ impl<'a> Evidence<'a> {
         // A member that is not ready still serves its files, so the loss of its region counts.
         let regions = sites.regions_within(members as usize, |member| self.reports.contains_key(&member));
         let regions = (regions as u32).min(margins.vault_regions.unwrap_or(u32::MAX));
-        let regions = if self.reports.values().any(|report| report.has_region_conflict) { 0 } else { regions };
+        let has_conflict = self.reports.values().any(|report| report.has_region_conflict);
+        let regions = if has_conflict || two_spellings(self.holders).is_some() { 0 } else { regions };
         let has_disks = sites.holders().iter().filter_map(|id| self.reports.get(id)).any(|report| report.has_disks);
         Some(Figures {
             members,

@@ -80,6 +80,12 @@ impl Admission {
             let restored = KnownNode { replica, name, region, key, mesh, founder: false };
             return self.hand_keys(replica, newcomer, (vec![restored], origin), false, first_start);
         }
+        if let Some(region) = node.other_spelling(&introduction.region).map_err(busy)? {
+            let given = &introduction.region;
+            return Err(other(format!(
+                "the region {region} exists, and {given} would count as another; start this node with --region {region}"
+            )));
+        }
         let succeeds = self.predecessor(node, &newcomer.name, runtime)?;
         let admit = AdmitNode {
             token: newcomer.token,

@@ -16,7 +16,7 @@ use types::{Op, Outcome, ReplicaId};
 use super::Node;
 use crate::config::Engine;
 use crate::error::{ChangeError, WriteError};
-use crate::group::reconfig::{Change, succession};
+use crate::group::reconfig::{Change, forget, succession};
 
 /// What is said of a zone, and how it is with this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,7 +51,7 @@ impl Node {
         self.group().members.nodes()
     }
 
-    /// The nodes that were members once and are none any more, as far as the state here tells.
+    /// The former members and the forgotten nodes, as far as the state here tells.
     pub fn departed(&self) -> Result<BTreeSet<ReplicaId>, ReadError> {
         self.group().members.departed()
     }
@@ -62,6 +62,19 @@ impl Node {
         let mut named: Vec<ReplicaId> = named.map(|row| row.node.member.replica).collect();
         named.sort_unstable();
         Ok(named)
+    }
+
+    /// How this group writes `region`, if it has a node or a vault there and differs from `region` only in case.
+    pub fn other_spelling(&self, region: &str) -> Result<Option<String>, ReadError> {
+        let (rows, departed, vaults) = (self.nodes()?, self.departed()?, self.group().blobs.vaults()?);
+        let present = rows.iter().filter(|row| !departed.contains(&row.node.member.replica));
+        let mut known: BTreeSet<&str> = present.map(|row| row.node.region.as_str()).collect();
+        known.extend(vaults.handles.iter().map(|vault| vault.region()));
+        // A single node is not in the directory, and a founder enters it a moment after its first start.
+        if !rows.iter().any(|row| row.node.member.replica == self.replica()) {
+            known.insert(self.group().host.config.region.as_str());
+        }
+        Ok(placement::regions::other_spelling(&known, region).filter(|_| !known.contains(region)).map(str::to_owned))
     }
 
     /// Tells the node how to count its clients' requests in flight, which it finishes before it is removed from its
@@ -158,12 +171,21 @@ impl Node {
     /// large objects. Whoever leaves has to run until then, unless it is lost.
     #[boxed]
     pub async fn change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
-        Box::pin(self.change_with_permit(change, false)).await
+        Box::pin(self.forget_or_change(change, false)).await
     }
 
     /// The same, even if some large objects cannot be given enough copies.
     #[boxed]
     pub async fn force_change(&self, change: Change) -> Result<Arc<Membership>, ChangeError> {
-        Box::pin(self.change_with_permit(change, true)).await
+        Box::pin(self.forget_or_change(change, true)).await
+    }
+
+    async fn forget_or_change(&self, change: Change, force: bool) -> Result<Arc<Membership>, ChangeError> {
+        if let Change::Remove(node) = change
+            && Box::pin(forget::if_waiting(self.group(), node)).await?
+        {
+            return Ok(self.membership());
+        }
+        Box::pin(self.change_with_permit(change, force)).await
     }
 }

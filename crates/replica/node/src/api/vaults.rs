@@ -39,6 +39,12 @@ impl Node {
             let advice = "this cluster is a restored copy, and writes to no vault until `entangle cluster release`";
             return Err(StorageError::Invalid(advice.to_owned()));
         }
+        if let Some(region) = self.other_spelling(&spec.region)? {
+            return Err(StorageError::Invalid(format!(
+                "the region {region} exists, and {} would count as another; write --region {region}",
+                spec.region
+            )));
+        }
         let known = group.blobs.vaults()?.named(&spec.name).cloned();
         // Adding a vault again must not mark the empty mount point of a vault that holds data.
         if let Some(known) = known.as_ref().filter(|known| known.row.spec == spec) {

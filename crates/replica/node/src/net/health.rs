@@ -220,7 +220,9 @@ impl ClusterHealth {
         for group in &self.groups {
             let suffix = if self.groups.len() > 1 { format!(" (group {})", group.name) } else { String::new() };
             for all in &mut losses {
-                let own = group.regions.iter().flatten().find(|own| own.region == all.region);
+                // Another group may write the same region in another case.
+                let alike = group.regions.iter().flatten().filter(|own| own.region.eq_ignore_ascii_case(&all.region));
+                let own = alike.max_by_key(|own| own.region == all.region);
                 if let Some(own) = own {
                     all.lower(own.answers(), own.reasons.iter().map(|reason| format!("{reason}{suffix}")));
                 } else if group.regions.is_none() {

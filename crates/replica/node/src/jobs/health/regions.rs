@@ -1,6 +1,7 @@
 //! Words what the loss of each region would cost, and the problems that concern regions.
 
 use placement::health::evidence::UNCHECKED;
+use placement::regions::two_spellings;
 use types::ReplicaId;
 
 use super::facts::Facts;
@@ -43,7 +44,23 @@ pub(super) fn conflict_problems(facts: &Facts) -> Vec<Problem> {
         );
         runbooks::OTHER_REGION.problem(Degraded, text)
     };
-    conflicts(facts).map(problem).collect()
+    conflicts(facts).map(problem).chain(spelling_problem(facts)).collect()
+}
+
+/// Joins refuse a second spelling, but older releases did not, and two nodes may join at once.
+fn spelling_problem(facts: &Facts) -> Option<Problem> {
+    let [wrong, right] = two_spellings(&facts.holders)?;
+    let advice = match facts.holders.sites.members.iter().find(|member| member.region == wrong) {
+        Some(member) => format!(
+            "join a node with `--region {right}`, and run `entangle cluster replace {} NEW --force`",
+            facts.label(member.id)
+        ),
+        None => format!("add a vault with `--region {right}`, and remove the one in {wrong}"),
+    };
+    let text = format!(
+        "the regions {wrong} and {right} differ only in case, so copies that look spread may be at one site ({advice})"
+    );
+    Some(runbooks::OTHER_REGION.problem(Degraded, text))
 }
 
 /// The data that is in fewer regions than its placement asks for.
