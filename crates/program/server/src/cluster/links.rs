@@ -111,6 +111,11 @@ impl Links {
         };
         let reached = mesh.advertise.clone().or_else(|| mesh.listen.and(reachable(endpoint.local_address())));
         note_address(&mut record.lock(), own, reached, &keys)?;
+        if record.lock().node(own).is_some_and(|own| own.mesh.is_none()) {
+            tracing::warn!(
+                "other nodes cannot dial this one, and two such members have no direct link; give it --mesh-advertise HOST:PORT"
+            );
+        }
         endpoint.set_peers(peers(&record.lock()));
         let (events, accepted, gateways) = (Some(events), Some(accepted), Connected::default());
         Ok(Some(Self {

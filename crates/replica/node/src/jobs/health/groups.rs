@@ -108,7 +108,7 @@ fn exchange_problem(root: &Group, other: &GroupInfo) -> Option<Problem> {
     if other.state == GroupState::Forming {
         return Some(runbooks::FORMING_GROUP.problem(
             HealthState::Degraded,
-            "the group is forming: it lacks members or a copy of the root's keys (run `entangle serve --join TOKEN` with a token of the group)",
+            "the group is forming: it lacks members or a copy of the root's keys (run `entangle serve --join TOKEN --region REGION --mesh-advertise HOST:PORT` with a token of the group)",
         ));
     }
     let Ok(lag) = root.cluster.lag(other.id) else {

@@ -62,10 +62,27 @@ pub(super) fn lasting(facts: &Facts) -> impl Iterator<Item = BrokenPath> {
     present(facts).filter(|path| path.age >= LASTING)
 }
 
-/// One for each pair of members.
+/// Whether the loss of one more member may split the group.
+pub(super) fn is_needed(facts: &Facts) -> bool {
+    lasting(facts).next().is_some() || !without_address(facts).is_empty()
+}
+
+/// The members without a mesh address, if there are several. None can dial another, so there is no detour to wait for.
+fn without_address(facts: &Facts) -> Vec<ReplicaId> {
+    let has_none = |member: &ReplicaId| facts.node(*member).is_some_and(|node| node.mesh.is_empty());
+    let members: Vec<ReplicaId> = facts.membership.members.iter().copied().filter(has_none).collect();
+    if members.len() > 1 { members } else { Vec::new() }
+}
+
+fn describe_without_address(facts: &Facts, members: &[ReplicaId]) -> String {
+    let names: Vec<String> = members.iter().map(|member| facts.label(*member)).collect();
+    format!("{} have no mesh address, and so no direct link", names.join(" and "))
+}
+
+/// One for the members without an address, and one for each other pair of members.
 pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
-    let mut pairs = BTreeMap::new();
-    for path in lasting(facts) {
+    let (mut pairs, hidden) = (BTreeMap::new(), without_address(facts));
+    for path in lasting(facts).filter(|path| !path.ends.iter().all(|end| hidden.contains(end))) {
         let [from, to] = path.ends;
         pairs.entry((from.min(to), from.max(to))).or_insert(path);
     }
@@ -74,14 +91,21 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
         let text = format!("{fault} (restore the direct path; `entangle mesh explain {from} {to}` shows it)");
         runbooks::RELAYED.problem(Degraded, text)
     };
-    pairs.into_values().map(problem).collect()
+    let of_addresses = (!hidden.is_empty()).then(|| {
+        let fault = describe_without_address(facts, &hidden);
+        runbooks::RELAYED.problem(Degraded, format!("{fault} (restart them in turn with `--mesh-advertise HOST:PORT`)"))
+    });
+    of_addresses.into_iter().chain(pairs.into_values().map(problem)).collect()
 }
 
 /// Another relay may take over from one in the lost region, but no member reports whether there is one.
 pub(super) fn lower(facts: &Facts, loss: &mut RegionLoss) {
     let is_inside = |node: ReplicaId| facts.node(node).is_some_and(|node| node.region == loss.region);
     let broken = lasting(facts).find(|path| path.relay.is_none_or(is_inside) && !path.ends.into_iter().any(is_inside));
-    if let Some(path) = broken.filter(|_| loss.serves == Some(true)) {
-        loss.lower([None, Some(true), Some(true)], [format!("unknown: {}", path.describe(facts))]);
+    let hidden: Vec<ReplicaId> = without_address(facts).into_iter().filter(|member| !is_inside(*member)).collect();
+    let fault = (hidden.len() > 1).then(|| describe_without_address(facts, &hidden));
+    let fault = fault.or_else(|| broken.map(|path| path.describe(facts)));
+    if let Some(fault) = fault.filter(|_| loss.serves == Some(true)) {
+        loss.lower([None, Some(true), Some(true)], [format!("unknown: {fault}")]);
     }
 }

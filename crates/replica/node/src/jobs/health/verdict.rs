@@ -61,7 +61,7 @@ fn evaluate(group: &Group, name: String, kms_problems: fn(&Facts) -> Vec<Problem
 }
 
 fn figures(facts: &Facts, losses: Option<&[RegionLoss]>) -> Option<Tolerance> {
-    let needs_relay = relays::lasting(facts).next().is_some();
+    let needs_relay = relays::is_needed(facts);
     let survives_each = losses.is_some_and(|losses| losses.iter().all(|loss| loss.answers() == [Some(true); 3]));
     let Figures { members, regions, disks, vaults } = facts.evidence().figures(needs_relay, survives_each)?;
     Some(Tolerance { members, regions, disks, vaults })
