@@ -14,7 +14,7 @@ pub struct Members {
     pub epoch: u32,
     /// How many members may fail.
     pub faults: u32,
-    /// The cluster version.
+    /// The cluster version of the epoch. A single member runs a newer one: see [`MemberRoles::cluster_version()`].
     pub logic: u32,
     /// The newest cluster version that the responding node supports. Since 0.2.0.
     pub logic_max: Option<u32>,
@@ -41,7 +41,7 @@ pub struct Node {
     pub mesh: String,
     /// Whether it is a member.
     pub member: bool,
-    /// Whether it was a member, and so can never be one again. Since 0.2.0.
+    /// Whether it was removed, and so can never be a member. Since 0.2.0.
     pub departed: Option<bool>,
 }
 
@@ -137,13 +137,22 @@ pub struct MemberRoles {
     /// The members that are arbiters; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arbiters: Vec<u32>,
+    /// The cluster version that the group runs. With a single member, it can be above `logic`. Since 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_version: Option<u32>,
 }
 
 impl MemberRoles {
     /// Adds the roles to a list of members.
     #[must_use]
     pub fn new(listed: Members, arbiters: Vec<u32>) -> Self {
-        Self { listed, arbiters }
+        Self { listed, arbiters, cluster_version: None }
+    }
+
+    /// The cluster version that the group runs, or that of its epoch if the node is too old to say.
+    #[must_use]
+    pub fn cluster_version(&self) -> u32 {
+        self.cluster_version.unwrap_or(self.listed.logic)
     }
 }
 

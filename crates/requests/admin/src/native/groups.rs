@@ -89,7 +89,7 @@ impl NativeRoutes {
     pub(super) async fn add_group(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
         let NewGroup { name, mut regions, members } = document(context, ("group", SMALL_DOCUMENT_LEN_MAX))?;
         if self.tokens.is_none() {
-            let advice = "Restart it with --bootstrap, which keeps its data.";
+            let advice = "Restart it with --bootstrap and --mesh-advertise HOST:PORT, which keeps its data.";
             return Err(s3_error!(
                 InvalidRequest,
                 "This node belongs to no cluster, so no group can join it. {advice}"
@@ -283,7 +283,7 @@ impl NativeRoutes {
         let mut groups: Vec<Group> = map.groups.iter().map(|group| describe(map, group)).collect();
         if let Some(group) = groups.iter_mut().find(|group| group.id == own.0) {
             let (ready, reachable) = (node.ready(), node.health().reachable as u64);
-            group.health = Some(GroupHealth { ready: ready.is_ok(), reachable, logic: node.membership().logic });
+            group.health = Some(GroupHealth { ready: ready.is_ok(), reachable, logic: node.cluster_version() });
             group.trouble = ready.err().map(|reason| reason.to_string());
             // A single node is in no directory.
             if group.members.is_empty() && own == GroupId::ROOT {

@@ -42,7 +42,9 @@ impl NativeRoutes {
             nodes,
             health: Some(documents::health(node.health())),
         };
-        json(StatusCode::OK, &MemberRoles::new(listed, membership.arbiters.iter().map(|member| member.0).collect()))
+        let mut roles = MemberRoles::new(listed, membership.arbiters.iter().map(|member| member.0).collect());
+        roles.cluster_version = Some(node.cluster_version());
+        json(StatusCode::OK, &roles)
     }
 
     pub(super) async fn change_members(&self, context: &RequestContext) -> S3Result<S3Response<Body>> {
