@@ -271,6 +271,7 @@ interface Members {
   faults: number;
   logic: number;
   logic_max: number;
+  cluster_version?: number;
   maintenance: number | null;
   nodes: { replica: number; name: string; region: string; mesh: string; member: boolean; departed: boolean }[];
 }

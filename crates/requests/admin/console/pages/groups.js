@@ -242,7 +242,7 @@ async function issueTokens(group, wanted) {
     ),
     tokens,
     h("p", "", "Then run:"),
-    copyable("the command", `entangle serve --join @token --region ${region} --mesh-advertise HOST:9700`),
+    copyable("the command", `entangle serve --join @token --region ${region} --mesh-advertise HOST:PORT`),
   );
 }
 

@@ -31,7 +31,8 @@ export function membersPage({ session, signal }) {
     const listed = now.mesh?.gateways?.length ? await unless(get("gateways", signal), 404) : undefined;
     const members = membersOf(now);
     const waiting = directory.nodes.filter(({ member, departed }) => !member && !departed);
-    const hasRoles = directory.logic >= LOGIC_WITH_ARBITERS;
+    const version = directory.cluster_version ?? directory.logic;
+    const hasRoles = version >= LOGIC_WITH_ARBITERS;
     const memberRow = (/** @type {import("../cluster.js").Member} */ member) => {
       const report = activity.members.find(({ replica }) => replica === member.replica);
       const isInMaintenance = directory.maintenance === member.replica;
@@ -79,6 +80,7 @@ export function membersPage({ session, signal }) {
       const action = session.admin && [
         button("Add", add, { about }),
         hasRoles && button("Add as arbiter", addArbiter, { style: "quiet", about }),
+        button("Remove", () => forget(node), { style: "quiet caution", about }),
       ];
       return [
         [h("strong", "", name(node.name)), h("div", "muted small", `Replica ${node.replica}`)],
@@ -101,7 +103,7 @@ export function membersPage({ session, signal }) {
       ["Clock offset", "number"],
       ["Actions", "tools"],
     ]);
-    const note = `Epoch ${directory.epoch}, cluster version ${directory.logic}, configured to tolerate ${counted(directory.faults, "failure")}`;
+    const note = `Epoch ${directory.epoch}, cluster version ${version}, configured to tolerate ${counted(directory.faults, "failure")}`;
     const canIssue = session.admin && !!now.mesh;
     return [
       !now.mesh &&
@@ -109,10 +111,10 @@ export function membersPage({ session, signal }) {
           "info",
           "This node belongs to no cluster",
           "Restart it with ",
-          h("code", "", "--bootstrap"),
+          h("code", "", "--bootstrap --mesh-advertise HOST:PORT"),
           " to add members and gateways. It keeps its data.",
         ),
-      directory.logic < directory.logic_max &&
+      version < directory.logic_max &&
         notice(
           "info",
           `Cluster version ${directory.logic_max} is available`,
@@ -219,6 +221,16 @@ function remove({ name, replica }) {
   );
 }
 
+/** @param {DirectoryNode} node */
+function forget({ name, replica }) {
+  const consequence =
+    "It can then only join again as a new node. It has the cluster’s keys, so delete its directories or rotate the keys.";
+  confirm({ title: `Remove ${name}?`, action: "Remove" }, consequence, async () => {
+    await native("POST", "members", { remove: String(replica) });
+    toast("good", `${name} was removed.`);
+  });
+}
+
 /** @param {MeshNode} member */
 async function replace({ name, replica }) {
   /** @type {Members} */
@@ -269,8 +281,9 @@ function addNode(hasRoles) {
     const isArbiter = value("role") === "arbiter";
     showToken(
       await native("POST", "tokens", { role: isArbiter ? "member" : value("role"), fingerprint, ...lifetime }),
-      `entangle serve --name NAME --region REGION --join @token${isArbiter ? " --role arbiter" : ""}`,
+      `entangle serve --name NAME --region REGION --mesh-advertise HOST:PORT --join @token${isArbiter ? " --role arbiter" : ""}`,
       `It admits ${fingerprint ? "only that" : "one"} node and expires in ${new Map(LIFETIMES).get(value("valid"))}.`,
+      "HOST:PORT is the address at which the other nodes reach the new one, such as node-4.example.org:9700.",
     );
   });
 }
@@ -292,8 +305,9 @@ async function addGateway() {
  * @param {{ token: string }} issued
  * @param {string} command
  * @param {string} validity
+ * @param {string} [hint]
  */
-function showToken({ token }, command, validity) {
+function showToken({ token }, command, validity, hint) {
   const advice = h(
     "p",
     "",
@@ -301,5 +315,6 @@ function showToken({ token }, command, validity) {
     h("code", "", "token"),
     ` on the new machine. ${validity}`,
   );
-  show("Your token", advice, copyable("the token", token), h("p", "", "Then run:"), copyable("the command", command));
+  const run = [h("p", "", "Then run:"), copyable("the command", command), hint && h("p", "muted small", hint)];
+  show("Your token", advice, copyable("the token", token), run);
 }
