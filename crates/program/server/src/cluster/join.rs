@@ -40,7 +40,8 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     if data.join("cluster").exists() {
         return Err(ClusterError::DataNotEmpty(data.clone()));
     }
-    let join_key = if token.node().is_some() { JoinKey::read(keys)? } else { None };
+    // The token admits the same key again, so a join with a stored key can be repeated after an interruption.
+    let join_key = JoinKey::read(keys)?;
     if let Some(wanted) = token.node().filter(|wanted| join_key.as_ref().map(JoinKey::fingerprint) != Some(*wanted)) {
         return Err(ClusterError::OtherNode { keys: keys.clone(), wanted });
     }
@@ -75,13 +76,13 @@ pub async fn join(config: &ServerConfig, name: Option<&str>, token: &Token) -> R
     write_cluster_key(keys, &welcome.cluster_key)?;
     welcome.rotated_keys.write(keys)?;
     identity.save(keys)?;
-    JoinKey::remove(keys)?;
     Authority::adopt(keys, &welcome.authority_key, &identity)?;
     crate::root_key::expect_credentials(keys)?;
     let requests_membership = token.role() == Role::Member || welcome.replaces_member;
     // Written last: what is there is complete.
     Record { requests_membership, origin: welcome.origin, ..Record::new(Some(region.clone()), welcome.nodes) }
         .write(keys)?;
+    JoinKey::remove(keys)?;
     tracing::info!(cluster = %identity.cluster(), replica = %identity.replica(), group = %token.group(), name, at = %joined.address, "joined");
     Ok(())
 }
