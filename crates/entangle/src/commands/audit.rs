@@ -155,5 +155,5 @@ fn line(entry: &LogEntry, group: &str) -> String {
     let point = entry.point.as_deref().map(|point| format!(" at {}", escaped(point))).unwrap_or_default();
     let action = escaped(entry.action.as_ref().unwrap_or(&entry.kind));
     let kind = format!("{}{action}", if entry.import.is_some() { "import " } else { "" });
-    format!("{}  {group}{kind:<16}  {target}{point}  by {principal}{outcome}\n", when::format(entry.time_ms))
+    format!("{}  {group}{kind:<16}  {target}{point}  by {principal}{outcome}\n", when::timestamp(entry.time_ms))
 }

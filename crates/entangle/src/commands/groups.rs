@@ -15,6 +15,7 @@ use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::remote::Remote;
 use crate::settings::{Environment, Origin, Sourced, reached};
+use crate::when;
 
 /// A change that has waited longer for a group, or a longer silence of the root, is reported as a problem.
 const LAG_MS_MAX: u64 = 30_000;
@@ -135,7 +136,7 @@ pub(super) fn describe_status(status: Option<&GroupStatus>, style: Style) -> Str
         text += &format!("  {}: {note}\n", style.bad("the group refuses requests"));
     }
     if let Some(age_ms) = status.root_contact_age_ms.filter(|age_ms| *age_ms > LAG_MS_MAX) {
-        let problem = format!("no contact with the root group for {} s", age_ms / 1000);
+        let problem = format!("no contact with the root group for {}", when::span(age_ms / 1000));
         text += &format!("  {}: keys and bucket settings may be out of date\n", style.bad(&problem));
     }
     for outbox in &status.outboxes {
@@ -304,7 +305,7 @@ fn describe(groups: &[Group], style: Style) -> String {
 fn lag_note(group: &str, pending: u64, lag_ms: u64, style: Style) -> Option<String> {
     let (group, changes) = (style.bad(&escaped(group)), counted(pending, "change", "changes"));
     (lag_ms > LAG_MS_MAX).then(|| {
-        format!("  {group} has not confirmed {changes} for {} s, and may accept revoked keys\n", lag_ms / 1000)
+        format!("  {group} has not confirmed {changes} for {}, and may accept revoked keys\n", when::span(lag_ms / 1000))
     })
 }
 

@@ -230,7 +230,7 @@ fn describe(report: &import::Report, seconds: f64, console: Console) -> String {
         (false, Some(Severity::Different)) => "The comparison found differences.",
         (false, _) => "Not everything was carried over.",
     };
-    format!("{text}\n{verdict} ({seconds:.1} s)")
+    format!("{text}\n{verdict} ({})", crate::when::elapsed(Duration::from_secs_f64(seconds)))
 }
 
 /// A file with one JSON document in each line.

@@ -2,12 +2,12 @@
 
 use api::jobs::{Job, JobState};
 
-use super::storage::{age, span};
 use crate::cli::NodeViewArgs;
 use crate::console::{Align, Console, Report, columns, count, escaped, table};
 use crate::exit::Exit;
 use crate::remote::{Remote, node_name};
 use crate::settings::Environment;
+use crate::when::{ago, span};
 
 pub(super) async fn run(args: &NodeViewArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let remote = Remote::open(&args.remote, environment)?.at_node(&args.node).await?;
@@ -26,7 +26,7 @@ pub(super) async fn run(args: &NodeViewArgs, console: Console, environment: &Env
         let name = || escaped(&job.name);
         waits.extend(job.reason.as_ref().map(|reason| (name(), escaped(reason))));
         if let (Some(error), Some(at_ms)) = (&job.last_error, job.last_error_ms) {
-            errors.push((name(), format!("{}: {}", age(at_ms), escaped(error))));
+            errors.push((name(), format!("{}: {}", ago(at_ms), escaped(error))));
         }
     }
     for (title, rows) in [("Waiting", waits), ("Last errors", errors)] {
@@ -54,7 +54,7 @@ fn row(job: &Job) -> [String; 5] {
         escaped(&job.name),
         job.state.to_string().replace('_', " "),
         progress,
-        job.last_success_ms.map_or_else(|| "-".to_owned(), age),
+        job.last_success_ms.map_or_else(|| "-".to_owned(), ago),
         count(job.failures),
     ]
 }

@@ -1,7 +1,5 @@
 //! `entangle kms`: registers the keys of SSE-KMS.
 
-use std::time::Duration;
-
 use api::kms::{KmsKey, KmsKeys, NeededKey, NewKmsKey};
 use serde_json::json;
 
@@ -149,5 +147,5 @@ fn buckets(key: &KmsKey) -> String {
 }
 
 fn cache(key: &KmsKey) -> String {
-    humantime::format_duration(Duration::from_secs(key.cache_s.into())).to_string()
+    crate::when::period(key.cache_s.into())
 }

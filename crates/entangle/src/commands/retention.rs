@@ -7,7 +7,7 @@ use serde_json::json;
 use super::every_group;
 use super::storage::archive;
 use crate::cli::LedgerRetentionArgs;
-use crate::console::{Console, Report, columns, count, counted};
+use crate::console::{Console, Report, columns, count};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
@@ -43,7 +43,7 @@ pub(super) async fn run(
         rows.extend((!storage.gaps.is_empty()).then(|| ("lost", describe_gaps(&storage.gaps))));
         let (mut text, mut json) = (columns(console.style, &rows), json!(state));
         if let Some(former) = storage.former_retention {
-            let undo = former.seconds.map_or("--off".to_owned(), |seconds| format!("--keep {seconds}s"));
+            let undo = former.seconds.map_or("--off".to_owned(), |seconds| format!("--duration {}", when::argument(seconds)));
             text.push_str(&format!(
                 "\nFrom {}, details are kept {} instead of {}.\nUntil then, `entangle ledger retention {undo}` cancels that.",
                 when::format(former.until_ms),
@@ -78,12 +78,6 @@ async fn confirm(remote: &Remote, seconds: u64, console: Console) -> Result<(), 
     Err(Failure::failed("the retention is unchanged"))
 }
 
-/// Spells out the unit, because `90m` is minutes and `90M` is months.
 fn in_words(seconds: Option<u64>) -> String {
-    match seconds {
-        None => "for ever".to_owned(),
-        Some(seconds @ 172_800..) => format!("for {} days", count(seconds / 86_400)),
-        Some(seconds) if seconds.is_multiple_of(3600) => format!("for {}", counted(seconds / 3600, "hour", "hours")),
-        Some(seconds) => format!("for {} minutes", count(seconds / 60)),
-    }
+    format!("for {}", seconds.map_or_else(|| "ever".to_owned(), when::period))
 }

@@ -98,8 +98,7 @@ fn describe(role: &Role, console: Console) -> String {
         rows.extend(claims.map(|(name, values)| ("claim", escaped(&format!("{name} is {}", values.join(" or "))))));
     }
     rows.extend(role.trusted_keys.iter().map(|id| ("trusted key", escaped(id))));
-    let longest = std::time::Duration::from_secs(role.summary.max_session_s.into());
-    rows.push(("longest session", humantime::format_duration(longest).to_string()));
+    rows.push(("longest session", crate::when::period(role.summary.max_session_s.into())));
     rows.retain(|(_, value)| !value.is_empty());
     columns(console.style, &rows)
 }

@@ -123,6 +123,6 @@ fn line(write: &LostWrite) -> String {
         Body::Missing => format!("  (not saved: {})", write.error.as_deref().unwrap_or_default()),
         Body::CustomerKey => "  (customer-provided key)".to_owned(),
     };
-    let (time, bucket, key) = (when::format(write.time_ms), &write.bucket, write.key.escape_debug());
+    let (time, bucket, key) = (when::timestamp(write.time_ms), &write.bucket, write.key.escape_debug());
     format!("  {time}  {operation:<6}  {size:>10}  s3://{bucket}/{key}{fate}\n")
 }

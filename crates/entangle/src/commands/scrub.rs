@@ -335,7 +335,7 @@ fn describe_scrub(scrub: &Scrub, hidden: Option<&HiddenCopies>, style: Style) ->
         report.repaired
     )];
     if let Some(resumed) = scrub.resumed {
-        let (percent, began) = (resumed.percent, super::storage::age(resumed.began_ms));
+        let (percent, began) = (resumed.percent, crate::when::ago(resumed.began_ms));
         lines.insert(0, format!("Resumed at {percent} % a scrub that began {began}. The figures cover the rest."));
     }
     lines.extend(scrub.metadata.iter().map(|checked| {

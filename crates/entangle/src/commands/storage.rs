@@ -1,6 +1,6 @@
 //! `entangle vault` and `bucket placement`, and the health lines that other commands share.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use api::storage::{Archive, Health, NewVault, Placement, PlacementChange, RepairReport, Storage};
 use api::storage::{
@@ -15,6 +15,7 @@ use crate::console::{Console, Report, Style, bytes, columns, count, counted, esc
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
+use crate::when::{ago, period, span};
 
 /// Removing a vault moves its contents first.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -143,7 +144,7 @@ fn warning_rows(storage: &Storage, style: Style) -> impl Iterator<Item = (String
     storage.warnings.iter().flatten().map(move |warning| ("warning".to_owned(), style.bad(&escaped(warning))))
 }
 
-fn rule(placement: &Placement) -> String {
+pub(super) fn rule(placement: &Placement) -> String {
     let vaults = escaped(&placement.vaults.join(", "));
     match (placement.data, placement.parity) {
         (1, 0) if vaults.is_empty() => "the disks of the members".to_owned(),
@@ -167,23 +168,8 @@ pub(super) fn objects(report: &RepairReport, style: Style) -> String {
     if found.is_empty() { style.good("none under-replicated or lost") } else { style.bad(&found.join(", ")) }
 }
 
-pub(super) fn age(unix_ms: u64) -> String {
-    let seconds =
-        SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().saturating_sub(unix_ms / 1000);
-    format!("{} ago", span(seconds))
-}
-
-pub(super) fn span(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
-
 fn lateness(pace: &ScrubPace) -> String {
-    let period = span(pace.period_seconds);
+    let period = period(pace.period_seconds);
     match pace.needed_seconds.filter(|needed| *needed > pace.period_seconds) {
         Some(needed) => {
             format!("it needs {} and its period is {period}: raise repair.rate or scrub.period", span(needed))
@@ -199,7 +185,7 @@ fn upkeep(monthly: &VaultUpkeep) -> String {
 }
 
 pub(super) fn archive(archive: &Archive) -> String {
-    let kept = archive.retention_seconds.map_or("for ever".to_owned(), |seconds| format!("for {}", span(seconds)));
+    let kept = archive.retention_seconds.map_or("for ever".to_owned(), |seconds| format!("for {}", period(seconds)));
     format!("{} ledger entries in {}; details are kept {kept}", count(archive.entries), bytes(archive.bytes))
 }
 
@@ -223,7 +209,7 @@ fn queued(report: &RepairReport) -> impl Iterator<Item = String> + use<> {
 }
 
 /// Members, objects, scrub and vaults.
-fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
+pub(super) fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     let (reachable, absent) = (health.reachable, health.unreachable.len() as u64);
     let mut members = format!("{reachable} of {} reachable", reachable.saturating_add(absent));
     if health.cluster.is_none() {
@@ -232,7 +218,7 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     }
     let mut state = match &health.repair {
         Some(report) if report.checked_ms > 0 => {
-            format!("{} (checked {})", objects(report, style), age(report.checked_ms))
+            format!("{} (checked {})", objects(report, style), ago(report.checked_ms))
         }
         _ => "not checked yet".to_owned(),
     };
@@ -243,7 +229,7 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     }
     state.extend(health.repair.iter().flat_map(queued).map(|work| format!("; {work}")));
     let mut scrub =
-        health.scrubbed_ms.map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", age(at)));
+        health.scrubbed_ms.map_or("none completed yet".to_owned(), |at| format!("every copy read since {}", ago(at)));
     if health.restore.is_some() {
         scrub.push_str(", except what is only in the repository");
     }
@@ -257,7 +243,7 @@ fn health_rows(health: &Health, style: Style) -> Vec<(String, String)> {
     ];
     if let Some(cluster) = &health.cluster {
         rows.splice(0..0, super::health::rows(cluster, style));
-        rows.push(("last backup".to_owned(), cluster.last_backup_ms.map_or("none recorded".to_owned(), age)));
+        rows.push(("last backup".to_owned(), cluster.last_backup_ms.map_or("none recorded".to_owned(), ago)));
     }
     if let Some((report, shards)) = health.repair.as_ref().and_then(|report| Some((report, report.shard_bytes?)))
         && shards > 0

@@ -73,7 +73,7 @@ pub(super) fn describe(targets: &[Target], style: Style) -> String {
         let buckets = if target.buckets.is_empty() { "all".to_owned() } else { escaped(&target.buckets.join(",")) };
         let lag = match target.lag_known {
             Some(false) => "unknown".to_owned(),
-            _ => format!("{} s", count(target.lag_ms / 1000)),
+            _ => crate::when::span(target.lag_ms / 1000),
         };
         rows.push([escaped(&target.arn), escaped(&target.address), buckets, count(target.delivered), lag]);
     }

@@ -12,6 +12,7 @@ use crate::console::{Align, Console, Report, bytes, count, counted, escaped, tab
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::Environment;
+use crate::when;
 
 const REQUESTS_AT_ONCE: usize = 32;
 /// The uploads that the output names. The totals cover all.
@@ -51,7 +52,7 @@ pub(super) async fn run(
     let verb = if args.abort { "Aborted " } else { "" };
     let mut text = format!("{verb}{} with {}\n", counted(total, "unfinished upload", "unfinished uploads"), bytes(len));
     if !named.is_empty() {
-        let row = |upload: &Upload| [escaped(&upload.id.key), count(upload.parts), bytes(upload.len), time(upload)];
+        let row = |upload: &Upload| [escaped(&upload.id.key), count(upload.parts), bytes(upload.len), last_active(upload)];
         text += &table(
             console.style,
             Align::Right,
@@ -98,6 +99,10 @@ async fn measure(remote: &Remote, listed: ListedUpload) -> Result<Upload, Error>
         }
     }
     Ok(upload)
+}
+
+fn last_active(upload: &Upload) -> String {
+    format!("{} ago", when::span(upload.active_at.elapsed().unwrap_or_default().as_secs()))
 }
 
 fn time(upload: &Upload) -> String {

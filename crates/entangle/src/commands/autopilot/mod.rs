@@ -2,7 +2,6 @@
 
 mod trace;
 
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::autopilot::{AutopilotStatus, Decision, Explanation, Fallback, History, Mode, ModeSet, Names, Overview};
 use api::autopilot::{
@@ -16,6 +15,7 @@ use crate::cli::AutopilotCommand;
 use crate::console::{Console, Report, Style, columns, counted, escaped, wrap};
 use crate::remote::{Remote, node_name};
 use crate::settings::Environment;
+use crate::when;
 
 /// What `cluster init` and the autopilot's commands say about leases. `status` says it only after a clock jump.
 pub(super) const CLOCK_NOTE: &str = "Read leases assume that a node's clock keeps running. A virtual machine that is \
@@ -104,7 +104,7 @@ fn mode(response: &ModeSet, style: Style) -> String {
 fn status(response: &Overview, notes: &MemberNotes, style: Style) -> String {
     let Overview { local, pilot, names, .. } = response;
     let meaning = match local.mode {
-        Mode::Off => "only zones set by hand have leases and homes",
+        Mode::Off => "only key ranges set by hand have leases and homes",
         Mode::Optimizer | Mode::Shadow | Mode::Learned => "the autopilot chooses leases and homes from the load",
         Mode::Other(_) => "this version does not know the mode",
     };
@@ -178,7 +178,7 @@ fn explanation(response: &Explanation, notes: &MemberNotes, style: Style) -> Str
     let scope = match summary.scope {
         Scope::Whole if summary.prefix.is_empty() => "are decided as one key range",
         Scope::Whole => "is decided as one key range",
-        Scope::Manual => "overlaps a zone that was set by hand, which takes precedence; see `entangle cluster zones`",
+        Scope::Manual => "overlaps a key range that was set by hand, which takes precedence; see `entangle cluster ranges`",
         Scope::Other(_) => "is not decided as a whole",
     };
     let learning = range.learning.as_ref().filter(|_| summary.scope == Scope::Whole);
@@ -223,8 +223,8 @@ fn learning_rows(learning: &Learning, names: &Names, style: Style) -> Vec<(&'sta
     if learning.is_barred {
         rows.push(("barred", style.bad("leases and homes have cost more than they saved here, and are paused")));
     }
-    let period = learning.period_s.map(|period| format!("; the load repeats every {}", duration(period)));
-    rows.push(("observed for", duration(learning.observed_s.into()) + &period.unwrap_or_default()));
+    let period = learning.period_s.map(|period| format!("; the load repeats every {}", when::span(period)));
+    rows.push(("observed for", when::span(learning.observed_s.into()) + &period.unwrap_or_default()));
     for (label, kind) in [("read forecast", 0), ("write forecast", 1)] {
         let mut weights: Vec<_> = learning.weights.iter().map(|of| ([of.reads, of.writes][kind], &of.name)).collect();
         weights.sort_by(|a, b| b.0.total_cmp(&a.0));
@@ -244,23 +244,14 @@ fn last_change(change: &LastChange, names: &Names) -> [(&'static str, String); 2
         saving => format!("{} measured over {}", ms(saving), counted(change.requests, "request", "requests")),
     };
     [
-        ("last change", format!("{} ago, from {previous}", duration(change.age_s.into()))),
+        ("last change", format!("{} ago, from {previous}", when::span(change.age_s.into()))),
         ("its saving per request", format!("{} predicted, {measured}", ms(change.predicted_saving_ms))),
     ]
 }
 
-fn duration(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        _ => format!("{} h", seconds / 3600),
-    }
-}
-
 fn history(response: &History, style: Style) -> String {
-    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let row = |decision: &Decision| {
-        let age = format!("{} ago", duration(now_s.saturating_sub(decision.time_ms / 1000)));
+        let age = when::ago(decision.time_ms);
         let range = match &decision.prefix {
             _ if decision.bucket.is_empty() => range_name(""),
             None => escaped(&format!("range {} of s3://{}", decision.id, decision.bucket)),

@@ -57,7 +57,7 @@ impl Findings {
         if !self.is_whole {
             rows.push(("other groups".to_owned(), "not checked, because this is the backup of one group".to_owned()));
         }
-        rows.push(("duration".to_owned(), format!("{:.1} s", self.duration.as_secs_f64())));
+        rows.push(("duration".to_owned(), when::elapsed(self.duration)));
         let head = if exit == Exit::Done { style.good("The drill passed.") } else { style.bad("The drill failed.") };
         let json = json!({
             "passed": exit == Exit::Done,
