@@ -7,6 +7,7 @@ mod backup_key;
 mod console;
 mod documents;
 mod groups;
+mod host;
 pub mod limits;
 mod metrics;
 mod native;
@@ -16,6 +17,7 @@ mod status;
 mod tokens;
 
 pub use console::{Console, Relay, S3Port};
+pub use host::{BoundPort, HostReport};
 pub use metrics::node_metrics;
 pub use native::{DetachedChanges, NativeRoutes, rewrite_object_request};
 pub use plan::evaluate_layout;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use api::health::RegionLosses;
+use api::host::NodeHost;
 use api::mesh::Mesh;
 use api::status::{Arbiters, GroupSpaces, LastTakeover, SlowMembers, Status, Takeover};
 use api::tokens::Gateways;
@@ -12,6 +13,7 @@ use node::Node;
 use types::ReplicaId;
 use types::takeover::StateSource;
 
+use crate::host::HostReport;
 use crate::{documents, groups};
 
 /// Supplies the `mesh` field of a node's status: the state of its links to other nodes.
@@ -83,10 +85,12 @@ pub(crate) struct NativeStatus {
     spaces: GroupSpaces,
     #[serde(flatten)]
     origin: LastTakeover,
+    #[serde(flatten)]
+    host: NodeHost,
 }
 
 impl NativeStatus {
-    pub(crate) fn new(node: &Node, status: Status) -> Self {
+    pub(crate) fn new(node: &Node, status: Status, report: &HostReport) -> Self {
         let is_slow = |member: &u32| node.measure_of(ReplicaId(*member)).is_slow();
         let mut slow = SlowMembers::default();
         slow.slow_members.extend(status.members.iter().copied().filter(is_slow));
@@ -99,7 +103,9 @@ impl NativeStatus {
         roles.arbiters.extend(node.membership().arbiters.iter().map(|member| member.0));
         let mut origin = LastTakeover::default();
         origin.takeover = node.takeover().ok().flatten().map(takeover);
-        Self { status, origin, slow, regions, roles, spaces }
+        let mut host = NodeHost::default();
+        host.host = Some(report.read());
+        Self { status, host, origin, slow, regions, roles, spaces }
     }
 }
 

@@ -25,6 +25,7 @@ pub mod disks;
 pub mod gateway;
 pub mod groups;
 pub mod health;
+pub mod host;
 pub mod identity;
 pub mod import;
 pub mod jobs;

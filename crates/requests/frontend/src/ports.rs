@@ -8,7 +8,7 @@ use std::sync::Arc;
 use access::Authorizer;
 use access::auth::Authenticator;
 use access::sts::{SignOn, Sts};
-use admin::{AdminService, Console, NativeRoutes, S3Port, node_metrics};
+use admin::{AdminService, BoundPort, Console, HostReport, NativeRoutes, S3Port, node_metrics};
 use async_recursion::async_recursion as boxed;
 use futures::future::{BoxFuture, OptionFuture};
 use node::Node;
@@ -236,6 +236,7 @@ impl Ports {
             domains: self.domains.clone(),
             ledger_public: config.ledger_public,
             links: config.links.clone(),
+            host: HostReport::new(node, self.bound_ports()),
             tokens: config.tokens.clone(),
             stopped: stopped.clone(),
         });
@@ -262,6 +263,19 @@ impl Ports {
             keep_alive_after: config.keep_alive_after,
             stopped,
         }))
+    }
+
+    fn bound_ports(&self) -> Vec<BoundPort> {
+        let config = &self.config;
+        let website_tls = self.website.as_ref().and_then(|website| website.tls.clone());
+        [
+            ("s3", Some(self.s3_address), self.tls.clone().zip(config.tls.clone())),
+            ("admin", self.admin_address(), self.admin_tls.clone().zip(config.admin_tls.clone())),
+            ("website", self.website_address(), website_tls.zip(config.website_tls.clone())),
+        ]
+        .into_iter()
+        .filter_map(|(name, address, tls)| Some(BoundPort { name, address: address?, tls }))
+        .collect()
     }
 
     fn console(&self, pipeline: &Pipeline, service: &RouterService) -> Console {

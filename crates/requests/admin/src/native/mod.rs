@@ -58,6 +58,7 @@ use s3wire::host::Domains;
 use s3wire::transaction::Transactions;
 use tokio::sync::watch::Receiver;
 
+use crate::host::HostReport;
 use crate::limits::SETTINGS_CATCH_UP_TIMEOUT;
 use crate::status::{self, LinksReport};
 use crate::tokens::TokenIssuer;
@@ -88,6 +89,8 @@ pub struct NativeRoutes {
     pub ledger_public: bool,
     /// The links to other nodes, at a node of a cluster.
     pub links: Option<LinksReport>,
+    /// The node's machine and ports.
+    pub host: HostReport,
     /// Issues tokens, at a node of a cluster.
     pub tokens: Option<TokenIssuer>,
     /// Becomes true when the ports drain, which ends all watches.
@@ -254,7 +257,7 @@ impl NativeRoutes {
         let (node, links) = (&self.node, self.links.as_ref());
         let status =
             if asks_members { Box::pin(status::with_members(node, links)).await } else { status::of(node, links) };
-        json(StatusCode::OK, &status::NativeStatus::new(node, status))
+        json(StatusCode::OK, &status::NativeStatus::new(node, status, &self.host))
     }
 }
 
