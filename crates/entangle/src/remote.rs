@@ -5,6 +5,7 @@ mod connection;
 mod member;
 mod profile;
 mod proxy;
+pub(crate) mod saved;
 
 use std::time::Duration;
 
@@ -14,8 +15,8 @@ use client::{Api, Client, Error, List, Options};
 use types::GroupId;
 use types::groups::ROOT_NAME;
 
-pub(crate) use self::connection::DEFAULT_KEYS;
-use self::connection::{Connection, KEY_ADVICE};
+use self::connection::KEY_ADVICE;
+pub(crate) use self::connection::{Connection, DEFAULT_KEYS, Source, ca_variable};
 pub(crate) use self::member::node_name;
 use crate::cli::RemoteArgs;
 use crate::exit::{Exit, Failure};
@@ -49,10 +50,7 @@ impl Remote {
     /// requests are unsigned if that profile is unusable or the node rejects its key.
     pub(crate) async fn open_public(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
         let own = Connection::without_profile(args, environment)?;
-        if own.origin.is_some() {
-            return Self::new(own, args, DEFAULT_TIMEOUT);
-        }
-        if args.profile.is_some() {
+        if own.origin.is_some() || args.profile.is_some() {
             return Self::open(args, environment);
         }
         let connection =
@@ -68,6 +66,11 @@ impl Remote {
             return Self::new(remote.connection.as_ref().clone().unsigned(reason), args, DEFAULT_TIMEOUT);
         }
         Ok(remote)
+    }
+
+    /// A client with exactly these settings. `origin` says where their access key came from.
+    pub(crate) fn with_options(options: Options, origin: String) -> Result<Self, Failure> {
+        Self::new(Connection::given(options, Some(origin)), &RemoteArgs::default(), DEFAULT_TIMEOUT)
     }
 
     fn new(connection: Connection, args: &RemoteArgs, timeout: Duration) -> Result<Self, Failure> {
@@ -90,6 +93,11 @@ impl Remote {
     pub(crate) fn for_group(&self, id: u32) -> Result<Self, Failure> {
         let client = self.client.for_group(&id.to_string()).map_err(|error| self.failure(&error))?;
         Ok(Self { client, connection: self.connection.clone() })
+    }
+
+    /// The same settings, with native requests going to the node that receives them, whatever `--group` says.
+    pub(crate) fn without_group(&self, timeout: Duration) -> Result<Self, Failure> {
+        Self::new(self.connection.as_ref().clone(), &RemoteArgs::default(), timeout)
     }
 
     /// The groups that a command for the whole cluster visits: the chosen one, or else all that have a node, by number.
@@ -187,16 +195,27 @@ impl Remote {
     pub(crate) fn failure(&self, error: &Error) -> Failure {
         let endpoint = self.client.endpoint();
         match error {
-            Error::Connect { source, .. } => Failure::new(
-                Exit::Unavailable,
-                format!(
-                    "nothing responds at {endpoint} ({}); start a node with `entangle serve`, or name another one \
-                     with --endpoint",
-                    source
-                ),
-            ),
+            Error::Connect { source, .. } => {
+                let advice = match self.connection.source {
+                    Source::Given => "start a node with `entangle serve`, or name another one with --endpoint",
+                    Source::Saved => {
+                        "this is the saved connection; check the cluster, or choose another node with `entangle login URL`"
+                    }
+                    Source::Host => {
+                        "start this host's node with `systemctl start entangle` or `entangle up`, or name another one with --endpoint"
+                    }
+                };
+                let note =
+                    if self.connection.source == Source::Given { self.connection.host_note() } else { String::new() };
+                Failure::new(Exit::Unavailable, format!("nothing responds at {endpoint} ({source}); {advice}{note}"))
+            }
             Error::Tls { source, .. } => {
-                let advice = if self.connection.options.ca.is_some() {
+                let advice = if self.connection.source == Source::Saved {
+                    "--ca, ENTANGLE_CA and AWS_CA_BUNDLE override the saved CA; if the CA has changed, run `entangle logout` \
+                     and log in again"
+                } else if self.connection.source == Source::Host && self.connection.options.ca.is_some() {
+                    "check `tls.ca` in this host's settings, and --ca, ENTANGLE_CA and AWS_CA_BUNDLE, which override it"
+                } else if self.connection.options.ca.is_some() {
                     "check that --ca names the certificate that signed the node's, and that the host name is in it"
                 } else {
                     "name the certificate to trust with --ca, or use http:// if the node does not use TLS"
@@ -225,6 +244,13 @@ impl Remote {
         };
         let message = crate::console::escaped(refused.message.trim_end_matches('.'));
         match (refused.status, refused.code.as_str()) {
+            (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") if self.connection.source == Source::Saved => {
+                Failure::failed(format!(
+                    "the node refuses {asked_by}, which has a new secret, or has expired, or was disabled or removed; \
+                     run `entangle login {}` again",
+                    self.client.endpoint()
+                ))
+            }
             (_, "InvalidAccessKeyId") => Failure::failed(format!(
                 "the node does not know {asked_by}, or it has expired or is disabled; {KEY_ADVICE}"
             )),
@@ -248,6 +274,12 @@ impl Remote {
                 Exit::NotFound,
                 format!("the node does not know this request ({code}); it may run an older release than this command"),
             ),
+            (404, code @ "NoSuchAccessKey") => {
+                Failure::new(Exit::NotFound, format!("there is no such access key ({code}); see `entangle keys list`"))
+            }
+            (400, code @ "InvalidBucketName") => {
+                Failure::failed(format!("{message} ({code}); use 3 to 63 lower-case letters, digits, dots and hyphens"))
+            }
             (404, code) => Failure::new(Exit::NotFound, format!("{message} ({code}); check the name and the version")),
             // The message names the remedy. Another attempt at this node would get the same response.
             (503, code @ "NotForwarded") => Failure::new(Exit::Unavailable, format!("{message} ({code})")),

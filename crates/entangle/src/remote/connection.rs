@@ -1,15 +1,18 @@
-//! Chooses the endpoint, access key, region and CA certificate from flags, the environment and AWS profiles.
+//! Chooses the endpoint, access key, region and CA certificate from flags, the environment, a saved connection, AWS profiles
+//! and the settings of this host.
 
 use std::path::{Path, PathBuf};
 
 use client::{Credentials, Endpoint, Options};
-use server::credentials;
+use server::credentials::{self, CredentialsError};
 
 use super::aws_file::AwsFile;
 use super::profile::{self, Profile};
+use super::saved::{Saved, SavedConnections};
 use crate::cli::RemoteArgs;
 use crate::exit::Failure;
 use crate::settings::Environment;
+use crate::settings::host::HostSettings;
 
 /// The keys directory of a node that runs with the defaults in the current directory.
 pub(crate) const DEFAULT_KEYS: &str = "entangle-data-keys";
@@ -18,12 +21,26 @@ pub(super) const KEY_ADVICE: &str =
     "set ENTANGLE_ACCESS_KEY and ENTANGLE_SECRET_KEY, or name a keys directory with --keys or a profile with --profile";
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:9000";
 
+/// Where the endpoint of a connection came from, which decides the advice after a failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Source {
+    /// Flags, variables, an AWS profile or the default.
+    Given,
+    /// `entangle login`, which has also given the key.
+    Saved,
+    /// The settings of the node on this host.
+    Host,
+}
+
 /// The settings with which a command connects to a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     pub(crate) options: Options,
     /// Where the access key came from; `None` if requests are unsigned.
     pub(crate) origin: Option<String>,
+    pub(crate) source: Source,
+    /// Why this host's settings or its keys directory could not be used.
+    pub(super) unused_host: Option<String>,
     /// Why requests are unsigned although there is an AWS profile.
     unused_profile: Option<String>,
     /// The endpoint of the environment's AWS profile, unless a flag or a variable overrides it.
@@ -31,8 +48,43 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Takes the access key from flags, `ENTANGLE_*`, `AWS_*`, the keys directory or an AWS profile, in this order.
-    pub(super) fn resolve(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
+    /// Takes the access key from flags, `ENTANGLE_*`, `AWS_*`, the keys directory, a chosen AWS profile, a saved connection,
+    /// the default AWS profile or this host's node, in this order.
+    pub(crate) fn resolve(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
+        Self::resolve_on(args, environment, || HostSettings::find(environment))
+    }
+
+    /// A connection with exactly these settings.
+    pub(crate) fn given(options: Options, origin: Option<String>) -> Self {
+        Self {
+            options,
+            origin,
+            source: Source::Given,
+            unused_host: None,
+            unused_profile: None,
+            selected_endpoint: None,
+        }
+    }
+
+    /// The host comes last, and only replaces an unsigned request. A command that has a key keeps the default endpoint,
+    /// where a tunnel, a proxy or another node may listen.
+    fn resolve_on(
+        args: &RemoteArgs,
+        environment: &Environment,
+        find_host: impl FnOnce() -> anyhow::Result<Option<HostSettings>>,
+    ) -> Result<Self, Failure> {
+        let connection = Self::without_host(args, environment)?;
+        if connection.origin.is_some() || chooses_profile(args, environment) {
+            return Ok(connection);
+        }
+        Ok(match find_host() {
+            Ok(Some(host)) => connection.with_host(host, find_endpoint(args, environment).is_some()),
+            Ok(None) => connection,
+            Err(error) => Self { unused_host: Some(Failure::of(&error).sentence), ..connection },
+        })
+    }
+
+    fn without_host(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
         let connection = Self::without_profile(args, environment)?;
         if connection.origin.is_some() {
             return Ok(connection);
@@ -54,7 +106,7 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::resolve`], but takes no setting from an AWS file.
+    /// Like [`Connection::resolve`], but takes no setting from an AWS file or from this host's node.
     pub(super) fn without_profile(args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
         let (source, text) = find_endpoint(args, environment).unwrap_or(("the default", DEFAULT_ENDPOINT));
         let endpoint: Endpoint = text.parse().map_err(|error| Failure::usage(format!("{source}: {error}")))?;
@@ -64,9 +116,16 @@ impl Connection {
         if let Some(region) = find_region(environment) {
             region.clone_into(&mut options.region);
         }
-        let is_overridden = args.profile.is_some() || find_endpoint(args, environment).is_some();
+        let has_endpoint = find_endpoint(args, environment).is_some();
+        if origin.is_none() && environment.get("ENTANGLE_KEYS").is_none() && !chooses_profile(args, environment) {
+            let saved = SavedConnections::read(environment)?;
+            if let Some(saved) = if has_endpoint { saved.get(&options.endpoint) } else { saved.current() } {
+                return Ok(Self::of_saved(saved, options));
+            }
+        }
+        let is_overridden = args.profile.is_some() || has_endpoint;
         let selected_endpoint = if is_overridden { None } else { profile::selected_endpoint(environment)? };
-        Ok(Self { options, origin, unused_profile: None, selected_endpoint })
+        Ok(Self { selected_endpoint, ..Self::given(options, origin) })
     }
 
     /// Refuses to fall back to the default endpoint while AWS tools in the same environment would use another store.
@@ -93,10 +152,54 @@ impl Connection {
 
     /// What to do if the requests are unsigned and need a key.
     pub(crate) fn missing_key_advice(&self) -> String {
-        match &self.unused_profile {
-            Some(reason) => format!("{KEY_ADVICE} (no AWS profile was used: {reason})"),
-            None => KEY_ADVICE.to_owned(),
+        let profile = self.unused_profile.as_ref().map(|reason| format!(" (no AWS profile was used: {reason})"));
+        let (profile, host) = (profile.unwrap_or_default(), self.host_note());
+        format!("run `entangle login {}`, or {KEY_ADVICE}{profile}{host}", self.options.endpoint)
+    }
+
+    /// Why the settings of this host were passed over, in parentheses; empty if they were not.
+    pub(super) fn host_note(&self) -> String {
+        let note = self.unused_host.as_ref().map(|reason| format!(" (this host's node gives no key: {reason})"));
+        note.unwrap_or_default()
+    }
+
+    /// The only place that takes a saved key, and it takes the saved endpoint with it.
+    fn of_saved(saved: &Saved, options: Options) -> Self {
+        let options = Options {
+            endpoint: saved.endpoint.clone(),
+            credentials: Some(saved.credentials.clone()),
+            ca: options.ca.or_else(|| saved.ca.clone()),
+            ..options
+        };
+        Self { source: Source::Saved, ..Self::given(options, Some("the saved connection".to_owned())) }
+    }
+
+    /// A user who may not read the keys directory can still read a public ledger, so that is no failure.
+    fn with_host(self, host: HostSettings, has_endpoint: bool) -> Self {
+        let endpoint = match host.endpoint.parse::<Endpoint>() {
+            Ok(endpoint) => endpoint,
+            Err(error) => return Self { unused_host: Some(error.to_string()), ..self },
+        };
+        if has_endpoint && !profile::is_same_server(&endpoint, &self.options.endpoint) {
+            return self;
         }
+        let mut connection = Self { source: Source::Host, ..self };
+        if !has_endpoint {
+            connection.options.endpoint = endpoint;
+        }
+        connection.options.ca = connection.options.ca.take().or(host.ca);
+        let path = credentials::path_in(&host.keys);
+        match credentials::read(&path) {
+            Ok(Some(key)) => {
+                (connection.options.credentials, connection.origin) = (Some(key), Some(path.display().to_string()));
+            }
+            Ok(None) => connection.unused_host = Some(format!("{} does not exist", path.display())),
+            Err(CredentialsError::Read(_, error)) => {
+                connection.unused_host = Some(format!("{}: {error}; run this command as root", path.display()));
+            }
+            Err(error) => connection.unused_host = Some(error.to_string()),
+        }
+        connection
     }
 
     fn with_profile(&self, named: Option<&str>, args: &RemoteArgs, environment: &Environment) -> Result<Self, Failure> {
@@ -118,13 +221,15 @@ impl Connection {
             profile.check_recipient(&options.endpoint)?;
         }
         options.credentials = Some(profile.credentials);
-        Ok(Self {
-            options,
-            origin: Some(profile.origin),
-            unused_profile: None,
-            selected_endpoint: self.selected_endpoint.clone(),
-        })
+        Ok(Self { selected_endpoint: self.selected_endpoint.clone(), ..Self::given(options, Some(profile.origin)) })
     }
+}
+
+/// Whether a flag or a variable selects an AWS profile, by its name or by its file.
+fn chooses_profile(args: &RemoteArgs, environment: &Environment) -> bool {
+    let has_file =
+        ["AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"].iter().any(|name| environment.path(name).is_some());
+    args.profile.is_some() || environment.get("AWS_PROFILE").is_some() || has_file
 }
 
 /// The flag or variable that gives the endpoint, and its value.
@@ -134,8 +239,12 @@ fn find_endpoint<'a>(args: &'a RemoteArgs, environment: &'a Environment) -> Opti
 }
 
 fn find_ca(args: &RemoteArgs, environment: &Environment) -> Option<PathBuf> {
-    let variable = || environment.first(&["ENTANGLE_CA", "AWS_CA_BUNDLE"]).map(|(_, path)| PathBuf::from(path));
-    args.ca.clone().or_else(variable)
+    args.ca.clone().or_else(|| ca_variable(environment))
+}
+
+/// The CA certificate that the environment names.
+pub(crate) fn ca_variable(environment: &Environment) -> Option<PathBuf> {
+    environment.first(&["ENTANGLE_CA", "AWS_CA_BUNDLE"]).map(|(_, path)| PathBuf::from(path))
 }
 
 fn find_region(environment: &Environment) -> Option<&str> {

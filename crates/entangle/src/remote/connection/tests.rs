@@ -23,11 +23,19 @@ impl Home {
         Self(home)
     }
 
-    fn resolve(&self, args: &RemoteArgs, variables: &[(&str, &str)]) -> Result<Connection, Failure> {
+    fn environment(&self, variables: &[(&str, &str)]) -> Environment {
         let home = self.0.path().to_str().unwrap();
         let all = [("HOME", home)].into_iter().chain(variables.iter().copied());
-        let environment = Environment::new(all.map(|(name, value)| (OsString::from(name), OsString::from(value))));
-        Connection::resolve(args, &environment.unwrap())
+        Environment::new(all.map(|(name, value)| (OsString::from(name), OsString::from(value)))).unwrap()
+    }
+
+    fn resolve(&self, args: &RemoteArgs, variables: &[(&str, &str)]) -> Result<Connection, Failure> {
+        Connection::resolve_on(args, &self.environment(variables), || Ok(None))
+    }
+
+    fn log_in(&self, endpoint: &str, id: &str) {
+        let (endpoint, key) = (endpoint.parse().unwrap(), Credentials::new(id, SECRET));
+        SavedConnections::save(&self.environment(&[]), &endpoint, &key, None).unwrap();
     }
 
     fn resolve_without_flags(&self, variables: &[(&str, &str)]) -> Result<Connection, Failure> {
@@ -183,4 +191,74 @@ fn the_endpoint_of_a_selected_profile_is_not_passed_over() {
     assert!(check(&[id, secret, named, ("ENTANGLE_ENDPOINT", "http://127.0.0.1:2")]));
     assert!(!check(&[id, secret, named]));
     assert!(!check(&[("AWS_CONFIG_FILE", "~/.aws/config")]));
+}
+
+fn endpoint_flag(endpoint: &str) -> RemoteArgs {
+    RemoteArgs { endpoint: Some(endpoint.to_owned()), ..RemoteArgs::default() }
+}
+
+fn chosen(connection: &Connection) -> (String, Option<&str>) {
+    (connection.options.endpoint.to_string(), access_key(connection))
+}
+
+#[test]
+fn a_saved_key_goes_only_to_its_own_endpoint() {
+    let home = Home::new("", "");
+    home.log_in("https://localhost:1", "first");
+    home.log_in("https://localhost:2", "second");
+    assert_eq!(chosen(&home.resolve_without_flags(&[]).unwrap()), ("https://localhost:2".to_owned(), Some("second")));
+    for (endpoint, expected) in [
+        ("https://LOCALHOST:1/", Some("first")),
+        ("http://localhost:1", None),
+        ("https://127.0.0.1:1", None),
+        ("https://localhost:3", None),
+    ] {
+        let by_variable = home.resolve_without_flags(&[("AWS_ENDPOINT_URL", endpoint)]).unwrap();
+        let by_flag = home.resolve(&endpoint_flag(endpoint), &[]).unwrap();
+        assert_eq!((access_key(&by_variable), access_key(&by_flag)), (expected, expected), "{endpoint}");
+    }
+}
+
+#[test]
+fn a_command_that_names_a_key_ignores_the_saved_connection() {
+    let home = Home::new(&[key("default", "of-default"), key("work", "of-work")].concat(), "");
+    home.log_in("https://localhost:1", "saved");
+    assert_eq!(access_key(&home.resolve_without_flags(&[]).unwrap()), Some("saved"));
+    for (variables, expected) in [
+        (&[("ENTANGLE_ACCESS_KEY", "of-entangle"), ("ENTANGLE_SECRET_KEY", SECRET)][..], "of-entangle"),
+        (&[("AWS_PROFILE", "work")][..], "of-work"),
+        (&[("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials")][..], "of-default"),
+    ] {
+        let found = home.resolve_without_flags(variables).unwrap();
+        assert_eq!(chosen(&found), (DEFAULT_ENDPOINT.to_owned(), Some(expected)));
+    }
+    assert!(home.resolve_without_flags(&[("ENTANGLE_KEYS", "absent")]).is_err());
+}
+
+fn host(endpoint: &str, keys: &Path) -> HostSettings {
+    let (endpoint, keys, ca) = (endpoint.to_owned(), keys.to_owned(), Some(PathBuf::from("ca.pem")));
+    HostSettings { data: PathBuf::new(), keys, endpoint, ca, name: None, mesh: None, is_in_cluster_file: true }
+}
+
+#[test]
+fn the_key_of_the_host_only_replaces_an_unsigned_request() {
+    const HOST: &str = "https://localhost:1";
+    let (home, keys) = (Home::new("", ""), tempfile::tempdir().unwrap());
+    let resolve = |args: &RemoteArgs, variables: &[(&str, &str)]| {
+        Connection::resolve_on(args, &home.environment(variables), || Ok(Some(host(HOST, keys.path())))).unwrap()
+    };
+    let none = RemoteArgs::default();
+    assert_eq!(chosen(&resolve(&none, &[])), (HOST.to_owned(), None));
+    assert!(resolve(&none, &[]).missing_key_advice().contains("credentials does not exist"));
+
+    credentials::write(&credentials::path_in(keys.path()), &Credentials::new("of-host", SECRET)).unwrap();
+    assert_eq!(chosen(&resolve(&none, &[])), (HOST.to_owned(), Some("of-host")));
+    assert_eq!(resolve(&none, &[]).options.ca, Some(PathBuf::from("ca.pem")));
+    assert_eq!(access_key(&resolve(&endpoint_flag(HOST), &[])), Some("of-host"));
+    let elsewhere = resolve(&endpoint_flag("https://localhost:2"), &[]);
+    assert_eq!((access_key(&elsewhere), &elsewhere.options.ca), (None, &None));
+    let named = resolve(&none, &[("ENTANGLE_ACCESS_KEY", "named"), ("ENTANGLE_SECRET_KEY", SECRET)]);
+    assert_eq!(chosen(&named), (DEFAULT_ENDPOINT.to_owned(), Some("named")));
+    home.log_in("https://localhost:2", "saved");
+    assert_eq!(access_key(&resolve(&none, &[])), Some("saved"));
 }
