@@ -1,0 +1,27 @@
+//! `entangle doctor`: `gather` collects the `facts`, `checks` turns them into `findings` without IO, and `report` shows those.
+
+mod checks;
+mod facts;
+mod findings;
+mod gather;
+mod report;
+
+use clap::ValueEnum as _;
+
+use crate::cli::doctor::{Check, DoctorArgs};
+use crate::console::{Console, Report};
+use crate::exit::Failure;
+use crate::remote::Remote;
+use crate::settings::Environment;
+
+pub(super) async fn run(args: &DoctorArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+    let chosen: Vec<Check> =
+        Check::value_variants().iter().copied().filter(|check| !args.skip.contains(check)).collect();
+    if chosen.is_empty() {
+        return Err(Failure::usage("--skip names every check; leave one out").into());
+    }
+    let drill = args.drill_report.as_deref().map(gather::drill).transpose()?;
+    let remote = Remote::open_for(&args.remote, environment, gather::TIMEOUT)?;
+    let facts = Box::pin(gather::facts(&remote, drill)).await?;
+    Ok(report::of(&facts, &chosen, checks::run(&facts, &chosen), console.style))
+}
