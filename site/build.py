@@ -21,7 +21,8 @@ README, INDEX, INTERNALS = Path("README.md"), Path("docs/README.md"), Path("docs
 # Marks a stub, which only keeps a path working that an earlier release prints. The site leaves stubs out.
 MOVED = "This page has moved to"
 LINK = re.compile(r"\[(?P<text>[^\[\]]*)\]\((?P<path>[^):#\s]+)(?P<fragment>#[^)\s]*)?\)")
-IMAGES = (".png", ".svg")
+# Images, and JSON such as the OpenAPI description, which tools recognize by its name.
+KEPT_SUFFIXES = (".png", ".svg", ".json")
 # Every site of mdBook has this file.
 MARKER = ".nojekyll"
 
@@ -71,7 +72,7 @@ def copy_page(page: Path, source: Path) -> list[Path]:
             linked.append(target)
             return link[0]
         # A browser would download a source file under its own name instead of showing it.
-        suffix = "" if target.suffix in IMAGES else ".txt"
+        suffix = "" if target.suffix in KEPT_SUFFIXES else ".txt"
         write(source / f"{target}{suffix}", (ROOT / target).read_bytes())
         return f"[{link['text']}]({link['path']}{suffix})"
 
