@@ -63,7 +63,12 @@ impl Node {
         let basis = Box::pin(permit::check(self.group(), member, force)).await?;
         let (left, holder) = (self.departed()?, self.permit_holder()?);
         let departed = holder.filter(|holder| left.contains(holder));
-        self.operate(principal, Operate::BeginMaintenance { member, departed }).await?;
+        match self.operate(principal, Operate::BeginMaintenance { member, departed }).await {
+            Err(OperateError::Refused(reason)) => {
+                return Err(OperateError::Refused(self.describe_permit()?.unwrap_or(reason)));
+            }
+            taken => taken?,
+        }
         let confirmed = Box::pin(permit::confirm(self.group(), member, force, basis)).await;
         if confirmed.is_err() && holder != Some(member) {
             self.end_maintenance(principal, member).await?;
@@ -192,6 +197,18 @@ impl Node {
             Outcome::Refused(_) => Err(ChangeError::InMaintenance(self.permit_holder()?.or(holder).unwrap_or(member))),
             _ => Ok(true),
         }
+    }
+
+    /// Names the holder of the permit, of which the state machine knows only the number.
+    fn describe_permit(&self) -> Result<Option<String>, ReadError> {
+        let (group, Some(holder)) = (self.group(), self.permit_holder()?) else { return Ok(None) };
+        let row = group.members.nodes()?.into_iter().find(|row| row.node.member.replica == holder);
+        let (name, map) = (row.map_or_else(|| holder.to_string(), |row| row.node.label), group.cluster.map());
+        let own = map.group(group.identity.group).filter(|_| map.groups.len() > 1);
+        let scope = own.map(|own| format!(" --group {}", own.name)).unwrap_or_default();
+        Ok(Some(format!(
+            "{name} holds the maintenance permit; once it is ready again, run `entangle cluster maintenance end {name}{scope}`"
+        )))
     }
 
     fn permit_holder(&self) -> Result<Option<ReplicaId>, ReadError> {

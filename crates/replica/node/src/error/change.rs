@@ -17,7 +17,7 @@ pub enum ChangeError {
     Unknown(ReplicaId),
     /// It was a member, and its number is not used again: others have counted what it said.
     #[error(
-        "node {0} was a member before, and can only return as a new node: remove its data directory and its keys \
+        "node {0} was removed, and can only return as a new node: remove its data directory and its keys \
          directory, and join with a new token"
     )]
     Spent(ReplicaId),
@@ -28,7 +28,7 @@ pub enum ChangeError {
     #[error("node {0} is not a member; `entangle status` lists the members")]
     NoMember(ReplicaId),
     /// A smaller cluster might not tolerate the member that is about to be stopped.
-    #[error("member {0} is in maintenance; wait for it, or run `entangle cluster maintenance end`")]
+    #[error("member {0} holds the maintenance permit; wait for it, or run `entangle cluster maintenance end {0}`")]
     InMaintenance(ReplicaId),
     /// The cluster would tolerate fewer failures for good.
     #[error("{0}")]

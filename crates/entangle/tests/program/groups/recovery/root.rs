@@ -58,6 +58,7 @@ async fn a_restored_root_waits_for_a_silent_group_until_it_is_skipped() {
     .await;
     eventually(async || {
         let status = run_at(&cluster, &root, "status");
+        assert!(!status.out.contains("cluster replace"), "a new node would wait for the group too: {status:?}");
         if status.out.contains("entangle group skip eu") { Ok(()) } else { Err(status) }
     })
     .await;

@@ -14,6 +14,8 @@ use crate::net::health::HealthState::{Degraded, Unavailable, Unknown};
 pub(super) fn problems(facts: &Facts, group: &Group, scope: &str) -> Vec<Problem> {
     let (mut problems, quorum) = (Vec::new(), Quorum::of(&facts.voters, facts.membership.f));
     let has_quorum = quorum != Quorum::Lost;
+    // A new node would wait in the same way if the cause is the whole group's, as in a restored root that waits for its groups.
+    let can_replace = has_quorum && facts.voters.len() > 1 && group.cluster.standing.check().is_ok();
     let severity = if quorum == Quorum::Stopped { Unavailable } else { Degraded };
     for (member, voter) in &facts.voters {
         let name = facts.label(*member);
@@ -25,7 +27,8 @@ pub(super) fn problems(facts: &Facts, group: &Group, scope: &str) -> Vec<Problem
             } else if let Some(new) = facts.successor(group, *member) {
                 runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable, and r{new} has joined under its name (that node takes its place after copying the state; its log says what it waits for)"))
             } else {
-                runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable (start it, or join a new node with `entangle serve --join TOKEN --name NEW` and run `entangle cluster replace {name} NEW{scope}`)"))
+                let region = facts.holders.sites.region(*member);
+                runbooks::LOST_HOST.problem(Degraded, format!("{name} is unreachable (start it; if its host is lost, run `entangle cluster token --member` on a member of its group, and `entangle serve --join TOKEN --name {name} --region {region} --mesh-advertise HOST:PORT` on a new host)"))
             });
             continue;
         };
@@ -43,7 +46,7 @@ pub(super) fn problems(facts: &Facts, group: &Group, scope: &str) -> Vec<Problem
             let state = if pulse.behind.cannot_vote() { severity } else { Degraded };
             problems.push(runbooks::LAGGING_MEMBER.problem(state, text));
         } else if let Some(reason) = pulse.reason.as_ref().filter(|_| !pulse.is_disabled()) {
-            let advice = has_quorum.then(|| {
+            let advice = can_replace.then(|| {
                 format!("; if this lasts, run `entangle scrub`, and then `entangle cluster replace {name} NEW{scope}`")
             });
             let text = format!("{name} is not ready ({reason}{})", advice.unwrap_or_default());
