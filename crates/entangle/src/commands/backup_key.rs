@@ -5,12 +5,13 @@ use std::time::Duration;
 use api::health::BackupKey;
 use serde_json::json;
 
-use crate::console::{Report, Style, escaped};
+use crate::console::{Report, escaped};
 use crate::remote::{Remote, is_unknown_route};
 
 /// `status` must respond while the root group, which has the record, does not.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-const FIELD: &str = "backup_warning";
+/// The warning in JSON output.
+pub(super) const FIELD: &str = "backup_warning";
 
 /// The access key that took the last backup, if one is known.
 pub(super) struct LastBackup(Option<String>);
@@ -37,14 +38,10 @@ impl LastBackup {
     }
 }
 
-pub(super) async fn add_to_status(root: &Remote, report: &mut Report, style: Style) {
-    let warning = match tokio::time::timeout(STATUS_TIMEOUT, fetch(root)).await {
+pub(super) async fn status_warning(root: &Remote) -> Option<String> {
+    match tokio::time::timeout(STATUS_TIMEOUT, fetch(root)).await {
         Ok(Some(key)) => key.warning,
         _ => Some("the access key of the last backup could not be checked; try again".to_owned()),
-    };
-    if let Some(warning) = warning {
-        report.text = format!("{}\n\n  {}", report.text.trim_end(), style.bad(&escaped(&warning)));
-        report.json[FIELD] = json!(warning);
     }
 }
 

@@ -27,9 +27,9 @@ pub(super) fn summary(state: &HealthState, tolerates: Option<Tolerance>, style: 
     format!("{word}; can lose {}", kinds.into_iter().filter_map(figure).collect::<Vec<_>>().join(", "))
 }
 
-/// A table of what the loss of each region would cost, with the reasons below it.
+/// A table of what the loss of each region would cost, with each reason once below it.
 pub(super) fn region_losses(losses: &[RegionLoss], style: Style) -> String {
-    let (mut rows, mut notes) = (Vec::new(), String::new());
+    let (mut rows, mut reasons) = (Vec::new(), Vec::<(&str, Vec<String>)>::new());
     for loss in losses {
         let region = escaped(&loss.region);
         let serves = loss.serves.map_or("unknown", |serves| if serves { "yes" } else { "no" });
@@ -40,10 +40,17 @@ pub(super) fn region_losses(losses: &[RegionLoss], style: Style) -> String {
             (None, _) => "unknown",
         };
         for reason in &loss.reasons {
-            notes.push_str(&format!("  without {}, {}\n", style.bad(&region), escaped(reason)));
+            match reasons.iter_mut().find(|(known, _)| *known == reason.as_str()) {
+                Some((_, regions)) => regions.push(style.bad(&region)),
+                None => reasons.push((reason.as_str(), vec![style.bad(&region)])),
+            }
         }
         rows.push([region, serves.to_owned(), survive.to_owned()]);
     }
+    let notes: String = reasons
+        .iter()
+        .map(|(reason, regions)| format!("  without {}, {}\n", regions.join(" or "), escaped(reason)))
+        .collect();
     format!("\n{}{notes}", table(style, Align::Right, ["without region", "keeps serving", "writes survive"], rows))
 }
 
@@ -56,7 +63,8 @@ mod tests {
     fn the_table_of_regions_tells_an_outage_from_a_loss() {
         let losses = serde_json::json!([
             { "region": "a", "serves": false, "keeps_writes": true, "reasons": ["outage: large writes fail"] },
-            { "region": "b", "serves": false, "keeps_writes": false, "keeps_older_writes": true, "reasons": [] },
+            { "region": "b", "serves": false, "keeps_writes": false, "keeps_older_writes": true,
+              "reasons": ["outage: large writes fail", "data loss: it decides alone"] },
             { "region": "c", "reasons": [] },
         ]);
         assert_eq!(
@@ -66,7 +74,8 @@ mod tests {
   a                          no                 yes
   b                          no  all but the newest
   c                     unknown             unknown
-  without a, outage: large writes fail
+  without a or b, outage: large writes fail
+  without b, data loss: it decides alone
 "
         );
     }

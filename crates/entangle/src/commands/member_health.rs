@@ -1,4 +1,4 @@
-//! The table of members in `entangle status`.
+//! The table of members in `entangle status`, and the state of a member in a few words.
 
 use api::status::{GroupSpace, MemberHealth, SlowMembers, Status};
 
@@ -17,52 +17,71 @@ pub(super) fn describe(
 ) -> String {
     let members = status.member_health.as_deref().unwrap_or_default();
     let name = |replica: u32| {
-        let mesh = status.mesh.as_ref();
-        let peer = || mesh?.peers.iter().find(|peer| peer.replica == replica)?.name.as_ref();
-        let name = if replica == status.replica { mesh.map(|mesh| &mesh.name) } else { peer() };
         let role = if arbiters.contains(&replica) { ", arbiter" } else { "" };
-        name.map_or_else(|| format!("r{replica}{role}"), |name| format!("{} (r{replica}{role})", escaped(name)))
+        name_of(status, replica)
+            .map_or_else(|| format!("r{replica}{role}"), |name| format!("{name} (r{replica}{role})"))
     };
     let has_others = members.iter().any(|member| member.replica != status.replica);
-    let full = space.map_or(&[][..], |space| space.full_members.as_slice());
-    let mut text = if has_others { members_table(members, slow, full, name, style) } else { String::new() };
+    if has_others { members_table(members, slow, space, name, style) } else { String::new() }
+}
+
+/// The clocks that are off, but not so far that health reports their members.
+pub(super) fn clock_warnings(status: &Status) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for member in status.member_health.iter().flatten().filter(|member| member.reason.is_none()) {
+        if member.clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() > CLOCK_OFFSET_MS_MAX) {
+            let name = name_of(status, member.replica).unwrap_or_else(|| format!("r{}", member.replica));
+            warnings.push(format!("the clock of {name} differs from the other members' clocks; check NTP"));
+        }
+    }
     if let Some(clock) = status.clock.as_ref().filter(|clock| clock.cluster_time_offset_ms > 60_000 && !clock.wrong) {
         let ahead = offset(clock.cluster_time_offset_ms);
-        text.push_str(&format!("  writes are stamped {ahead} from this node's clock: cluster time never goes back\n"));
+        warnings.push(format!("writes are stamped {ahead} from this node's clock: cluster time never goes back"));
     }
-    text
+    warnings
+}
+
+pub(super) fn state(member: &MemberHealth, slow: &SlowMembers, space: Option<&GroupSpace>) -> &'static str {
+    match member.ready {
+        _ if !member.responding => "not responding",
+        None => "unknown",
+        _ if member.disk_states.iter().flatten().any(|(_, state)| state == "stalled") => "stalled",
+        Some(false) if slow.lagging_members.contains(&member.replica) => "lagging",
+        Some(false) => "not ready",
+        Some(true) if is_full(member, space) => "disk full",
+        Some(true) if slow.slow_members.contains(&member.replica) => "slow",
+        Some(true) => "ready",
+    }
+}
+
+/// A node before release 0.6.0 names no full members.
+fn is_full(member: &MemberHealth, space: Option<&GroupSpace>) -> bool {
+    space.is_some_and(|space| space.full_members.contains(&member.replica))
+        || member.disk_free.zip(member.disk_reserve).is_some_and(|(free, reserve)| free < reserve)
+}
+
+fn name_of(status: &Status, replica: u32) -> Option<String> {
+    let mesh = status.mesh.as_ref()?;
+    let peer = || mesh.peers.iter().find(|peer| peer.replica == replica)?.name.as_deref();
+    let name = if replica == status.replica { Some(mesh.name.as_str()) } else { peer() };
+    name.map(escaped)
 }
 
 fn members_table(
     members: &[MemberHealth],
     slow: &SlowMembers,
-    full: &[u32],
+    space: Option<&GroupSpace>,
     name: impl Fn(u32) -> String,
     style: Style,
 ) -> String {
     let (mut rows, mut notes) = (Vec::new(), String::new());
     for member in members {
         let name = name(member.replica);
-        // A node before release 0.6.0 names no full members.
-        let is_full = full.contains(&member.replica)
-            || member.disk_free.zip(member.disk_reserve).is_some_and(|(free, reserve)| free < reserve);
-        let state = match member.ready {
-            _ if !member.responding => "not responding",
-            None => "unknown",
-            _ if member.disk_states.iter().flatten().any(|(_, state)| state == "stalled") => "stalled",
-            Some(false) if slow.lagging_members.contains(&member.replica) => "lagging",
-            Some(false) => "not ready",
-            Some(true) if is_full => "disk full",
-            Some(true) if slow.slow_members.contains(&member.replica) => "slow",
-            Some(true) => "ready",
-        };
         let mut note = |text: &str| notes.push_str(&format!("  {}: {text}\n", style.bad(&name)));
         if let Some(reason) = &member.reason {
             note(&escaped(reason));
-        } else if member.clock_offset_ms.is_some_and(|ms| ms.unsigned_abs() > CLOCK_OFFSET_MS_MAX) {
-            note("its clock differs from the other members' clocks; check NTP");
         }
-        if is_full {
+        if is_full(member, space) {
             note("its disk is full, so it refuses writes; add space or delete objects");
         }
         for (path, state) in member.disk_states.iter().flatten() {
@@ -75,7 +94,7 @@ fn members_table(
         let [version, free, clock] =
             [member.version.as_deref().map(escaped), member.disk_free.map(bytes), member.clock_offset_ms.map(offset)]
                 .map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-        rows.push([name, state.to_owned(), version, free, clock]);
+        rows.push([name, state(member, slow, space).to_owned(), version, free, clock]);
     }
     let header = ["member", "state", "version", "free space", "clock offset"];
     format!("\n{}{notes}", table(style, Align::Right, header, rows))
@@ -122,7 +141,7 @@ mod tests {
         let mut slow = SlowMembers::default();
         (slow.slow_members, slow.lagging_members) = (vec![3, 4, 5, 6], vec![4, 6]);
         assert_eq!(
-            members_table(&members, &slow, &[], |replica| format!("r{replica}"), Style::default()),
+            members_table(&members, &slow, None, |replica| format!("r{replica}"), Style::default()),
             "
   member           state  version  free space  clock offset
   r1               ready    0.3.0     3.0 GiB          0 ms
@@ -132,7 +151,6 @@ mod tests {
   r5                slow    0.3.0     3.0 GiB          0 ms
   r6             lagging    0.3.0     3.0 GiB          0 ms
   r1: its disk /mnt/a is hung
-  r2: its clock differs from the other members' clocks; check NTP
   r2: its disk is full, so it refuses writes; add space or delete objects
   r3: its clock is ahead
 "

@@ -1,11 +1,11 @@
 //! `entangle cluster revoke`, `strict` and `maintenance`
 
-use api::cluster::Maintenance;
+use api::cluster::{Maintenance, Members};
 use serde_json::json;
 
 use super::join::read_token;
 use crate::cli::{ClusterRevokeArgs, ClusterStrictArgs, MaintenanceCommand};
-use crate::console::Report;
+use crate::console::{Report, escaped};
 use crate::exit::Failure;
 use crate::remote::Remote;
 use crate::settings::{Environment, Origin, Sourced};
@@ -54,5 +54,23 @@ pub(super) async fn run_maintenance(command: &MaintenanceCommand, environment: &
     } else {
         remote.request(|api| api.maintain(&request)).await?
     };
-    Ok(Report::done(members.into_json(), format!("{} {outcome}.", args.node.escape_debug())))
+    let mut text = format!("{} {outcome}.", args.node.escape_debug());
+    // Returning the permit of the wrong member succeeds too.
+    if matches!(command, MaintenanceCommand::End(_))
+        && let Some(permit) = describe_permit(&members, args.remote.group.as_deref())
+    {
+        text += &format!("\n{permit}.");
+    }
+    Ok(Report::done(members.into_json(), text))
+}
+
+/// Who holds the maintenance permit, and how to return it. `group` is needed in a cluster of several groups.
+pub(super) fn describe_permit(members: &Members, group: Option<&str>) -> Option<String> {
+    let holder = members.maintenance?;
+    let node = members.nodes.iter().find(|node| node.replica == holder);
+    let name = node.map_or_else(|| holder.to_string(), |node| escaped(&node.name));
+    let scope = group.map(|group| format!(" --group {}", escaped(group))).unwrap_or_default();
+    Some(format!(
+        "{name} holds the permit; once it is ready again, run `entangle cluster maintenance end {name}{scope}`"
+    ))
 }

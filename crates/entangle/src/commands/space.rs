@@ -2,13 +2,13 @@
 
 use api::status::GroupSpace;
 
-use crate::console::{Style, bytes, columns, counted, escaped};
+use crate::console::{Style, bytes, counted, escaped};
 
 const HOUR_S: u64 = 3600;
 const DAY_S: u64 = 24 * HOUR_S;
 
 /// For each group, the space that is left, when it will be used up, and what repair would lack.
-pub(super) fn describe(groups: &[GroupSpace], has_groups: bool, style: Style) -> String {
+pub(super) fn rows(groups: &[GroupSpace], has_groups: bool, style: Style) -> Vec<(String, String)> {
     let mut rows = Vec::new();
     for space in groups {
         let label = if has_groups { format!("space of {}", escaped(&space.name)) } else { "space".to_owned() };
@@ -19,7 +19,7 @@ pub(super) fn describe(groups: &[GroupSpace], has_groups: bool, style: Style) ->
             rows.push((String::new(), style.bad(&text)));
         }
     }
-    if rows.is_empty() { String::new() } else { format!("\n{}", columns(style, &rows)) }
+    rows
 }
 
 fn estimate(space: &GroupSpace, style: Style) -> String {
@@ -56,7 +56,7 @@ mod tests {
             assert!(estimate(&space, Style::default()).starts_with(expected), "{expected}");
         }
         (space.name, space.rebuild_shortfall_bytes) = ("eu".to_owned(), Some(3 << 30));
-        let text = describe(&[space], true, Style::default());
+        let text = crate::console::columns(Style::default(), &rows(&[space], true, Style::default()));
         assert!(text.contains("space of eu") && text.ends_with("repair would lack 3.0 GiB\n"), "{text}");
     }
 }

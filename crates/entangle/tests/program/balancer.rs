@@ -54,8 +54,8 @@ async fn commands_stay_with_their_node() {
     for command in ["status", "disk list", "mesh status", "autopilot status"] {
         for name in ["second", "2", "r2"] {
             let shown = succeed(&format!("{command} --node {name}"));
-            let line = shown.out.lines().find(|line| line.to_lowercase().contains("node "));
-            assert!(line.is_some_and(|line| line.contains("second (r2)")), "{shown:?}");
+            let words = shown.out.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(words.contains("node second (r2)"), "{shown:?}");
         }
     }
     let forwarded = blocking(|| run_at(&place, first.endpoint(), "--json status --node third").succeeded());
