@@ -2,7 +2,7 @@
 
 use api::buckets::{Bucket, Public, RetainedQuota, SetInlineLimit, SetLeadingSlash, SetQuota, UsageWithUploads};
 use api::groups::GroupName;
-use client::Parsed;
+use client::{Error, Parsed};
 use serde_json::json;
 
 use crate::bucket_path;
@@ -28,7 +28,8 @@ pub(super) async fn run(
             let text = format!("{total}\n{}{missing}{uploads}{retained}", describe(&usage.buckets, console));
             Ok(Report::done(response.into_json(), text))
         }
-        BucketCommand::Create(args) => create(args, environment).await,
+        BucketCommand::Show(args) => Box::pin(super::bucket_show::run(args, console, environment)).await,
+        BucketCommand::Create(args) => Box::pin(create(args, environment)).await,
         BucketCommand::Delete(args) => Box::pin(super::delete_bucket::run(args, console, environment)).await,
         BucketCommand::Placement(args) => super::storage::run_placement(args, console, environment).await,
         BucketCommand::Move(args) => Box::pin(super::moves::run(args, None, console, environment)).await,
@@ -54,9 +55,7 @@ async fn create(args: &BucketCreateArgs, environment: &Environment) -> anyhow::R
     let remote = Remote::open(&args.remote, environment)?;
     // In us-east-1, S3 reports success for a bucket that exists, which may be in another location.
     if remote.client.has_bucket(name).await.map_err(|error| remote.failure(&error))? {
-        return Err(
-            Failure::failed(format!("the bucket {name} exists; `entangle bucket list` shows its location")).into()
-        );
+        return Ok(existing(&remote, name, args).await?);
     }
     let created = match &args.location {
         Some(location) => {
@@ -65,9 +64,47 @@ async fn create(args: &BucketCreateArgs, environment: &Environment) -> anyhow::R
         }
         None => remote.client.create_bucket(name).await,
     };
-    created.map_err(|error| remote.failure(&error))?;
+    match created {
+        Ok(()) => {}
+        Err(Error::Refused(refused)) if refused.code == "InvalidBucketName" => return Err(invalid_name(name).into()),
+        // Another client has created it since the check.
+        Err(Error::Refused(refused)) if refused.code == "BucketAlreadyOwnedByYou" => {
+            return Ok(existing(&remote, name, args).await?);
+        }
+        Err(error) => return Err(remote.failure(&error).into()),
+    }
     let place = args.location.as_deref().map(|location| format!(" in {}", escaped(location))).unwrap_or_default();
-    Ok(Report::done(json!({ "bucket": name, "location": args.location }), format!("Created s3://{name}{place}.")))
+    let mut json = json!({ "bucket": name, "location": args.location });
+    if args.if_absent {
+        json["created"] = json!(true);
+    }
+    Ok(Report::done(json, format!("Created s3://{name}{place}.")))
+}
+
+/// With `--if-absent`, success promises that the bucket is where `--location` asks for it.
+async fn existing(remote: &Remote, name: &str, args: &BucketCreateArgs) -> Result<Report, Failure> {
+    if !args.if_absent {
+        return Err(Failure::failed(format!("the bucket {name} exists; `entangle bucket list` shows its location")));
+    }
+    if let Some(location) = &args.location {
+        let usage = remote.request(|api| api.usage()).await?;
+        if !usage.buckets.iter().any(|bucket| bucket.name == name && bucket.location.as_ref() == Some(location)) {
+            return Err(Failure::failed(format!(
+                "the bucket {name} exists, but is not listed in the location {location}; see `entangle bucket show {name}`"
+            )));
+        }
+    }
+    let json = json!({ "bucket": name, "location": args.location, "created": false });
+    Ok(Report::done(json, format!("s3://{name} exists already, and is unchanged.")))
+}
+
+fn invalid_name(name: &str) -> Failure {
+    let rule = if catalog::is_bucket_name(name) {
+        "begin and end it with a letter or digit, and avoid `..`, IP addresses, and what S3 reserves, such as `xn--` and `-s3alias`"
+    } else {
+        "use 3 to 63 lower-case letters, digits, dots and hyphens"
+    };
+    Failure::failed(format!("`{name}` is not a valid bucket name: {rule}"))
 }
 
 async fn set_inline_limit(
@@ -131,27 +168,30 @@ fn limit(flag: &str, text: Option<&str>, parse: fn(&str) -> Option<u64>) -> Resu
 
 fn describe(buckets: &[Bucket], console: Console) -> String {
     let row = |bucket: &Bucket| {
-        let part = |used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String| {
-            let unknown = if bucket.shards.is_some() { "(unknown)" } else { "(counting)" };
-            let used = used.map_or_else(|| unknown.to_owned(), show);
-            limit.map_or_else(|| used.clone(), |limit| format!("{used} of {}", show(limit)))
-        };
-        let size = part(bucket.bytes, bucket.quota.bytes, bytes);
-        let objects = part(bucket.objects, bucket.quota.objects, count);
+        let size = describe_use(bucket, bucket.bytes, bucket.quota.bytes, bytes);
+        let objects = describe_use(bucket, bucket.objects, bucket.quota.objects, count);
         let public = describe_public(bucket.public.unwrap_or_default(), console);
         let retained = bucket.retained_bytes.filter(|len| *len > 0).map(|len| format!("  retained: {}", bytes(len)));
         let inline = bucket.inline_limit.map(|len| format!("  inline limit: {}", bytes(len.into())));
         let slash = (bucket.ignores_leading_slash == Some(true)).then(|| "  ignores leading slashes".to_owned());
-        let notes: String = describe_location(bucket).into_iter().chain(retained).chain(inline).chain(slash).collect();
+        let location = describe_location(bucket).map(|location| format!("  location: {location}"));
+        let notes: String = location.into_iter().chain(retained).chain(inline).chain(slash).collect();
         (escaped(&bucket.name), format!("{size:>24}  objects: {objects}{notes}{public}"))
     };
     columns(console.style, &buckets.iter().map(row).collect::<Vec<_>>())
 }
 
-fn describe_location(bucket: &Bucket) -> Option<String> {
+/// What is used, and the limit if there is one.
+pub(super) fn describe_use(bucket: &Bucket, used: Option<u64>, limit: Option<u64>, show: fn(u64) -> String) -> String {
+    let unknown = if bucket.shards.is_some() { "(unknown)" } else { "(counting)" };
+    let used = used.map_or_else(|| unknown.to_owned(), show);
+    limit.map_or_else(|| used.clone(), |limit| format!("{used} of {}", show(limit)))
+}
+
+pub(super) fn describe_location(bucket: &Bucket) -> Option<String> {
     let groups: Vec<&str> = bucket.shards.iter().flatten().map(|shard| shard.group.name.as_str()).collect();
     let kind = if groups.len() == 1 { "group".to_owned() } else { format!("{} shards:", groups.len()) };
-    Some(escaped(&format!("  location: {} ({kind} {})", bucket.location.as_ref()?, groups.join(", "))))
+    Some(escaped(&format!("{} ({kind} {})", bucket.location.as_ref()?, groups.join(", "))))
 }
 
 fn describe_missing(groups: &[GroupName], console: Console) -> String {
@@ -165,9 +205,13 @@ fn describe_missing(groups: &[GroupName], console: Console) -> String {
     groups.iter().map(line).collect()
 }
 
-fn describe_public(Public { list, read, write }: Public, console: Console) -> String {
+pub(super) fn anonymous_actions(Public { list, read, write }: Public) -> Vec<&'static str> {
     let actions = [(list, "list"), (read, "read"), (write, "write")];
-    let allowed: Vec<&str> = actions.into_iter().filter_map(|(is_allowed, name)| is_allowed.then_some(name)).collect();
+    actions.into_iter().filter_map(|(is_allowed, name)| is_allowed.then_some(name)).collect()
+}
+
+fn describe_public(public: Public, console: Console) -> String {
+    let allowed = anonymous_actions(public);
     if allowed.is_empty() {
         return String::new();
     }

@@ -1,13 +1,15 @@
 //! `entangle keys`, and `entangle cluster rotate-keys`
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use api::Secret;
-use api::identity::{Key, KeySummary, KeyUpdate, KeyWithSecret, NewKey, NewSecret, RightsKind};
-use client::Parsed;
-use serde_json::json;
+use api::identity::{ACCESS_KEY_EXISTS, Key, KeySummary, KeyUpdate, KeyWithSecret, NewKey, NewRights, NewSecret};
+use api::identity::{Rights, RightsKind, SecretCheck};
+use client::{Error, Parsed};
+use serde_json::{Value, json};
 use server::credentials::{check_access_key, check_secret_key};
 
 use super::backup_key::LastBackup;
@@ -16,7 +18,7 @@ use crate::cli::{
     ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand, KeysRotateArgs, KeysUpdateArgs, RemoteArgs,
 };
 use crate::console::{Align, Console, Report, columns, counted, escaped, table};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
 use crate::settings::Environment;
 use crate::when;
@@ -31,12 +33,13 @@ const EXPOSED_SHOWN_MAX: usize = 50;
 
 pub(super) async fn run(command: &KeysCommand, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     match command {
-        KeysCommand::Add(args) => add(args, console, environment).await,
+        KeysCommand::Add(args) => Box::pin(add(args, console, environment)).await,
         KeysCommand::List(args) => list(&args.remote, console, environment).await,
         KeysCommand::Check(args) => super::check::run(args, console, environment).await,
         KeysCommand::Show(args) => {
             let id = checked(&args.id)?;
-            let key = Remote::open(&args.remote, environment)?.request(|api| api.key(id)).await?;
+            let remote = Remote::open(&args.remote, environment)?;
+            let key = remote.client.api().key(id).await.map_err(|error| failure(&remote, id, &error))?;
             let text = describe(&key, None, console);
             Ok(Report::done(key.into_json(), text))
         }
@@ -49,7 +52,7 @@ pub(super) async fn run(command: &KeysCommand, console: Console, environment: &E
             let id = checked(&args.old_key)?;
             let remote = Remote::open(&args.remote, environment)?;
             let backup = LastBackup::read(&remote).await;
-            remote.request(|api| api.remove_key(id)).await?;
+            remote.client.api().remove_key(id).await.map_err(|error| failure(&remote, id, &error))?;
             Ok(backup.warn(id, Report::done(json!({ "access_key": id }), format!("Removed the access key {id}."))))
         }
     }
@@ -75,7 +78,17 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
         Some(id) => present_rights(&remote, id).await,
         None => None,
     };
-    let added = remote.request(|api| api.add_key(&request)).await?;
+    let mut added = match (remote.client.api().add_key(&request).await, &request.access_key) {
+        (Err(Error::Refused(refused)), Some(id)) if args.if_absent && refused.code == ACCESS_KEY_EXISTS => {
+            return Ok(existing(&remote, id, &request, console).await?);
+        }
+        (added, _) => added.map_err(|error| remote.failure(&error))?,
+    };
+    if args.if_absent {
+        let mut json = added.into_json();
+        json["created"] = json!(true);
+        added = Parsed::from_json(json)?;
+    }
     rights::warn_of_dropped_policy(before.as_ref(), request.rights.as_ref(), console);
     let note = match (added.replaced == Some(true), request.rights.is_some()) {
         (true, true) => {
@@ -95,8 +108,67 @@ async fn add(args: &KeysAddArgs, console: Console, environment: &Environment) ->
     Ok(report)
 }
 
+/// The result of `--if-absent` for a key that exists. Success promises that the key works, with the secret in `--secret-file`.
+async fn existing(remote: &Remote, id: &str, request: &NewKey, console: Console) -> Result<Report, Failure> {
+    if let Some(secret_key) = request.secret_key.clone() {
+        let check = SecretCheck { secret_key };
+        if !remote.request(|api| api.check_secret(id, &check)).await?.matches {
+            return Err(Failure::failed(format!(
+                "the access key {id} exists already, with another secret; to replace that, run `entangle keys rotate {id} \
+                 --secret-file FILE`"
+            )));
+        }
+    }
+    let key = remote.client.api().key(id).await.map_err(|error| failure(remote, id, &error))?;
+    let (expires_ms, is_disabled) = (key.summary.expires_ms, key.summary.disabled == Some(true));
+    if is_disabled || expires_ms.is_some_and(|ms| ms <= when::now_ms()) {
+        return Err(Failure::failed(format!(
+            "the access key {id} exists already, but is disabled or has expired; see `entangle keys show {id}`"
+        )));
+    }
+    if request.expires_ms.is_some() && expires_ms.is_none() {
+        console.remark(&format!(
+            "warning: the access key {id} never expires; run `entangle keys update {id} --expires WHEN`"
+        ));
+    }
+    if request.rights.as_ref().zip(key.rights.as_ref()).is_some_and(|(asked, held)| !are_same(asked, held)) {
+        console.remark(&format!(
+            "warning: the access key {id} has other rights than these flags give; change them with `entangle keys update {id}`"
+        ));
+    }
+    let text = format!(
+        "{}\nThis key exists already, and is unchanged. If its secret is lost, run `entangle keys rotate {id}`.",
+        describe(&key, None, console)
+    );
+    let mut json = key.into_json();
+    json["created"] = json!(false);
+    Ok(Report::done(json, text))
+}
+
+/// Ignores the order of grants, a slash after the name of a bucket, and the layout of a policy.
+fn are_same(asked: &NewRights, held: &Rights) -> bool {
+    let grants = |grants: &[String]| -> BTreeSet<String> {
+        let with_slash = |grant: &String| format!("{grant}{}", if grant.matches('/').count() == 2 { "/" } else { "" });
+        grants.iter().map(with_slash).collect()
+    };
+    let policy = |text: Option<&str>| text.map(|text| serde_json::from_str::<Value>(text).ok());
+    (asked.admin, asked.monitor) == (held.admin, held.monitor)
+        && grants(&asked.allow) == grants(&held.allow)
+        && policy(asked.policy.as_deref()) == policy(held.policy.as_deref())
+}
+
+/// What an error of a request about the key `id` means to the user.
+fn failure(remote: &Remote, id: &str, error: &Error) -> Failure {
+    match error {
+        Error::Refused(refused) if refused.code == "NoSuchAccessKey" => {
+            Failure::new(Exit::NotFound, format!("there is no access key `{id}`; see `entangle keys list`"))
+        }
+        error => remote.failure(error),
+    }
+}
+
 /// `None` if the key cannot be read. That must not prevent the change, which may be an urgent restriction.
-async fn present_rights(remote: &Remote, id: &str) -> Option<api::identity::Rights> {
+async fn present_rights(remote: &Remote, id: &str) -> Option<Rights> {
     remote.client.api().key(id).await.ok()?.into_inner().rights
 }
 
@@ -158,7 +230,7 @@ async fn set_disabled(
     let (id, request) = (checked(&args.id)?, KeyUpdate { disabled: Some(disabled), ..KeyUpdate::default() });
     let remote = Remote::open(&args.remote, environment)?;
     let backup = LastBackup::read(&remote).await;
-    let key = remote.request(|api| api.update_key(id, &request)).await?;
+    let key = remote.client.api().update_key(id, &request).await.map_err(|error| failure(&remote, id, &error))?;
     let note = if disabled {
         format!("The key is refused until `entangle keys enable {id}`. Its sessions have ended.")
     } else {
@@ -184,7 +256,7 @@ async fn update(args: &KeysUpdateArgs, console: Console, environment: &Environme
     let remote = Remote::open(&args.key.remote, environment)?;
     let backup = LastBackup::read(&remote).await;
     let before = if request.rights.is_some() { present_rights(&remote, id).await } else { None };
-    let key = remote.request(|api| api.update_key(id, &request)).await?;
+    let key = remote.client.api().update_key(id, &request).await.map_err(|error| failure(&remote, id, &error))?;
     rights::warn_of_dropped_policy(before.as_ref(), request.rights.as_ref(), console);
     rights::warn_of_missing_buckets(&remote, &args.rights, console).await;
     let text = describe(&key, None, console);
@@ -209,7 +281,7 @@ async fn new_secret(
 ) -> Result<Parsed<KeyWithSecret>, Failure> {
     let grace_s = u32::try_from(grace.as_secs()).map_err(|_| Failure::usage("--grace is too long"))?;
     let (id, request) = (checked(id)?, NewSecret { secret_key, grace_s });
-    remote.request(|api| api.rotate_secret(id, &request)).await
+    remote.client.api().rotate_secret(id, &request).await.map_err(|error| failure(remote, id, &error))
 }
 
 /// The text leaves out a secret that the user supplied. The JSON document always has the field `secret_key`.
@@ -289,7 +361,7 @@ pub(super) async fn run_rotate_cluster(
         rotated.iter().map(|(id, secret)| json!({ "access_key": id, "secret_key": secret })).collect();
     let mut report = rotated.iter().fold(Report::done(result, report), |report, (id, _)| backup.warn(id, report));
     if is_incomplete {
-        report.exit = crate::exit::Exit::Failed;
+        report.exit = Exit::Failed;
     }
     Ok(if rotated.is_empty() { report } else { console.report_secrets(report) })
 }

@@ -106,7 +106,7 @@ async fn a_key_is_disabled_and_enabled_and_its_last_use_survives_a_restart() {
     };
     let made = run(&serving, &["add", "app", "--if-absent", "--allow", "write:s3://box", "--json"]).json();
     let again = run(&serving, &["add", "app", "--if-absent"]);
-    assert!(again.code == 1 && again.sentence().contains("exists already"), "{again:?}");
+    assert!(again.code == 0 && again.out.contains("exists already"), "{again:?}");
     assert!(run(&serving, &["show", "app"]).out.contains("no use recorded"));
     let app = client(serving.endpoint(), Some(Credentials::new("app", made["secret_key"].as_str().unwrap())));
     app.put_object("box", "k", "v").await.unwrap();
