@@ -116,7 +116,7 @@ def health(reader: Reader, machines: Machines) -> None:
 def leases(reader: Reader, machines: Machines) -> None:
     with_three_members(reader, machines)
     machines.run("bucket", "create", "queue")
-    reader.run("cluster zones", wait=True)
+    reader.run("cluster ranges", wait=True)
 
 
 def mesh(reader: Reader, machines: Machines) -> None:
@@ -236,7 +236,7 @@ def witnesses(reader: Reader, machines: Machines) -> None:
     with_photos(reader, machines)
     machines.run("receipt", "get", "s3://photos/index.txt", "--out", "hello.receipt")
     reader.launch("--listen", shows="--witness")
-    reader.run("ledger policy")
+    reader.run("ledger trust-file")
     machines.stop("node-1")
     machines.start("node-1", "--witness", "http://127.0.0.1:9800=@witness/witness.vkey")
     machines.s3("PUT", "/photos/new", b"new")

@@ -5,20 +5,22 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use ledger::history::HISTORY_LEN_MAX;
-use ledger::policy::{CheckError, WITNESSED, asking};
+use ledger::policy::{CheckError, WITNESSED, asking, epoch_of};
 use ledger::proof::ProofCheckError;
-use ledger::receipt::{Level, Receipt, Verified, VerifyError};
+use ledger::receipt::{Level, Printable, Receipt, Verified, VerifyError};
 use ledger::{Handover, HistoryFile, Policy, ReceiptFile};
 use serde_json::{Value, json};
+use types::fact::{FactKind, FactOutcome};
 
 use super::evidence;
 use super::trust::Trust;
 use crate::bucket_path::bucket_and_key;
 use crate::cli::{ReceiptGetArgs, ReceiptVerifyArgs};
-use crate::console::{Console, Report, escaped};
+use crate::console::{Console, Report, counted, escaped};
 use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
 use crate::settings::Environment;
+use crate::when;
 
 pub(super) async fn run_get(args: &ReceiptGetArgs, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, key) = bucket_and_key(&args.object)?;
@@ -104,7 +106,11 @@ pub(super) fn run_verify(
             if is_witnessed {
                 result["level"] = json!("witnessed");
             }
-            (Exit::Done, format!("{} {sentence}", console.style.good("Verified.")), result)
+            let text = match summary(&verified, policy, is_witnessed).filter(|_| !args.verbose) {
+                Some(summary) => format!("{} {summary}.", console.style.good("Verified:")),
+                None => format!("{} {sentence}", console.style.good("Verified.")),
+            };
+            (Exit::Done, text, result)
         }
         Err(reason) => {
             let text = format!("{} {reason}.", console.style.bad("Not verified:"));
@@ -116,6 +122,37 @@ pub(super) fn run_verify(
         into.extend(from);
     }
     Ok(Report { exit, json: document, text })
+}
+
+/// The short form, only for an ordinary write that is in the ledger. Every other receipt needs the qualifications of
+/// [`Verified::sentence`]: a refusal, an import, or an outcome that only one node states.
+fn summary(verified: &Verified, policy: &Policy, is_witnessed: bool) -> Option<String> {
+    let Level::Included { cosigned, .. } = &verified.level else { return None };
+    let (entry, detail, (bucket, key)) =
+        (&verified.entry, &verified.readable.as_ref()?.detail, verified.name.as_ref()?);
+    let is_write = matches!(entry.kind, FactKind::Put | FactKind::Copy | FactKind::Complete);
+    if !is_write || !matches!(entry.outcome, FactOutcome::Applied) || detail.import.is_some() {
+        return None;
+    }
+    let members = member_keys(policy)?;
+    let signed = members.iter().filter(|member| cosigned.iter().any(|(name, _)| name == *member)).count();
+    Some(format!(
+        "s3://{}/{}, {}, written at {}, signed by {signed} of {}{}",
+        Printable(bucket),
+        Printable(key),
+        counted(detail.len?, "byte", "bytes"),
+        when::format(entry.order.timestamp.unix_ms()),
+        counted(members.len() as u64, "member", "members"),
+        if is_witnessed { " and by enough witnesses" } else { "" },
+    ))
+}
+
+/// The key names of the members of a policy's epoch. The policy also lists former members, which do not count.
+fn member_keys(policy: &Policy) -> Option<Vec<&str>> {
+    let (text, head) = (policy.to_string(), format!("group {} ", epoch_of(policy)?.1));
+    // The first word is the quorum.
+    let names = text.lines().find_map(|line| line.strip_prefix(head.as_str()))?.split(' ').skip(1);
+    names.map(|name| Some(policy.witnesses().iter().find(|witness| witness.name == name)?.key.name())).collect()
 }
 
 /// Why a receipt does not verify. A policy of another epoch looks like a missing quorum.
