@@ -36,13 +36,16 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::autopilot::{AutopilotCommand, RecordArgs, ReplayArgs};
 pub(crate) use self::import::{CompareMode, ImportArgs};
-pub(crate) use backup::{BackupArgs, BucketRestoreArgs, DrillArgs, GroupRepositoryArgs, RepositoryArgs, RestoreArgs};
+pub(crate) use backup::{
+    BackupArgs, BackupCommand, BackupListArgs, BucketRestoreArgs, DrillArgs, GroupRepositoryArgs, RepositoryArgs,
+    RestoreArgs,
+};
 pub(crate) use bench::{BenchApi, BenchArgs, BenchCommand, RaceArgs, RaceOp};
 pub(crate) use check::KeysCheckArgs;
 pub(crate) use cluster::{
     ClusterAddArgs, ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterInitArgs, ClusterNodesArgs,
-    ClusterReplaceArgs, ClusterRescueArgs, ClusterRevokeArgs, ClusterRoleArgs, ClusterSalvageArgs, ClusterStrictArgs,
-    ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
+    ClusterReplaceArgs, ClusterRescueArgs, ClusterRevokeArgs, ClusterRoleArgs, ClusterSalvageArgs, ClusterStatusArgs,
+    ClusterStrictArgs, ClusterTokenArgs, ClusterZoneArgs, MaintenanceCommand,
 };
 pub(crate) use disks::{DiskArgs, DiskCommand};
 pub(crate) use erase::EraseArgs;
@@ -53,9 +56,9 @@ pub(crate) use groups::{
     LocationCommand, TokenArgs,
 };
 pub(crate) use identity::{
-    BucketCommand, BucketDeleteArgs, BucketInlineLimitArgs, BucketQuotaArgs, BucketUploadsArgs, ClusterRotateKeysArgs,
-    KeyArgs, KeysAddArgs, KeysCommand, KeysRecoverArgs, KeysRotateArgs, KeysUpdateArgs, LedgerLogArgs, RightsArgs,
-    RolesAddArgs, RolesCommand,
+    BucketCommand, BucketDeleteArgs, BucketInlineLimitArgs, BucketQuotaArgs, BucketShowArgs, BucketUploadsArgs,
+    ClusterRotateKeysArgs, KeyArgs, KeysAddArgs, KeysCommand, KeysRecoverArgs, KeysRotateArgs, KeysUpdateArgs,
+    LedgerLogArgs, RightsArgs, RolesAddArgs, RolesCommand,
 };
 pub(crate) use kms_keys::KmsCommand;
 pub(crate) use mesh::{KmeArgs, MeshCommand, MeshExplainArgs, MeshQkdArgs};
@@ -78,6 +81,9 @@ pub(crate) struct Cli {
     /// Print one JSON document instead of text, also for errors
     #[arg(long, global = true)]
     pub(crate) json: bool,
+    /// Do not ask for confirmation at a terminal
+    #[arg(long, global = true)]
+    pub(crate) yes: bool,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
@@ -141,6 +147,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Autopilot(AutopilotCommand),
     /// Run a simulated quantum key distribution (QKD) server for development and tests
+    #[command(hide = true)]
     Kme(KmeArgs),
     /// Print every change under a prefix, once and in order
     #[command(
@@ -187,7 +194,7 @@ pub(crate) enum Command {
     /// Copy buckets, versions and users from MinIO or another S3 store
     Import(Box<ImportArgs>),
     /// Back up a running node or cluster, or a stopped single node
-    Backup(BackupArgs),
+    Backup(BackupCommand),
     /// Restore a backup into a new data directory, and verify it
     Restore(RestoreArgs),
     /// Test a backup: restore every group in isolation, read all data, and delete the copy
@@ -198,6 +205,8 @@ pub(crate) enum Command {
     Completions(CompletionsArgs),
     /// Write a man page for every command
     Man(ManArgs),
+    /// Print the version of this program, and the newest cluster version that it supports
+    Version,
 }
 
 /// `entangle demo`
@@ -264,7 +273,7 @@ pub(crate) struct NodeViewArgs {
 /// `entangle status`
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
-    /// Also show the ledger's root, the journal, and the links between nodes even if they are healthy
+    /// Also show identifiers, the ledger, the journal, the disks, the autopilot and the links between nodes
     #[arg(long, short)]
     pub(crate) verbose: bool,
     /// Exit by the cluster's health: 0 if healthy, 1 if degraded, 5 if unavailable or unknown
@@ -326,6 +335,9 @@ pub(crate) struct ReceiptVerifyArgs {
     /// Also require cosignatures from enough of the trust file's witnesses
     #[arg(long)]
     pub(crate) witnessed: bool,
+    /// Also show the content digest, the order key, the entry in the ledger and the names of the signers
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) policy: PolicyArgs,
 }
@@ -335,7 +347,7 @@ pub(crate) struct ReceiptVerifyArgs {
 pub(crate) struct PolicyArgs {
     /// Trust file with the cluster's public keys and quorum, or a directory with one for each group [env:
     /// ENTANGLE_POLICY] [default: entangle-data-keys/policy]
-    #[arg(long, value_name = "PATH")]
+    #[arg(long = "trust-file", visible_alias = "policy", value_name = "PATH")]
     pub(crate) policy: Option<PathBuf>,
 }
 
@@ -349,6 +361,7 @@ pub(crate) enum LedgerCommand {
     /// Print the newest signed checkpoint of a running node
     Checkpoint(LedgerCheckpointArgs),
     /// Print the cluster's trust file; compare it with another source before you trust it
+    #[command(name = "trust-file", visible_alias = "policy")]
     Policy(LedgerPolicyArgs),
     /// Fetch proofs of an object's history, or of the entry at an order key
     Prove(LedgerProveArgs),
@@ -386,7 +399,7 @@ pub(crate) struct LedgerCheckpointArgs {
     pub(crate) remote: RemoteArgs,
 }
 
-/// `entangle ledger policy`
+/// `entangle ledger trust-file`
 #[derive(Args, Debug)]
 pub(crate) struct LedgerPolicyArgs {
     /// Write the trust file here instead of standard output

@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use types::limits::MEMBERS_MAX;
 
 use super::RemoteArgs;
@@ -79,6 +79,54 @@ fn of_group(text: &str) -> Result<(String, String), &'static str> {
     pair.map(|(group, value)| (group.to_owned(), value.to_owned())).ok_or("give a group's name, `=` and a value")
 }
 
+/// `entangle backup`, with or without its subcommand. Clap cannot derive a choice between required flags and a subcommand.
+#[derive(Debug)]
+pub(crate) enum BackupCommand {
+    Take(Box<BackupArgs>),
+    List(Box<BackupListArgs>),
+}
+
+impl Args for BackupCommand {
+    fn augment_args(command: Command) -> Command {
+        let list = BackupListArgs::augment_args(Command::new("list")).about("List the backups in a repository");
+        BackupArgs::augment_args(command)
+            .subcommand(list)
+            .subcommand_negates_reqs(true)
+            .args_conflicts_with_subcommands(true)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for BackupCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(match matches.subcommand_matches("list") {
+            Some(list) => Self::List(Box::new(BackupListArgs::from_arg_matches(list)?)),
+            None => Self::Take(Box::new(BackupArgs::from_arg_matches(matches)?)),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// `entangle backup list`
+#[derive(Args, Debug)]
+pub(crate) struct BackupListArgs {
+    /// Repository: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(long, value_name = "URL", requires = "key_file")]
+    pub(crate) from: PathBuf,
+    #[command(flatten)]
+    pub(crate) repository: RepositoryArgs,
+    /// List the backups of this group, instead of those of the whole cluster
+    #[arg(long, value_name = "GROUP")]
+    pub(crate) group: Option<String>,
+}
+
 /// `entangle backup`
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
@@ -122,7 +170,7 @@ pub(crate) struct RestoreArgs {
     /// Keys directory to create; for a backup file, that of the node that was backed up [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,
-    /// List the backups in the repository, and restore nothing
+    /// List the backups in the repository, as `entangle backup list` does, and restore nothing
     #[arg(long, requires = "key_file", conflicts_with_all = ["data", "backup"])]
     pub(crate) list: bool,
     /// Backup to restore [default: that of the interrupted restore, or the newest]
@@ -135,7 +183,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "TOKEN", requires = "key_file", conflicts_with = "list")]
     pub(crate) join: Option<String>,
     /// Trust file, or directory of them, that the backup's checkpoint must satisfy [default: the one in the backup]
-    #[arg(long, value_name = "PATH", requires = "key_file")]
+    #[arg(long = "trust-file", visible_alias = "policy", value_name = "PATH", requires = "key_file")]
     pub(crate) policy: Option<PathBuf>,
     /// Name of the new node: lower-case letters, digits and hyphens [default: derived from the region]
     #[arg(long, requires = "key_file")]
@@ -174,7 +222,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub(crate) max_age: Option<Duration>,
     /// Trust file, or directory of them, that the backup's checkpoint must satisfy [default: the one in the backup]
-    #[arg(long, value_name = "PATH")]
+    #[arg(long = "trust-file", visible_alias = "policy", value_name = "PATH")]
     pub(crate) policy: Option<PathBuf>,
 }
 

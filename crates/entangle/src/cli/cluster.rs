@@ -20,6 +20,9 @@ pub(crate) enum ClusterCommand {
     /// Take and return the permit to stop a member, which one member holds at a time
     #[command(subcommand)]
     Maintenance(MaintenanceCommand),
+    /// Show the cluster's health, and the region, state, version and free space of every member of every group
+    #[command(after_help = "Exits with 5 if a group does not respond.")]
+    Status(ClusterStatusArgs),
     /// List the nodes and show which are members
     Nodes(ClusterNodesArgs),
     /// Predict write latency, usable space and the cost of losing each region, for present or proposed members
@@ -32,9 +35,11 @@ pub(crate) enum ClusterCommand {
     Replace(ClusterReplaceArgs),
     /// Make a member an arbiter or a full member
     Role(ClusterRoleArgs),
-    /// List the key ranges (zones) that have read leases or a home
+    /// List the key ranges that have read leases or a home
+    #[command(name = "ranges", visible_alias = "zones")]
     Zones(ClusterNodesArgs),
-    /// Set the read lease holders or the home of a key range (zone)
+    /// Set the read lease holders or the home of a key range
+    #[command(name = "range", visible_alias = "zone")]
     Zone(ClusterZoneArgs),
     /// Raise the cluster version once all members run a newer build; cannot be undone
     Upgrade(ClusterNodesArgs),
@@ -50,6 +55,16 @@ pub(crate) enum ClusterCommand {
     Rescue(ClusterRescueArgs),
     /// List the object writes that a stopped member has and the cluster lacks, and save them to files
     Salvage(ClusterSalvageArgs),
+}
+
+/// `entangle cluster status`
+#[derive(Args, Debug)]
+pub(crate) struct ClusterStatusArgs {
+    /// Exit by the cluster's health: 0 if healthy, 1 if degraded, 5 if unavailable or unknown
+    #[arg(long)]
+    pub(crate) check: bool,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
 }
 
 /// `entangle cluster salvage`
@@ -120,10 +135,11 @@ pub(crate) struct ClusterRescueArgs {
     pub(crate) groups: GroupRepositoryArgs,
 }
 
-/// `entangle cluster zone`
+/// `entangle cluster range`
 #[derive(Args, Debug)]
 pub(crate) struct ClusterZoneArgs {
     /// The key range: s3://BUCKET, s3://BUCKET/PREFIX, or s3:// for everything
+    #[arg(value_name = "RANGE")]
     pub(crate) zone: String,
     /// Members that serve reads locally: `everyone`, `nobody`, or node names. Every write waits for all of them
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
@@ -224,29 +240,30 @@ pub(crate) struct ClusterFaultsArgs {
 /// `entangle cluster init`
 #[derive(Args, Debug)]
 pub(crate) struct ClusterInitArgs {
-    /// Data directory: a new one, or that of a stopped single node, whose data is kept
-    #[arg(long, value_name = "DIR", default_value = "entangle-data")]
-    pub(crate) data: PathBuf,
+    /// Data directory: a new one, or that of a stopped single node, whose data is kept [default: from this host's
+    /// settings, or else entangle-data]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
     /// Keys directory [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,
-    /// Name of the node: lower-case letters, digits and hyphens [default: derived from the region]
+    /// Name of the node: lower-case letters, digits and hyphens [default: from this host's settings, or else derived from the region]
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// Region of the node [default: the setting `region`, or else us-east-1]
     #[arg(long)]
     pub(crate) region: Option<String>,
-    /// Address at which other nodes reach this one
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9700")]
-    pub(crate) mesh: String,
+    /// Address at which other nodes reach this one [default: from this host's settings, or else 127.0.0.1:9700]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) mesh: Option<String>,
 }
 
 /// `entangle cluster token`
 #[derive(Args, Debug)]
 pub(crate) struct ClusterTokenArgs {
-    /// Data directory of any node of the cluster, running or not
-    #[arg(long, value_name = "DIR", default_value = "entangle-data")]
-    pub(crate) data: PathBuf,
+    /// Data directory of any node of the cluster, running or not [default: from this host's settings, or else entangle-data]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
     /// Its keys directory [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,

@@ -11,6 +11,7 @@ use super::{ClusterNodesArgs, RemoteArgs};
 pub(crate) enum GroupCommand {
     /// Add a group, and print a join token for each of its members
     #[command(after_help = "Start each node with `entangle serve --join`, in any order.")]
+    #[command(visible_alias = "create")]
     Add(GroupAddArgs),
     /// Print a join token for one more member of a group
     Token(GroupTokenArgs),
@@ -19,6 +20,7 @@ pub(crate) enum GroupCommand {
     /// Move all buckets out of a group, so that it can be removed
     Drain(super::GroupDrainArgs),
     /// Remove a group that is drained, unused, or lost for good
+    #[command(visible_alias = "delete")]
     Remove(GroupRemoveArgs),
     /// Make a group copy all keys and bucket settings from the root group again
     Resync(NamedArgs),
@@ -104,7 +106,7 @@ pub(crate) struct GroupRemoveArgs {
     #[arg(long, value_name = "SECONDS", requires = "lost", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) silent_for: Option<u32>,
     /// Do not ask for confirmation
-    #[arg(long, requires = "lost")]
+    #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
@@ -151,10 +153,12 @@ pub(crate) struct NamedArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum LocationCommand {
     /// Add a location, which clients choose for a new bucket with the location constraint
+    #[command(visible_alias = "create")]
     Add(LocationAddArgs),
     /// List the locations
     List(ClusterNodesArgs),
     /// Remove a location that has no bucket
+    #[command(visible_alias = "delete")]
     Remove(NamedArgs),
 }
 
@@ -190,6 +194,9 @@ pub(crate) struct BucketCreateArgs {
     /// Location that holds its objects [default: the default location, or the root group]
     #[arg(long, value_name = "NAME")]
     pub(crate) location: Option<String>,
+    /// If the bucket exists, leave it unchanged and succeed. It must be in the location that --location names
+    #[arg(long)]
+    pub(crate) if_absent: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,
 }

@@ -13,7 +13,7 @@ const SECTIONS: [(&str, &[&str]); 8] = [
     ("Storage", &["disk", "vault", "scrub", "seal"]),
     ("Backup and migration", &["backup", "restore", "drill", "import"]),
     ("Verification", &["receipt", "ledger", "witness"]),
-    ("Tools", &["bench", "kme", "completions", "man", "help"]),
+    ("Tools", &["bench", "completions", "man", "version", "help"]),
 ];
 
 /// Clap adds the command `help` only when it parses, so its description cannot be looked up.
@@ -49,7 +49,8 @@ mod tests {
     #[test]
     fn every_command_is_under_one_heading() {
         let cli = Cli::command();
-        let mut commands: Vec<&str> = cli.get_subcommands().map(Command::get_name).chain(["help"]).collect();
+        let shown = cli.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut commands: Vec<&str> = shown.map(Command::get_name).chain(["help"]).collect();
         let mut listed: Vec<&str> = SECTIONS.into_iter().flat_map(|(_, names)| names.iter().copied()).collect();
         commands.sort_unstable();
         listed.sort_unstable();

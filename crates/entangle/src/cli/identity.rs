@@ -11,6 +11,7 @@ use super::RemoteArgs;
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
     /// Add an access key and print its secret once. Without rights it is an administrator
+    #[command(visible_alias = "create")]
     Add(KeysAddArgs),
     /// List access keys with their rights and their last use
     List(ListArgs),
@@ -27,6 +28,7 @@ pub(crate) enum KeysCommand {
     /// Accept a disabled access key again
     Enable(KeyArgs),
     /// Remove an access key
+    #[command(visible_alias = "delete")]
     Remove(KeysRemoveArgs),
     /// Get a new administrator's key without having one; run it on the host of a running member
     Recover(KeysRecoverArgs),
@@ -47,12 +49,14 @@ pub(crate) struct KeysRecoverArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum RolesCommand {
     /// Add or replace a role
+    #[command(visible_alias = "create")]
     Add(Box<RolesAddArgs>),
     /// List roles
     List(ListArgs),
     /// Show a role
     Show(RoleArgs),
     /// Remove a role and end its sessions
+    #[command(visible_alias = "delete")]
     Remove(RoleArgs),
 }
 
@@ -60,11 +64,16 @@ pub(crate) enum RolesCommand {
 #[derive(Subcommand, Debug)]
 pub(crate) enum BucketCommand {
     /// Create a bucket
+    #[command(visible_alias = "add")]
     Create(super::BucketCreateArgs),
     /// Delete a bucket
+    #[command(visible_alias = "remove")]
     Delete(BucketDeleteArgs),
     /// List buckets with their usage, quotas and locations
     List(ListArgs),
+    /// Show the usage, settings, placement and snapshots of a bucket
+    #[command(after_help = "A setting that the access key may not read is shown as unknown.")]
+    Show(BucketShowArgs),
     /// Set the quota of a bucket
     Quota(BucketQuotaArgs),
     /// List a bucket's unfinished multipart uploads, or abort them
@@ -81,6 +90,15 @@ pub(crate) enum BucketCommand {
     Split(super::BucketSplitArgs),
     /// Restore one bucket or prefix from a backup into the running cluster
     Restore(Box<super::BucketRestoreArgs>),
+}
+
+/// `entangle bucket show`
+#[derive(Args, Debug)]
+pub(crate) struct BucketShowArgs {
+    /// Bucket name
+    pub(crate) bucket: String,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
 }
 
 /// `entangle bucket delete`
@@ -138,11 +156,11 @@ pub(crate) struct KeysAddArgs {
     /// When the key expires: `90d`, or an RFC 3339 time
     #[arg(long, value_name = "WHEN")]
     pub(crate) expires: Option<String>,
-    /// Fail if the key exists, instead of replacing its secret
+    /// If the key exists, leave it unchanged and succeed, instead of replacing its secret
     #[arg(long, requires = "new_key")]
     pub(crate) if_absent: bool,
     /// Replace the secret of an existing key without asking at a terminal
-    #[arg(long, short, conflicts_with = "if_absent")]
+    #[arg(long, short)]
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,

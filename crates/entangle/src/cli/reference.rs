@@ -63,6 +63,9 @@ fn sections(parent: &str, command: &Command) -> String {
 fn section(name: &str, command: &Command) -> String {
     let about = command.get_about().expect("every command has a description");
     let mut text = format!("\n### {name}\n\n{about}.");
+    for alias in command.get_visible_aliases() {
+        text += &format!(" Also called `{alias}`.");
+    }
     if let Some(more) = command.get_after_help() {
         text += &format!(" {more}");
     }
@@ -104,6 +107,9 @@ fn row(argument: &Arg) -> String {
     };
     note("values", argument.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect());
     note("default", argument.get_default_values().iter().map(|value| value.display().to_string()).collect());
+    for alias in argument.get_visible_aliases().unwrap_or_default() {
+        meaning += &format!(" [also: `--{alias}`]");
+    }
     if argument.is_required_set() && !argument.is_positional() {
         meaning += " [required]";
     }

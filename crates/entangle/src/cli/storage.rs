@@ -37,13 +37,13 @@ pub(crate) struct ScrubArgs {
 #[derive(Args, Debug)]
 pub(crate) struct LedgerRetentionArgs {
     /// Forget the key, author and other details of older writes whose versions are gone, such as 400d or 84months. A shorter retention takes effect after 24 hours
-    #[arg(long, value_name = "TIME", value_parser = retention)]
+    #[arg(long = "duration", visible_alias = "keep", value_name = "TIME", value_parser = retention)]
     pub(crate) keep: Option<Duration>,
     /// Keep all details from now on, as by default
     #[arg(long, conflicts_with = "keep")]
     pub(crate) off: bool,
     /// Do not ask before shortening the retention
-    #[arg(long, requires = "keep")]
+    #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) remote: RemoteArgs,

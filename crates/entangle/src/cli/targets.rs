@@ -13,12 +13,14 @@ pub(crate) enum TargetCommand {
     /// List the targets with their ARNs and their lag
     List(ClusterNodesArgs),
     /// Define a webhook or a NATS JetStream subject to which buckets can send events
+    #[command(visible_alias = "create")]
     Add(Box<TargetAddArgs>),
     /// Send a test event from the node, and wait for the target to confirm it
     Test(TargetArgs),
     /// Drop all events that wait for a target
     Skip(TargetSkipArgs),
     /// Remove a target
+    #[command(visible_alias = "delete")]
     Remove(TargetRemoveArgs),
 }
 

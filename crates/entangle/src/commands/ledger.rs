@@ -176,7 +176,7 @@ pub(super) async fn verify(
     let accepted = policy.check(&note).map_err(|error| match error {
         CheckError::Quorum(_) => wrong(format!(
             "{error}; if the members have changed since the trust file was written, derive the current one with \
-             `entangle ledger policy --from FILE`"
+             `entangle ledger trust-file --from FILE`"
         )),
         CheckError::Log(_) => wrong(format!(
             "{error}; if the operator confirms that the cluster was rescued or restored, use its new trust file, which \
@@ -302,7 +302,7 @@ fn describe(console: Console, endpoint: &str, trusted: bool, accepted: &Accepted
         text.push('\n');
         text.push_str(&style.dim(
             "Checked with the node's own policy: the ledger is intact, but only the node attests whose it is (use \
-             --policy).",
+             --trust-file).",
         ));
     }
     let json = json!({

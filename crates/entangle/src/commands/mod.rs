@@ -7,14 +7,17 @@ mod backup_key;
 mod backup_record;
 mod bench;
 mod bucket;
+mod bucket_show;
 mod check;
 mod cluster;
+mod cluster_status;
 mod completions;
 mod delete_bucket;
 mod demo;
 mod disks;
 mod doctor;
 mod drill;
+mod effects;
 mod erase;
 mod every_group;
 mod evidence;
@@ -59,25 +62,35 @@ mod serve;
 mod snapshot;
 mod space;
 mod status;
+mod status_links;
 mod storage;
 mod targets;
 mod trust;
 mod up;
 mod upgrade;
 mod uploads;
+mod version;
 mod watch;
 mod witness;
 mod zones;
 
-use crate::cli::{ClusterCommand, Command, LedgerCommand, MeshCommand, ReceiptCommand};
+use crate::cli::{BackupCommand, ClusterCommand, Command, LedgerCommand, MeshCommand, ReceiptCommand};
 use crate::console::{Console, Report};
 use crate::settings::Environment;
 
-/// Runs a command to its end.
-pub(crate) async fn run(command: Command, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+/// Runs a command to its end. With `yes`, it does not ask before a change that cannot be undone.
+pub(crate) async fn run(
+    command: Command,
+    yes: bool,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
     // A node opens its own directory, with its flags, and the demo's keys are thrown away.
     if !matches!(command, Command::Serve(_) | Command::Up(_) | Command::Demo(_)) {
         crate::settings::kms::open_on_demand(environment.clone());
+    }
+    if !yes {
+        Box::pin(effects::confirm(&command, console, environment)).await?;
     }
     match command {
         Command::Serve(args) => Box::pin(serve::run(&args, console, environment)).await,
@@ -85,19 +98,22 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Gateway(args) => Box::pin(gateway::run(&args, console, environment)).await,
         Command::Demo(args) => Box::pin(demo::run(&args, console)).await,
         Command::Cluster(ClusterCommand::Init(args)) => cluster::run_init(&args, console, environment),
-        Command::Cluster(ClusterCommand::Token(args)) => cluster::run_token(&args, console),
-        Command::Cluster(ClusterCommand::Fingerprint(args)) => cluster::run_fingerprint(&args, console),
+        Command::Cluster(ClusterCommand::Token(args)) => cluster::run_token(&args, console, environment),
+        Command::Cluster(ClusterCommand::Fingerprint(args)) => cluster::run_fingerprint(&args, console, environment),
         Command::Cluster(ClusterCommand::Strict(args)) => operate::run_strict(&args, environment).await,
         Command::Cluster(ClusterCommand::Revoke(args)) => operate::run_revoke(&args, environment).await,
         Command::Cluster(ClusterCommand::Maintenance(command)) => operate::run_maintenance(&command, environment).await,
         Command::Cluster(ClusterCommand::Plan(args)) => Box::pin(plan::run(&args, console, environment)).await,
+        Command::Cluster(ClusterCommand::Status(args)) => {
+            Box::pin(cluster_status::run(&args, console, environment)).await
+        }
         Command::Cluster(ClusterCommand::Nodes(args)) => members::run_nodes(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Add(args)) => members::run_add(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Remove(args)) => members::run_remove(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Replace(args)) => members::run_replace(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Upgrade(args)) => members::run_upgrade(&args, console, environment).await,
-        Command::Cluster(ClusterCommand::Zones(args)) => zones::run_zones(&args, console, environment).await,
-        Command::Cluster(ClusterCommand::Zone(args)) => zones::run_zone(&args, console, environment).await,
+        Command::Cluster(ClusterCommand::Zones(args)) => Box::pin(zones::run_zones(&args, console, environment)).await,
+        Command::Cluster(ClusterCommand::Zone(args)) => Box::pin(zones::run_zone(&args, console, environment)).await,
         Command::Cluster(ClusterCommand::Role(args)) => members::run_role(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Faults(args)) => members::run_faults(&args, console, environment).await,
         Command::Cluster(ClusterCommand::Release(args)) => release::run(&args, console, environment).await,
@@ -105,7 +121,7 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
         Command::Cluster(ClusterCommand::Salvage(args)) => salvage::run(args, console, environment).await,
         Command::Group(command) => Box::pin(groups::run(&command, console, environment)).await,
         Command::Location(command) => Box::pin(locations::run(&command, console, environment)).await,
-        Command::Status(args) => status::run(&args, console, environment).await,
+        Command::Status(args) => Box::pin(status::run(&args, console, environment)).await,
         Command::Doctor(args) => Box::pin(doctor::run(&args, console, environment)).await,
         Command::Jobs(args) => jobs::run(&args, console, environment).await,
         Command::Scrub(args) => scrub::run(&args, console, environment).await,
@@ -143,11 +159,13 @@ pub(crate) async fn run(command: Command, console: Console, environment: &Enviro
             keys::run_rotate_cluster(&args, console, environment).await
         }
         Command::Import(args) => Box::pin(import::run(&args, console, environment)).await,
-        Command::Backup(args) => Box::pin(backup::run_backup(args, console, environment)).await,
+        Command::Backup(BackupCommand::Take(args)) => Box::pin(backup::run_backup(*args, console, environment)).await,
+        Command::Backup(BackupCommand::List(args)) => Box::pin(restore::run_list(&args, console)).await,
         Command::Restore(args) => Box::pin(restore::run(args, console, environment)).await,
         Command::Drill(args) => Box::pin(drill::run(&args, console, environment)).await,
         Command::Bench(args) => Box::pin(bench::run(&args, console, environment)).await,
         Command::Completions(args) => completions::run(&args),
         Command::Man(args) => man::run(&args),
+        Command::Version => Ok(version::run()),
     }
 }

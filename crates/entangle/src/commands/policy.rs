@@ -1,10 +1,10 @@
-//! `entangle ledger policy`: fetches the policies of groups, or derives them from policies that are already trusted.
+//! `entangle ledger trust-file`: fetches the policies of groups, or derives them from policies that are already trusted.
 
 use std::path::Path;
 
 use client::Request;
 use ledger::policy::{asking, asking_witnesses, epoch_of, with_rules_of};
-use ledger::receipt::{Utc, receipt_in};
+use ledger::receipt::receipt_in;
 use ledger::{Handover, Policy, founding, origin};
 use serde_json::json;
 use types::GroupId;
@@ -166,7 +166,7 @@ fn highest_replica(policy: &Policy) -> Option<u32> {
 /// can keep quiet about later ones.
 async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Result<(Policy, String), Failure> {
     let no_epoch =
-        || Failure::usage("a policy names no epoch; give --from one that `entangle ledger policy` has written");
+        || Failure::usage("a policy names no epoch; give --from one that `entangle ledger trust-file` has written");
     let ((mut at, _), (goal, _)) = epoch_of(&trusted).zip(epoch_of(claimed)).ok_or_else(no_epoch)?;
     let unverified = |at, reason: &dyn std::fmt::Display| {
         let said = format!(
@@ -193,7 +193,7 @@ async fn follow(remote: &Remote, mut trusted: Policy, claimed: &Policy) -> Resul
     let checkpoint = remote.client.checkpoint().await.map_err(|error| remote.failure(&error))?;
     let accepted = members.check(&checkpoint).map_err(|error| unverified(at, &error))?;
     let seconds = accepted.cosigned.iter().map(|(_, time)| *time).min().unwrap_or_default();
-    let when = Utc(types::Timestamp(seconds.saturating_mul(1_000_000_000)));
+    let when = crate::when::format(seconds.saturating_mul(1000));
     let trust = format!(
         "it was verified from the policy that you trust. It is for epoch {at}, whose members signed the node's latest \
          checkpoint at {when}"

@@ -1,4 +1,4 @@
-//! `entangle restore` from a repository. `folder.rs` has the form for the backup file of a stopped node.
+//! `entangle restore` from a repository, and `entangle backup list`. `folder.rs` has the form for the backup file of a stopped node.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use super::join::{read_token, refused};
 use super::release::QUARANTINED;
 use super::serve::{absolute, quoted};
 use super::trust::Trust;
-use crate::cli::{GroupRepositoryArgs, RestoreArgs};
+use crate::cli::{BackupListArgs, GroupRepositoryArgs, RepositoryArgs, RestoreArgs};
 use crate::console::{Console, Report, bytes, columns, counted};
 use crate::exit::{Exit, Failure};
 use crate::progress::Progress;
@@ -39,9 +39,10 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
     let join = args.join.as_deref().map(|text| flag(text, "join"));
     let token = join.as_ref().map(read_token).transpose()?;
     let has_seal_key = token.is_some() && kms::has_seal_key(environment)?;
-    let trust = args.policy.as_deref().map(|path| Trust::read(path, "--policy")).transpose()?;
-    let (url, repository, backup) = locate(&args, console).await?;
-    let Some(data) = &args.data else { return list(&repository, &url, &args, console).await };
+    let trust = args.policy.as_deref().map(|path| Trust::read(path, "--trust-file")).transpose()?;
+    let (url, repository, backup) =
+        locate(&args.from, &args.repository, args.group.as_deref(), args.backup.as_deref(), console).await?;
+    let Some(data) = &args.data else { return list(&repository, &url, &args.repository, console).await };
     // All backups of a repository are of one group, and the restore itself reports a backup that does not open.
     let known = match repository.summary(backup.as_deref()).await {
         Ok(known) => Some(known),
@@ -101,25 +102,36 @@ pub(super) async fn run(args: RestoreArgs, console: Console, environment: &Envir
     Ok(Report::done(json, restored_text(&restored, &wanted, &url, &console)))
 }
 
+pub(super) async fn run_list(args: &BackupListArgs, console: Console) -> anyhow::Result<Report> {
+    let (url, repository, _) = locate(&args.from, &args.repository, args.group.as_deref(), None, console).await?;
+    list(&repository, &url, &args.repository, console).await
+}
+
 /// The URL and the repository to read, and the backup in it. With `--group`, the root's backups say where those are.
-async fn locate(args: &RestoreArgs, console: Console) -> anyhow::Result<(PathBuf, Repository, Option<String>)> {
-    let repository = open(&args.from, &args.repository, false, console)?;
-    let Some(name) = &args.group else { return Ok((args.from.clone(), repository, args.backup.clone())) };
-    let is_meant = |id: u32, known: &str| known == name || id.to_string() == *name;
+async fn locate(
+    from: &Path,
+    access: &RepositoryArgs,
+    group: Option<&str>,
+    backup: Option<&str>,
+    console: Console,
+) -> anyhow::Result<(PathBuf, Repository, Option<String>)> {
+    let (repository, wanted) = (open(from, access, false, console)?, backup.map(str::to_owned));
+    let Some(name) = group else { return Ok((from.to_owned(), repository, wanted)) };
+    let is_meant = |id: u32, known: &str| known == name || id.to_string() == name;
     let (backups, unreadable) = repository.list().await?;
     let own = backups.last().ok_or_else(|| nothing_opens(&unreadable))?.group;
     if is_meant(own, if own == GroupId::ROOT.0 { "root" } else { "" }) {
-        return Ok((args.from.clone(), repository, args.backup.clone()));
+        return Ok((from.to_owned(), repository, wanted));
     }
     // `--backup` may name a backup of the root, or one in the group's repository.
-    let of_root = backups.iter().find(|backup| Some(&backup.id) == args.backup.as_ref());
+    let of_root = backups.iter().find(|backup| Some(&backup.id) == wanted.as_ref());
     let records = of_root.into_iter().chain(backups.iter().rev().filter(|_| of_root.is_none()));
     let record = records.flat_map(|backup| &backup.other_groups).find(|group| is_meant(group.id, &group.name));
     let record = record.filter(|record| of_root.is_none() || record.backup.is_some());
-    let record = record.ok_or_else(|| RepositoryError::NoGroup(name.clone()))?;
-    let flags = (&args.repository, &GroupRepositoryArgs::default());
-    let (url, repository) = open_group(&args.from, record, flags, false, console)?;
-    let backup = if of_root.is_some() { record.backup.clone() } else { args.backup.clone() };
+    let record = record.ok_or_else(|| RepositoryError::NoGroup(name.to_owned()))?;
+    let flags = (access, &GroupRepositoryArgs::default());
+    let (url, repository) = open_group(from, record, flags, false, console)?;
+    let backup = if of_root.is_some() { record.backup.clone() } else { wanted };
     Ok((url, repository, backup))
 }
 
@@ -217,7 +229,7 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
     let head = if missing.is_empty() && restored.backup.lacks_data {
         style.bad(
             "The backup is restored, but it was incomplete when it was taken. Check `entangle status` once the node serves, \
-             or choose another from `entangle restore --list`.",
+             or choose another from `entangle backup list`.",
         )
     } else if missing.is_empty() && wanted.members.is_some() {
         style.good(&format!(
@@ -279,13 +291,18 @@ fn restored_text(restored: &Restored, wanted: &Restore, url: &Path, console: &Co
     text
 }
 
-async fn list(repository: &Repository, url: &Path, args: &RestoreArgs, console: Console) -> anyhow::Result<Report> {
+async fn list(
+    repository: &Repository,
+    url: &Path,
+    access: &RepositoryArgs,
+    console: Console,
+) -> anyhow::Result<Report> {
     let (backups, unreadable) = repository.list().await?;
     if backups.is_empty() {
         return Err(nothing_opens(&unreadable).into());
     }
     let flags = GroupRepositoryArgs::default();
-    let mut parts = Parts::new(url, &args.repository, &flags, console);
+    let mut parts = Parts::new(url, access, &flags, console);
     let mut incomplete: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for backup in &backups {
         for gap in parts.gaps(backup).await {

@@ -13,6 +13,7 @@ use crate::console::escaped;
 use crate::exit::Failure;
 use crate::remote::DEFAULT_KEYS;
 use crate::settings::Environment;
+use crate::settings::host::keys_directory;
 
 /// A directory of policies may also be that of a witness.
 const FILES_MAX: usize = WITNESS_LOGS_MAX;
@@ -30,17 +31,16 @@ impl Trust {
     /// comes with a receipt, which proves nothing about itself.
     pub(super) fn find(args: &PolicyArgs, environment: &Environment) -> Result<Self, Failure> {
         let named = args.policy.clone().or_else(|| environment.get("ENTANGLE_POLICY").map(PathBuf::from));
-        let keys = environment.get("ENTANGLE_KEYS").unwrap_or(DEFAULT_KEYS);
         let path = match named {
             Some(path) => path,
-            None => Some(Path::new(keys).join(POLICY_FILE)).filter(|path| path.exists()).ok_or_else(|| {
+            None => Some(keys_directory(environment, DEFAULT_KEYS)?.join(POLICY_FILE)).filter(|path| path.exists()).ok_or_else(|| {
                 Failure::usage(
-                    "a policy is required; name the cluster's policy with --policy (`entangle ledger policy --out \
+                    "a trust file is required; name the cluster's with --trust-file (`entangle ledger trust-file --out \
                      FILE` fetches it from a node that you trust)",
                 )
             })?,
         };
-        Self::read(&path, "--policy")
+        Self::read(&path, "--trust-file")
     }
 
     /// Reads the file or directory that `flag` names.
@@ -96,7 +96,7 @@ impl Trust {
         match (self.of_log(log), origin::group_of(log).filter(|_| self.knows_cluster_of(log))) {
             (Some(found), _) => Ok(found),
             (None, Some(group)) => Err(format!(
-                "it belongs to group {group}, and {path} has no policy of that group; `entangle ledger policy \
+                "it belongs to group {group}, and {path} has no policy of that group; `entangle ledger trust-file \
                  --out-dir DIR` writes one for each group, and derives them from the root's policy with --from"
             )),
             (None, None) if self.is_directory => Err(format!("{path} has no policy of the log {}", escaped(log))),

@@ -84,7 +84,7 @@ fn announce(console: Console, dir: &Path, port: &WitnessPort, witness: &Witness)
     ];
     console.line(&format!(
         "{}\n\n{}\nTo give it the policy of a cluster, and to configure that cluster's nodes with a copy of its \
-         public keys:\n\n  entangle ledger policy --endpoint URL --out {}\n  entangle serve --witness {}\n",
+         public keys:\n\n  entangle ledger trust-file --endpoint URL --out {}\n  entangle serve --witness {}\n",
         style.bold("This witness is ready."),
         columns(style, &rows),
         quoted(&logs.join("NAME").display().to_string()),

@@ -35,7 +35,7 @@ async fn a_receipt_verifies_offline_and_a_forged_one_does_not() {
     // The folder of the node has the same policy, but nobody may fall back to the one inside the receipt.
     let without = place.run(&["receipt", "verify", "receipt"]);
     assert_eq!(without.code, 2, "{without:?}");
-    assert!(without.sentence().contains("--policy"), "{without:?}");
+    assert!(without.sentence().contains("--trust-file"), "{without:?}");
     let mut command = place.command(&["receipt", "verify", "receipt"]);
     command.env("ENTANGLE_KEYS", "data-keys");
     assert_eq!(Ended::of(command).code, 0);

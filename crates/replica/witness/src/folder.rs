@@ -52,7 +52,9 @@ pub enum FolderError {
     #[error("{0}")]
     Name(String),
     /// The policy of a log cannot be read.
-    #[error("{path} is not a policy: {reason}; put the policy of a log there (`entangle ledger policy --out {path}`)")]
+    #[error(
+        "{path} is not a policy: {reason}; put the policy of a log there (`entangle ledger trust-file --out {path}`)"
+    )]
     Policy {
         /// The file.
         path: PathBuf,

@@ -28,7 +28,7 @@ use crate::when;
 
 pub(super) async fn run(args: &DrillArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let began = Instant::now();
-    let trust = args.policy.as_deref().map(|path| Trust::read(path, "--policy")).transpose()?;
+    let trust = args.policy.as_deref().map(|path| Trust::read(path, "--trust-file")).transpose()?;
     let service = settings::kms::service(environment)?;
     let repository = open(&args.from, &args.repository, false, console)?;
     let backup = repository.summary(args.backup.as_deref()).await?;

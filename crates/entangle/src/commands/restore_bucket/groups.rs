@@ -49,7 +49,7 @@ pub(super) async fn add_all(
         if record.backup.is_none() && !unrecorded.contains(&record.id) {
             if let Some(id) = &args.backup {
                 let sentence = format!(
-                    "the group {name} failed when the backup {id} was taken; choose another from `entangle restore --list`"
+                    "the group {name} failed when the backup {id} was taken; choose another from `entangle backup list`"
                 );
                 return Err(Failure::new(Exit::NotFound, sentence).into());
             }

@@ -82,7 +82,7 @@ pub enum RepositoryError {
     #[error("the repository holds no backup; check the URL")]
     Empty,
     /// The repository has no backup with this ID.
-    #[error("the repository holds no backup {0}; `entangle restore --list` shows those that it has")]
+    #[error("the repository holds no backup {0}; `entangle backup list` shows those that it has")]
     NoSuchBackup(String),
     /// The repository lacks the part of the backup from which the root was restored.
     #[error(
