@@ -107,6 +107,12 @@ impl Admission {
             (error, _) => busy(error),
         });
         let replica = match outcome? {
+            // A token admits its node again, but not after that node was removed.
+            Outcome::Admitted(replica) if node.departed().map_err(busy)?.contains(&replica) => {
+                return Err(other(format!(
+                    "this token has admitted replica {replica}, which was removed; join with a new token"
+                )));
+            }
             Outcome::Admitted(replica) => replica,
             Outcome::Refused(Refusal::NameTaken(replica)) => return Err(name_taken(&newcomer.name, replica)),
             refused => return Err(rejection_of(refused)),

@@ -57,7 +57,7 @@ impl NativeRoutes {
         let ChangeMembers { change, force } = document(context, expected)?;
         let change = match change {
             MemberChange::Add(node) => Change::Add(self.node_named(&node)?),
-            MemberChange::Remove(node) => Change::Remove(self.node_named(&node)?),
+            MemberChange::Remove(node) => Change::Remove(self.node_to_remove(&node).await?),
             MemberChange::Replace(old, new) => Change::Replace(self.node_named(&old)?, self.newest_named(&new)?),
             MemberChange::Faults(faults) => Change::Faults(faults),
             MemberChange::Upgrade(true) => Change::Upgrade,
@@ -97,6 +97,19 @@ impl NativeRoutes {
             }
             (None, _) => self.newest_named(name),
         }
+    }
+
+    /// A successor that failed to start has the name of its member. Whoever wants to forget it must not evict that member.
+    async fn node_to_remove(&self, name: &str) -> S3Result<ReplicaId> {
+        let (node, newest) = (self.node_named(name)?, self.newest_named(name)?);
+        let departed = self.node.departed().map_err(|error| error::read(&error))?;
+        if newest != node && !departed.contains(&newest) && self.node.is_responding(node).await {
+            return Err(s3_error!(
+                InvalidArgument,
+                "The running member {node} and the joined node {newest} are both called {name}: give the number instead."
+            ));
+        }
+        Ok(node)
     }
 
     fn newest_named(&self, name: &str) -> S3Result<ReplicaId> {

@@ -27,6 +27,7 @@ pub(crate) async fn if_waiting(group: &Group, node: ReplicaId) -> Result<bool, C
 }
 
 pub(super) fn check_not_forgotten(group: &Group, node: ReplicaId) -> Result<(), ChangeError> {
-    let is_forgotten = group.members.nodes()?.iter().any(|row| row.node.member.replica == node && row.forgotten.is_some());
+    let is_forgotten =
+        group.members.nodes()?.iter().any(|row| row.node.member.replica == node && row.forgotten.is_some());
     if is_forgotten { Err(ChangeError::Spent(node)) } else { Ok(()) }
 }

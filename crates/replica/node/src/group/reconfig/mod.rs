@@ -227,7 +227,7 @@ pub(crate) async fn change(
         forget::check_not_forgotten(group, node)?;
         learner::await_learned(&group.host, &group.links, node).await?;
         Box::pin(confirm_key(group, node)).await?;
-        // The state transfer may have taken hours.
+        // The state transfer may have taken hours. The write of the key has brought the local state up to date.
         forget::check_not_forgotten(group, node)?;
     }
     // Others may have changed the members meanwhile.

@@ -86,7 +86,8 @@ impl Facts {
     /// A connected node that has joined under the name of this member.
     pub(super) fn successor(&self, group: &Group, member: ReplicaId) -> Option<ReplicaId> {
         let label = &self.node(member)?.label;
-        let namesakes = self.nodes.iter().filter(|row| row.node.label == *label).map(|row| row.node.member.replica);
+        let namesakes = self.nodes.iter().filter(|row| row.node.label == *label && row.forgotten.is_none());
+        let namesakes = namesakes.map(|row| row.node.member.replica);
         namesakes.filter(|id| *id > member && !self.membership.has(*id) && group.links.link_to(*id).is_some()).max()
     }
 }

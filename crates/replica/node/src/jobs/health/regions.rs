@@ -49,7 +49,10 @@ pub(super) fn conflict_problems(facts: &Facts) -> Vec<Problem> {
 
 /// Joins refuse a second spelling, but older releases did not, and two nodes may join at once.
 fn spelling_problem(facts: &Facts) -> Option<Problem> {
-    let [wrong, right] = two_spellings(&facts.holders)?;
+    let mut spellings = two_spellings(&facts.holders)?;
+    spellings
+        .sort_by_key(|region| facts.holders.sites.members.iter().filter(|member| member.region == *region).count());
+    let [wrong, right] = spellings;
     let advice = match facts.holders.sites.members.iter().find(|member| member.region == wrong) {
         Some(member) => format!(
             "join a node with `--region {right}`, and run `entangle cluster replace {} NEW --force`",
