@@ -1,4 +1,4 @@
-// Bucket snapshots in the console: take, browse, restore, roll back, fork and seal.
+// Bucket snapshots in the console: take, browse, restore, roll back, fork and attest.
 
 import { readFileSync } from "node:fs";
 
@@ -70,8 +70,8 @@ test("takes a snapshot, browses it, and undoes a deletion", async ({ page }) => 
   await answer(page, "Roll back", { "Type photos to confirm": "photos" });
   expect(await keysOf("photos")).toEqual(damaged);
 
-  await press(page, "Seal v1");
-  await expect(page.getByText("Sealed", { exact: true })).toBeVisible();
+  await press(page, "Attest v1");
+  await expect(page.getByText("Attested", { exact: true })).toBeVisible();
   await press(page, "Fork v1");
   await answer(page, "Fork", { "New bucket": "trial" });
   await expect(page.getByRole("link", { name: "cat.txt" })).toBeVisible();
@@ -111,7 +111,7 @@ test("offers a reader no administrator's action", async ({ page }) => {
   await signIn(page, node.console, READER);
   await visit(page, "buckets/shared/snapshots");
   await expect(page.getByText("shared--v1-s3alias")).toBeVisible();
-  await expect(page.getByRole("button", { name: /Roll back|Delete|Seal|schedule/ })).toHaveCount(0);
+  await expect(page.getByRole("button", { name: /Roll back|Delete|Attest|schedule/ })).toHaveCount(0);
   await press(page, "Take a snapshot");
   await page.getByLabel("Name", { exact: true }).fill("v2");
   await press(page.getByRole("dialog"), "Take");

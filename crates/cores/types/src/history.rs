@@ -374,8 +374,8 @@ impl fmt::Display for HistoryRefusal {
             Self::IsFork => "the bucket is a fork; detach it from its source first",
             Self::NoSuchBase => "the bucket is not a fork, or its fork or rollback has ended",
             Self::HasHistory => "the bucket has snapshots, a history window or a schedule; remove them first",
-            Self::KeyPreserved => "a retained or sealed snapshot contains the object",
-            Self::NoSuchSeal => "the snapshot is not sealed",
+            Self::KeyPreserved => "a retained or attested snapshot contains the object",
+            Self::NoSuchSeal => "the snapshot is not attested",
         })
     }
 }

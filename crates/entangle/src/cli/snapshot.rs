@@ -14,6 +14,7 @@ const POINTS: &str = "A point is the name of a snapshot, or a time in the bucket
 #[derive(Subcommand, Debug)]
 pub(crate) enum SnapshotCommand {
     /// Take a snapshot of a bucket; it copies nothing
+    #[command(visible_alias = "add")]
     Create(CreateArgs),
     /// List the snapshots of a bucket, with its window, schedule and retained bytes
     List(BucketArgs),
@@ -21,6 +22,7 @@ pub(crate) enum SnapshotCommand {
     #[command(after_help = POINTS)]
     Diff(DiffArgs),
     /// Delete a snapshot
+    #[command(visible_alias = "remove")]
     Delete(NamedArgs),
     /// Protect a snapshot from deletion until a date, which nobody can shorten
     Retain(RetainArgs),
@@ -40,13 +42,15 @@ pub(crate) enum SnapshotCommand {
     /// Make a fork independent of its source
     Detach(DetachArgs),
     /// Record in the ledger exactly which objects a snapshot holds
-    Seal(SealArgs),
-    /// Remove the seal of a snapshot; earlier exports stay valid
-    Unseal(NamedArgs),
-    /// Download a sealed snapshot with its proof into a directory
+    #[command(visible_alias = "seal")]
+    Attest(AttestArgs),
+    /// Remove the attestation of a snapshot; earlier exports stay valid
+    #[command(visible_alias = "unseal")]
+    Unattest(NamedArgs),
+    /// Download an attested snapshot with its proof into a directory
     #[command(after_help = "Run the same command again to resume an interrupted export.")]
     Export(ExportArgs),
-    /// Verify offline that a directory holds exactly the objects of a sealed snapshot
+    /// Verify offline that a directory holds exactly the objects of an attested snapshot
     Verify(VerifyArgs),
 }
 
@@ -116,7 +120,7 @@ pub(crate) struct ScheduleArgs {
     #[command(flatten)]
     pub(crate) target: BucketArgs,
     /// The interval, such as 1h
-    #[arg(long, value_name = "TIME", value_parser = period, requires = "keep", required_unless_present = "off")]
+    #[arg(long, value_name = "DURATION", value_parser = period, requires = "keep", required_unless_present = "off")]
     pub(crate) every: Option<Duration>,
     /// Number of scheduled snapshots to keep; older ones are deleted
     #[arg(long, value_name = "COUNT", requires = "every")]
@@ -132,7 +136,7 @@ pub(crate) struct WindowArgs {
     #[command(flatten)]
     pub(crate) target: BucketArgs,
     /// The length of the window, such as 7d
-    #[arg(long, value_name = "TIME", value_parser = period, required_unless_present = "off")]
+    #[arg(long = "duration", visible_alias = "keep", value_name = "DURATION", value_parser = period, required_unless_present = "off")]
     pub(crate) keep: Option<Duration>,
     /// Remove the window, and the history that no snapshot holds
     #[arg(long, conflicts_with = "keep")]
@@ -205,9 +209,9 @@ pub(crate) struct DetachArgs {
     pub(crate) no_wait: bool,
 }
 
-/// `entangle snapshot seal`
+/// `entangle snapshot attest`
 #[derive(Args, Debug)]
-pub(crate) struct SealArgs {
+pub(crate) struct AttestArgs {
     #[command(flatten)]
     pub(crate) snapshot: NamedArgs,
     /// Return without waiting for a majority of the members to agree
@@ -239,7 +243,7 @@ pub(crate) struct VerifyArgs {
     /// Take the proof from this export, such as one made with --proof-only [default: DIR]
     #[arg(long, value_name = "EXPORT")]
     pub(crate) proof: Option<PathBuf>,
-    /// Also require the seal to have this root, which identifies the data set
+    /// Also require the attestation to have this root, which identifies the data set
     #[arg(long, value_name = "HEX")]
     pub(crate) root: Option<String>,
     #[command(flatten)]

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::bucket_path;
 use crate::cli::BucketDeleteArgs;
-use crate::console::{Console, Report, counted, escaped};
+use crate::console::{Console, Report, bytes, counted, escaped};
 use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::remote::Remote;
@@ -30,7 +30,7 @@ pub(super) async fn run(
     let (remote, mut versions) = (Remote::open(&args.remote, environment)?, 0);
     // This attempt finds snapshots, a move or a missing right before any object is deleted.
     if !delete_if_empty(&remote, name).await? {
-        confirm(args, name, console)?;
+        confirm(args, &remote, name, console).await?;
         delete_with_contents(&remote, name, &mut versions, console).await.map_err(|failure| {
             let done = describe_versions(versions);
             Failure::new(failure.exit, format!("stopped after deleting {done} of {name}: {}", failure.sentence))
@@ -40,14 +40,28 @@ pub(super) async fn run(
     Ok(Report::done(json!({ "bucket": name, "deleted_versions": versions }), format!("Deleted s3://{name}{contents}.")))
 }
 
-fn confirm(args: &BucketDeleteArgs, name: &str, console: Console) -> Result<(), Failure> {
+async fn confirm(args: &BucketDeleteArgs, remote: &Remote, name: &str, console: Console) -> Result<(), Failure> {
     if !args.force {
         return Err(Failure::failed(format!(
             "the bucket {name} is not empty; to delete it with all its objects and their versions, add --force"
         )));
     }
-    let question = format!("Delete s3://{name} with all its objects and their versions? This cannot be undone.");
-    if args.yes || !console.can_ask() || console.confirm(&question) {
+    if args.yes || !console.can_ask() {
+        return Ok(());
+    }
+    // The key may lack the right to read the usage.
+    let usage = remote.request(|api| api.usage()).await.ok();
+    let bucket = usage.as_ref().and_then(|usage| usage.buckets.iter().find(|bucket| bucket.name == name));
+    let size = bucket.and_then(|bucket| bucket.objects.zip(bucket.bytes));
+    let size = size.map(|(objects, len)| {
+        format!("The bucket holds {} with {}. ", counted(objects, "object", "objects"), bytes(len))
+    });
+    let question = format!(
+        "{}{}Deleting a bucket cannot be undone.\nDelete s3://{name} with all its objects and their versions?",
+        super::effects::cluster_line(remote),
+        size.unwrap_or_default()
+    );
+    if console.confirm(&question) {
         return Ok(());
     }
     Err(Failure::failed(format!("the bucket {name} is unchanged")))

@@ -7,6 +7,7 @@ use client::{Error, List, Parsed, Request};
 use http::Method;
 use types::{GroupId, OrderKey};
 
+use super::effects::{Effect, connect};
 use crate::bucket_path::bucket_and_key;
 use crate::cli::{EraseArgs, RemoteArgs};
 use crate::console::{Console, Report, counted, escaped};
@@ -70,6 +71,23 @@ pub(super) async fn run(args: &EraseArgs, console: Console, environment: &Enviro
         json["warning"] = warning.into();
     }
     Ok(Report { exit, json, text })
+}
+
+pub(super) async fn effect(args: &EraseArgs, environment: &Environment) -> Result<Effect, Failure> {
+    let ((bucket, key), remote) = (bucket_and_key(&args.object)?, connect(&args.remote, environment)?);
+    let stored = match remote.client.list(&List::versions(bucket).prefix(key)).await {
+        Ok(page) => {
+            let count = page.entries.iter().filter(|version| version.key == key).count();
+            let least = if count == page.entries.len() && page.next.is_some() { "at least " } else { "" };
+            format!("The bucket has {least}{} of this key. ", counted(count as u64, "version", "versions"))
+        }
+        Err(_) => String::new(),
+    };
+    let description = format!(
+        "{stored}An erasure removes all its versions from the bucket, its snapshots and its window, and its name from the \
+         ledger. Only a backup can bring the object back."
+    );
+    Ok(Effect::new(description, format!("Erase {}?", args.object)))
 }
 
 async fn begin(remote: &Remote, request: &Erase, also: Option<&str>) -> Result<Parsed<Erasure>, Failure> {

@@ -5,9 +5,10 @@ use std::time::Duration;
 use api::cluster::{AssignRole, ChangeMembers, MemberChange, MemberRole, MemberRoles, Members, Node};
 use client::Parsed;
 
+use super::effects::{Effect, connect};
 use crate::cli::{
-    ClusterAddArgs, ClusterChangeArgs, ClusterFaultsArgs, ClusterNodesArgs, ClusterReplaceArgs, ClusterRoleArgs,
-    RemoteArgs,
+    ClusterAddArgs, ClusterChangeArgs, ClusterCommand, ClusterFaultsArgs, ClusterNodesArgs, ClusterReplaceArgs,
+    ClusterRoleArgs, RemoteArgs,
 };
 use crate::console::{Console, Report, Style, columns};
 use crate::exit::{Exit, Failure};
@@ -18,6 +19,7 @@ use crate::settings::Environment;
 const CHANGE_PATIENCE: Duration = Duration::from_secs(900);
 /// A new member fetches the state first. That can take hours, and the node ends the change if the transfer stalls.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
+const KEYS_ADVICE: &str = "It has the cluster's keys: delete its directories, or run `entangle cluster rotate-keys`.";
 
 pub(super) async fn run_nodes(
     args: &ClusterNodesArgs,
@@ -59,7 +61,10 @@ pub(super) async fn run_remove(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     let request = ChangeMembers { change: MemberChange::Remove(args.node.clone()), force: args.force };
-    change(&args.remote, &request, console, environment).await
+    let mut removed = change(&args.remote, &request, console, environment).await?;
+    removed.text =
+        format!("{}\n\nThe node {} is removed. {KEYS_ADVICE}", removed.text.trim_end(), args.node.escape_debug());
+    Ok(removed)
 }
 
 pub(super) async fn run_replace(
@@ -111,6 +116,9 @@ async fn upgrade(
     let members = Remote::open(args, environment)?.request(|api| api.member_roles()).await?;
     let version = members.listed.logic;
     let is_current = version >= members.listed.logic_max.unwrap_or(0).max(catalog::LOGIC_VERSION);
+    // A single member runs the newest version already, and only its epoch does not say so yet.
+    let is_news =
+        was_raised || members.cluster_version() == version || members.cluster_version() < catalog::LOGIC_VERSION;
     let mut upgraded = if was_raised {
         report(members, console.style)
     } else if is_current {
@@ -120,7 +128,7 @@ async fn upgrade(
         change(args, &MemberChange::Upgrade(true).into(), console, environment).await?
     };
     let is_raised = was_raised || !is_current;
-    if is_raised {
+    if is_raised && is_news {
         upgraded.text = format!("The cluster version was raised.\n\n{}", upgraded.text);
     }
     upgraded.json["upgraded"] = is_raised.into();
@@ -133,6 +141,58 @@ pub(super) async fn run_faults(
     environment: &Environment,
 ) -> anyhow::Result<Report> {
     change(&args.remote, &MemberChange::Faults(args.number).into(), console, environment).await
+}
+
+/// What a change of the members does for good; `None` if it can be undone, or is going to be refused.
+pub(super) async fn effect(command: &ClusterCommand, environment: &Environment) -> Result<Option<Effect>, Failure> {
+    let (remote, leaving, question) = match command {
+        ClusterCommand::Remove(args) => {
+            (&args.remote, Some((&args.node, args.force)), format!("Remove {}?", args.node))
+        }
+        ClusterCommand::Replace(args) => {
+            (&args.remote, Some((&args.old, args.force)), format!("Replace {} with {}?", args.old, args.new))
+        }
+        ClusterCommand::Add(args) => (&args.remote, None, format!("Add {}?", args.node)),
+        ClusterCommand::Role(args) => (&args.remote, None, format!("Change the role of {}?", args.node)),
+        ClusterCommand::Upgrade(args) => (&args.remote, None, "Raise the cluster version?".to_owned()),
+        _ => return Ok(None),
+    };
+    let remote = connect(remote, environment)?;
+    let members = remote.request(|api| api.member_roles()).await.ok();
+    let mut sentences = Vec::new();
+    if let Some((name, force)) = leaving {
+        match members.as_ref().map(|members| (find(&members.listed, name), members.listed.members.len())) {
+            Some((None, _)) => return Ok(None),
+            Some((Some(node), _)) if !node.member => {
+                let description =
+                    format!("The node is not a member, and can then only join as a new node. {KEYS_ADVICE}");
+                return Ok(matches!(command, ClusterCommand::Remove(_)).then(|| Effect::new(description, question)));
+            }
+            Some((Some(node), size)) => {
+                sentences
+                    .push(format!("{} (r{}) in {} is one of {size} members.", node.name, node.replica, node.region));
+            }
+            None => {}
+        }
+        sentences.push("A member that leaves can only return as a new node, with empty directories.".to_owned());
+        sentences.extend(force.then(|| "With --force, large objects without another copy are lost.".to_owned()));
+    }
+    let is_current = members.is_some_and(|members| members.cluster_version() >= members.listed.logic_max.unwrap_or(0));
+    // An upgrade covers every group, and the others may be behind this one.
+    let may_raise = !is_current
+        || (matches!(command, ClusterCommand::Upgrade(_))
+            && !remote.groups().await.is_ok_and(|groups| groups.len() < 2));
+    let raise =
+        "If all members run a newer build, this raises the cluster version, and none can go back to the older build.";
+    sentences.extend(may_raise.then(|| raise.to_owned()));
+    Ok((!sentences.is_empty()).then(|| Effect::new(sentences.join(" "), question)))
+}
+
+/// The node that a name or a number means, unless it has left. A reused name means the member, or else the newest node.
+fn find<'a>(members: &'a Members, name: &str) -> Option<&'a Node> {
+    let is_named = |node: &&Node| name.parse::<u32>().map_or(node.name == name, |number| node.replica == number);
+    let found = members.nodes.iter().filter(is_named).max_by_key(|node| (node.member, node.replica));
+    found.filter(|node| node.departed != Some(true))
 }
 
 async fn change(
@@ -172,11 +232,12 @@ fn failure(remote: &Remote, error: &client::Error) -> Failure {
 }
 
 fn report(members: Parsed<MemberRoles>, style: Style) -> Report {
-    let text = describe(&members.listed, &members.arbiters, style);
+    let text = describe(&members, style);
     Report::done(members.into_json(), text)
 }
 
-fn describe(members: &Members, arbiters: &[u32], style: Style) -> String {
+fn describe(roles: &MemberRoles, style: Style) -> String {
+    let (members, arbiters) = (&roles.listed, &roles.arbiters);
     let row = |node: &Node| {
         let is_absent = members.health.as_ref().is_some_and(|health| health.unreachable.contains(&node.replica));
         let role = if arbiters.contains(&node.replica) { "arbiter" } else { "member" };
@@ -184,12 +245,17 @@ fn describe(members: &Members, arbiters: &[u32], style: Style) -> String {
             style.bad(&format!("{role}, unreachable"))
         } else if node.member {
             style.good(role)
+        } else if node.departed == Some(true) {
+            style.dim("removed")
         } else {
             style.dim("not a member")
         };
         let state = if members.maintenance == Some(node.replica) { format!("{state}, in maintenance") } else { state };
-        let mesh =
-            if node.mesh.is_empty() { "dials the others".to_owned() } else { node.mesh.escape_debug().to_string() };
+        let mesh = if node.mesh.is_empty() {
+            "no address, so it dials the others".to_owned()
+        } else {
+            node.mesh.escape_debug().to_string()
+        };
         let name = format!("{} (r{})", node.name.escape_debug(), node.replica);
         (name, format!("{state}, in {}, {mesh}", node.region.escape_debug()))
     };
@@ -201,7 +267,8 @@ fn describe(members: &Members, arbiters: &[u32], style: Style) -> String {
         faults => format!("{faults} of them may fail"),
     };
     let noun = if size == 1 { "member" } else { "members" };
-    let head = format!("Epoch {}: {size} {noun}, {survives}. Cluster version {}.", members.epoch, members.logic);
+    let head =
+        format!("Epoch {}: {size} {noun}, {survives}. Cluster version {}.", members.epoch, roles.cluster_version());
     let health = super::storage::describe_health(members.health.as_ref(), style);
     format!("{}\n\n{}{health}", style.bold(&head), columns(style, &rows))
 }

@@ -43,7 +43,8 @@ pub(super) async fn run(
         rows.extend((!storage.gaps.is_empty()).then(|| ("lost", describe_gaps(&storage.gaps))));
         let (mut text, mut json) = (columns(console.style, &rows), json!(state));
         if let Some(former) = storage.former_retention {
-            let undo = former.seconds.map_or("--off".to_owned(), |seconds| format!("--duration {}", when::argument(seconds)));
+            let undo =
+                former.seconds.map_or("--off".to_owned(), |seconds| format!("--duration {}", when::argument(seconds)));
             text.push_str(&format!(
                 "\nFrom {}, details are kept {} instead of {}.\nUntil then, `entangle ledger retention {undo}` cancels that.",
                 when::format(former.until_ms),
@@ -68,7 +69,8 @@ async fn confirm(remote: &Remote, seconds: u64, console: Console) -> Result<(), 
     let storage = remote.request(|api| api.ledger_storage()).await?;
     let present = storage.response.health.archive.as_ref().and_then(|archive| archive.retention_seconds);
     let question = format!(
-        "The ledger keeps the details of writes {}. Details that it forgets cannot be recovered.\nKeep them only {}?",
+        "{}The ledger keeps the details of writes {}. Details that it forgets cannot be recovered.\nKeep them only {}?",
+        super::effects::cluster_line(remote),
         in_words(present),
         in_words(Some(seconds))
     );

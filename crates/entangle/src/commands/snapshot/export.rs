@@ -1,4 +1,4 @@
-//! `entangle snapshot export`: downloads the proof of a sealed snapshot, and then its objects, checking each as it arrives.
+//! `entangle snapshot export`: downloads the proof of an attested snapshot, and then its objects, checking each as it arrives.
 
 use std::fs::File;
 use std::io::{BufWriter, ErrorKind, Write as _};
@@ -35,7 +35,7 @@ const DOWNLOADS_MAX: usize = 16;
 const ATTEMPTS_MAX: u32 = 4;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_millis(1500));
 
-/// A sealed snapshot, and where it goes.
+/// An attested snapshot, and where it goes.
 pub(crate) struct Export<'a> {
     pub(crate) client: &'a Client,
     pub(crate) bucket: &'a str,
@@ -52,8 +52,8 @@ pub(super) async fn run(args: &ExportArgs, console: Console, environment: &Envir
         Export { client: &remote.client, bucket: &target.bucket, name, directory: &args.directory, customer_keys };
     let explain = |error: anyhow::Error| match error.downcast_ref::<Error>() {
         Some(Error::Refused(refused)) if refused.code == "SnapshotNotSealed" => {
-            let command = format!("entangle snapshot seal s3://{} {name}", target.bucket);
-            Failure::failed(format!("{name} is not sealed yet; an administrator seals it with `{command}`"))
+            let command = format!("entangle snapshot attest s3://{} {name}", target.bucket);
+            Failure::failed(format!("{name} is not attested yet; an administrator attests it with `{command}`"))
         }
         Some(cause) => remote.failure(cause),
         None => Failure::of(&error),
@@ -77,7 +77,7 @@ pub(super) async fn run(args: &ExportArgs, console: Console, environment: &Envir
         }
     }
     let directory = crate::commands::serve::quoted(&directory);
-    text.push_str(&format!("Check it offline with: entangle snapshot verify {directory} --policy POLICY"));
+    text.push_str(&format!("Check it offline with: entangle snapshot verify {directory} --trust-file FILE"));
     Ok(Report::done(json, text))
 }
 
@@ -85,7 +85,7 @@ impl Export<'_> {
     /// Writes the receipt and the manifest. The directory must be empty or an export of the same seal, unless `keeps_files`.
     pub(crate) async fn write_proof(&self, keeps_files: bool, progress: &mut Progress) -> anyhow::Result<Seal> {
         let receipt = retry(|| async { Ok(self.client.seal_receipt(self.bucket, self.name).await?) }).await?;
-        let seal = claimed_seal(&receipt).context("the node's response is not the receipt of a seal")?;
+        let seal = claimed_seal(&receipt).context("the node's response is not the receipt of an attestation")?;
         let (receipt_path, directory) = (proof_file(self.directory, RECEIPT), self.directory.display());
         let earlier = receipt_path.is_file().then(|| read_within(&receipt_path, RECEIPT_FILE_LEN_MAX).ok()).flatten();
         let is_resumed = earlier.is_some_and(|earlier| claimed_seal(&earlier).is_ok_and(|earlier| earlier == seal));
@@ -163,7 +163,9 @@ impl Export<'_> {
             file.write_all(&piece).with_context(|| unwritable(&self.directory.join(path)))?;
             check.update(&mut Vec::from(piece));
         }
-        check.finish().map_err(|error| unverified(format!("the node's {:?} is not the sealed one: {error}", leaf.key)))
+        check
+            .finish()
+            .map_err(|error| unverified(format!("the node's {:?} is not the attested one: {error}", leaf.key)))
     }
 
     /// Creates or replaces a file. It never writes through a symbolic link, which could lead out of the directory.

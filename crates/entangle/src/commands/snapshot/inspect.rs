@@ -3,7 +3,7 @@
 use api::snapshots::{DiffRequest, Difference, History, Snapshot};
 use serde_json::json;
 
-use super::{parse_point, period, resumption};
+use super::{interval, parse_point, resumption};
 use crate::bucket_path::bucket_and_prefix;
 use crate::cli::snapshot::{BucketArgs, DiffArgs};
 use crate::console::{Align, Console, Report, bytes, columns, count, counted, escaped, table};
@@ -59,17 +59,20 @@ fn settings(history: &History) -> Vec<(&'static str, String)> {
     let mut rows = vec![("retained", history.retained_bytes.map_or_else(|| "(counting)".to_owned(), bytes))];
     let paused = resumption(history).map(|from| format!("; records {}", from.to_lowercase())).unwrap_or_default();
     if let Some(window) = history.window {
-        let (keep, oldest) = (period(window.keep_s), when::format_exact(window.oldest_ms));
+        let (keep, oldest) = (when::period(window.keep_s), when::format_exact(window.oldest_ms));
         let is_fork = history.base.as_ref().is_some_and(|base| base.source != history.bucket);
         let readable = if is_fork { "nothing is readable yet".to_owned() } else { format!("readable from {oldest}") };
         rows.push(("window", format!("{keep}, {readable}{paused}")));
     }
     if let Some(former) = history.former_window {
         let until = when::format(former.until_ms);
-        rows.push(("former window", format!("{}, can be set again without loss until {until}", period(former.keep_s))));
+        rows.push((
+            "former window",
+            format!("{}, can be set again without loss until {until}", when::period(former.keep_s)),
+        ));
     }
     if let Some(schedule) = history.schedule {
-        rows.push(("schedule", format!("every {}, keeping {}{paused}", period(schedule.every_s), schedule.keep)));
+        rows.push(("schedule", format!("every {}, keeping {}{paused}", interval(schedule.every_s), schedule.keep)));
     }
     if let Some(base) = &history.base {
         let (source, snapshot) = (escaped(&base.source), escaped(&base.snapshot));
@@ -89,7 +92,7 @@ fn row(snapshot: &Snapshot) -> [String; 5] {
     let retention = snapshot.retain_until_ms.filter(|until_ms| *until_ms > when::now_ms());
     let protection = [
         retention.map(|until_ms| format!("retained until {}", when::format(until_ms))),
-        snapshot.seal.as_ref().map(|seal| if seal.proof.is_some() { "sealed" } else { "sealing" }.to_owned()),
+        snapshot.seal.as_ref().map(|seal| if seal.proof.is_some() { "attested" } else { "being attested" }.to_owned()),
     ];
     [
         escaped(&snapshot.name),

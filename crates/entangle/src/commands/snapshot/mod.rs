@@ -1,5 +1,6 @@
 //! `entangle snapshot`: the commands that send one change, and the arguments that all share.
 
+pub(super) mod effects;
 pub(super) mod export;
 mod inspect;
 mod proof;
@@ -15,7 +16,7 @@ use serde_json::json;
 use types::GroupId;
 use types::history::is_snapshot_name;
 
-use crate::cli::snapshot::{BucketArgs, CreateArgs, NamedArgs, SealArgs, SnapshotCommand, WindowArgs};
+use crate::cli::snapshot::{AttestArgs, BucketArgs, CreateArgs, NamedArgs, SnapshotCommand, WindowArgs};
 use crate::console::{Console, Report, counted, escaped};
 use crate::exit::{Exit, Failure};
 use crate::remote::Remote;
@@ -38,14 +39,14 @@ pub(super) async fn run(
         SnapshotCommand::Restore(args) => return undo::restore(args, console, environment).await,
         SnapshotCommand::Fork(args) => return undo::fork(args, environment).await,
         SnapshotCommand::Detach(args) => return undo::detach(args, environment).await,
-        SnapshotCommand::Seal(args) => return seal(args, console, environment).await,
+        SnapshotCommand::Attest(args) => return attest(args, console, environment).await,
         SnapshotCommand::Export(args) => return Box::pin(export::run(args, console, environment)).await,
         SnapshotCommand::Verify(args) => return verify::run(args, console, environment),
         SnapshotCommand::Delete(NamedArgs { target, name }) => {
             (target, HistoryChange::Delete { name: name.clone() }, format!("Deleted the snapshot {name}."))
         }
-        SnapshotCommand::Unseal(NamedArgs { target, name }) => {
-            (target, HistoryChange::Unseal { name: name.clone() }, format!("The snapshot {name} is not sealed."))
+        SnapshotCommand::Unattest(NamedArgs { target, name }) => {
+            (target, HistoryChange::Unseal { name: name.clone() }, format!("The snapshot {name} is not attested."))
         }
         SnapshotCommand::Retain(args) => {
             let (NamedArgs { target, name }, until_ms) = (&args.snapshot, when::future("until", &args.until)?);
@@ -108,25 +109,29 @@ fn resumption(history: &History) -> Option<&'static str> {
 
 async fn create(args: &CreateArgs, environment: &Environment) -> anyhow::Result<Report> {
     let retain_until_ms = args.retain.as_deref().map(|text| when::future("retain", text)).transpose()?;
-    if !is_snapshot_name(&args.name) {
-        return Err(Failure::usage(format!(
-            "{:?} is not a snapshot name; use up to 63 lower-case letters and digits, with single dots or hyphens \
-             between them",
-            args.name
-        ))
-        .into());
-    }
+    check_name(&args.name)?;
     let bucket = Bucket::open(&args.target, environment)?;
     let changed = bucket.change(&HistoryChange::Create { name: args.name.clone(), retain_until_ms }).await?;
     let alias = escaped(changed.alias.as_deref().unwrap_or_default());
-    let text = format!("Took the snapshot {} of s3://{}. S3 clients read it as s3://{alias}", args.name, bucket.name);
+    let mut text =
+        format!("Took the snapshot {} of s3://{}. S3 clients read it as s3://{alias}", args.name, bucket.name);
+    text.extend(retain_until_ms.map(|until_ms| format!("\nNobody can delete it before {}.", when::format(until_ms))));
     Ok(Report::done(changed.into_json(), text))
+}
+
+fn check_name(name: &str) -> Result<(), Failure> {
+    if is_snapshot_name(name) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "{name:?} is not a snapshot name; use up to 63 lower-case letters and digits, with single dots or hyphens between them"
+    )))
 }
 
 async fn schedule(target: &BucketArgs, every_s: u64, keep: u32, environment: &Environment) -> anyhow::Result<Report> {
     let bucket = Bucket::open(target, environment)?;
     let changed = bucket.change(&HistoryChange::Schedule { every_s, keep }).await?;
-    let (start, every) = (bucket.start_of_history().await, period(every_s));
+    let (start, every) = (bucket.start_of_history().await, interval(every_s));
     let text = format!("{start}, the bucket gets a snapshot every {every}, and keeps the newest {keep}.");
     Ok(Report::done(changed.into_json(), text))
 }
@@ -136,7 +141,7 @@ async fn window(args: &WindowArgs, environment: &Environment) -> anyhow::Result<
     let mut changed = bucket.change(&HistoryChange::Window { keep_s }).await?;
     let mut text = match keep_s {
         0 => "The bucket has no history window.".to_owned(),
-        _ => format!("{}, the bucket keeps {} of history.", bucket.start_of_history().await, period(keep_s)),
+        _ => format!("{}, the bucket keeps {} of history.", bucket.start_of_history().await, when::period(keep_s)),
     };
     match changed.former_window {
         Some(_) if args.now => {
@@ -149,21 +154,21 @@ async fn window(args: &WindowArgs, environment: &Environment) -> anyhow::Result<
         }
         Some(former) => text.push_str(&format!(
             "\nThe older history keeps its space until {}; --now discards it at once.\n\
-             To get it back before then: entangle snapshot window s3://{} --keep {}",
+             To get it back before then: entangle snapshot window s3://{} --duration {}",
             when::format(former.until_ms),
             bucket.name,
-            period(former.keep_s),
+            when::argument(former.keep_s),
         )),
         None => {}
     }
     Ok(Report::done(changed.into_json(), text))
 }
 
-async fn seal(args: &SealArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
+async fn attest(args: &AttestArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, name) = (Bucket::open(&args.snapshot.target, environment)?, &args.snapshot.name);
     bucket.change(&HistoryChange::Seal { name: name.clone() }).await?;
     if args.no_wait {
-        let text = format!("The members are sealing {name}; `entangle snapshot list` shows when they agree.");
+        let text = format!("The members are attesting {name}; `entangle snapshot list` shows when they agree.");
         return Ok(Report::done(json!({ "bucket": bucket.name, "snapshot": name, "sealed": false }), text));
     }
     let owner = bucket.remote.groups_of(bucket.name).await?.first().map_or(GroupId::ROOT.0, |group| group.id);
@@ -171,7 +176,9 @@ async fn seal(args: &SealArgs, console: Console, environment: &Environment) -> a
     let members = members?.into_inner().members;
     let proof = bucket.wait_for(|history| {
         let seal = history.snapshots.into_iter().find(|found| found.name == *name).and_then(|found| found.seal);
-        let seal = seal.ok_or_else(|| Failure::new(Exit::NotFound, format!("{name} was deleted or unsealed")))?;
+        let seal = seal.ok_or_else(|| {
+            Failure::new(Exit::NotFound, format!("{name} was deleted, or its attestation was removed"))
+        })?;
         if seal.proof.is_none() && seal.attested_by == members {
             return Err(Failure::failed(format!(
                 "the members disagree on the contents of {name}; check each with `entangle ledger verify`"
@@ -182,7 +189,7 @@ async fn seal(args: &SealArgs, console: Console, environment: &Environment) -> a
     let proof = proof.await?;
     let text = format!(
         "{} {name} of s3://{} holds {}, with the root {}.\nExport it with: entangle snapshot export s3://{1} {name} DIR",
-        console.style.good("Sealed."),
+        console.style.good("Attested."),
         bucket.name,
         counted(proof.objects, "object", "objects"),
         escaped(&proof.root),
@@ -213,11 +220,10 @@ fn describe_point(point: &Point) -> String {
     }
 }
 
-/// Seconds in the largest unit that divides them.
-fn period(seconds: u64) -> String {
-    let units = [(86_400, "d"), (3600, "h"), (60, "m")];
-    let (len, unit) = units.into_iter().find(|(len, _)| seconds.is_multiple_of(*len)).unwrap_or((1, "s"));
-    format!("{}{unit}", seconds / len)
+/// What follows "every": `day`, `6 hours`.
+fn interval(seconds: u64) -> String {
+    let period = when::period(seconds);
+    period.strip_prefix("1 ").filter(|unit| !unit.contains(' ')).unwrap_or(&period).to_owned()
 }
 
 #[cfg(test)]

@@ -21,7 +21,8 @@ pub(super) async fn rollback(
     let (name, point) = (bucket.name, describe_point(&at));
     let (what, flag) = if args.settings { ("object and setting", " --settings") } else { ("object", "") };
     let question = format!(
-        "Old tags return, and so do deleted objects that were public. Make every {what} of s3://{name} what it was at {point}?"
+        "{}Old tags return, and so do deleted objects that were public. Make every {what} of s3://{name} what it was at {point}?",
+        crate::commands::effects::cluster_line(&bucket.remote)
     );
     if !args.yes && !console.confirm(&question) {
         return Err(Failure::usage(format!(
@@ -62,8 +63,7 @@ pub(super) async fn rollback(
 
 pub(super) async fn restore(args: &RestoreArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let (bucket, key) = bucket_and_prefix(&args.objects)?;
-    let is_prefix = args.recursive || key.is_empty() || key.ends_with('/');
-    let scope = if is_prefix { Scope::Prefix(key.to_owned()) } else { Scope::Key(key.to_owned()) };
+    let scope = if is_prefix(args, key) { Scope::Prefix(key.to_owned()) } else { Scope::Key(key.to_owned()) };
     let mut request = RestoreRequest { at: parse_point(&args.point)?, scope, delete: args.delete, after: None };
     let remote = Remote::open(&args.remote, environment)?;
     let (mut written, mut deleted, mut progress) = (0, 0, Progress::new(&console));
@@ -93,6 +93,10 @@ pub(super) async fn restore(args: &RestoreArgs, console: Console, environment: &
         );
     }
     Ok(Report::done(json!({ "bucket": bucket, "written": written, "deleted": deleted }), text))
+}
+
+pub(super) fn is_prefix(args: &RestoreArgs, key: &str) -> bool {
+    args.recursive || key.is_empty() || key.ends_with('/')
 }
 
 pub(super) async fn fork(args: &ForkArgs, environment: &Environment) -> anyhow::Result<Report> {

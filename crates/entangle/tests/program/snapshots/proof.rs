@@ -64,9 +64,9 @@ async fn verification_fails_for_every_change_to_an_export() {
     admin.json(0, "snapshot create s3://set v1");
     admin.put("/set/a.txt", "uno").await;
     admin.json(0, "snapshot create s3://set v2");
-    admin.says(1, "snapshot export s3://set v1 good", "entangle snapshot seal s3://set v1");
+    admin.says(1, "snapshot export s3://set v1 good", "entangle snapshot attest s3://set v1");
     let root = admin.json(0, "snapshot seal s3://set v1")["root"].as_str().unwrap().to_owned();
-    admin.json(0, "snapshot seal s3://set v2");
+    admin.json(0, "snapshot attest s3://set v2");
     admin.add("read:s3://set/sub/").says(1, "snapshot export s3://set v1 good", "all objects");
     admin.add("read:s3://set").json(0, "snapshot export s3://set v1 good");
     admin.json(0, "snapshot export s3://set v2 later");
@@ -140,7 +140,7 @@ async fn verification_fails_for_every_change_to_an_export() {
     forger.json(0, "snapshot export s3://set v1 forged");
     assert!(verify(&place, 3, "forged")["reason"].as_str().unwrap().contains("proof of inclusion is invalid"));
     forger.says(0, "snapshot verify forged --policy other-keys/policy", "exactly the 0 objects");
-    forger.says(2, "snapshot verify forged", "a policy is required");
+    forger.says(2, "snapshot verify forged", "a trust file is required");
 }
 
 #[tokio::test]

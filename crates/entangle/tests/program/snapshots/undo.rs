@@ -173,11 +173,15 @@ async fn snapshots_rollbacks_restores_and_forks_survive_a_crash() {
     assert_eq!(admin.contents("photos").await, ORIGINAL);
 
     admin.says(1, "snapshot create s3://trial v1", "detach it");
-    admin.says(0, "snapshot window s3://trial --keep 1h", "Once it is detached from its source, the bucket keeps 1h");
+    admin.says(
+        0,
+        "snapshot window s3://trial --keep 1h",
+        "Once it is detached from its source, the bucket keeps 1 hour",
+    );
     admin.says(0, "snapshot schedule s3://trial --every 1d --keep 2", "Once it is detached from its source");
     admin.says(0, "snapshot list s3://trial", "1h, nothing is readable yet");
     admin.json(0, "snapshot detach s3://trial");
-    admin.says(0, "snapshot window s3://trial --keep 2h", "From now on, the bucket keeps 2h");
+    admin.says(0, "snapshot window s3://trial --keep 2h", "From now on, the bucket keeps 2 hours");
     assert_eq!(admin.contents("trial").await, ["a=forked", "docs/b=2", "docs/c=3"]);
     admin.json(0, "snapshot fork s3://photos v1 s3://scratch");
     admin.json(0, "snapshot detach s3://scratch --drop");
@@ -200,7 +204,7 @@ async fn a_window_reaches_any_time_and_a_schedule_keeps_the_newest() {
     let admin = User::at(&place, &node, &node);
     fill(&admin, "photos").await;
     admin.says(4, "snapshot diff s3://photos @1s", "TimeUnavailable");
-    admin.says(0, "snapshot window s3://photos --keep 7d", "7d");
+    admin.says(0, "snapshot window s3://photos --keep 7d", "7 days");
     let window = admin.json(0, "snapshot list s3://photos")["window"].clone();
     assert_eq!(window["keep_s"], 7 * 86_400);
     let oldest = UNIX_EPOCH + Duration::from_millis(window["oldest_ms"].as_u64().unwrap());
@@ -208,7 +212,7 @@ async fn a_window_reaches_any_time_and_a_schedule_keeps_the_newest() {
     // This waits for that time, so the deletion comes later.
     assert_eq!(admin.json(0, &format!("snapshot diff s3://photos {time}"))["differences"], json!([]));
     admin.delete("/photos/a").await;
-    admin.says(0, "snapshot window s3://photos --off", "snapshot window s3://photos --keep 7d");
+    admin.says(0, "snapshot window s3://photos --off", "snapshot window s3://photos --duration 7d");
     admin.says(4, &format!("snapshot diff s3://photos {time}"), "TimeUnavailable");
     admin.json(0, "snapshot window s3://photos --keep 7d");
     admin.says(0, "snapshot list s3://photos", &format!("readable from {time}"));

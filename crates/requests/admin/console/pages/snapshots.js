@@ -131,14 +131,14 @@ function row(session, bucket, { name: about, alias, time_ms, origin, retain_unti
       "Objects that only this snapshot holds are lost.",
       () => change(bucket, { delete: { name: about } }).then(reload),
     );
-  const startSeal = () => change(bucket, { seal: { name: about } }).then(reload);
+  const attest = () => change(bucket, { seal: { name: about } }).then(reload);
   return [
     [
       h(
         "div",
         "inline",
         h("strong", "", link),
-        seal && (seal.proof ? badge("good", "Sealed") : badge("info", "Sealing")),
+        seal && (seal.proof ? badge("good", "Attested") : badge("info", "Being attested")),
         isRetained && badge("info", `Retained until ${date(retain_until_ms)}`),
       ),
       h("div", "muted small", name(alias)),
@@ -147,7 +147,7 @@ function row(session, bucket, { name: about, alias, time_ms, origin, retain_unti
     words(origin),
     [
       pointActions(session, bucket, { snapshot: about }, "quiet"),
-      session.admin && !seal && button("Seal", startSeal, { style: "quiet", about }),
+      session.admin && !seal && button("Attest", attest, { style: "quiet", about }),
       session.admin && !isRetained && button("Delete", remove, { icon: "trash", style: "quiet caution", about }),
     ],
   ];
