@@ -67,7 +67,7 @@ fn finish(mut exit: Exit) -> ExitCode {
 fn run(cli: Cli, console: Console) -> anyhow::Result<Exit> {
     let environment = Environment::new(std::env::vars_os())?;
     let runtime = runtime::start(&cli.command, &environment)?;
-    let report = runtime.block_on(commands::run(cli.command, console, &environment))?;
+    let report = runtime.block_on(commands::run(cli.command, cli.yes, console, &environment))?;
     let exit = report.exit;
     console.report(report);
     Ok(exit)

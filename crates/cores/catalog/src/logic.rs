@@ -59,7 +59,7 @@ pub fn logic_needed(op: &Op) -> u32 {
             return LOGIC_WITH_STRICT_EXECUTION;
         }
         Op::Operate(Operate::SetStrict(_)) => return LOGIC_WITH_STRICT_MODE,
-        Op::Operate(Operate::ForgetNode(_)) => return types::versions::LOGIC_WITH_FORGOTTEN_NODES,
+        Op::Operate(Operate::ForgetNode(_)) => return LOGIC_WITH_FORGOTTEN_NODES,
         Op::Operate(_) => return LOGIC_WITH_OPERATIONS,
         Op::Batch(batch) if batch.puts().count() < batch.commands().len() => {
             return LOGIC_WITH_BATCHED_DELETES;

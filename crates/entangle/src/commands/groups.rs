@@ -305,7 +305,10 @@ fn describe(groups: &[Group], style: Style) -> String {
 fn lag_note(group: &str, pending: u64, lag_ms: u64, style: Style) -> Option<String> {
     let (group, changes) = (style.bad(&escaped(group)), counted(pending, "change", "changes"));
     (lag_ms > LAG_MS_MAX).then(|| {
-        format!("  {group} has not confirmed {changes} for {}, and may accept revoked keys\n", when::span(lag_ms / 1000))
+        format!(
+            "  {group} has not confirmed {changes} for {}, and may accept revoked keys\n",
+            when::span(lag_ms / 1000)
+        )
     })
 }
 

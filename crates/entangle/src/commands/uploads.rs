@@ -52,7 +52,8 @@ pub(super) async fn run(
     let verb = if args.abort { "Aborted " } else { "" };
     let mut text = format!("{verb}{} with {}\n", counted(total, "unfinished upload", "unfinished uploads"), bytes(len));
     if !named.is_empty() {
-        let row = |upload: &Upload| [escaped(&upload.id.key), count(upload.parts), bytes(upload.len), last_active(upload)];
+        let row =
+            |upload: &Upload| [escaped(&upload.id.key), count(upload.parts), bytes(upload.len), last_active(upload)];
         text += &table(
             console.style,
             Align::Right,

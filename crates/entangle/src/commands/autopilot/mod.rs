@@ -2,7 +2,6 @@
 
 mod trace;
 
-
 use api::autopilot::{AutopilotStatus, Decision, Explanation, Fallback, History, Mode, ModeSet, Names, Overview};
 use api::autopilot::{
     Avoided, AvoidedReason, LastChange, Learning, MemberNotes, Piloting, Range, RangeNotes, Scope, SetMode,
@@ -178,7 +177,9 @@ fn explanation(response: &Explanation, notes: &MemberNotes, style: Style) -> Str
     let scope = match summary.scope {
         Scope::Whole if summary.prefix.is_empty() => "are decided as one key range",
         Scope::Whole => "is decided as one key range",
-        Scope::Manual => "overlaps a key range that was set by hand, which takes precedence; see `entangle cluster ranges`",
+        Scope::Manual => {
+            "overlaps a key range that was set by hand, which takes precedence; see `entangle cluster ranges`"
+        }
         Scope::Other(_) => "is not decided as a whole",
     };
     let learning = range.learning.as_ref().filter(|_| summary.scope == Scope::Whole);

@@ -42,7 +42,8 @@ impl NativeRoutes {
         let mut layout = Layout::default();
         layout.members = membership.members.iter().copied().map(describe).collect();
         layout.waiting = joined.filter(|id| !membership.has(*id) && !departed.contains(id)).map(describe).collect();
-        (layout.faults, layout.logic, layout.placement) = (membership.f, node.cluster_version(), self.present_placement()?);
+        (layout.faults, layout.logic, layout.placement) =
+            (membership.f, node.cluster_version(), self.present_placement()?);
         if let Some(policy) = node.member_policy()? {
             (layout.chosen_faults, layout.default_copies_max) = (policy.faults, Some(policy.copies_max));
             let code = layout.placement.code.filter(|_| layout.placement.vaults.is_empty());
