@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::cli::Command;
-use crate::settings::{Environment, memory_budget};
+use crate::settings::{Environment, host, memory_budget};
 
 /// The allocator keeps freed memory for each thread, so there is at most one worker for this much of the budget.
 const WORKER_LEN: u64 = 32 << 20;
@@ -45,6 +45,12 @@ fn budget_len(command: &Command, environment: &Environment) -> Option<u64> {
             let file = args.config.as_deref().or_else(|| environment.get("ENTANGLE_CONFIG").map(Path::new));
             // A pipe can be read only once, and the command needs it.
             memory_budget(args.layer(), environment, file.filter(|file| file.is_file()))
+        }
+        Command::Up(args) => {
+            let file = args.config.as_deref().or_else(|| host::any_file(environment));
+            // A token in a file may be the only thing that names the member.
+            memory_budget(args.layer(), environment, file.filter(|file| file.is_file()))
+                .or_else(|| memory_budget(args.layer(), environment, None))
         }
         Command::Gateway(args) => memory_budget(args.layer(), environment, None),
         _ => None,

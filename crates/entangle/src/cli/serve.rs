@@ -25,7 +25,7 @@ const LOGGING: &str = "Logging";
 /// `entangle serve`
 #[derive(Args, Debug, Default)]
 pub(crate) struct ServeArgs {
-    /// Read settings from this TOML file [env: ENTANGLE_CONFIG]
+    /// Read settings from this TOML file, which may be a cluster file [env: ENTANGLE_CONFIG]
     #[arg(long, value_name = "FILE", help_heading = NODE)]
     pub(crate) config: Option<PathBuf>,
     /// Data directory; created if missing [default: entangle-data]
@@ -178,16 +178,16 @@ pub(crate) struct ServeArgs {
 
     /// Consensus engine: `dace`, or `raft` for benchmarks. Must match on all nodes and cannot be changed later
     /// [default: dace]
-    #[arg(long, value_name = "ENGINE", help_heading = CONSENSUS)]
+    #[arg(long, value_name = "ENGINE", hide = true, help_heading = CONSENSUS)]
     engine: Option<String>,
     /// With `--engine raft`: replica number of the preferred leader; the same on all nodes
-    #[arg(long, value_name = "NODE", help_heading = CONSENSUS)]
+    #[arg(long, value_name = "NODE", hide = true, help_heading = CONSENSUS)]
     raft_leader: Option<String>,
     /// Whether this node may hold read leases; turn off on a virtual machine that can be frozen [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = CONSENSUS)]
     leases_hold: Option<String>,
     /// Ignored: the autopilot learns from the load and needs no model file
-    #[arg(long, value_name = "FILE", help_heading = CONSENSUS)]
+    #[arg(long, value_name = "FILE", hide = true, help_heading = CONSENSUS)]
     autopilot_model: Option<String>,
     /// Time after which a write fails with an unknown outcome [default: 30s]
     #[arg(long, value_name = "TIME", help_heading = CONSENSUS)]

@@ -11,9 +11,9 @@ const VALID_S_MAX: u32 = 365 * 24 * 60 * 60;
 /// `entangle cluster fingerprint`
 #[derive(Args, Debug)]
 pub(crate) struct ClusterFingerprintArgs {
-    /// Data directory that the new node will use
-    #[arg(long, value_name = "DIR", default_value = "entangle-data")]
-    pub(crate) data: PathBuf,
+    /// Data directory that the new node will use [default: from this host's settings, or else entangle-data]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: Option<PathBuf>,
     /// Its keys directory [default: DATA-keys]
     #[arg(long, value_name = "DIR")]
     pub(crate) keys: Option<PathBuf>,

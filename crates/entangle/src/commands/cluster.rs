@@ -1,7 +1,7 @@
 //! `entangle cluster init`, `token` and `fingerprint`
 
 use std::num::NonZeroU16;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use api::cluster::{TokenRequest, TokenRole};
 use api::tokens::NewToken;
@@ -10,26 +10,36 @@ use serde_json::json;
 use server::cluster::{Bootstrap, ClusterError, bootstrap, is_in_cluster, issue_token_for, token_document};
 
 use super::autopilot::CLOCK_NOTE;
-use super::serve::{absolute, quoted};
+use super::serve::{absolute, is_in_use, quoted};
 use crate::cli::{ClusterFingerprintArgs, ClusterInitArgs, ClusterTokenArgs};
 use crate::console::{Console, Report, columns, wrap};
 use crate::exit::Failure;
+use crate::settings::host::HostSettings;
 use crate::settings::{Environment, Origin, Sourced, keys_folder, new_region, reached};
+
+const DEFAULT_DATA: &str = "entangle-data";
+const DEFAULT_MESH: &str = "127.0.0.1:9700";
 
 pub(super) fn run_init(args: &ClusterInitArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let flag = |text: &str, name| Sourced { text: text.to_owned(), origin: Origin::Flag(name) };
-    let (region, mesh) = (new_region(args.region.as_deref(), environment, None)?, reached(&flag(&args.mesh, "mesh"))?);
-    let keys = keys_folder(args.keys.clone(), &args.data)?;
-    recovery::backup::refuse_incomplete(&args.data)?;
-    let identity = bootstrap(&Bootstrap {
-        data: &args.data,
-        keys: &keys,
-        name: args.name.as_deref(),
-        region: &region,
-        mesh: &mesh,
-    })?;
+    let host = describing(HostSettings::chosen(environment)?, args.data.as_deref());
+    if host.as_ref().is_some_and(|host| host.is_in_cluster_file) {
+        let advice = "run `entangle up`, which checks that the cluster does not exist yet, or name another directory with --data";
+        return Err(Failure::usage(format!("this host is a member in a cluster file; {advice}")).into());
+    }
+    let (directory, keys) = directories(args.data.as_deref(), args.keys.as_deref(), host.as_ref())?;
+    if args.data.is_none() && host.is_some() && is_in_use(&directory).unwrap_or(false) {
+        let advice = "stop it first, or name another directory with --data";
+        return Err(Failure::failed(format!("this host's node is running on {}; {advice}", directory.display())).into());
+    }
+    let (name, mesh) = host.map(|host| (host.name, host.mesh)).unwrap_or_default();
+    let mesh = reached(&flag(args.mesh.as_deref().or(mesh.as_deref()).unwrap_or(DEFAULT_MESH), "mesh"))?;
+    let (name, region) = (args.name.clone().or(name), new_region(args.region.as_deref(), environment, None)?);
+    recovery::backup::refuse_incomplete(&directory)?;
+    let identity =
+        bootstrap(&Bootstrap { data: &directory, keys: &keys, name: name.as_deref(), region: &region, mesh: &mesh })?;
     let style = console.style;
-    let (data, folder) = (absolute(&args.data).display().to_string(), absolute(&keys).display().to_string());
+    let (data, folder) = (absolute(&directory).display().to_string(), absolute(&keys).display().to_string());
     let rows = [
         ("cluster", identity.cluster().to_string()),
         ("node", format!("{}, replica {}, in {region}", identity.name(), identity.replica())),
@@ -42,7 +52,7 @@ pub(super) fn run_init(args: &ClusterInitArgs, console: Console, environment: &E
             ),
         ),
     ];
-    let place = folders(&args.data, args.keys.as_deref());
+    let place = folders(&directory, Some(keys.as_path()).filter(|keys| *keys != node::keys_beside(&directory)));
     let mut text = format!(
         "{}\n\n{}\nNext, serve it, and print a token for each further node:\n\n  entangle serve {place}\n  entangle cluster token --member {place}\n",
         style.bold("The cluster is initialised."),
@@ -66,8 +76,19 @@ pub(super) fn run_init(args: &ClusterInitArgs, console: Console, environment: &E
     Ok(Report::done(json, text))
 }
 
-pub(super) fn run_token(args: &ClusterTokenArgs, console: Console) -> anyhow::Result<Report> {
-    let keys = keys_folder(args.keys.clone(), &args.data)?;
+pub(super) fn run_token(
+    args: &ClusterTokenArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let (_, mut keys) = directories(args.data.as_deref(), args.keys.as_deref(), None)?;
+    // A cluster in the current directory comes first.
+    if args.keys.is_none()
+        && !keys.join("cluster.toml").exists()
+        && let Some(host) = describing(HostSettings::find(environment)?, args.data.as_deref())
+    {
+        keys = host.keys;
+    }
     let address = args
         .address
         .as_deref()
@@ -109,10 +130,15 @@ pub(super) fn run_token(args: &ClusterTokenArgs, console: Console) -> anyhow::Re
     Ok(Report::done(json, format!("{text}\n\n{}", console.style.dim(&note))))
 }
 
-pub(super) fn run_fingerprint(args: &ClusterFingerprintArgs, console: Console) -> anyhow::Result<Report> {
-    let keys = keys_folder(args.keys.clone(), &args.data)?;
-    if is_in_cluster(&keys)? || args.data.join("cluster").exists() {
-        let (data, keys) = (args.data.display(), keys.display());
+pub(super) fn run_fingerprint(
+    args: &ClusterFingerprintArgs,
+    console: Console,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
+    let host = describing(HostSettings::chosen(environment)?, args.data.as_deref());
+    let (data, keys) = directories(args.data.as_deref(), args.keys.as_deref(), host.as_ref())?;
+    if is_in_cluster(&keys)? || data.join("cluster").exists() {
+        let (data, keys) = (data.display(), keys.display());
         let advice = "run this command on the new node, before its first start";
         return Err(Failure::failed(format!("{data} or {keys} belongs to a node already; {advice}")).into());
     }
@@ -123,6 +149,22 @@ pub(super) fn run_fingerprint(args: &ClusterFingerprintArgs, console: Console) -
         text += &format!("\n\n{}", console.style.dim(&note));
     }
     Ok(Report::done(json!({ "fingerprint": fingerprint }), text))
+}
+
+/// The host's settings, unless `--data` names the directory of another node.
+fn describing(host: Option<HostSettings>, data: Option<&Path>) -> Option<HostSettings> {
+    host.filter(|host| data.is_none_or(|data| absolute(data) == absolute(&host.data)))
+}
+
+/// The data directory and the keys directory: from the flags, else from the host's settings, else the defaults.
+fn directories(
+    data: Option<&Path>,
+    keys: Option<&Path>,
+    host: Option<&HostSettings>,
+) -> Result<(PathBuf, PathBuf), Failure> {
+    let data = data.or(host.map(|host| host.data.as_path())).unwrap_or(Path::new(DEFAULT_DATA));
+    let keys = keys.or(host.map(|host| host.keys.as_path())).map(Path::to_owned);
+    Ok((data.to_owned(), keys_folder(keys, data)?))
 }
 
 /// The flags that name the folders, to be pasted.

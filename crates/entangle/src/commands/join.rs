@@ -8,6 +8,7 @@ use server::cluster::{self, ClusterError};
 
 use crate::exit::{Exit, Failure};
 use crate::settings::{Settings, Sourced};
+use crate::when::span;
 
 /// Bootstraps or joins a cluster if the settings say so and the node belongs to none. Returns whether the node is to ask
 /// for membership.
@@ -15,6 +16,8 @@ pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> 
     let is_in_cluster = cluster::is_in_cluster(&settings.keys).map_err(|error| Failure::from(&error))?;
     let requests_membership = || cluster::requests_membership(&settings.keys).map_err(|error| Failure::from(&error));
     match &settings.join {
+        // The variable may still hold the token of `entangle up`, which has another form.
+        _ if is_in_cluster && settings.cluster_file.is_some() => requests_membership(),
         Some(_) if settings.bootstrap => {
             Err(Failure::usage("--bootstrap and --join exclude each other; give one of them"))
         }
@@ -24,6 +27,13 @@ pub(super) async fn enter_cluster(settings: &Settings) -> Result<bool, Failure> 
             Ok(token.role() == Role::Member || requests_membership()?)
         }
         None if is_in_cluster => requests_membership(),
+        None if settings.cluster_file.is_some() => Err(Failure::new(
+            Exit::NotFound,
+            format!(
+                "the keys directory {} belongs to no cluster; run `entangle up` on this host",
+                settings.keys.display()
+            ),
+        )),
         None if settings.role == node::MemberRole::Arbiter && (settings.bootstrap || settings.standalone) => {
             Err(Failure::usage("the first node of a cluster cannot be an arbiter; give --join, or leave out --role"))
         }
@@ -151,16 +161,6 @@ pub(super) fn refused(error: &JoinError, token: &Token, given: &Sourced) -> Fail
     }
 }
 
-/// `2 days`, `3 h`, `5 min`.
-fn span(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -179,10 +179,5 @@ mod tests {
         }
         let missing = Sourced { text: "@/nowhere".to_owned(), origin: Origin::Variable("ENTANGLE_JOIN") };
         assert!(read_token(&missing).unwrap_err().sentence.contains("ENTANGLE_JOIN: /nowhere: "));
-    }
-
-    #[test]
-    fn spans_read_well() {
-        assert_eq!([10, 600, 10_000, 1_000_000].map(span), ["10 s", "10 min", "2 h", "11 days"]);
     }
 }

@@ -1,6 +1,5 @@
 //! `entangle keys recover`
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -10,12 +9,12 @@ use crate::cli::KeysRecoverArgs;
 use crate::console::Report;
 use crate::exit::{Exit, Failure};
 use crate::remote::DEFAULT_KEYS;
-use crate::settings::Environment;
+use crate::settings::{Environment, host};
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(args: &KeysRecoverArgs, environment: &Environment) -> Result<Report, Failure> {
-    let keys = args.keys.as_deref().unwrap_or(Path::new(environment.get("ENTANGLE_KEYS").unwrap_or(DEFAULT_KEYS)));
+    let keys = &args.keys.clone().map_or_else(|| host::keys_directory(environment, DEFAULT_KEYS), Ok)?;
     let marker = keys.join(server::POLICY_FILE);
     let owner = marker.metadata().map_err(|error| {
         Failure::usage(format!(

@@ -16,7 +16,16 @@ use crate::signals::Shutdown;
 
 pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Environment) -> anyhow::Result<Report> {
     let file = args.config.clone().or_else(|| environment.get("ENTANGLE_CONFIG").map(PathBuf::from));
-    let mut settings = Settings::load(args.layer(), environment, file.as_deref())?;
+    let settings = Settings::load(args.layer(), environment, file.as_deref())?;
+    Box::pin(run_node(settings, Some(console), environment)).await
+}
+
+/// Runs a node until it stops. With a `console`, prints how to reach it.
+pub(super) async fn run_node(
+    mut settings: Settings,
+    console: Option<Console>,
+    environment: &Environment,
+) -> anyhow::Result<Report> {
     let given = root_key::from_environment(environment)?;
     logs::start(&settings.log_filter, settings.log_format)?;
     warn_of_measurements(&settings);
@@ -52,7 +61,9 @@ pub(super) async fn run(args: &ServeArgs, console: Console, environment: &Enviro
     if has_region_conflict {
         server.node().report_region_conflict();
     }
-    announce(console, &settings, &server, &root_key, requests_membership);
+    if let Some(console) = console {
+        announce(console, &settings, &server, &root_key, requests_membership);
+    }
     let failure = tokio::select! {
         (name, _) = shutdown.next() => {
             tracing::info!("{name}: draining; a second signal exits at once");
@@ -312,6 +323,16 @@ fn url(has_tls: bool, host: &str, listening: SocketAddr) -> String {
         ip => ip,
     };
     format!("{scheme}://{}", SocketAddr::new(ip, listening.port()))
+}
+
+/// Whether a process has a data directory open.
+pub(super) fn is_in_use(data: &Path) -> std::io::Result<bool> {
+    let path = data.join("lock");
+    match std::fs::File::open(&path).and_then(|file| files::try_lock(file, &path)) {
+        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => Ok(true),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
+        _ => Ok(false),
+    }
 }
 
 pub(super) fn absolute(path: &Path) -> PathBuf {

@@ -1,14 +1,22 @@
-//! The configuration file: TOML whose keys are those of the settings table.
+//! The configuration file: TOML whose keys are those of the settings table. With `[members]`, it is a cluster file.
 
 use std::path::Path;
 
 use toml::{Table, Value};
 
+use super::cluster_file::{self, ClusterFile};
 use super::{Layer, TABLE, nearest};
 use crate::exit::Failure;
 
+/// What a configuration file describes.
+#[derive(Debug)]
+pub(super) enum Content {
+    Node(Layer),
+    Cluster(ClusterFile),
+}
+
 /// Reads a file; refuses a key that nobody knows, by name.
-pub(super) fn read(path: &Path) -> Result<Layer, Failure> {
+pub(super) fn read(path: &Path) -> Result<Content, Failure> {
     let text = files::read_text(path).map_err(|error| {
         Failure::usage(format!(
             "{}: {error}; name the configuration file with --config, or leave --config out",
@@ -27,17 +35,33 @@ pub(super) fn read(path: &Path) -> Result<Layer, Failure> {
     parse(&text, path)
 }
 
-fn parse(text: &str, path: &Path) -> Result<Layer, Failure> {
+pub(super) fn parse(text: &str, path: &Path) -> Result<Content, Failure> {
     let table: Table = text.parse().map_err(|error: toml::de::Error| {
         let line = error.span().map_or(1, |span| text[..span.start.min(text.len())].lines().count().max(1));
         Failure::usage(format!("{}, line {line}: {}; correct it", path.display(), error.message()))
     })?;
+    if table.contains_key(cluster_file::MEMBERS) {
+        return ClusterFile::parse(text, table, path).map(Content::Cluster);
+    }
+    // The keys `endpoint` and `tls` would otherwise hide a misspelt `[members]`.
+    if let Some(key) = cluster_file::KEYS.into_iter().find(|key| table.contains_key(*key)) {
+        return Err(Failure::usage(format!(
+            "{}: the key {key} belongs in a cluster file, but there is no table [members]; add the table, or remove the key",
+            path.display()
+        )));
+    }
+    settings_of(&table, None, path).map(Content::Node)
+}
+
+/// The settings in a whole file, or in the table of one `member`.
+pub(super) fn settings_of(table: &Table, member: Option<&str>, path: &Path) -> Result<Layer, Failure> {
     let mut layer = Layer::new();
-    flatten("", &table, path, &mut layer)?;
+    flatten("", table, (member, path), &mut layer)?;
     Ok(layer)
 }
 
-fn flatten(prefix: &str, table: &Table, path: &Path, layer: &mut Layer) -> Result<(), Failure> {
+fn flatten(prefix: &str, table: &Table, place: (Option<&str>, &Path), layer: &mut Layer) -> Result<(), Failure> {
+    let (member, path) = place;
     for (name, value) in table {
         let key = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
         let row = TABLE.iter().find(|row| row.key == key);
@@ -49,8 +73,8 @@ fn flatten(prefix: &str, table: &Table, path: &Path, layer: &mut Layer) -> Resul
                 })?;
                 layer.insert(row.key, text);
             }
-            (None, Value::Table(inner)) if is_section => flatten(&key, inner, path, layer)?,
-            (None, _) => return Err(unknown(&key, path)),
+            (None, Value::Table(inner)) if is_section => flatten(&key, inner, place, layer)?,
+            (None, _) => return Err(unknown(&key, member, path)),
         }
     }
     Ok(())
@@ -70,12 +94,14 @@ fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-fn unknown(key: &str, path: &Path) -> Failure {
-    let advice = match nearest(key, TABLE.iter().map(|row| row.key)) {
+fn unknown(key: &str, member: Option<&str>, path: &Path) -> Failure {
+    let others: &[&str] = if member.is_some() { &[cluster_file::ADDRESS] } else { &cluster_file::KEYS };
+    let advice = match nearest(key, TABLE.iter().map(|row| row.key).chain(others.iter().copied())) {
         Some(meant) => format!("did you mean {meant}?"),
         None => "remove it; `entangle serve --help` lists the settings".to_owned(),
     };
-    Failure::usage(format!("{}: the key {key} is unknown; {advice}", path.display()))
+    let owner = member.map(|member| format!(" of {member}")).unwrap_or_default();
+    Failure::usage(format!("{}: the key {key}{owner} is unknown; {advice}", path.display()))
 }
 
 #[cfg(test)]
@@ -84,7 +110,10 @@ mod tests {
     use super::*;
 
     fn read_text(text: &str) -> Result<Layer, Failure> {
-        parse(text, Path::new("entangle.toml"))
+        match parse(text, Path::new("entangle.toml"))? {
+            Content::Node(layer) => Ok(layer),
+            Content::Cluster(file) => panic!("{file:?}"),
+        }
     }
 
     #[test]

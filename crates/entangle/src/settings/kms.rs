@@ -3,10 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use files::sealed::SEAL_FILE;
 use node::kms::seal::{self, Directory, Mode, Policy};
 use node::kms::{Config, KeyService};
 
-use super::{Environment, Layers};
+use super::{Environment, Layers, host};
 use crate::exit::Failure;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,7 +30,7 @@ pub(crate) fn has_seal_key(environment: &Environment) -> Result<bool, Failure> {
 pub(crate) fn open_on_demand(environment: Environment) {
     files::sealed::set_opener(Box::new(move |path| {
         let open = || -> io::Result<()> {
-            let Kms { service, seal } = of_command(&environment).map_err(io::Error::other)?;
+            let Kms { service, seal } = for_directory(&environment, path).map_err(io::Error::other)?;
             let directory = Directory { path, service: service.as_ref(), settings: &seal };
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(directory.open()).map_err(io::Error::other)
@@ -37,6 +38,15 @@ pub(crate) fn open_on_demand(environment: Environment) {
         // The caller may be on a thread of a runtime, where no other runtime can run.
         std::thread::scope(|scope| scope.spawn(open).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }));
+}
+
+/// A sealed directory does not open without a key service, so the host's settings are used even if nobody chose them.
+fn for_directory(environment: &Environment, path: &Path) -> Result<Kms, Failure> {
+    let chosen = of_command(environment)?;
+    if chosen.service.is_some() || chosen.seal.recovery_file.is_some() || !path.join(SEAL_FILE).exists() {
+        return Ok(chosen);
+    }
+    load(&Layers::of_host(environment, host::any_file(environment))?.0, &[])
 }
 
 fn of_command(environment: &Environment) -> Result<Kms, Failure> {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use node::memory::{BUDGET_LEN_MIN, MemoryPlan};
 
-use super::{Environment, Layer, Layers, file, parse};
+use super::{Environment, Layer, Layers, parse};
 use crate::exit::Failure;
 
 /// The budget where the machine's memory is unknown, and the largest default without a cgroup limit.
@@ -21,8 +21,7 @@ pub(crate) struct Memory {
 
 /// Only the budget, in bytes. `None` if the settings are invalid, which the command reports when it loads them.
 pub(crate) fn memory_budget(flags: Layer, environment: &Environment, path: Option<&Path>) -> Option<u64> {
-    let file = path.map(file::read).transpose().ok()?.unwrap_or_default();
-    let layers = Layers { flags, environment, file, path: path.unwrap_or(Path::new("")) };
+    let (layers, _) = Layers::of_node(flags, environment, path).ok()?;
     Some(load(&layers).ok()?.budget_len)
 }
 

@@ -4,8 +4,10 @@
 //! is not in it is refused by name.
 
 mod buckets;
+pub(crate) mod cluster_file;
 mod environment;
 mod file;
+pub(crate) mod host;
 pub(crate) mod kms;
 mod links;
 mod memory;
@@ -14,6 +16,7 @@ mod parse;
 pub(crate) mod root_key;
 mod server;
 mod sign_on;
+mod this_member;
 mod witnesses;
 
 use std::collections::BTreeMap;
@@ -25,9 +28,12 @@ use std::time::Duration;
 pub(crate) use environment::Environment;
 pub(crate) use memory::memory_budget;
 pub(crate) use parse::{address, nearest, reached, region, size_of};
+pub(crate) use this_member::is_local;
 
 use node::WitnessConfig;
 
+use self::cluster_file::ClusterFile;
+use self::file::Content;
 use crate::exit::Failure;
 use crate::logs::Format;
 
@@ -231,6 +237,8 @@ pub(crate) struct Settings {
     pub(crate) log_filter: Sourced,
     pub(crate) log_format: Format,
     pub(crate) bench: Bench,
+    /// Present if the settings come from a cluster file. `name` is then one of its members.
+    pub(crate) cluster_file: Option<ClusterFile>,
 }
 
 /// Certificate and key of a port, PEM.
@@ -260,13 +268,8 @@ pub(crate) struct Bench {
 impl Settings {
     /// Joins flags, environment and file.
     pub(crate) fn load(flags: Layer, environment: &Environment, file: Option<&Path>) -> Result<Self, Failure> {
-        let file_layer = match file {
-            Some(path) => file::read(path)?,
-            None => Layer::new(),
-        };
-        let layers = Layers { flags, environment, file: file_layer, path: file.unwrap_or(Path::new("")) };
-        let data = PathBuf::from(layers.text("data"));
-        let keys = keys_folder(layers.optional("keys").map(|keys| keys.text.into()), &data)?;
+        let (layers, cluster_file) = Layers::of_node(flags, environment, file)?;
+        let (data, keys) = layers.directories()?;
         let witnesses = witnesses::parse(&layers.find("ledger.witnesses"))?;
         let repair_rate = Some(layers.find("repair.rate")).filter(|found| found.text != "auto");
         let repair_rate = repair_rate.as_ref().map(parse::size).transpose()?;
@@ -331,6 +334,7 @@ impl Settings {
             bench: bench(environment)?,
             data,
             keys,
+            cluster_file,
         })
     }
 }
@@ -374,11 +378,45 @@ struct Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
-    /// The environment, and the file that `ENTANGLE_CONFIG` names, for commands other than `serve`.
+    /// The settings of a node. A cluster file must have a member for this host.
+    fn of_node(
+        flags: Layer,
+        environment: &'a Environment,
+        path: Option<&'a Path>,
+    ) -> Result<(Self, Option<ClusterFile>), Failure> {
+        let (file, cluster) = match path.map(file::read).transpose()? {
+            None => (Layer::new(), None),
+            Some(Content::Node(layer)) => (layer, None),
+            Some(Content::Cluster(cluster)) => {
+                (cluster.layer(Some(this_member::find(&cluster, &flags, environment)?)), Some(cluster))
+            }
+        };
+        Ok((Self { flags, environment, file, path: path.unwrap_or(Path::new("")) }, cluster))
+    }
+
+    /// The environment and the [chosen file](host::chosen_file), for commands other than `serve`.
     fn of_command(environment: &'a Environment) -> Result<Self, Failure> {
-        let path = environment.get("ENTANGLE_CONFIG").map(Path::new);
-        let file = path.map(file::read).transpose()?.unwrap_or_default();
-        Ok(Self { flags: Layer::new(), environment, file, path: path.unwrap_or(Path::new("")) })
+        Ok(Self::of_host(environment, host::chosen_file(environment))?.0)
+    }
+
+    /// Like [`Layers::of_node`], but a host that is no member gets the settings that the members share.
+    fn of_host(environment: &'a Environment, path: Option<&'a Path>) -> Result<(Self, Option<ClusterFile>), Failure> {
+        let flags = Layer::new();
+        let (file, cluster) = match path.map(file::read).transpose()? {
+            None => (Layer::new(), None),
+            Some(Content::Node(layer)) => (layer, None),
+            Some(Content::Cluster(cluster)) => {
+                (cluster.layer(this_member::find(&cluster, &flags, environment).ok()), Some(cluster))
+            }
+        };
+        Ok((Self { flags, environment, file, path: path.unwrap_or(Path::new("")) }, cluster))
+    }
+
+    /// The data directory and the keys directory.
+    fn directories(&self) -> Result<(PathBuf, PathBuf), Failure> {
+        let data = PathBuf::from(self.text("data"));
+        let keys = keys_folder(self.optional("keys").map(|keys| keys.text.into()), &data)?;
+        Ok((data, keys))
     }
 
     /// The value that counts. Every key used here stands in [`TABLE`]; a test asks for each.

@@ -92,12 +92,16 @@ fn unsigned(text: &str) -> &str {
 
 /// `30s`, `500ms`, `1.5s`, `1h30m`.
 pub(super) fn duration(found: &Sourced) -> Result<Duration, Failure> {
-    humantime::parse_duration(unsigned(&found.text))
+    let duration = humantime::parse_duration(unsigned(&found.text))
         .ok()
         // The library reads `5M` as five months, where five minutes is more likely meant.
         .filter(|_| !found.text.contains('M'))
-        .filter(|duration| (1..=u128::from(u64::MAX)).contains(&duration.as_millis()))
-        .ok_or_else(|| refuse(found, "not a duration; write it as 30s, 500ms or 1h30m"))
+        .filter(|duration| duration.as_millis() <= u128::from(u64::MAX))
+        .ok_or_else(|| refuse(found, "not a duration; write it as 30s, 500ms or 1h30m"))?;
+    if duration.as_millis() == 0 {
+        return Err(Failure::usage(format!("{} must be above 0; give at least 1ms", found.origin)));
+    }
+    Ok(duration)
 }
 
 /// The entries in a segment of the ledger's archive.
@@ -239,6 +243,7 @@ mod tests {
         for text in ["", "30", "0s", "-1s", "5M", "999999999999years"] {
             assert!(duration(&found(text)).is_err(), "{text}");
         }
+        assert!(duration(&found("0s")).unwrap_err().sentence.starts_with("--x must be above 0"));
     }
 
     #[test]

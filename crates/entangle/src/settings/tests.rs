@@ -46,12 +46,9 @@ fn flags_over_environment_over_file_over_defaults() {
 fn every_setting_has_three_names_and_each_is_read() {
     for row in TABLE {
         let path = file(&format!("{} = \"from the file\"", row.key));
-        let mut layers = Layers {
-            flags: Layer::from([(row.key, "from the flag".to_owned())]),
-            environment: &environment(&[(row.variable, "from the environment")]),
-            file: file::read(path.path()).unwrap(),
-            path: path.path(),
-        };
+        let flags = Layer::from([(row.key, "from the flag".to_owned())]);
+        let given = environment(&[(row.variable, "from the environment")]);
+        let (mut layers, _) = Layers::of_node(flags, &given, Some(path.path())).unwrap();
         assert_eq!(layers.find(row.key), Sourced { text: "from the flag".into(), origin: Origin::Flag(row.flag) });
         layers.flags.clear();
         assert_eq!(layers.find(row.key).origin, Origin::Variable(row.variable));

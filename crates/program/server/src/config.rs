@@ -59,7 +59,8 @@ pub struct MeshConfig {
 
 impl MeshConfig {
     /// The address to bind: `listen`, or else every interface, at the port that is advertised or was `advertised_before`.
-    pub(crate) fn bind_address(&self, advertised_before: Option<&str>) -> SocketAddr {
+    #[must_use]
+    pub fn bind_address(&self, advertised_before: Option<&str>) -> SocketAddr {
         let advertised = self.advertise.as_deref().or(advertised_before).and_then(|address| address.rsplit_once(':'));
         let port = advertised.and_then(|(_, port)| port.parse().ok()).unwrap_or(DEFAULT_PORT);
         // An IPv6 socket serves IPv4 peers too. Machines without IPv6 cannot bind one.

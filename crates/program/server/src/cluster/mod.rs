@@ -75,6 +75,12 @@ pub fn stored_region(keys: &Path) -> Result<Option<String>, ClusterError> {
     Ok(record::Record::read(keys)?.and_then(|record| record.region))
 }
 
+/// The names and mesh addresses of the nodes that a node knows of. Before its first start, those are the members and itself.
+pub fn known_addresses(keys: &Path) -> Result<Vec<(String, String)>, ClusterError> {
+    let nodes = record::Record::read(keys)?.map(|record| record.nodes).unwrap_or_default();
+    Ok(nodes.into_iter().filter_map(|node| Some((node.name, node.mesh?))).collect())
+}
+
 /// A node's name, made of its region: unique enough to tell nodes apart in a list.
 #[must_use]
 pub fn name_in(region: &str) -> String {

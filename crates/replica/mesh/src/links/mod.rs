@@ -23,6 +23,7 @@ pub mod gateway;
 pub mod group;
 pub mod identity;
 pub mod keying;
+pub mod port_check;
 pub mod probe;
 
 mod accept;

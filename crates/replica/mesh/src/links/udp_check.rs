@@ -3,7 +3,7 @@
 //! A check is not authenticated, so its result is only a diagnosis and a reason to try a handshake.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -19,10 +19,12 @@ use crate::routing::UdpFault;
 /// Neither a QUIC packet nor an envelope starts with 3.
 const MAGIC: [u8; 7] = *b"\x03UDPCHK";
 pub(super) const REQUEST: u8 = 1;
-const RESPONSE: u8 = 2;
+pub(super) const RESPONSE: u8 = 2;
+pub(super) const CALL_REQUEST: u8 = 3;
+pub(super) const CALL_ACCEPTED: u8 = 4;
 pub(super) const SMALL_LEN: usize = 16;
 /// The datagram size that QUIC requires of every path (RFC 9000, section 14).
-const LARGE_LEN: usize = 1200;
+pub(super) const LARGE_LEN: usize = 1200;
 /// A check sends this many requests of each size.
 const ROUNDS: u32 = 5;
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
@@ -76,10 +78,19 @@ impl UdpChecks {
         let (Some(nonce), len @ (SMALL_LEN | LARGE_LEN)) = (rest.first_chunk(), datagram.len()) else { return true };
         let nonce = u64::from_be_bytes(*nonce);
         if kind == REQUEST && self.may_respond() {
-            let contents = &encode(RESPONSE, nonce, len);
-            let response =
-                Transmit { destination: meta.addr, ecn: None, contents, segment_size: None, src_ip: meta.dst_ip };
-            let _ = self.udp.try_send(&response);
+            self.respond(meta, meta.addr.port(), &encode(RESPONSE, nonce, len));
+        } else if kind == CALL_REQUEST
+            && let Some(port @ 1..) = datagram[SMALL_LEN..].first_chunk().copied().map(u16::from_be_bytes)
+            && self.may_respond()
+        {
+            let sender = match meta.addr.ip() {
+                IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+                IpAddr::V6(ip) => ip,
+            };
+            let mut accepted = encode(CALL_ACCEPTED, nonce, SMALL_LEN);
+            accepted.extend(sender.octets());
+            self.respond(meta, meta.addr.port(), &accepted);
+            self.respond(meta, port, &encode(RESPONSE, nonce, SMALL_LEN));
         } else if kind == RESPONSE
             && let Some(responses) = self.running.lock().get(&nonce)
         {
@@ -90,6 +101,14 @@ impl UdpChecks {
             }
         }
         true
+    }
+
+    /// Sends only to the IP address of the request, so that a request cannot name a third party.
+    fn respond(&self, request: &RecvMeta, port: u16, contents: &[u8]) {
+        let mut destination = request.addr;
+        destination.set_port(port);
+        let response = Transmit { destination, ecn: None, contents, segment_size: None, src_ip: request.dst_ip };
+        let _ = self.udp.try_send(&response);
     }
 
     fn may_respond(&self) -> bool {

@@ -25,7 +25,7 @@ pub use authority::Authority;
 pub use certificate::check_name;
 pub use join::{join, join_with_key};
 pub use join_key::{Fingerprint, JoinKey};
-pub use node::Identity;
+pub use node::{CertifiedNode, Identity};
 pub use rotate::{Trust, rotate};
 pub use tls::key_exchange_name;
 pub use token::{Restriction, Role, Token, TokenError};

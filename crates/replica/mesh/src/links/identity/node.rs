@@ -34,6 +34,28 @@ pub struct Identity {
     folder: Option<PathBuf>,
 }
 
+/// The node that a keys directory belongs to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertifiedNode {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its replica number.
+    pub replica: ReplicaId,
+    /// Its name.
+    pub name: String,
+}
+
+impl CertifiedNode {
+    /// Reads only the certificate, so it also works on a sealed directory. `None` if there is no certificate.
+    pub fn read(folder: &Path) -> Result<Option<Self>, IdentityError> {
+        let path = folder.join(CERTIFICATE_FILE);
+        let Some([certificate, authority]) = files::read_pem::<2>(&path)? else { return Ok(None) };
+        let member = read_own(&certificate, &authority)
+            .map_err(|error| files::wrong(&path, format!("cannot be used: {error}")))?;
+        Ok(Some(Self { cluster: member.cluster, replica: member.replica, name: member.name }))
+    }
+}
+
 impl Identity {
     /// Puts the parts together, if they fit.
     pub(super) fn new(

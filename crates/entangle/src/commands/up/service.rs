@@ -1,0 +1,251 @@
+//! Runs `entangle up` with the systemd service. The steps run as the service's user and with its environment, so that they
+//! use the directories and the key service that the node will use.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Output, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::invitation::Invitation;
+use crate::cli::up::UpArgs;
+use crate::console::{Console, Report};
+use crate::exit::{Exit, Failure};
+use crate::settings::Environment;
+
+const UNIT: &str = "entangle.service";
+const PROPERTIES: &str = "--property=LoadState,ExecStart,User,Group,StateDirectory,Environment,EnvironmentFiles";
+/// Exists while systemd manages this machine.
+const SYSTEMD_RUNS: &str = "/run/systemd/system";
+/// Shorter than the pause before systemd restarts a failed node.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const FOREGROUND: &str = "add --foreground to run the node without the service";
+
+/// The installed unit, with its drop-in files.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Service {
+    config: PathBuf,
+    /// The user and the group; `None` for root.
+    owner: Option<(String, String)>,
+    /// The directory that systemd gives to that user.
+    directory: Option<PathBuf>,
+    variables: BTreeMap<String, String>,
+}
+
+impl Service {
+    /// `None` if there is no such service. One that reads another file than `config` is refused.
+    pub(super) fn find(config: &Path) -> Result<Option<Self>, Failure> {
+        let shown = match run(Command::new("systemctl").args(["show", UNIT, PROPERTIES])) {
+            Ok(shown) => shown,
+            // A container may have the package, but no systemd.
+            Err(_) if !Path::new(SYSTEMD_RUNS).exists() => return Ok(None),
+            Err(reason) => return Err(Failure::failed(format!("{reason}; {FOREGROUND}"))),
+        };
+        let Some(service) = Self::parse(&shown)? else { return Ok(None) };
+        if config.canonicalize().ok() != service.config.canonicalize().ok() {
+            let (used, given) = (service.config.display(), config.display());
+            return Err(Failure::usage(format!(
+                "the service reads {used}; copy {given} there and leave out --config, or {FOREGROUND}"
+            )));
+        }
+        Ok(Some(service))
+    }
+
+    /// Enrols the host, starts the service unless it runs, and waits for it. A running node is never restarted.
+    pub(super) async fn up(
+        &self,
+        args: &UpArgs,
+        (name, invitation): (Option<&str>, Option<&Invitation>),
+        console: Console,
+        environment: &Environment,
+    ) -> Result<Report, Failure> {
+        let needs_root = |reason| Failure::failed(format!("{reason}; run this command as root, or {FOREGROUND}"));
+        // systemd does this only at the first start, which comes after the enrolment.
+        if let Some(((user, group), directory)) = self.owner.as_ref().zip(self.directory.as_ref()) {
+            run(Command::new("install").args(["-d", "-m", "700", "-o", user, "-g", group]).arg(directory))
+                .map_err(needs_root)?;
+        }
+        let mut enrol = self.step("enrol", name, console)?;
+        enrol.args(args.new.then_some("--new")).args(args.skip_network_check.then_some("--skip-network-check"));
+        enrol.envs(invitation.map(|invitation| ("ENTANGLE_JOIN", invitation.to_string())));
+        let enrolled = outcome(enrol.status())?;
+        if enrolled.exit != Exit::Done {
+            return Ok(enrolled);
+        }
+        run(Command::new("systemctl").args(["enable", "--now", UNIT])).map_err(needs_root)?;
+        let mut report = self.step("report", name, console)?;
+        report.arg(format!("--timeout={}", humantime::format_duration(args.timeout))).env_remove("ENTANGLE_JOIN");
+        report.envs(invitation.map(|invitation| ("ENTANGLE_JOIN", invitation.to_string())));
+        for variable in ["ENTANGLE_ACCESS_KEY", "ENTANGLE_SECRET_KEY"] {
+            if let Some(value) = environment.get(variable) {
+                report.env(variable, value).env_remove(format!("{variable}_FILE"));
+            }
+        }
+        let mut child = report.spawn().map_err(|error| cannot_run(&error))?;
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if let Some(status) = child.try_wait().transpose() {
+                return outcome(status);
+            }
+            if run(Command::new("systemctl").args(["is-active", UNIT])).is_err() {
+                // The step may have exited by itself meanwhile.
+                let _ = child.kill().and_then(|()| child.wait());
+                let advice = "`journalctl -u entangle -n 20` says why; correct that, and repeat this command";
+                return Err(Failure::failed(format!("the service has stopped; {advice}")));
+            }
+        }
+    }
+
+    /// This program, for one step.
+    fn step(&self, step: &str, name: Option<&str>, console: Console) -> Result<Command, Failure> {
+        let program = std::env::current_exe().map_err(|error| cannot_run(&error))?;
+        let mut command = match &self.owner {
+            Some((user, group)) => {
+                let mut command = Command::new("setpriv");
+                command.args(["--reuid", user, "--regid", group, "--init-groups"]).arg(program);
+                command
+            }
+            None => Command::new(program),
+        };
+        command.args(["up", "--step", step, "--config"]).arg(&self.config).args(console.json.then_some("--json"));
+        command.args(name.map(|name| format!("--name={name}")));
+        // The node will not see the variables of this shell.
+        command
+            .env_clear()
+            .envs(["PATH", "TERM", "NO_COLOR"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        if let Some(directory) = self.directory.as_ref().filter(|directory| directory.is_dir()) {
+            command.current_dir(directory).env("HOME", directory);
+        }
+        command.envs(&self.variables);
+        Ok(command)
+    }
+
+    /// Reads the output of `systemctl show`, and the environment files that it names.
+    fn parse(shown: &str) -> Result<Option<Self>, Failure> {
+        let all = |name: &'static str| shown.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix('='));
+        let one = |name: &'static str| all(name).next().filter(|value| !value.is_empty());
+        match one("LoadState") {
+            Some("loaded") => {}
+            Some("not-found") => return Ok(None),
+            state => {
+                let state = state.unwrap_or("unknown");
+                return Err(Failure::failed(format!(
+                    "the state of {UNIT} is {state}; see `systemctl status entangle`, or {FOREGROUND}"
+                )));
+            }
+        }
+        let command = one("ExecStart").and_then(|start| start.split_once("argv[]=")?.1.split(" ;").next());
+        // Other flags would override the file in the node, but not in the steps.
+        let Some((_, config)) =
+            command.and_then(|command| command.split_once(" serve --config ")).filter(|(_, rest)| !rest.contains(" -"))
+        else {
+            return Err(Failure::usage(format!(
+                "{UNIT} must run `entangle serve --config FILE` without other flags; move them into the cluster file, or {FOREGROUND}"
+            )));
+        };
+        let mut variables: BTreeMap<_, _> =
+            all("Environment").flat_map(words).filter_map(|word| assignment(&word)).collect();
+        for entry in all("EnvironmentFiles").filter(|entry| !entry.is_empty()) {
+            let path = entry.rsplit_once(" (ignore_errors=").map_or(entry, |(path, _)| path);
+            match files::read_text(path) {
+                Ok(text) => variables.extend(text.lines().filter_map(assignment)),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(Failure::failed(format!("{path}: {error}; run this command as root"))),
+            }
+        }
+        Ok(Some(Self {
+            config: config.into(),
+            owner: one("User").map(|user| (user.to_owned(), one("Group").unwrap_or(user).to_owned())),
+            directory: one("StateDirectory")
+                .and_then(|names| names.split(' ').next())
+                .map(|name| Path::new("/var/lib").join(name)),
+            variables,
+        }))
+    }
+}
+
+/// The output of a program that has succeeded, or else what went wrong.
+fn run(command: &mut Command) -> Result<String, String> {
+    let program = command.get_program().display().to_string();
+    match command.stdin(Stdio::null()).output() {
+        Ok(Output { status, stdout, .. }) if status.success() => Ok(String::from_utf8_lossy(&stdout).into_owned()),
+        Ok(Output { stderr, .. }) => {
+            Err(format!("`{program}` has failed: {}", String::from_utf8_lossy(&stderr).trim()))
+        }
+        Err(error) => Err(format!("`{program}` cannot be run: {error}")),
+    }
+}
+
+/// A step has printed its own report or error.
+fn outcome(status: io::Result<ExitStatus>) -> Result<Report, Failure> {
+    let status = status.map_err(|error| cannot_run(&error))?;
+    let exits = [Exit::Done, Exit::Failed, Exit::Usage, Exit::Unverified, Exit::NotFound, Exit::Unavailable];
+    match exits.into_iter().find(|exit| status.code() == Some(*exit as i32)) {
+        Some(exit) => Ok(Report { exit, json: Value::Null, text: String::new() }),
+        None => Err(Failure::failed(format!(
+            "a step as the service's user has ended with {status}; repeat this command as root"
+        ))),
+    }
+}
+
+fn cannot_run(error: &io::Error) -> Failure {
+    Failure::failed(format!(
+        "this program cannot run itself as the service's user: {error}; that needs `setpriv` from util-linux"
+    ))
+}
+
+/// The words of a property. One with a space is in double quotes.
+fn words(text: &str) -> Vec<String> {
+    let (mut words, mut word) = (Vec::new(), String::new());
+    let (mut characters, mut is_quoted) = (text.chars(), false);
+    while let Some(character) = characters.next() {
+        match character {
+            '"' => is_quoted = !is_quoted,
+            '\\' => word.extend(characters.next()),
+            ' ' if !is_quoted => words.push(std::mem::take(&mut word)),
+            other => word.push(other),
+        }
+    }
+    words.push(word);
+    words
+}
+
+/// `NAME=value`, with or without quotes around the value. `None` for a comment.
+fn assignment(line: &str) -> Option<(String, String)> {
+    let (name, value) = line.split_once('=')?;
+    let (name, value) = (name.trim(), value.trim());
+    let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    is_name.then(|| (name.to_owned(), unquoted.unwrap_or(value).to_owned()))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_unit_gives_the_file_the_user_and_the_environment() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "# A=comment\n\nB='from the file'\r\nC=a=b\n").unwrap();
+        let shown = format!(
+            "ExecStart={{ path=entangle ; argv[]=entangle serve --config /etc/e.toml ; ignore_errors=no ; pid=0 }}\n\
+             Environment=\"A=one two\" B=replaced\nEnvironmentFiles={} (ignore_errors=yes)\n\
+             EnvironmentFiles=/nowhere (ignore_errors=yes)\nStateDirectory=e\nUser=e\nGroup=\nLoadState=loaded\n",
+            file.path().display()
+        );
+        let variables = [("A", "one two"), ("B", "from the file"), ("C", "a=b")];
+        let expected = Service {
+            config: "/etc/e.toml".into(),
+            owner: Some(("e".to_owned(), "e".to_owned())),
+            directory: Some("/var/lib/e".into()),
+            variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        };
+        assert_eq!(Service::parse(&shown).unwrap(), Some(expected));
+        assert_eq!(Service::parse("LoadState=not-found\n").unwrap(), None);
+        assert!(Service::parse("LoadState=masked\n").is_err());
+        assert!(Service::parse(&shown.replace("e.toml", "e.toml --data /srv")).is_err());
+    }
+}
