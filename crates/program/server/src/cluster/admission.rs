@@ -80,6 +80,12 @@ impl Admission {
             let restored = KnownNode { replica, name, region, key, mesh, founder: false };
             return self.hand_keys(replica, newcomer, (vec![restored], origin), false, first_start);
         }
+        if let Some(region) = node.other_spelling(&introduction.region).map_err(busy)? {
+            let given = &introduction.region;
+            return Err(other(format!(
+                "the region {region} exists, and {given} would count as another; start this node with --region {region}"
+            )));
+        }
         let succeeds = self.predecessor(node, &newcomer.name, runtime)?;
         let admit = AdmitNode {
             token: newcomer.token,
@@ -101,6 +107,12 @@ impl Admission {
             (error, _) => busy(error),
         });
         let replica = match outcome? {
+            // A token admits its node again, but not after that node was removed.
+            Outcome::Admitted(replica) if node.departed().map_err(busy)?.contains(&replica) => {
+                return Err(other(format!(
+                    "this token has admitted replica {replica}, which was removed; join with a new token"
+                )));
+            }
             Outcome::Admitted(replica) => replica,
             Outcome::Refused(Refusal::NameTaken(replica)) => return Err(name_taken(&newcomer.name, replica)),
             refused => return Err(rejection_of(refused)),
